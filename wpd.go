@@ -124,6 +124,10 @@ type (
 	//		// LastAppend is the time of the newest entry; zero if the log has stored none of its own,
 	//		// or all are trimmed and collected.
 	//		LastAppend time.Time
+	//		// Importing says that a restore or a mirror still fills the log, so it may be incomplete, and refuses all other appends.
+	//		// ImportSource names where from, also after that has ended.
+	//		Importing    bool
+	//		ImportSource string
 	//		// Closed says that the log was closed over HTTP, and takes no more entries.
 	//		Closed bool
 	//		// A log that was created over HTTP may be deleted at ExpiresAt, or after TTL without use.

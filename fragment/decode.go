@@ -53,7 +53,7 @@ func (d *Directory) check(h Head) error {
 		if i > 0 && s.Log == d.Slices[i-1].Log && h.Kind != KindPack {
 			return corrupt(h.dirOffset, "directory: slices are out of order")
 		}
-		if uint64(s.Offset) != end || s.Count == 0 || s.Length < batchHeaderLen || s.First == 0 || s.End() <= s.First {
+		if uint64(s.Offset) != end || s.Length < batchHeaderLen || s.First == 0 || s.End() <= s.First {
 			return corrupt(h.dirOffset, "directory: slice of log %d, %d entries from LSN %d, %d bytes at %d, does not follow byte %d",
 				s.Log, s.Count, s.First, s.Length, s.Offset, end)
 		}
@@ -101,13 +101,18 @@ func (s Slice) read(e Epoch, b []byte, a *Arrival) ([]Batch, error) {
 		return nil, At(err, "", int64(s.Offset))
 	}
 	last := batches[len(batches)-1]
-	if last.To() != s.End() || sum != s.Sum || batches[0].Time() != s.TimeMin || last.Time() != s.TimeMax {
+	if last.To() != s.End() || sum != s.Sum || batches[0].FirstTime() != s.TimeMin || last.Time() != s.TimeMax {
 		return nil, corrupt(int(s.Offset), "slice of log %d: its batches do not fit the directory", s.Log)
 	}
+	entries := 0
 	for _, b := range batches {
+		entries += b.Count()
 		if millis, ok := b.RecordTimeMax(); ok && millis > s.RecordTime.Millis() {
 			return nil, corrupt(int(s.Offset), "slice of log %d: a record has the timestamp %d, the directory allows %v", s.Log, millis, s.RecordTime)
 		}
+	}
+	if entries != int(s.Count) {
+		return nil, corrupt(int(s.Offset), "slice of log %d: %d entries, want %d", s.Log, entries, s.Count)
 	}
 	return batches, s.checkPoints(batches)
 }
@@ -162,9 +167,6 @@ func readBatches(log LogID, a Attachment, e Epoch, next LSN, b []byte, arrival *
 		batch, rest, err := readBatch(b, log, arrival, offset+at)
 		if err != nil {
 			return nil, 0, At(err, "", int64(at))
-		}
-		if batch.Sparse() {
-			return nil, 0, corrupt(at, "batch: it is sparse, and a slice is dense")
 		}
 		if batch.From() != next || batch.Epoch() != e || batch.Attachment() != a {
 			return nil, 0, corrupt(at, "batch: LSN %d of chain %d, attachment %d, want LSN %d of chain %d, attachment %d",

@@ -57,6 +57,7 @@ type Slice struct {
 	Attachment       Attachment
 	First            LSN
 	Count            uint32 // entries
+	Absent           uint64 // LSNs that have no entry, in sparse batches
 	TimeMin, TimeMax Micros
 	Offset, Length   uint32 // bytes, in the object
 	Sum              uint32 // checksum of the headers of its batches
@@ -65,20 +66,20 @@ type Slice struct {
 }
 
 // Point says that the batch which starts Offset bytes into a slice starts at
-// an LSN; there is one about every 64 KiB.
+// an LSN; there is one about every 64 KiB, up to the slice's first absent LSN.
 type Point struct {
 	LSN    LSN
 	Offset uint32
 }
 
 // End is the LSN after the slice.
-func (s Slice) End() LSN { return s.First + LSN(s.Count) }
+func (s Slice) End() LSN { return s.First + LSN(s.Count) + LSN(s.Absent) }
 
 // Row returns the row of the slice, which is in an object.
 func (s Slice) Row(in ObjectID) Row {
 	return Row{
 		Job: in.Job, N: in.N, Offset: s.Offset, Length: s.Length,
-		First: s.First, Count: uint64(s.Count), TimeMin: s.TimeMin, TimeMax: s.TimeMax, RecordTime: s.RecordTime,
+		First: s.First, Count: uint64(s.End() - s.First), TimeMin: s.TimeMin, TimeMax: s.TimeMax, RecordTime: s.RecordTime,
 	}
 }
 
@@ -103,6 +104,7 @@ type Attached struct {
 	Topic         *Topic    // nil for a log without one; a pointer keeps the record small
 	Key           KeyID     // zero unless the log is encrypted
 	Cleaning      *Cleaning // nil unless the log has settings for compaction by key, or is a fork with a base
+	Import        *Import   // nil unless the log was created as importing, or is a fork of such a log
 }
 
 // Tags of the directory's sections. A reader skips an unknown section, unless
@@ -128,6 +130,7 @@ const (
 	sectionJournals  = 0x12
 	sectionRoot      = 0x93
 	sectionDeleted   = 0x94
+	sectionImports   = 0x95
 )
 
 func (d *Directory) encode() []byte {
@@ -158,6 +161,7 @@ func (d *Directory) encode() []byte {
 	section(sectionJournals, d.Journals > 0, func(b []byte) []byte { return appendUvarint(b, uint64(d.Journals)) })
 	section(sectionRoot, d.Root != nil, func(b []byte) []byte { return append(b, d.Root...) })
 	section(sectionDeleted, d.hasDeleted(), d.appendDeleted)
+	section(sectionImports, d.hasImports(), d.appendImports)
 	return out
 }
 
@@ -178,11 +182,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
 		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns, tag == sectionJournals,
-			tag == sectionRoot, tag == sectionDeleted:
+			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionDeleted, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionImports, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -246,6 +250,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.Root, c.b = c.b, nil
 	case sectionDeleted:
 		d.decodeDeleted(c)
+	case sectionImports:
+		d.decodeImports(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

@@ -58,7 +58,7 @@ func (r Row) Fits(batches []Batch) bool {
 		return false
 	}
 	first, last := batches[0], batches[len(batches)-1]
-	return first.From() == r.First && last.To() == r.End() && first.Time() == r.TimeMin && last.Time() == r.TimeMax
+	return first.From() == r.First && last.To() == r.End() && first.FirstTime() == r.TimeMin && last.Time() == r.TimeMax
 }
 
 // Find returns the rows of a log under an attachment, nil if there are none.

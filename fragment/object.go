@@ -67,11 +67,12 @@ func (b *Builder) AddBounded(log LogID, batch Batch, bound TimeBound) {
 		if b.slices == nil {
 			b.slices = make(map[LogID]*building)
 		}
-		s = &building{slice: Slice{Log: log, Attachment: batch.Attachment(), First: batch.From(), TimeMin: batch.Time(), RecordTime: bound}}
+		s = &building{slice: Slice{Log: log, Attachment: batch.Attachment(), First: batch.From(), TimeMin: batch.FirstTime(), RecordTime: bound}}
 		b.slices[log] = s
 		b.bytes += sliceBytes
 	}
-	if last := s.slice.Points; len(s.batches) > 0 && int(s.slice.Length)-lastPoint(last) >= pointEvery {
+	s.slice.Absent += uint64(batch.To()-batch.From()) - uint64(batch.Count())
+	if last := s.slice.Points; s.slice.Absent == 0 && len(s.batches) > 0 && int(s.slice.Length)-lastPoint(last) >= pointEvery {
 		s.slice.Points = append(last, Point{LSN: batch.From(), Offset: s.slice.Length})
 	}
 	s.batches = append(s.batches, batch)

@@ -57,6 +57,7 @@ func (s *State) adoptLog(c *fsmpb.AdoptLog) (Result, error) {
 		Created:       fragment.Micros(c.GetCreatedMicros()),
 		Extents:       extentsOf(c.GetExtents()),
 		Fork:          forkOf(c.GetFork(), c.GetAncestors(), c.GetShared()).Trimmed(fragment.LSN(c.GetFirst())),
+		Import:        importOf(c.GetImport()),
 		Base:          baseOf(c.GetBase()),
 		Snapshots:     logSnapshotsOf(c.GetSnapshots()),
 	}
@@ -96,7 +97,7 @@ func (s *State) taken(l *Log) (*Log, bool) {
 func (l *Log) equal(o *Log) bool {
 	return l.ID == o.ID && l.Name == o.Name && l.Config == o.Config && l.ConfigVersion == o.ConfigVersion &&
 		l.Generation == o.Generation && l.First == o.First && l.Created == o.Created && slices.Equal(l.AllExtents(), o.AllExtents()) &&
-		l.Fork.Equal(o.Fork) && sameBase(l.Base, o.Base) && slices.Equal(l.Snapshots, o.Snapshots)
+		l.Fork.Equal(o.Fork) && sameImport(l.Import, o.Import) && sameBase(l.Base, o.Base) && slices.Equal(l.Snapshots, o.Snapshots)
 }
 
 func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {

@@ -92,6 +92,12 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.configureTopic(k.ConfigureTopic)
 	case *fsmpb.Command_DeleteTopic:
 		return s.deleteTopic(k.DeleteTopic)
+	case *fsmpb.Command_CreateImport:
+		return s.putTopic(s.planImport(k.CreateImport))
+	case *fsmpb.Command_OpenImport:
+		return s.openImport(k.OpenImport)
+	case *fsmpb.Command_PromoteImport:
+		return s.promoteImport(k.PromoteImport)
 	case *fsmpb.Command_RegisterBroker:
 		return Result{}, s.registerBroker(k.RegisterBroker)
 	case *fsmpb.Command_Attach:

@@ -42,7 +42,7 @@ func NewAdoptChain(c Chain) *fsmpb.Command {
 
 // NewAdoptLog puts a log that the bucket holds into metadata that lack it. Of l
 // it takes ID, which must have been given out, Name, Config, First, Created,
-// Generation, Fork, Base, Snapshots and Extents; Result.Log is what it becomes. The extents' chains
+// Generation, Fork, Import, Base, Snapshots and Extents; Result.Log is what it becomes. The extents' chains
 // must be there, and the last one's not be open if that extent has no End. An
 // equal one that is there is left as it is. Refused with *ExistsError if another
 // has the id or the name, *NameError, *InvalidError.
@@ -52,6 +52,7 @@ func NewAdoptLog(l Log) *fsmpb.Command {
 		Log: uint64(l.ID), Name: l.Name, Config: l.Config.proto(),
 		First: uint64(l.First), CreatedMicros: int64(l.Created), Generation: uint64(l.Generation), Extents: extentsProto(l.AllExtents()),
 		Fork: forkProto(l.Fork), Ancestors: ancestors, Shared: shared, Base: baseProto(l.Base), Snapshots: logSnapshotsProto(l.Snapshots),
+		Import: importProto(l.Import),
 	}}}
 }
 

@@ -73,9 +73,13 @@ func (s *State) HasKey(id fragment.KeyID) bool {
 	return false
 }
 
-// CheckCreation returns why Apply would refuse the new log of NewCreateLog, NewForkLog, NewForkTopic or
+// CheckCreation returns why Apply would refuse the new log of NewCreateLog, NewForkLog, NewForkTopic, NewCreateImport or
 // NewCreateTopic now. It spares a key for a log that will not come to be.
 func (s *State) CheckCreation(c *fsmpb.Command) error {
+	if create := c.GetCreateImport(); create != nil {
+		_, err := s.planImport(create)
+		return cmp.Or(s.Proposable(c), err)
+	}
 	if c.GetCreateTopic() != nil || c.GetForkTopic() != nil {
 		return s.CheckTopicCommand(c)
 	}

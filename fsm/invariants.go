@@ -186,7 +186,7 @@ func (s *State) checkFacts(l *Log, chainOf func(fragment.Epoch) *Chain) error {
 	case l.First == 0 || l.First > lsnMax:
 		return fmt.Errorf("its trim point is %d", l.First)
 	}
-	if err := cmp.Or(checkStoredName(l.Name), checkConfig(l.Config), l.checkHolds(), l.checkBase(), l.checkSnapshots(), l.checkRecoveredEnds(), s.checkFork(l)); err != nil {
+	if err := cmp.Or(checkStoredName(l.Name), checkConfig(l.Config), l.checkHolds(), l.checkBase(), l.checkSnapshots(), l.checkRecoveredEnds(), l.checkImport(), s.checkFork(l)); err != nil {
 		return err
 	}
 	for i, x := range l.Extents {
@@ -196,7 +196,7 @@ func (s *State) checkFacts(l *Log, chainOf func(fragment.Epoch) *Chain) error {
 	}
 	last, ok := l.Last()
 	switch {
-	case !ok && (l.Attachment != 0 || l.First > l.Fork.Start() || l.Generation != 0 && l.Fork == nil):
+	case !ok && (l.Attachment != 0 || l.First > l.Origin() || l.Generation != 0 && l.Fork == nil):
 		return fmt.Errorf("it has no extent, but attachment %d, trim point %d and generation %d", l.Attachment, l.First, l.Generation)
 	case ok && last.End == 0 && l.Attachment != last.Attachment:
 		return fmt.Errorf("its attachment is %d, that of its open extent %d", l.Attachment, last.Attachment)

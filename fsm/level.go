@@ -113,6 +113,11 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.ConfigureTopic.keep":      LevelTrash,
 	"wpd.fsm.v1.Trim.keep":                LevelTrash,
 
+	"wpd.fsm.v1.Command.create_import":  LevelImports,
+	"wpd.fsm.v1.Command.open_import":    LevelImports,
+	"wpd.fsm.v1.Command.promote_import": LevelImports,
+	"wpd.fsm.v1.AdoptLog.import":        LevelImports,
+
 	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
 	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,
 

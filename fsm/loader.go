@@ -197,6 +197,8 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		ConfigVersion: p.GetConfigVersion(),
 		Generation:    fragment.Generation(p.GetGeneration()),
 		Released:      p.GetReleased(),
+		Import:        importOf(p.GetImport()),
+		Importer:      p.GetImporter(),
 		Attachment:    fragment.Attachment(p.GetAttachment()),
 		First:         fragment.LSN(p.GetFirst()),
 		Created:       fragment.Micros(p.GetCreatedMicros()),

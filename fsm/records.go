@@ -77,6 +77,8 @@ func (l *Log) proto() *fsmpb.Log {
 		ConfigVersion: l.ConfigVersion,
 		Generation:    uint64(l.Generation),
 		Released:      l.Released,
+		Import:        importProto(l.Import),
+		Importer:      l.Importer,
 		Attachment:    uint64(l.Attachment),
 		First:         uint64(l.First),
 		CreatedMicros: int64(l.Created),

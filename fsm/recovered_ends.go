@@ -39,7 +39,7 @@ func (s *State) EndAfter(l *Log, incarnation uint64) (end fragment.LSN, exact bo
 	}
 	for i, x := range l.AllExtents() {
 		if s.incarnationOf(x.Epoch) > incarnation {
-			return x.First, i > 0 || x.First == l.Fork.Start()
+			return x.First, i > 0 || x.First == l.Origin()
 		}
 	}
 	return 0, true

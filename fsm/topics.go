@@ -210,7 +210,7 @@ func (s *State) planPartitions(topic string, config LogConfig, created int64, cr
 		added++
 		logs[p] = &Log{
 			ID: s.highestLog + fragment.LogID(added), Name: topic, Config: config, ConfigVersion: 1,
-			First: 1, Created: fragment.Micros(created), Creator: creator,
+			First: 1, Created: fragment.Micros(created), Creator: creator, Import: s.addedImport(topic),
 		}
 		if n > 1 {
 			logs[p].Name = PartitionName(topic, p)

@@ -167,6 +167,9 @@ type Log struct {
 	Creator string          // name of the token that created it; empty: none did
 	// Fork is nil unless the log is one. Then Extents begin at Fork.At or later.
 	Fork *fragment.Fork
+	// Import is nil unless the log was created as importing, or is a fork of such a log. Only then can it have sparse batches.
+	Import   *fragment.Import
+	Importer uint64 // the generation of its importer; 0: it has none
 	// Base is nil unless the log has a cleaned part. That lies between Start and First.
 	Base *fragment.Base
 	// Snapshots are ordered by Next, and none needs an entry below Start.

@@ -51,7 +51,7 @@ func holdings(slices []fragment.Slice) string {
 		if i > 0 {
 			b.WriteString(", ")
 		}
-		fmt.Fprintf(&b, "log %d [%d, %d)", s.Log, s.First, s.First+fragment.LSN(s.Count))
+		fmt.Fprintf(&b, "log %d [%d, %d)", s.Log, s.First, s.End())
 	}
 	return b.String()
 }

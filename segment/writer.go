@@ -211,7 +211,7 @@ func (w *Writer) Note(a *fragment.Attached, s fragment.LogState) (uint64, error)
 	f := w.touchLocked()
 	if a != nil {
 		f.attached = append(f.attached, *a)
-		f.extra += 64 + len(a.Name) + len(a.Attributes) + len(a.Key) + a.Fork.Len() + a.Cleaning.EncodedMax()
+		f.extra += 64 + len(a.Name) + len(a.Attributes) + len(a.Key) + a.Fork.Len() + a.Cleaning.EncodedMax() + a.Import.EncodedMax()
 		if a.Topic != nil {
 			f.extra += len(a.Topic.Settings)
 		}

@@ -91,6 +91,9 @@ func infoOf(m *fsm.Log) api.LogInfo {
 		Generation: m.Generation, Exclusive: m.Generation != 0 && !m.Released, Created: time.UnixMicro(int64(m.Created)), First: m.Start(),
 		Keys: m.Keys(), Snapshots: snapshots.Describe(m),
 	}
+	if m.Import != nil {
+		info.Importing, info.ImportSource = m.Import.Active(), m.Import.Source
+	}
 	if m.Config.Journal {
 		info.Config.Durability = api.DurabilityJournal
 	}

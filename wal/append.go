@@ -51,6 +51,9 @@ func (s *Service) AppendNow(ctx context.Context, r api.AppendRequest, done func(
 func batchWrite(r api.AppendRequest, done func(api.Ack, error)) *write {
 	w := &write{ready: r.ReadyBytes, ifTail: r.IfTail, done: done, check: checkProducer, stored: rememberBatch}
 	w.batches = append(w.single[:0], r.Batch)
+	if r.Batch.Importer() != 0 {
+		w.makeImported(r.Log)
+	}
 	return w
 }
 
@@ -89,6 +92,9 @@ var errWouldWait = errors.New("the log is not ready")
 
 // checkBatch refuses what no log could take.
 func checkBatch(b fragment.Batch) error {
+	if b.Importer() != 0 && !b.Encrypted() {
+		return nil
+	}
 	if b.Len() == 0 || b.Producer() == 0 || b.ProducerEpoch() == 0 || b.FirstSeq() == 0 || b.LowestSeq() > b.FirstSeq() {
 		return fmt.Errorf("%w: a batch without entries, producer, epoch or sequence", api.ErrInvalid)
 	}
@@ -108,6 +114,6 @@ const (
 	decidedUnsure                   // retry: a refusal or a duplicate, once this node is confirmed as the writer
 	decidedBlocked                  // retry: appends to the log are blocked for now
 	decidedEntering                 // retry: see log.entering
-	decidedMisplaced                // retry: the log is on a journal chain, but must be acknowledged from the bucket
+	decidedMisplaced                // retry: the log is on a journal chain, but must be acknowledged from the bucket; or it was promoted
 	decidedKeyless                  // retry: the log is encrypted, and its key must be loaded first
 )

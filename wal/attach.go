@@ -172,6 +172,7 @@ func (l *log) enter(c *chains.Chain, r fsm.Result, withDeleted bool) {
 	defer l.mu.Unlock()
 	l.configureLocked(r.Log)
 	l.generation, l.released, l.recorded = r.Log.Generation, r.Log.Released, r.Log.Generation.Term()
+	l.imports.recorded = r.Log.Import.Active()
 	tail := l.read.Durable()
 	var topic *fragment.Topic
 	if t := r.Log.Config.Topic; t.ID != 0 {
@@ -184,7 +185,7 @@ func (l *log) enter(c *chains.Chain, r fsm.Result, withDeleted bool) {
 	n, err := c.Writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
 		Generation: l.generation, First: tail, Trim: r.Log.Start(), Fork: attachedFork(r.Log),
-		Attributes: r.Log.Config.Attributes, Topic: topic, Key: l.keyID, Cleaning: attachedCleaning(r.Log),
+		Attributes: r.Log.Config.Attributes, Topic: topic, Key: l.keyID, Cleaning: attachedCleaning(r.Log), Import: r.Log.Import,
 	}, fragment.LogState{
 		Log: l.id, Attachment: r.Attachment, End: tail, Time: l.time,
 		Dropped: l.producers.Dropped(), Producers: l.producers.States(), Deleted: deleted,

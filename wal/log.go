@@ -56,6 +56,7 @@ type log struct {
 	tickets     txn.Tickets
 	recordTimes fragment.TimeSteps // the next attachment begins with them
 	stream      streamLog
+	imports     importState
 	cipher      logCipher
 	blocked     chan struct{} // while not nil, appends wait until it is closed
 	handovers   uint64        // counts how often the log was handed over to another node
@@ -69,9 +70,10 @@ type log struct {
 
 func newLog(s *Service, m *fsm.Log) *log {
 	l := &log{
-		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Config.Journal,
+		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Journaled(),
 		producerExpiry: m.Config.ProducerExpiry, keyID: m.Config.Key, gate: make(gate, 1),
 	}
+	l.imports.apply(m)
 	l.read = reading.NewLog(m, logWriter{s, l})
 	if m.Fork != nil {
 		l.time = m.Fork.Time // times never decrease, across the fork point too
@@ -111,10 +113,11 @@ func (l *log) configureLocked(m *fsm.Log) {
 	if m.ConfigVersion < l.version {
 		return
 	}
-	if l.wantsJournal != m.Config.Journal {
+	l.imports.apply(m)
+	if l.wantsJournal != m.Journaled() {
 		l.tended = time.Time{} // let upkeep move it at once
 	}
-	l.version, l.limits, l.wantsJournal = m.ConfigVersion, limitsOf(m.Config), m.Config.Journal
+	l.version, l.limits, l.wantsJournal = m.ConfigVersion, limitsOf(m.Config), m.Journaled()
 	l.producerExpiry = m.Config.ProducerExpiry
 }
 

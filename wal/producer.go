@@ -115,6 +115,8 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 	switch {
 	case l.deleted:
 		return nil, fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
+	case l.imports.refusal != nil:
+		return nil, l.imports.refusal
 	case r.Exclusive && r.Term < l.generation.Term():
 		return nil, termError(r.Term, l.generation)
 	case l.generation != r.Generation && !r.Exclusive && r.ID == 0 && (!l.released || r.Generation != 0):

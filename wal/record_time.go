@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/largebatch"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -79,14 +80,14 @@ func (x *timeIndexer) on(meta *metadata.Client) bool {
 func (x *timeIndexer) examine(meta *metadata.Client, batches []fragment.Batch) timestamps {
 	t := timestamps{headers: fragment.BoundAt(math.MinInt64)}
 	for _, b := range batches {
-		if b.Len() == 0 || b.Codec() == fragment.CodecKafka || !x.on(meta) {
+		if b.Len() == 0 || b.Codec() == fragment.CodecKafka || largebatch.Is(b) || !x.on(meta) {
 			return timestamps{}
 		}
 		millis, untimed, err := b.HeaderTimeMax()
 		if err != nil {
 			return timestamps{} // a search then reads the batch, and reports this
 		}
-		t = timestamps{t.headers.Join(fragment.BoundAt(millis)), t.untimed || untimed}
+		t = timestamps{t.headers.Join(fragment.BoundAt(millis)), t.untimed || untimed || b.Count() == 0}
 	}
 	return t
 }

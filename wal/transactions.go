@@ -114,7 +114,7 @@ func (m *membership) offer(ctx context.Context, s *Service, w *write) (err error
 
 // markerWrite applies a decision. An exclusive writer does not keep it out.
 func markerWrite(l *log, e txn.End, began *fragment.Micros) *write {
-	return &write{log: l, batches: []fragment.Batch{txn.MarkerInfo{}.Marker(1, false, 0)}, check: func(w *write) (v verdict) {
+	return &write{log: l, endsTxn: true, batches: []fragment.Batch{txn.MarkerInfo{}.Marker(1, false, 0)}, check: func(w *write) (v verdict) {
 		l.tickets.End(e)
 		v, w.txns = verdictAnswer, nil
 		o, open := l.txns.Find(e.Producer)

@@ -81,7 +81,7 @@ func (s *Service) targetChain(ctx context.Context, l *log) (c, next *chains.Chai
 	}
 	s.applyMetadata(l, m)
 	want := s.chains.SlotFor(m)
-	if c = l.currentChain(); c == nil || !c.Alive() || c.Slot() == want {
+	if c = l.currentChain(); c == nil || !c.Alive() || c.Slot() == want && !l.awaitsPromotion() {
 		return c, nil, nil
 	}
 	if next, err = s.chains.For(ctx, want); changed(err) {

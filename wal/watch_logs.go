@@ -72,7 +72,7 @@ func (s *Service) lookAtLog(l *log) {
 	s.noteFallback(l)
 	switch c := l.currentChain(); {
 	case c == nil || !c.Alive():
-	case c.Slot() != s.chains.SlotFor(m):
+	case c.Slot() != s.chains.SlotFor(m), l.awaitsPromotion():
 		s.relocate(l)
 	case c.Log != 0 && c.IdleFor(l.latest()) >= s.cfg.ChainIdle:
 		s.releaseIdleChain(l, c)

@@ -32,7 +32,11 @@ type write struct {
 	// stored, if set, updates what check looks at. It runs under the same lock, once the chain has the batches.
 	stored func(*write)
 	ifTail fragment.LSN
-	single [1]fragment.Batch // backs batches for a single batch, which saves an allocation
+	// imported is the stamp with which an importer's batch has arrived; nil for any other write.
+	imported  *fragment.Stamp
+	endsTxn   bool
+	committed bool              // the chain has the batches
+	single    [1]fragment.Batch // backs batches for a single batch, which saves an allocation
 
 	ack     api.Ack
 	err     error
@@ -174,7 +178,7 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 		return decidedKeyless, nil
 	}
 	w.ack, w.err = api.Ack{}, nil
-	v := w.check(w)
+	v := w.admit()
 	if v == verdictStore {
 		if err := w.admitProducer(c); err != nil {
 			v, w.err = verdictRefuse, err
@@ -209,16 +213,17 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 	l, clock := w.log, time.Now()
 	state := fragment.LogState{Log: l.id, Attachment: l.attachment, End: l.assigned, Time: l.time, Stream: w.change, Txns: w.txns}
 	for _, b := range w.batches {
-		state.Time = max(state.Time, fragment.Micros(clock.UnixMicro()))
+		state.Time = max(state.Time, w.stampTime(clock))
 		b.Stamp(fragment.Stamp{Log: l.id, Attachment: l.attachment, Epoch: c.Epoch, From: state.End, Time: state.Time})
 		state.End = b.To()
 	}
 	plain := w.batches
 	stored, err := l.encrypt(plain)
 	if err != nil {
-		unstamp(plain)
+		w.unstamp(plain)
 		return decidedAnswered, err
 	}
+	w.committed = true
 	w.batches = stored // before the chain has the write, which it may settle at once
 	w.ack = api.Ack{From: l.assigned, To: state.End, Time: state.Time}
 	if c.Journaled() {
@@ -229,8 +234,9 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 	}
 	n, err := c.Writer.AppendBounded(state, w.batches, w.times.bound(state.Time), w.ready, w.trace.waiter(c, w))
 	if err != nil {
-		unstamp(plain)
+		w.unstamp(plain)
 		w.batches, w.journal = plain, nil
+		w.committed = false
 		return decidedOver, err
 	}
 	l.assigned, l.time, l.last = state.End, state.Time, n
@@ -254,12 +260,6 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 	return decidedTaken, nil
 }
 
-func unstamp(batches []fragment.Batch) {
-	for _, b := range batches {
-		b.Unstamp()
-	}
-}
-
 // Settled implements segment.Waiter. Readers get the batches before the client gets its answer.
 func (w *write) Settled(err error) {
 	ack, m := w.ack, w.metrics
@@ -279,8 +279,8 @@ func (w *write) Settled(err error) {
 	m.inFlight.Add(-int64(w.bytes))
 	switch {
 	case err != nil:
-	case ack.Time < fragment.Micros(w.arrived.UnixMicro()):
-		m.repeats.Add(1) // stored before this request arrived, so it is a retry
+	case w.isRepeat():
+		m.repeats.Add(1)
 	default:
 		m.batches.Add(uint64(len(w.batches)))
 		m.entries.Add(uint64(w.entries))
@@ -302,7 +302,7 @@ func (l *log) obstacle(c *chains.Chain) (decided, error) {
 		return decidedBlocked, nil
 	case l.chain != c:
 		return decidedOver, nil
-	case c.Journaled() && !l.wantsJournal:
+	case c.Journaled() && !l.wantsJournal, l.imports.outdated():
 		return decidedMisplaced, nil
 	case l.entering:
 		return decidedEntering, nil

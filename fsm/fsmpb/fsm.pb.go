@@ -76,6 +76,9 @@ type Command struct {
 	//	*Command_RegisterBroker
 	//	*Command_SetBase
 	//	*Command_ForkTopic
+	//	*Command_CreateImport
+	//	*Command_OpenImport
+	//	*Command_PromoteImport
 	//	*Command_BeginSnapshot
 	//	*Command_CommitSnapshot
 	//	*Command_AbortSnapshot
@@ -513,6 +516,33 @@ func (x *Command) GetForkTopic() *ForkTopic {
 	return nil
 }
 
+func (x *Command) GetCreateImport() *CreateImport {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CreateImport); ok {
+			return x.CreateImport
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetOpenImport() *OpenImport {
+	if x != nil {
+		if x, ok := x.Command.(*Command_OpenImport); ok {
+			return x.OpenImport
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPromoteImport() *PromoteImport {
+	if x != nil {
+		if x, ok := x.Command.(*Command_PromoteImport); ok {
+			return x.PromoteImport
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetBeginSnapshot() *BeginSnapshot {
 	if x != nil {
 		if x, ok := x.Command.(*Command_BeginSnapshot); ok {
@@ -769,6 +799,19 @@ type Command_ForkTopic struct {
 	ForkTopic *ForkTopic `protobuf:"bytes,120,opt,name=fork_topic,json=forkTopic,proto3,oneof"`
 }
 
+type Command_CreateImport struct {
+	// Feature level 6: imports.
+	CreateImport *CreateImport `protobuf:"bytes,160,opt,name=create_import,json=createImport,proto3,oneof"`
+}
+
+type Command_OpenImport struct {
+	OpenImport *OpenImport `protobuf:"bytes,161,opt,name=open_import,json=openImport,proto3,oneof"`
+}
+
+type Command_PromoteImport struct {
+	PromoteImport *PromoteImport `protobuf:"bytes,162,opt,name=promote_import,json=promoteImport,proto3,oneof"`
+}
+
 type Command_BeginSnapshot struct {
 	// Feature level 6: snapshots of logs.
 	BeginSnapshot *BeginSnapshot `protobuf:"bytes,140,opt,name=begin_snapshot,json=beginSnapshot,proto3,oneof"`
@@ -889,6 +932,12 @@ func (*Command_RegisterBroker) isCommand_Command() {}
 func (*Command_SetBase) isCommand_Command() {}
 
 func (*Command_ForkTopic) isCommand_Command() {}
+
+func (*Command_CreateImport) isCommand_Command() {}
+
+func (*Command_OpenImport) isCommand_Command() {}
+
+func (*Command_PromoteImport) isCommand_Command() {}
 
 func (*Command_BeginSnapshot) isCommand_Command() {}
 
@@ -3733,6 +3782,7 @@ type AdoptLog struct {
 	Fork          *Fork           `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`
 	Ancestors     []*Ancestor     `protobuf:"bytes,66,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	Shared        []*SharedExtent `protobuf:"bytes,67,rep,name=shared,proto3" json:"shared,omitempty"`
+	Import        *Import         `protobuf:"bytes,160,opt,name=import,proto3" json:"import,omitempty"`       // feature level 6
 	Base          *Base           `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"`           // feature level 5
 	Snapshots     []*LogSnapshot  `protobuf:"bytes,140,rep,name=snapshots,proto3" json:"snapshots,omitempty"` // feature level 6
 	unknownFields protoimpl.UnknownFields
@@ -3835,6 +3885,13 @@ func (x *AdoptLog) GetAncestors() []*Ancestor {
 func (x *AdoptLog) GetShared() []*SharedExtent {
 	if x != nil {
 		return x.Shared
+	}
+	return nil
+}
+
+func (x *AdoptLog) GetImport() *Import {
+	if x != nil {
+		return x.Import
 	}
 	return nil
 }
@@ -5994,6 +6051,8 @@ type Log struct {
 	ExpiredMicros int64                  `protobuf:"varint,9,opt,name=expired_micros,json=expiredMicros,proto3" json:"expired_micros,omitempty"`
 	Creator       string                 `protobuf:"bytes,32,opt,name=creator,proto3" json:"creator,omitempty"`
 	Released      bool                   `protobuf:"varint,53,opt,name=released,proto3" json:"released,omitempty"`
+	Import        *Import                `protobuf:"bytes,160,opt,name=import,proto3" json:"import,omitempty"` // feature level 6; absent unless it was created as importing, or is a fork of such a log
+	Importer      uint64                 `protobuf:"varint,161,opt,name=importer,proto3" json:"importer,omitempty"`
 	Fork          *Fork                  `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`                                         // absent unless it is one
 	Base          *Base                  `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"`                                        // absent unless it has a cleaned part
 	RecoveredEnds []*RecoveredEnd        `protobuf:"bytes,130,rep,name=recovered_ends,json=recoveredEnds,proto3" json:"recovered_ends,omitempty"` // oldest first; feature level 6
@@ -6107,6 +6166,20 @@ func (x *Log) GetReleased() bool {
 		return x.Released
 	}
 	return false
+}
+
+func (x *Log) GetImport() *Import {
+	if x != nil {
+		return x.Import
+	}
+	return nil
+}
+
+func (x *Log) GetImporter() uint64 {
+	if x != nil {
+		return x.Importer
+	}
+	return 0
 }
 
 func (x *Log) GetFork() *Fork {
@@ -6561,12 +6634,256 @@ func (x *End) GetRecords() uint64 {
 	return 0
 }
 
+// CreateImport creates a log, or all partitions of a topic, as importing.
+type CreateImport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Create        *CreateLog             `protobuf:"bytes,1,opt,name=create,proto3" json:"create,omitempty"` // of a topic if its configuration counts partitions
+	Source        string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	First         []uint64               `protobuf:"varint,3,rep,packed,name=first,proto3" json:"first,omitempty"` // LSN, by partition
+	Hold          string                 `protobuf:"bytes,4,opt,name=hold,proto3" json:"hold,omitempty"`           // empty: none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateImport) Reset() {
+	*x = CreateImport{}
+	mi := &file_fsm_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateImport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateImport) ProtoMessage() {}
+
+func (x *CreateImport) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateImport.ProtoReflect.Descriptor instead.
+func (*CreateImport) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *CreateImport) GetCreate() *CreateLog {
+	if x != nil {
+		return x.Create
+	}
+	return nil
+}
+
+func (x *CreateImport) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *CreateImport) GetFirst() []uint64 {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *CreateImport) GetHold() string {
+	if x != nil {
+		return x.Hold
+	}
+	return ""
+}
+
+// OpenImport fences the importer of a log.
+type OpenImport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Attachment    uint64                 `protobuf:"varint,2,opt,name=attachment,proto3" json:"attachment,omitempty"`
+	Previous      uint64                 `protobuf:"varint,3,opt,name=previous,proto3" json:"previous,omitempty"`
+	Importer      uint64                 `protobuf:"varint,4,opt,name=importer,proto3" json:"importer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenImport) Reset() {
+	*x = OpenImport{}
+	mi := &file_fsm_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenImport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenImport) ProtoMessage() {}
+
+func (x *OpenImport) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenImport.ProtoReflect.Descriptor instead.
+func (*OpenImport) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *OpenImport) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *OpenImport) GetAttachment() uint64 {
+	if x != nil {
+		return x.Attachment
+	}
+	return 0
+}
+
+func (x *OpenImport) GetPrevious() uint64 {
+	if x != nil {
+		return x.Previous
+	}
+	return 0
+}
+
+func (x *OpenImport) GetImporter() uint64 {
+	if x != nil {
+		return x.Importer
+	}
+	return 0
+}
+
+// PromoteImport ends the import of a log, and of the other partitions of its topic.
+type PromoteImport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteImport) Reset() {
+	*x = PromoteImport{}
+	mi := &file_fsm_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteImport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteImport) ProtoMessage() {}
+
+func (x *PromoteImport) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteImport.ProtoReflect.Descriptor instead.
+func (*PromoteImport) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *PromoteImport) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+// Import says that a log was created to be appended to at given LSNs.
+type Import struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	First         uint64                 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"` // LSN
+	Promoted      bool                   `protobuf:"varint,3,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Import) Reset() {
+	*x = Import{}
+	mi := &file_fsm_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Import) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Import) ProtoMessage() {}
+
+func (x *Import) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Import.ProtoReflect.Descriptor instead.
+func (*Import) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *Import) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *Import) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *Import) GetPromoted() bool {
+	if x != nil {
+		return x.Promoted
+	}
+	return false
+}
+
 var File_fsm_proto protoreflect.FileDescriptor
 
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xb2\x18\n" +
+	"wpd.fsm.v1\"\xf5\x19\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -6620,7 +6937,11 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0fregister_broker\x18] \x01(\v2\x1a.wpd.fsm.v1.RegisterBrokerH\x00R\x0eregisterBroker\x120\n" +
 	"\bset_base\x18n \x01(\v2\x13.wpd.fsm.v1.SetBaseH\x00R\asetBase\x126\n" +
 	"\n" +
-	"fork_topic\x18x \x01(\v2\x15.wpd.fsm.v1.ForkTopicH\x00R\tforkTopic\x12C\n" +
+	"fork_topic\x18x \x01(\v2\x15.wpd.fsm.v1.ForkTopicH\x00R\tforkTopic\x12@\n" +
+	"\rcreate_import\x18\xa0\x01 \x01(\v2\x18.wpd.fsm.v1.CreateImportH\x00R\fcreateImport\x12:\n" +
+	"\vopen_import\x18\xa1\x01 \x01(\v2\x16.wpd.fsm.v1.OpenImportH\x00R\n" +
+	"openImport\x12C\n" +
+	"\x0epromote_import\x18\xa2\x01 \x01(\v2\x19.wpd.fsm.v1.PromoteImportH\x00R\rpromoteImport\x12C\n" +
 	"\x0ebegin_snapshot\x18\x8c\x01 \x01(\v2\x19.wpd.fsm.v1.BeginSnapshotH\x00R\rbeginSnapshot\x12F\n" +
 	"\x0fcommit_snapshot\x18\x8d\x01 \x01(\v2\x1a.wpd.fsm.v1.CommitSnapshotH\x00R\x0ecommitSnapshot\x12D\n" +
 	"\x0eabort_snapshot\x18\x8e\x01 \x01(\v2\x1a.wpd.fsm.v1.DeleteSnapshotH\x00R\rabortSnapshot\x12F\n" +
@@ -6881,7 +7202,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04kind\x18\x06 \x01(\rR\x04kind\x12\x10\n" +
 	"\x03log\x18\a \x01(\x04R\x03log\x12\x16\n" +
 	"\x06sealer\x18\b \x01(\tR\x06sealer\x12#\n" +
-	"\x04cuts\x18\t \x03(\v2\x0f.wpd.fsm.v1.CutR\x04cuts\"\xd4\x03\n" +
+	"\x04cuts\x18\t \x03(\v2\x0f.wpd.fsm.v1.CutR\x04cuts\"\x81\x04\n" +
 	"\bAdoptLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -6894,7 +7215,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\aextents\x18\a \x03(\v2\x12.wpd.fsm.v1.ExtentR\aextents\x12$\n" +
 	"\x04fork\x18A \x01(\v2\x10.wpd.fsm.v1.ForkR\x04fork\x122\n" +
 	"\tancestors\x18B \x03(\v2\x14.wpd.fsm.v1.AncestorR\tancestors\x120\n" +
-	"\x06shared\x18C \x03(\v2\x18.wpd.fsm.v1.SharedExtentR\x06shared\x12$\n" +
+	"\x06shared\x18C \x03(\v2\x18.wpd.fsm.v1.SharedExtentR\x06shared\x12+\n" +
+	"\x06import\x18\xa0\x01 \x01(\v2\x12.wpd.fsm.v1.ImportR\x06import\x12$\n" +
 	"\x04base\x18n \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\x126\n" +
 	"\tsnapshots\x18\x8c\x01 \x03(\v2\x17.wpd.fsm.v1.LogSnapshotR\tsnapshots\"\xb6\x01\n" +
 	"\fAdoptExtents\x12\x10\n" +
@@ -7066,7 +7388,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Cut\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
-	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\x87\x04\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xd1\x04\n" +
 	"\x03Log\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -7082,7 +7404,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0ecreated_micros\x18\b \x01(\x03R\rcreatedMicros\x12%\n" +
 	"\x0eexpired_micros\x18\t \x01(\x03R\rexpiredMicros\x12\x18\n" +
 	"\acreator\x18  \x01(\tR\acreator\x12\x1a\n" +
-	"\breleased\x185 \x01(\bR\breleased\x12$\n" +
+	"\breleased\x185 \x01(\bR\breleased\x12+\n" +
+	"\x06import\x18\xa0\x01 \x01(\v2\x12.wpd.fsm.v1.ImportR\x06import\x12\x1b\n" +
+	"\bimporter\x18\xa1\x01 \x01(\x04R\bimporter\x12$\n" +
 	"\x04fork\x18A \x01(\v2\x10.wpd.fsm.v1.ForkR\x04fork\x12$\n" +
 	"\x04base\x18n \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\x12@\n" +
 	"\x0erecovered_ends\x18\x82\x01 \x03(\v2\x18.wpd.fsm.v1.RecoveredEndR\rrecoveredEnds\x12\x1e\n" +
@@ -7120,7 +7444,26 @@ const file_fsm_proto_rawDesc = "" +
 	"\x05first\x18\x04 \x01(\x04R\x05first\x12\x10\n" +
 	"\x03end\x18\x05 \x01(\x04R\x03end\"\x1f\n" +
 	"\x03End\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x04R\arecordsB!Z\x1fgithub.com/wpd-io/wpd/fsm/fsmpbb\x06proto3"
+	"\arecords\x18\x01 \x01(\x04R\arecords\"\x7f\n" +
+	"\fCreateImport\x12-\n" +
+	"\x06create\x18\x01 \x01(\v2\x15.wpd.fsm.v1.CreateLogR\x06create\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\tR\x06source\x12\x14\n" +
+	"\x05first\x18\x03 \x03(\x04R\x05first\x12\x12\n" +
+	"\x04hold\x18\x04 \x01(\tR\x04hold\"v\n" +
+	"\n" +
+	"OpenImport\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1e\n" +
+	"\n" +
+	"attachment\x18\x02 \x01(\x04R\n" +
+	"attachment\x12\x1a\n" +
+	"\bprevious\x18\x03 \x01(\x04R\bprevious\x12\x1a\n" +
+	"\bimporter\x18\x04 \x01(\x04R\bimporter\"!\n" +
+	"\rPromoteImport\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\"R\n" +
+	"\x06Import\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x14\n" +
+	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x1a\n" +
+	"\bpromoted\x18\x03 \x01(\bR\bpromotedB!Z\x1fgithub.com/wpd-io/wpd/fsm/fsmpbb\x06proto3"
 
 var (
 	file_fsm_proto_rawDescOnce sync.Once
@@ -7134,7 +7477,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -7212,6 +7555,10 @@ var file_fsm_proto_goTypes = []any{
 	(*Hold)(nil),              // 73: wpd.fsm.v1.Hold
 	(*Extent)(nil),            // 74: wpd.fsm.v1.Extent
 	(*End)(nil),               // 75: wpd.fsm.v1.End
+	(*CreateImport)(nil),      // 76: wpd.fsm.v1.CreateImport
+	(*OpenImport)(nil),        // 77: wpd.fsm.v1.OpenImport
+	(*PromoteImport)(nil),     // 78: wpd.fsm.v1.PromoteImport
+	(*Import)(nil),            // 79: wpd.fsm.v1.Import
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,   // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -7257,76 +7604,82 @@ var file_fsm_proto_depIdxs = []int32{
 	22,  // 40: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
 	15,  // 41: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
 	25,  // 42: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
-	17,  // 43: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
-	18,  // 44: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
-	19,  // 45: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
-	19,  // 46: wpd.fsm.v1.Command.delete_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
-	33,  // 47: wpd.fsm.v1.Command.set_trash_window:type_name -> wpd.fsm.v1.SetTrashWindow
-	34,  // 48: wpd.fsm.v1.Command.restore_trash:type_name -> wpd.fsm.v1.RestoreTrash
-	35,  // 49: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
-	51,  // 50: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
-	11,  // 51: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 52: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 53: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	20,  // 54: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
-	13,  // 55: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
-	14,  // 56: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
-	16,  // 57: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	12,  // 58: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
-	32,  // 59: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 60: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	23,  // 61: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	23,  // 62: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
-	24,  // 63: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
-	32,  // 64: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 65: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	32,  // 66: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	32,  // 67: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	24,  // 68: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
-	67,  // 69: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12,  // 70: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	74,  // 71: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	70,  // 72: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	71,  // 73: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	72,  // 74: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	14,  // 75: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	16,  // 76: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
-	74,  // 77: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	44,  // 78: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	45,  // 79: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11,  // 80: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	52,  // 81: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
-	59,  // 82: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	62,  // 83: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	64,  // 84: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	65,  // 85: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	67,  // 86: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	68,  // 87: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	74,  // 88: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	75,  // 89: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	73,  // 90: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	59,  // 91: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	71,  // 92: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	72,  // 93: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	61,  // 94: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	61,  // 95: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
-	16,  // 96: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	36,  // 97: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
-	63,  // 98: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	52,  // 99: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
-	11,  // 100: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	66,  // 101: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	45,  // 102: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11,  // 103: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12,  // 104: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	70,  // 105: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14,  // 106: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	69,  // 107: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	108, // [108:108] is the sub-list for method output_type
-	108, // [108:108] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	76,  // 43: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
+	77,  // 44: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
+	78,  // 45: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
+	17,  // 46: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
+	18,  // 47: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
+	19,  // 48: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
+	19,  // 49: wpd.fsm.v1.Command.delete_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
+	33,  // 50: wpd.fsm.v1.Command.set_trash_window:type_name -> wpd.fsm.v1.SetTrashWindow
+	34,  // 51: wpd.fsm.v1.Command.restore_trash:type_name -> wpd.fsm.v1.RestoreTrash
+	35,  // 52: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
+	51,  // 53: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
+	11,  // 54: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 55: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 56: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	20,  // 57: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	13,  // 58: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
+	14,  // 59: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
+	16,  // 60: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	12,  // 61: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	32,  // 62: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 63: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	23,  // 64: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	23,  // 65: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
+	24,  // 66: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
+	32,  // 67: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 68: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	32,  // 69: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	32,  // 70: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	24,  // 71: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
+	67,  // 72: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12,  // 73: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	74,  // 74: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	70,  // 75: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	71,  // 76: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	72,  // 77: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	79,  // 78: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
+	14,  // 79: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
+	16,  // 80: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
+	74,  // 81: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	44,  // 82: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	45,  // 83: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11,  // 84: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	52,  // 85: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
+	59,  // 86: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	62,  // 87: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	64,  // 88: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	65,  // 89: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	67,  // 90: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	68,  // 91: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	74,  // 92: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	75,  // 93: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	73,  // 94: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	59,  // 95: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	71,  // 96: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	72,  // 97: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	61,  // 98: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	61,  // 99: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	16,  // 100: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	36,  // 101: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
+	63,  // 102: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	52,  // 103: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
+	11,  // 104: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	66,  // 105: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	45,  // 106: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11,  // 107: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12,  // 108: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	79,  // 109: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	70,  // 110: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	14,  // 111: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	69,  // 112: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	23,  // 113: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
+	114, // [114:114] is the sub-list for method output_type
+	114, // [114:114] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -7378,6 +7731,9 @@ func file_fsm_proto_init() {
 		(*Command_RegisterBroker)(nil),
 		(*Command_SetBase)(nil),
 		(*Command_ForkTopic)(nil),
+		(*Command_CreateImport)(nil),
+		(*Command_OpenImport)(nil),
+		(*Command_PromoteImport)(nil),
 		(*Command_BeginSnapshot)(nil),
 		(*Command_CommitSnapshot)(nil),
 		(*Command_AbortSnapshot)(nil),
@@ -7411,7 +7767,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   76,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -67,6 +67,10 @@ var rules = map[string]rule{
 	"wpd.log.v1.ForkService/ForkLog":        onLog(Create, "name"), // the handler checks Read on the source
 	"wpd.log.v1.TopicForkService/ForkTopic": onLog(Create, "name"), // likewise, and the groups
 
+	"wpd.log.v1.ImportService/CreateImport":  onLog(Create, "name"), // the handlers check Append too
+	"wpd.log.v1.ImportService/OpenImport":    onLog(Create, "log_id"),
+	"wpd.log.v1.ImportService/PromoteImport": onLog(Create, "log_id"),
+
 	"wpd.log.v1.GroupService/ListGroups":  inHandler,
 	"wpd.log.v1.GroupService/GetGroup":    inHandler,
 	"wpd.log.v1.GroupService/ResetGroup":  inHandler,

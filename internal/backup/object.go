@@ -150,7 +150,7 @@ func (p *pass) keep(ctx context.Context, l loaded) error {
 	if rows == nil && l.directory != nil {
 		for _, s := range l.directory.Slices {
 			rows = append(rows, row{s.Log, s.Attachment, fragment.Row{
-				Offset: s.Offset, Length: s.Length, First: s.First, Count: uint64(s.Count), TimeMin: s.TimeMin, TimeMax: s.TimeMax,
+				Offset: s.Offset, Length: s.Length, First: s.First, Count: uint64(s.End() - s.First), TimeMin: s.TimeMin, TimeMax: s.TimeMax,
 			}})
 		}
 	}

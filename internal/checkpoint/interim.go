@@ -73,7 +73,7 @@ func Urgent(s *fsm.State, c *fsmpb.Command) bool {
 	switch c := c.GetCommand().(type) {
 	case *fsmpb.Command_ConfigureLog, *fsmpb.Command_ConfigureTopic, *fsmpb.Command_ForkLog, *fsmpb.Command_ForkTopic:
 		return true
-	case *fsmpb.Command_CommitSnapshot, *fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash:
+	case *fsmpb.Command_CommitSnapshot, *fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash, *fsmpb.Command_CreateImport:
 		return true
 	case *fsmpb.Command_Trim: // attach records tell of the trim, but not of the trash
 		return c.Trim.GetKeep() != nil

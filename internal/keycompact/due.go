@@ -63,6 +63,7 @@ type visit struct {
 	now   fragment.Micros
 	stats Stats
 	old   *base.Directory // of log.Base
+	start fragment.LSN    // the uncleaned part has no entry before it, so those LSNs take no memory
 
 	// The background waits until there are so many bytes to clean, or they are so old.
 	enoughBytes uint64

@@ -39,8 +39,11 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 			return err
 		}
 	}
+	if v.start, err = v.entriesStart(ctx, end); err != nil {
+		return err
+	}
 	kept := v.base().Entries
-	if most := v.log.First + fragment.LSN(max(2*uint64(v.cfg.MemoryBytes), kept)); most < end {
+	if most := v.start + fragment.LSN(max(2*uint64(v.cfg.MemoryBytes), kept)); most < end {
 		last, err := v.entriesEnd(ctx, most)
 		if err != nil {
 			return err
@@ -49,7 +52,7 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 			end = last
 		}
 	}
-	entries := kept + uint64(end-v.log.First)
+	entries := kept + uint64(end-v.start)
 	slots := min(2*entries+slotsMin, max(uint64(v.cfg.MemoryBytes)*3/4/slotBytes, slotsMin))
 	bufferBytes := min(8*(v.baseBytes+v.dirty.bytes), bufferBytesMax)
 	bitmapBytes := entries / 8
@@ -59,8 +62,11 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 	}
 	defer v.memory.Release(memory)
 
+	var scanned uint64
 	replaced, err := findReplaced(ctx, entries, slots, v.cfg.Scratch, func(f func(uint64, []byte) error) error {
+		scanned = 0
 		return v.scan(ctx, end, nil, func(e *entry) error {
+			scanned++
 			if key, ok := e.Key(); ok {
 				return f(e.n, key)
 			}
@@ -87,6 +93,9 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 			return errChanged
 		}
 		return errors.Join(err, failed)
+	}
+	if v.log.Import != nil { // the LSNs that it skipped were never entries of this log
+		entries = scanned
 	}
 	v.stats.Logs = 1
 	v.stats.Removed += entries - v.base().Entries
@@ -233,6 +242,7 @@ func (v *visit) scan(ctx context.Context, end fragment.LSN, skip bitmap, f func(
 // numbering gives the entries of a run's input numbers that no trim changes.
 type numbering struct {
 	log    *fsm.Log
+	start  fragment.LSN // see visit.start
 	blocks []base.Block // of the old base, that are still to come
 	before uint64       // the entries before them
 }
@@ -246,7 +256,7 @@ func (x *numbering) first(c api.Chunk) (uint64, error) {
 	}
 	switch {
 	case c.From >= x.log.First:
-		return x.before + uint64(c.From-x.log.First), nil
+		return x.before + uint64(c.From-x.start), nil // it may wrap, and does so again at the first entry
 	case last.To != c.To || uint64(last.Entries) < c.Count():
 		return 0, errChanged
 	}
@@ -254,7 +264,7 @@ func (x *numbering) first(c api.Chunk) (uint64, error) {
 }
 
 func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitmap, f func(*entry) error) error {
-	numbers := numbering{log: v.log, blocks: v.old.Blocks}
+	numbers := numbering{log: v.log, start: v.start, blocks: v.old.Blocks}
 	request := v.request(from, end)
 	request.Memory = &readmem.Options{BorrowChunks: true}
 	stream, err := v.cfg.Logs.Read(ctx, request)
@@ -285,7 +295,8 @@ func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitma
 				n = uint64(e.batch.To() - e.batch.From())
 			}
 			withinChunk := e.batch.From() >= chunk.From && e.batch.To() <= chunk.To
-			if withinChunk && skip.hasAll(e.n, n) {
+			numbered := !uncleaned || chunk.From >= v.start
+			if withinChunk && numbered && skip.hasAll(e.n, n) {
 				e.n += n
 				continue
 			}

@@ -98,6 +98,9 @@ type Topic struct {
 	Created    time.Time
 	// Origin is the topic or the single log that it was forked from; zero unless it is a fork.
 	Origin fragment.Ancestor
+	// Importing and ImportSource are those of api.LogInfo.
+	Importing    bool
+	ImportSource string
 }
 
 // Partition is the log of one partition. The offset of a record is its LSN - 1.

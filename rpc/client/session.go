@@ -222,7 +222,7 @@ func (s *session) result(r *logv1.AppendResult) error {
 	ack := api.Ack{From: fragment.LSN(r.GetFromLsn()), To: fragment.LSN(r.GetToLsn()), Time: fragment.Micros(r.GetTimeMicros())}
 	ack.Durability, ack.Incarnation = api.Durability(r.GetDurability()), r.GetIncarnation()
 	err := rpc.FromError(r.GetError())
-	if n := b.Batch.Count(); err == nil && (ack.From == 0 || ack.To != ack.From+fragment.LSN(n) || ack.To < ack.From) {
+	if n := b.Batch.To() - b.Batch.From(); err == nil && (ack.From == 0 || ack.To != ack.From+n || ack.To < ack.From) {
 		return protocolErrorf("LSNs [%d, %d) for %d entries", ack.From, ack.To, n)
 	}
 	if s.debug {

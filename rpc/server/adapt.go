@@ -20,6 +20,7 @@ type adaptedLogs struct {
 	eraser     api.Eraser          // may be nil
 	deleter    api.ProducerDeleter // may be nil
 	recoveries recoveries          // may be nil
+	imports    importingLogs       // may be nil
 	noWriters  bool
 }
 
@@ -39,6 +40,7 @@ func adapt(l Logs) *adaptedLogs {
 	a.eraser, _ = l.(api.Eraser)
 	a.deleter, _ = l.(api.ProducerDeleter)
 	a.recoveries, _ = l.(recoveries)
+	a.imports, _ = l.(importingLogs)
 	return a
 }
 

@@ -180,7 +180,7 @@ func (r *receiver) admit(b *incoming) (err error) {
 	if b.limits, err = r.a.s.logs.Limits(b.id.log); err != nil {
 		return err
 	}
-	if most := b.limits.BatchBytesMax(); b.bytes > most {
+	if most := r.a.s.batchBytesMax(b); b.bytes > most {
 		return &api.LimitError{What: "batch bytes", Limit: uint64(most), Value: uint64(b.bytes)}
 	}
 	if caller.HasQuota() {
@@ -239,7 +239,7 @@ func (r *receiver) release(b *incoming) {
 // complete checks a batch and hands it to the service.
 func (r *receiver) complete(b *incoming) {
 	a := r.a
-	batch, err := b.intake.Open(b.data, b.limits)
+	batch, err := r.open(b)
 	if err != nil {
 		a.answer(b.id, api.Ack{}, refusal(err), false)
 		return

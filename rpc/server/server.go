@@ -89,7 +89,7 @@ func New(c Config) (*Server, error) {
 		clients:        callQuota{calls: pool{most: l.Calls}, waiting: pool{most: l.WaitingCalls}, backlog: newBacklog(l.ReceiveBytes)},
 		peers:          callQuota{calls: pool{most: l.PeerCalls}, waiting: pool{most: l.PeerCalls}, backlog: newBacklog(l.ReceiveBytes)},
 		receiveWhole:   semaphore.NewWeighted(l.ReceiveBytes / 4),
-		receiveParts:   semaphore.NewWeighted(l.ReceiveBytes - l.ReceiveBytes/4),
+		receiveParts:   semaphore.NewWeighted(receivePartsBytes(l)),
 		penalized:      semaphore.NewWeighted(penalizedBatches),
 		discarding:     semaphore.NewWeighted(1),
 		pendingLimit:   newCallLimiter(l.CrowdRate),
@@ -127,6 +127,9 @@ func New(c Config) (*Server, error) {
 	}
 	if snapshots, ok := c.Logs.(api.Snapshots); ok {
 		logv1.RegisterSnapshotServiceServer(r, &snapshotService{logs: snapshots})
+	}
+	if s.logs.imports != nil {
+		logv1.RegisterImportServiceServer(r, &importService{s: s, imports: s.logs.imports.Imports()})
 	}
 	if s.logs.Forks != nil {
 		logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs, sources: s.logs})

@@ -50,6 +50,7 @@ func topicTo(ctx context.Context, t *topics.Topic) *logv1.Topic {
 	m := &logv1.Topic{
 		Name: t.Log, KafkaName: t.Name, Id: uint64(t.Partitions[0].Log), Partitions: uint32(len(t.Partitions)),
 		Config: rpc.ConfigTo(t.Config.LogConfig), ConfigVersion: t.Version, CreatedMicros: t.Created.UnixMicro(),
+		Importing: t.Importing, ImportSource: t.ImportSource,
 	}
 	if t.Origin.Log != 0 {
 		m.ForkOf = &logv1.TopicOrigin{Id: uint64(t.Origin.Log)}

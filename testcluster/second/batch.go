@@ -45,7 +45,7 @@ func (s *Slice) batches(b []byte, epoch uint64, keys Keys) {
 		batch := b[at:]
 		length, header := u32(batch[8:]), u16(batch[12:])
 		batch = batch[:length]
-		must(string(batch[:4]) == "WPDb" && (batch[4] == 1 || batch[4] == 2 && batch[5] == 3) && batch[6] == 0 && u16(batch[14:]) == 0, "batch")
+		must(string(batch[:4]) == "WPDb" && (batch[4] == 1 || batch[4] == 2 && batch[5] == 3 || batch[4] == 3) && batch[6] == 0 && u16(batch[14:]) == 0, "batch")
 		checksums(batch, header, s.Log)
 		must(u64(batch[24:]) == next && u64(batch[40:]) == epoch && u64(batch[48:]) == s.Attachment, "a batch of another place")
 		if len(points) > 0 && points[0] == (Point{next, at}) {
@@ -59,7 +59,7 @@ func (s *Slice) batches(b []byte, epoch uint64, keys Keys) {
 		x.open(batch, int(header), s.Log, keys)
 		x.join(batch[7])
 		s.Batches = append(s.Batches, x)
-		next += uint64(x.Count)
+		next += span(batch)
 		at += uint64(length)
 	}
 	must(next == s.First+s.Count && sum == s.Sum && len(points) == 0, "slice")
@@ -71,12 +71,16 @@ func (b *Batch) open(batch []byte, header int, log uint64, keys Keys) {
 	if kafka {
 		most = min(min(u32(batch[60:]), 64<<20)/7, 64*uint32(len(batch)))
 	}
-	must(b.Count >= 1 && b.Count <= most, "%d entries", b.Count)
+	isSparse := batch[4] == 3
+	must(isSparse || b.Count >= 1 && b.Count <= most, "%d entries", b.Count)
 	more, entries := batch[104:header], batch[header:]
 	if encrypted(batch[:header]) {
 		var key []byte
 		if keys != nil {
 			key = keys([16]byte(batch[106:]))
+		}
+		if key == nil && uint64(b.Count) < span(batch) {
+			return // the LSNs of its entries are encrypted too
 		}
 		if key == nil {
 			for i := range uint64(b.Count) {
@@ -87,6 +91,10 @@ func (b *Batch) open(batch []byte, header int, log uint64, keys Keys) {
 		more, entries = decrypt(batch, log, keyVersion(batch, key))
 	}
 	extensions(more)
+	if isSparse {
+		b.sparseEntries(batch[:104], entries)
+		return
+	}
 	if kafka {
 		b.records(batch[:104], entries)
 		return

@@ -41,6 +41,7 @@ type (
 		Topic                       Topic
 		Key                         [16]byte // its id; zero: the log is not encrypted
 		Cleaning                    Cleaning
+		Import                      Import
 	}
 )
 
@@ -97,6 +98,8 @@ func (o *Object) directory(b []byte) {
 			o.Root = s.root()
 		case 0x94:
 			o.deleted(s)
+		case 0x95:
+			o.imports(s)
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

@@ -43,12 +43,7 @@ func (b *bucket) share(l *Log, f *Fork) {
 		l.reach(x.First, x.Epoch)
 		if s := b.stays[x.Attachment]; s != nil {
 			must(s.log == x.Log && s.epoch == x.Epoch, "attachment %d is not where fork %d says", x.Attachment, l.ID)
-			for _, e := range s.entries {
-				if e.LSN < x.End {
-					l.reach(e.LSN, x.Epoch)
-					l.Entries, l.Next = append(l.Entries, e), e.LSN+1
-				}
-			}
+			l.add(s.before(x.End))
 		}
 		l.reach(x.End, x.Epoch)
 	}

@@ -51,6 +51,22 @@ func (s *stay) add(x Slice) {
 	s.next = x.First + x.Count
 }
 
+// before returns the part of a stay that a fork shares.
+func (s *stay) before(end uint64) *stay {
+	part := &stay{epoch: s.epoch, first: min(s.first, end), next: min(s.next, end)}
+	for _, e := range s.entries {
+		if e.LSN < end {
+			part.entries = append(part.entries, e)
+		}
+	}
+	for _, r := range s.lost {
+		if r.From < end {
+			part.lost = append(part.lost, Range{r.From, min(r.To, end)})
+		}
+	}
+	return part
+}
+
 // logs puts the stays of each log together: first the extents that the checkpoint names, then
 // later attachments, which ascend. An extent ends where the next begins.
 func (b *bucket) logs() (logs []*Log) {

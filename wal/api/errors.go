@@ -88,6 +88,9 @@ func (e *FencedError) Error() string {
 	if e.What == "cursor epoch" {
 		return fmt.Sprintf("fenced: the cursor is at epoch %d, not %d: it has a newer reader, or was set", e.Want, e.Have)
 	}
+	if e.What == "importer" {
+		return "fenced: another importer has opened the log"
+	}
 	if e.What == "term" && e.Have == 0 {
 		return fmt.Sprintf("fenced: the log is at term %d, and an exclusive writer must give that term or a higher one", e.Want)
 	}

@@ -16,8 +16,8 @@ import (
 // A read ends there.
 func (l *Log) Stable() fragment.LSN { return max(l.txns.Stable(l.End), l.uncleaned()) }
 
-// Transactional reports whether the log may have LSNs that a read skips because of transactions.
-func (l *Log) Transactional() bool { return l.txns != nil || l.Fork != nil }
+// Transactional reports whether the log may have LSNs that a read skips because of transactions or an import.
+func (l *Log) Transactional() bool { return l.txns != nil || l.Fork != nil || l.Import != nil }
 
 // advanceState is advanceLog for a state, whose transactions it keeps.
 func (g *ledger) advanceState(s fragment.LogState, n uint64) {

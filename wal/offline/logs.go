@@ -31,7 +31,8 @@ type Log struct {
 	// Base is nil unless the log has a cleaned part, from First on. Cleanings since the checkpoint do not count.
 	Base       *fragment.Base
 	Compaction fragment.Compaction
-	places     []*place // of the extents
+	Import     *fragment.Import // nil unless an import created the log, or the source of this fork
+	places     []*place         // of the extents
 	shared     []sharedPlace
 	txns       *fragment.TxnState
 }
@@ -101,6 +102,7 @@ func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
 		l.First = m.Start()
 		l.Key = m.Config.Key
 		l.Compaction = m.Config.Compaction
+		l.Import = m.Import
 	}
 	l.Fork, l.Base = forkOf(l.Metadata, places)
 	end := l.Fork.Start()
@@ -111,6 +113,7 @@ func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
 			l.Generation = a.Generation
 			l.First = max(l.First, a.Trim)
 			l.Key = cmp.Or(l.Key, a.Key)
+			l.Import = a.Import
 			l.Compaction = cmp.Or(a.Cleaning, &fragment.Cleaning{}).Settings
 		}
 		l.txns = l.txns.Merge(p.txns)

@@ -247,6 +247,8 @@ func (r *reading) stored(key string, b fragment.Batch) {
 	}
 	if lsn, err := r.batch(plain); err != nil {
 		r.lose(lsn, b.To(), key, err)
+	} else if !r.over() {
+		r.next = min(b.To(), r.to) // a sparse batch may end with LSNs that have no entry
 	}
 }
 

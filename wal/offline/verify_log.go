@@ -54,8 +54,8 @@ func (c *logCheck) next(b fragment.Batch) (wrong []string) {
 		c.skip()
 	}
 	c.end = b.To()
-	if c.timeAt == c.losses && b.Time() < c.time {
-		wrong = append(wrong, fmt.Sprintf("was appended %d µs before the batch that precedes it", c.time-b.Time()))
+	if c.timeAt == c.losses && b.FirstTime() < c.time {
+		wrong = append(wrong, fmt.Sprintf("was appended %d µs before the batch that precedes it", c.time-b.FirstTime()))
 	}
 	c.time, c.timeAt = max(c.time, b.Time()), c.losses
 	id := b.Producer()

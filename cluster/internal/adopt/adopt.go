@@ -128,7 +128,7 @@ func (a *adoption) steps(ctx context.Context) []func() error {
 	}
 	setBack := func() error { return a.setBack(ctx) }
 	return []func() error{
-		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.findSnapshotLogs, a.logs, a.topics,
+		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.findSnapshotLogs, a.logs, a.topics, a.imports,
 		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.pause, a.Check, losses, setBack,
 		func() error { return a.pauseRetention(ctx) },
 	}
@@ -235,6 +235,9 @@ func (a *adoption) begin() error {
 		}
 		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && isSnapshotData(s.Attached.Name) }) {
 			level = max(level, fsm.LevelSnapshots)
+		}
+		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && s.Attached.Import != nil }) {
+			level = max(level, fsm.LevelImports)
 		}
 		if c.Kafka {
 			level = max(level, fsm.LevelTopics)

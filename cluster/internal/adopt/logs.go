@@ -75,7 +75,7 @@ func (a *adoption) log(id fragment.LogID, stays []offline.FoundStay) error {
 	}
 	last, _ := known.Last()
 	since := slices.DeleteFunc(slices.Clone(stays), func(s offline.FoundStay) bool { return s.Attachment <= last.Attachment })
-	next := fsm.Log{ID: id, First: found.First, Generation: fencedGeneration(max(found.Generation, known.Generation)), Extents: extentsOf(since, cmp.Or(last, fsm.Extent{First: known.Fork.Start()}))}
+	next := fsm.Log{ID: id, First: found.First, Generation: fencedGeneration(max(found.Generation, known.Generation)), Extents: extentsOf(since, cmp.Or(last, fsm.Extent{First: known.Origin()}))}
 	if err := a.do(fsm.NewAdoptExtents(next, last.Attachment, a.wasEmpty(last, since))); err != nil {
 		return a.rebuild(known, found, stays)
 	}
@@ -115,7 +115,7 @@ func (a *adoption) dropUncommitted(l *fsm.Log) error {
 	}
 	next := *l
 	if next.Extents = l.Extents[:i]; i == 0 {
-		next.First, next.Generation = min(l.First, l.Fork.Start()), 0 // as for a log that was never attached
+		next.First, next.Generation = min(l.First, l.Origin()), 0 // as for a log that was never attached
 		if next.First < l.First {
 			next.Base = nil
 		}
@@ -190,6 +190,7 @@ func describeLog(id fragment.LogID, stays []offline.FoundStay) foundLog {
 				f.Fork = at.Fork
 				f.Base = cleaning.Base
 			}
+			f.Import = at.Import
 			f.Config.Attributes = at.Attributes
 			f.Config.Topic = *cmp.Or(at.Topic, &fragment.Topic{})
 			if at.EntryBytesMax > 0 {

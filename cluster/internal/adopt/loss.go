@@ -204,7 +204,7 @@ func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v s
 			}
 			switch {
 			case to <= from:
-			case row.Count >= skippedLSNs && x.End == 0:
+			case row.Lost && row.Count >= skippedLSNs && x.End == 0:
 				a.report.lose(l, from, 0)
 			case row.Lost || !there.has(row.Object()):
 				a.report.lose(l, from, to)

@@ -88,7 +88,7 @@ func (s *sealedLogs) expired(ctx context.Context, l *fsm.Log, now fragment.Micro
 }
 
 func (s *sealedLogs) hasEntryBefore(ctx context.Context, l *fsm.Log, cutoff fragment.Micros) (bool, error) {
-	if l.Fork == nil && l.Created >= cutoff {
+	if l.Fork == nil && l.Import == nil && l.Created >= cutoff {
 		return false, nil
 	}
 	if l.Base != nil { // the times of its entries may be encrypted

@@ -84,7 +84,11 @@ func (a *adoption) topic(name string, logs []*fsm.Log) error {
 	}
 	config.Attributes = ""
 	if _, ok := a.Partition(name, 0); !ok {
-		if err := a.do(fsm.NewAdoptLog(fsm.Log{ID: id, Name: fsm.PartitionName(name, 0), Config: config, First: 1, Created: model.Created})); err != nil {
+		missing := fsm.Log{ID: id, Name: fsm.PartitionName(name, 0), Config: config, First: 1, Created: model.Created}
+		if model.Import != nil {
+			missing.Import = &fragment.Import{Source: model.Import.Source, First: 1, Promoted: model.Import.Promoted}
+		}
+		if err := a.do(fsm.NewAdoptLog(missing)); err != nil {
 			return err
 		}
 	}

@@ -103,6 +103,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 		fmt.Fprintln(w, "garbage collection is paused, as it was in these metadata: wpd gc resume lets it go on")
 	}
 	printExpired(w, ink, r)
+	printImporting(w, ink, r)
 	if r.TokensSuspended > 0 {
 		fmt.Fprintf(w, "%s suspended, because these metadata may lack a revocation: with the root token, run wpd token list, then wpd token resume NAME\n", output.Plural(r.TokensSuspended, "token"))
 	}
@@ -220,6 +221,15 @@ func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	}
 	if r.RetentionPaused > 0 {
 		fmt.Fprintln(w, "retention is "+notice.RetentionPausedText(r.RetentionPaused))
+	}
+}
+
+func printImporting(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+	for _, name := range r.Importing[:min(len(r.Importing), recoverLogsShown)] {
+		fmt.Fprintf(w, "%s%s may be incomplete: run its import again, or keep it as it is with wpd log promote\n", ink.Red("importing: "), name)
+	}
+	if left := len(r.Importing) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more import"))
 	}
 }
 

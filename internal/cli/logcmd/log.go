@@ -34,7 +34,7 @@ tail is the LSN of the next entry.`,
 	}
 	cmd.AddCommand(newLogCreateCommand(), newLogForkCommand(), newLogListCommand(), newLogShowCommand(), newLogSetCommand(),
 		newLogTrimCommand(), newLogHoldCommand(), newLogReleaseCommand(), newLogDeleteCommand(), newLogProducersCommand(),
-		newLogDeleteProducerCommand(), newLogSnapshotCommand())
+		newLogDeleteProducerCommand(), newLogPromoteCommand(), newLogSnapshotCommand())
 	return cmd
 }
 

@@ -150,11 +150,15 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 	if info.Writer != "" {
 		writer = fmt.Sprintf("%s, chain epoch %d", info.Writer, uint64(info.Epoch))
 	}
+	entries := output.Count(jsonlines.EntryCount(info))
+	if info.ImportSource != "" && info.Tail > max(info.First, info.Cleaning.To) {
+		entries = "at most " + entries // an import may have skipped LSNs
+	}
 	fields := [][2]string{
 		{"name", ink.Bold(info.Name)},
 		{"id", strconv.FormatUint(uint64(info.ID), 10)},
 		{"LSNs", fmt.Sprintf("[%s, %s)", lsnText(info.First), lsnText(info.Tail))},
-		{"entries", output.Count(jsonlines.EntryCount(info))},
+		{"entries", entries},
 		{"bytes", bytes},
 		{"entry limit", limit},
 		{"writer", writer},
@@ -165,7 +169,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"created", output.Moment(info.Created)},
 		{"last append", output.Moment(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), producerFields(info), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, logconfig.ImportFields(info.Importing, info.ImportSource), streamFields(info), forkFields(info.Fork), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), producerFields(info), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string

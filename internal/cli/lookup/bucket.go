@@ -20,6 +20,9 @@ func InfoInBucket(l *offline.Log) wpd.LogInfo {
 	if f := l.Fork; f != nil {
 		info.Fork = wpd.ForkInfo{Source: f.Ancestors[0].Name, SourceID: f.Ancestors[0].Log, At: f.At}
 	}
+	if l.Import != nil {
+		info.Importing, info.ImportSource = l.Import.Active(), l.Import.Source
+	}
 	if m := l.Metadata; m != nil {
 		info.ConfigVersion, info.Created, info.Expired = m.ConfigVersion, momentOf(m.Created), momentOf(m.Expired)
 		info.Config = wpd.LogConfig{

@@ -33,7 +33,7 @@ func (c deletionCheck) missed(info wpd.LogInfo) bool {
 // missedSince reports whether a read of the bucket that resumes at a time may lack a deletion. c.from
 // follows the last entry before that time. A node decides the same with base.Base.ResumeAt.
 func (c deletionCheck) missedSince(t time.Time, info wpd.LogInfo) bool {
-	fromStart := c.hasFirst || !t.After(info.Created) && info.Fork.At == 0
+	fromStart := c.hasFirst || !t.After(info.Created) && info.Fork.At == 0 && info.ImportSource == ""
 	holdsNothing := fromStart && info.First <= 1
 	return !holdsNothing && !t.After(info.Cleaning.Time) && max(c.from, 2) <= info.Cleaning.DroppedTombstone
 }

@@ -36,6 +36,9 @@ type topicJSON struct {
 
 	Compaction *jsonlines.Compaction `json:"compaction,omitempty"`
 	ForkOf     *originJSON           `json:"fork_of,omitempty"`
+
+	Importing    bool   `json:"importing,omitzero"`
+	ImportSource string `json:"import_source,omitzero"`
 }
 
 // originJSON is the topic or the single log that a topic was forked from.
@@ -63,6 +66,7 @@ type partitionJSON struct {
 func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
 	j := topicJSON{Name: t.GetKafkaName(), ID: t.GetId(), Partitions: t.GetPartitions(), Created: time.UnixMicro(t.GetCreatedMicros()).UTC(), Settings: logconfig.SettingsOf(t)}
 	j.Compaction = jsonlines.CompactionOf(rpc.ConfigFrom(t.GetConfig()).Compaction)
+	j.Importing, j.ImportSource = t.GetImporting(), t.GetImportSource()
 	for i, p := range partitions {
 		info := rpc.LogFrom(&logv1.Log{Config: t.GetConfig(), FirstLsn: p.GetFirstLsn(), TailLsn: p.GetTailLsn(), Cleaning: p.GetCleaning()})
 		j.Logs = append(j.Logs, partitionJSON{
@@ -192,7 +196,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		{"durability", config.Durability.String()},
 		{"encrypted", map[bool]string{false: "no", true: "yes"}[config.Encrypt]},
 		{"cleanup policy", policy},
-	}, logconfig.CompactionFields(all), logconfig.RetentionFields(all), holdFields(t.Logs))
+	}, logconfig.ImportFields(t.Importing, t.ImportSource), logconfig.CompactionFields(all), logconfig.RetentionFields(all), holdFields(t.Logs))
 	columns := []output.Column{
 		{Title: "partition"}, {Title: "log", Left: true}, {Title: "first"}, {Title: "end"}, {Title: "bytes"}, {Title: "writer", Left: true},
 	}

@@ -86,6 +86,7 @@ func (c *console) topicRow(ctx context.Context, first *fsm.Log) foundLog {
 		sum.Config = l.Config
 		sum.Tail += fragment.LSN(jsonlines.EntryCount(l))
 		sum.Bytes += l.Bytes
+		sum.Importing = sum.Importing || l.Importing
 		sum.Holds = append(l.Holds, sum.Holds...)
 		sum.Holds = sum.Holds[:min(1, len(sum.Holds))]
 		if l.ID == first.ID {

@@ -43,6 +43,9 @@ type Log struct {
 	Fork       Fork `json:"fork,omitzero"`
 	Partitions int  `json:"partitions,omitzero"` // of its topic, if that has several
 
+	Importing    bool   `json:"importing,omitzero"`     // it may be incomplete, and takes only its importer's entries
+	ImportSource string `json:"import_source,omitzero"` // also after the import has ended
+
 	CleanupPolicy string `json:"cleanup_policy,omitzero"` // of its topic, if that is set
 
 	LastAppend  time.Time `json:"last_append,omitzero"`
@@ -167,7 +170,7 @@ func LogOf(info wpd.LogInfo) Log {
 		LastAppend: info.LastAppend.UTC(), ContentType: info.Config.ContentType, Closed: info.Closed, TTLSeconds: info.TTL.Seconds(), ExpiresAt: info.ExpiresAt.UTC(),
 		Fork: Fork{info.Fork.Source, info.Fork.SourceID, info.Fork.At, info.Fork.SharedBytes}, Partitions: info.Partitions, CleanupPolicy: info.CleanupPolicy,
 		Encrypted: info.Config.Encrypt, Compaction: CompactionOf(info.Config.Compaction), Cleaning: CleaningOf(info),
-		ProducerExpirySeconds: info.Config.ProducerExpiry.Seconds(),
+		ProducerExpirySeconds: info.Config.ProducerExpiry.Seconds(), Importing: info.Importing, ImportSource: info.ImportSource,
 	}
 	for _, k := range info.Keys {
 		j.Keys = append(j.Keys, k.String())

@@ -162,7 +162,7 @@ func (c *chainSurvey) uncut(ctx context.Context) error {
 		x := &fragment.Index{From: o.N, To: o.N + 1}
 		for _, s := range o.Directory.Slices {
 			x.Logs = append(x.Logs, fragment.IndexLog{Log: s.Log, Attachment: s.Attachment, Rows: []fragment.Row{{
-				N: o.N, Offset: s.Offset, Length: s.Length, First: s.First, Count: uint64(s.Count), TimeMin: s.TimeMin, TimeMax: s.TimeMax,
+				N: o.N, Offset: s.Offset, Length: s.Length, First: s.First, Count: uint64(s.End() - s.First), TimeMin: s.TimeMin, TimeMax: s.TimeMax,
 			}}})
 		}
 		c.Uncut.put(chainObject{c.id.Epoch, o.N}, uncutFragment{o.Head.Applied, x.Logs})

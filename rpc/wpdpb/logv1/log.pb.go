@@ -794,6 +794,10 @@ type Log struct {
 	NotUploaded uint64 `protobuf:"varint,20,opt,name=not_uploaded,json=notUploaded,proto3" json:"not_uploaded,omitempty"`
 	// The log has DURABILITY_JOURNAL, and is acknowledged from the bucket for now.
 	Fallback bool `protobuf:"varint,21,opt,name=fallback,proto3" json:"fallback,omitempty"`
+	// The log takes only the batches of its importer; see ImportService.
+	Importing bool `protobuf:"varint,160,opt,name=importing,proto3" json:"importing,omitempty"`
+	// Where its entries are or were imported from; empty: no import created it.
+	ImportSource string `protobuf:"bytes,161,opt,name=import_source,json=importSource,proto3" json:"import_source,omitempty"`
 	// Absent unless the log is a fork.
 	Fork *Fork `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`
 	// Time of the newest entry; 0: the log has none of its own in store.
@@ -979,6 +983,20 @@ func (x *Log) GetFallback() bool {
 		return x.Fallback
 	}
 	return false
+}
+
+func (x *Log) GetImporting() bool {
+	if x != nil {
+		return x.Importing
+	}
+	return false
+}
+
+func (x *Log) GetImportSource() string {
+	if x != nil {
+		return x.ImportSource
+	}
+	return ""
 }
 
 func (x *Log) GetFork() *Fork {
@@ -3854,7 +3872,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xe9\a\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xae\b\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -3879,7 +3897,9 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0eexpired_micros\x18\x10 \x01(\x03R\rexpiredMicros\x12\x1a\n" +
 	"\breleased\x185 \x01(\bR\breleased\x12!\n" +
 	"\fnot_uploaded\x18\x14 \x01(\x04R\vnotUploaded\x12\x1a\n" +
-	"\bfallback\x18\x15 \x01(\bR\bfallback\x12$\n" +
+	"\bfallback\x18\x15 \x01(\bR\bfallback\x12\x1d\n" +
+	"\timporting\x18\xa0\x01 \x01(\bR\timporting\x12$\n" +
+	"\rimport_source\x18\xa1\x01 \x01(\tR\fimportSource\x12$\n" +
 	"\x04fork\x18A \x01(\v2\x10.wpd.log.v1.ForkR\x04fork\x12,\n" +
 	"\x12last_append_micros\x18F \x01(\x03R\x10lastAppendMicros\x12\x16\n" +
 	"\x06closed\x18G \x01(\bR\x06closed\x12*\n" +

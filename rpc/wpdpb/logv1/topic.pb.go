@@ -38,7 +38,10 @@ type Topic struct {
 	// What Kafka clients call it.
 	KafkaName string `protobuf:"bytes,8,opt,name=kafka_name,json=kafkaName,proto3" json:"kafka_name,omitempty"`
 	// Absent unless it is a fork.
-	ForkOf        *TopicOrigin `protobuf:"bytes,9,opt,name=fork_of,json=forkOf,proto3" json:"fork_of,omitempty"`
+	ForkOf *TopicOrigin `protobuf:"bytes,9,opt,name=fork_of,json=forkOf,proto3" json:"fork_of,omitempty"`
+	// As in Log.
+	Importing     bool   `protobuf:"varint,160,opt,name=importing,proto3" json:"importing,omitempty"`
+	ImportSource  string `protobuf:"bytes,161,opt,name=import_source,json=importSource,proto3" json:"import_source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +137,20 @@ func (x *Topic) GetForkOf() *TopicOrigin {
 		return x.ForkOf
 	}
 	return nil
+}
+
+func (x *Topic) GetImporting() bool {
+	if x != nil {
+		return x.Importing
+	}
+	return false
+}
+
+func (x *Topic) GetImportSource() string {
+	if x != nil {
+		return x.ImportSource
+	}
+	return ""
 }
 
 // TopicOrigin is the topic or the single log that a topic was forked from. It may have been deleted since.
@@ -988,7 +1005,7 @@ var File_wpd_log_v1_topic_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\n" +
 	"\x16wpd/log/v1/topic.proto\x12\n" +
-	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\xcf\x02\n" +
+	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\x94\x03\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1e\n" +
@@ -1001,7 +1018,9 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\x0ecreated_micros\x18\a \x01(\x03R\rcreatedMicros\x12\x1d\n" +
 	"\n" +
 	"kafka_name\x18\b \x01(\tR\tkafkaName\x120\n" +
-	"\afork_of\x18\t \x01(\v2\x17.wpd.log.v1.TopicOriginR\x06forkOf\"1\n" +
+	"\afork_of\x18\t \x01(\v2\x17.wpd.log.v1.TopicOriginR\x06forkOf\x12\x1d\n" +
+	"\timporting\x18\xa0\x01 \x01(\bR\timporting\x12$\n" +
+	"\rimport_source\x18\xa1\x01 \x01(\tR\fimportSource\"1\n" +
 	"\vTopicOrigin\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\"G\n" +

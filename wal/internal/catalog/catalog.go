@@ -139,6 +139,9 @@ func (c *Catalog) topicOf(s *fsm.State, first *fsm.Log) (*topics.Topic, error) {
 		return nil, err
 	}
 	t.Version, t.Origin = first.ConfigVersion, originOf(first)
+	if first.Import != nil {
+		t.Importing, t.ImportSource = first.Import.Active(), first.Import.Source
+	}
 	cluster := s.Cluster().ID
 	copy(t.ID[:8], cluster[:])
 	binary.BigEndian.PutUint64(t.ID[8:], uint64(first.ID))

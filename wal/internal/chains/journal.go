@@ -99,7 +99,7 @@ func (s *Set) SlotFor(m *fsm.Log) Slot {
 	if m.Config.Dedicated {
 		k.Log = m.ID
 	}
-	if !m.Config.Journal {
+	if !m.Journaled() {
 		return k
 	}
 	journaled := Slot{k.Log, true}

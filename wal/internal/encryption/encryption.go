@@ -93,7 +93,7 @@ func (k *Keys) Assign(ctx context.Context, c *fsmpb.Command, encrypt, checkOnly 
 	if !encrypt && !k.Default {
 		return fragment.KeyID{}, nil
 	}
-	create := cmp.Or(c.GetCreateLog(), c.GetCreateTopic(), c.GetForkLog().GetCreate(), c.GetForkTopic().GetCreate())
+	create := cmp.Or(c.GetCreateLog(), c.GetCreateTopic(), c.GetForkLog().GetCreate(), c.GetForkTopic().GetCreate(), c.GetCreateImport().GetCreate())
 	id := keys.NewID()
 	create.Config.KeyId = id[:]
 	check := func() (err error) {

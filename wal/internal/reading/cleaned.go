@@ -107,8 +107,8 @@ func (s *Service) cleanedRows(ctx context.Context, l *Log, m *fsm.Log, from frag
 
 // cleanedAtTime is Position for a time in the cleaned part.
 func (s *Service) cleanedAtTime(ctx context.Context, l *Log, m *fsm.Log, r api.ReadRequest) (fragment.LSN, error) {
-	// Uncommitted is for trims and forks, which build no table. A fork has entries from before its creation.
-	if r.Uncommitted || r.Time <= m.Created && m.Fork == nil {
+	// Uncommitted is for trims and forks, which build no table. A fork and an import have entries from before their creation.
+	if r.Uncommitted || r.Time <= m.Created && m.Fork == nil && m.Import == nil {
 		return s.baseOf(l, m, r.Memory).AtTime(ctx, r.Time)
 	}
 	return s.baseOf(l, m, r.Memory).ResumeAt(ctx, r.Time)

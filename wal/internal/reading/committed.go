@@ -55,9 +55,9 @@ func (s *Service) usesTransactions() (uses bool) {
 	return uses
 }
 
-// MaySkip reports whether a loaded log may have markers or aborted entries.
+// MaySkip reports whether a loaded log may have markers, aborted entries, or the gaps of an import.
 func (s *Service) MaySkip(l *Log, m *fsm.Log) bool {
-	return l.Txns() != nil || m.Fork != nil && s.usesTransactions()
+	return l.Txns() != nil || m.Import != nil || m.Fork != nil && s.usesTransactions()
 }
 
 // loadEarlierTxns is for a log whose new chain holds nothing of it yet.

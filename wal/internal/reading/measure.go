@@ -30,7 +30,7 @@ func (s *Service) Describe(ctx context.Context, l *Log, infoOf func(*fsm.Log) ap
 	m, info := st.Log.Unpacked(), infoOf(st.Log)
 	if st.Chain != nil && st.Chain.State == fsm.ChainOpen && st.Node != nil {
 		info.Writer, info.Epoch = st.Node.Name, st.Chain.Epoch
-		info.Fallback = m.Config.Journal && st.Chain.Kind != fsm.KindJournal
+		info.Fallback = m.Journaled() && st.Chain.Kind != fsm.KindJournal
 	}
 	info.Tail = l.tailBy(m)
 	info.Closed, info.LastAppend = l.endsBy(info.Tail), l.recentTime()
@@ -99,7 +99,7 @@ func (s *Service) measure(ctx context.Context, info *api.LogInfo, x fsm.Extent, 
 			} else {
 				info.Cleaning.UncleanedBytes += uint64(r.Length) * uint64(r.End()-max(r.First, first)) / r.Count
 			}
-			if t := time.UnixMicro(int64(r.TimeMax)); !r.Lost && t.After(info.LastAppend) {
+			if t := time.UnixMicro(int64(r.TimeMax)); !r.Lost && r.TimeMax != 0 && t.After(info.LastAppend) {
 				info.LastAppend = t
 			}
 			lsn = r.End()

@@ -159,6 +159,12 @@ func (s *Service) searchTime(ctx context.Context, l *Log, lo, hi fragment.LSN, t
 			for _, b := range slice.Batches {
 				if b.Time() < t {
 					lo = max(lo, b.To())
+				} else if b.FirstTime() < t {
+					lsn, err := s.sparseAtTime(ctx, l, b, origin{log: at.attachment.Log, key: at.key}, t)
+					if err != nil {
+						return 0, err
+					}
+					lo = max(lo, lsn)
 				}
 			}
 			if lo < row.End() {

@@ -265,6 +265,12 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 		if b.From() > to && b.From() > st.next || b.From() >= end {
 			break // damage comes first, or the end
 		}
+		if b.Sparse() {
+			if count == 0 {
+				return st.fromSparse(ctx, chunk, b, min(unlimited, st.have.row.End()))
+			}
+			break
+		}
 		if st.r.Until != 0 && b.Time() >= st.r.Until {
 			ended = true
 			break
@@ -308,12 +314,17 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 		st.blank(&chunk)
 		st.ended = false
 	}
+	st.advance(chunk)
+	return chunk, nil
+}
+
+// advance moves the stream past a chunk of st.have.
+func (st *stream) advance(chunk api.Chunk) {
 	st.left -= chunk.Count()
 	st.next = chunk.To
 	if st.next >= st.have.row.End() {
 		st.have = nil // a follower may wait for long, and must not hold it
 	}
-	return chunk, nil
 }
 
 // fetch returns the batches that next lies in: from memory if they are not uploaded yet.

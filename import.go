@@ -1,0 +1,14 @@
+package wpd
+
+import "github.com/wpd-io/wpd/internal/importing"
+
+// Imports are for this module's commands, so they are no method of Client.
+func init() {
+	importing.ServiceOf = func(client any) (importing.Service, error) {
+		provider, err := serviceAs[importing.Provider](client.(*Client))
+		if err != nil {
+			return nil, err
+		}
+		return provider.Imports(), nil
+	}
+}

@@ -1,0 +1,46 @@
+package logcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cli/lookup"
+	"github.com/wpd-io/wpd/internal/importing"
+)
+
+func newLogPromoteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "promote LOG",
+		Short: "End an import, and keep what has arrived",
+		Long: `Make an importing log an ordinary one, for good. For a topic or one of its partitions,
+this promotes all partitions.
+
+An import that runs to its end does this itself. Use the command to give up an unfinished
+one and keep its entries: it cannot be resumed afterwards. Holds stay. -o json prints
+the changed log.`,
+		Example: `  wpd log promote orders`,
+	}
+	return logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
+		log, err := c.Log(ctx, fsm.PartitionName(name, 0))
+		if errors.Is(err, wpd.ErrNotFound) {
+			log, err = lookup.Log(ctx, c, name)
+		}
+		if err != nil {
+			return err
+		}
+		imports, err := importing.ServiceOf(c)
+		if err != nil {
+			return err
+		}
+		if err := imports.Promote(ctx, log.ID()); err != nil {
+			return err
+		}
+		topic, _ := fsm.SplitPartition(name)
+		return tellLog(ctx, cmd, log, fmt.Sprintf("%s takes ordinary appends", topic))
+	})
+}

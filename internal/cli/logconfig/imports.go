@@ -1,0 +1,12 @@
+package logconfig
+
+// ImportFields is the line of wpd log show and wpd topic show about an import, if one has created the log.
+func ImportFields(importing bool, source string) [][2]string {
+	switch {
+	case importing:
+		return [][2]string{{"importing", "from " + source + "; it may be incomplete, and takes no other appends"}}
+	case source != "":
+		return [][2]string{{"imported", "from " + source}}
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"unicode/utf8"
+
+	"google.golang.org/grpc"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/importing"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// imports implements importing.Service.
+type imports struct{ s *Service }
+
+// Imports is for package wpd and for other nodes. It implements importing.Provider.
+func (s *Service) Imports() importing.Service { return imports{s} }
+
+func importsOf(c *conn) logv1.ImportServiceClient { return logv1.NewImportServiceClient(c.ClientConn) }
+
+// Create implements importing.Service.
+func (i imports) Create(ctx context.Context, spec importing.Spec) (importing.Created, error) {
+	texts := []string{spec.Name, spec.Source, spec.Attributes, spec.Hold}
+	for name, value := range spec.Settings {
+		texts = append(texts, name, value)
+	}
+	for _, text := range texts {
+		if !utf8.ValidString(text) {
+			return importing.Created{}, fmt.Errorf("%w: %.300q is not UTF-8", api.ErrInvalid, text)
+		}
+	}
+	q := &logv1.CreateImportRequest{
+		Name: spec.Name, Source: spec.Source, Config: rpc.ConfigTo(spec.Config),
+		Topic: spec.Topic, Settings: spec.Settings, Attributes: spec.Attributes, Hold: spec.Hold,
+	}
+	for _, lsn := range spec.First {
+		q.FirstLsns = append(q.FirstLsns, uint64(lsn))
+	}
+	a, err := ask(ctx, i.s.pool, idempotent, q, importsOf, logv1.ImportServiceClient.CreateImport)
+	if err != nil {
+		return importing.Created{}, err
+	}
+	if len(a.GetLogIds()) == 0 {
+		return importing.Created{}, protocolErrorf("an import without logs")
+	}
+	created := importing.Created{Existed: a.GetExisted(), Promoted: a.GetPromoted()}
+	for _, id := range a.GetLogIds() {
+		created.Logs = append(created.Logs, fragment.LogID(id))
+	}
+	return created, nil
+}
+
+// Open implements importing.Service.
+func (i imports) Open(ctx context.Context, log fragment.LogID) (importing.Opened, error) {
+	var a *logv1.OpenImportResponse
+	var answered *node
+	err := i.s.pool.attempt(ctx, log, writerTries, func(n *node) error {
+		answered = n
+		return n.call(ctx, idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+			a, err = importsOf(c).OpenImport(ctx, &logv1.OpenImportRequest{LogId: uint64(log)}, opts...)
+			return err
+		})
+	})
+	if err != nil {
+		return importing.Opened{}, err
+	}
+	if a.GetImporter() == 0 || a.GetTailLsn() == 0 {
+		return importing.Opened{}, protocolErrorf("it opens importer %d at LSN %d", a.GetImporter(), a.GetTailLsn())
+	}
+	i.s.pool.routes.learn(answered, log, a.GetWriterAddr(), true)
+	return importing.Opened{Importer: a.GetImporter(), Tail: fragment.LSN(a.GetTailLsn()), Time: fragment.Micros(a.GetTimeMicros())}, nil
+}
+
+// Append implements importing.Service.
+func (i imports) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
+	return i.s.Append(ctx, r, done)
+}
+
+// Promote implements importing.Service.
+func (i imports) Promote(ctx context.Context, log fragment.LogID) error {
+	_, err := ask(ctx, i.s.pool, idempotent, &logv1.PromoteImportRequest{LogId: uint64(log)}, importsOf, logv1.ImportServiceClient.PromoteImport)
+	return err
+}

@@ -1,0 +1,91 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/importing"
+	"github.com/wpd-io/wpd/internal/largebatch"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// importingLogs is an optional part of Logs.
+type importingLogs interface {
+	importing.Provider
+	MayBeImporting(fragment.LogID) bool
+}
+
+// importService is wpd.log.v1.ImportService. The rules of its calls check the permission create.
+type importService struct {
+	logv1.UnimplementedImportServiceServer
+	s       *Server
+	imports importing.Service
+}
+
+func (s *importService) CreateImport(ctx context.Context, r *logv1.CreateImportRequest) (*logv1.CreateImportResponse, error) {
+	if err := auth.From(ctx).Allow(auth.Append, r.GetName()); err != nil {
+		return nil, err
+	}
+	spec := importing.Spec{
+		Name: r.GetName(), Source: r.GetSource(), Config: rpc.ConfigFrom(r.GetConfig()),
+		Topic: r.GetTopic(), Settings: r.GetSettings(), Attributes: r.GetAttributes(), Hold: r.GetHold(),
+	}
+	for _, lsn := range r.GetFirstLsns() {
+		spec.First = append(spec.First, fragment.LSN(lsn))
+	}
+	created, err := s.imports.Create(ctx, spec)
+	answer := &logv1.CreateImportResponse{Existed: created.Existed, Promoted: created.Promoted}
+	for _, id := range created.Logs {
+		answer.LogIds = append(answer.LogIds, uint64(id))
+	}
+	return answer, err
+}
+
+func (s *importService) OpenImport(ctx context.Context, r *logv1.OpenImportRequest) (*logv1.OpenImportResponse, error) {
+	log := fragment.LogID(r.GetLogId())
+	if err := auth.From(ctx).AllowID(ctx, auth.Append, log); err != nil {
+		return nil, err
+	}
+	o, err := s.imports.Open(ctx, log)
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.OpenImportResponse{Importer: o.Importer, TailLsn: uint64(o.Tail), TimeMicros: int64(o.Time), WriterAddr: s.s.writer(log)}, nil
+}
+
+func (s *importService) PromoteImport(ctx context.Context, r *logv1.PromoteImportRequest) (*logv1.PromoteImportResponse, error) {
+	log := fragment.LogID(r.GetLogId())
+	if err := auth.From(ctx).AllowID(ctx, auth.Append, log); err != nil {
+		return nil, err
+	}
+	return &logv1.PromoteImportResponse{}, s.imports.Promote(ctx, log)
+}
+
+// batchBytesMax returns the limit of the batch that begins. An importer's batch may be one of Kafka records.
+func (s *Server) batchBytesMax(b *incoming) int {
+	most := b.limits.BatchBytesMax()
+	if b.bytes <= most || s.logs.imports == nil || !s.logs.imports.MayBeImporting(b.id.log) {
+		return most
+	}
+	return int(min(fragment.ImportBytesMax, receivePartsBytes(s.cfg.Limits)))
+}
+
+// open verifies a batch that has arrived.
+func (r *receiver) open(b *incoming) (fragment.Batch, error) {
+	header, _, err := fragment.SplitBatch(b.data)
+	if err != nil || header.Importer() == 0 {
+		return b.intake.Open(b.data, b.limits)
+	}
+	var turn largebatch.Turn
+	defer turn.Release()
+	if err := turn.TakeFor(r.a.ctx, header); err != nil {
+		return fragment.Batch{}, fmt.Errorf("%w: wait for memory to verify a large batch: %v", api.ErrUnavailable, err)
+	}
+	return b.intake.OpenImport(b.data, b.id.log)
+}
+
+func receivePartsBytes(l Limits) int64 { return l.ReceiveBytes - l.ReceiveBytes/4 }
