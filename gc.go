@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -207,7 +207,7 @@ func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 
 // KeepTrash returns a context with which RunGC, StartGC and PlanGC leave the items of the trash that are
 // within its window.
-func KeepTrash(ctx context.Context) context.Context { return trash.Spare(ctx) }
+func KeepTrash(ctx context.Context) context.Context { return trashctx.Spare(ctx) }
 
 // StartGC begins the cycle of RunGC, and does not wait for it. GCStatus tells when it has
 // ended and whether it failed. Errors: ErrGCPaused, *LevelError.

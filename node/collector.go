@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/gc/survey"
 	"github.com/wpd-io/wpd/internal/router"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -154,7 +154,7 @@ func (c *collector) StartGC(ctx context.Context) error {
 		if _, err := c.n.gc.EmptyTrash(ctx); err != nil {
 			return err
 		}
-		cycle := trash.SpareIf(c.n.draining, trash.Spared(ctx))
+		cycle := trashctx.SpareIf(c.n.draining, trashctx.Spared(ctx))
 		select {
 		case c.started <- struct{}{}:
 		default:

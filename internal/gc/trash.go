@@ -10,12 +10,13 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/gc/retention"
 	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 )
 
 // EmptyTrash removes all items of the trash before a cycle that an operator asks for, and returns their number.
 // It removes none if Collect would refuse to begin, or if ctx is from trash.Spare.
 func (s *Service) EmptyTrash(ctx context.Context) (uint64, error) {
-	if err := s.CanCollect(ctx); err != nil || trash.Spared(ctx) {
+	if err := s.CanCollect(ctx); err != nil || trashctx.Spared(ctx) {
 		return 0, err
 	}
 	return s.purgeTrash(ctx, s.trashItems(), "a cycle was asked for")
@@ -49,7 +50,7 @@ func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
 // purgeForRoom removes the oldest items because the disk is full, at most so many. It returns their number.
 func (s *Service) purgeForRoom(ctx context.Context, r *Report, most int) (int, error) {
 	items := s.trashItems()
-	if len(items) == 0 || trash.Spared(ctx) || s.unlessPaused() != nil {
+	if len(items) == 0 || trashctx.Spared(ctx) || s.unlessPaused() != nil {
 		return 0, nil
 	}
 	oldest := items[:min(most, len(items))]
@@ -89,7 +90,7 @@ func (s *Service) Trash() (items uint64, window time.Duration) {
 // forecastPurge removes the items from a private copy of the metadata that an operator's cycle would remove.
 func forecastPurge(ctx context.Context, private *fsm.State) (uint64, error) {
 	items := slices.Collect(private.Trash())
-	if trash.Spared(ctx) {
+	if trashctx.Spared(ctx) {
 		items = expiredTrash(private)
 	}
 	if len(items) == 0 {

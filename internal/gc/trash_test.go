@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/gc/chaintest"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -95,7 +95,7 @@ func TestOnlyEmptyTrashPurgesEarly(t *testing.T) {
 		_, err = s.EmptyTrash(t.Context())
 		require.ErrorIs(t, err, ErrPaused)
 		require.NoError(t, s.SetPaused(t.Context(), false))
-		_, err = s.EmptyTrash(trash.Spare(t.Context()))
+		_, err = s.EmptyTrash(trashctx.Spare(t.Context()))
 		require.NoError(t, err)
 		require.Equal(t, logs[1:2], logsInTrash(s))
 
@@ -130,7 +130,7 @@ func TestFullDiskPurgesTheOldestItems(t *testing.T) {
 		disk.w = w
 		deleteToTrash(w, logs...)
 
-		_, err := s.Collect(trash.Spare(t.Context()))
+		_, err := s.Collect(trashctx.Spare(t.Context()))
 		require.ErrorIs(t, err, errDiskFull)
 		refuse := w.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Before: blobtest.ErrFault})
 		_, err = s.Collect(t.Context())

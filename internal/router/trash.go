@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -116,7 +117,7 @@ func (s *Router) tailsForTrash(ctx context.Context, logs []*fsm.Log) ([]fragment
 
 // Delete implements api.Service.
 func (s *Router) Delete(ctx context.Context, log fragment.LogID) error {
-	ctx = trash.WithOwner(ctx, cmp.Or(auth.From(ctx).Creator(), trash.Owner(ctx)))
+	ctx = trashctx.WithOwner(ctx, cmp.Or(auth.From(ctx).Creator(), trashctx.Owner(ctx)))
 	if _, err := s.AwaitLocal(ctx); err != nil {
 		return err
 	}

@@ -1,5 +1,5 @@
-// Package trash is what the parts of a node share about the trash: who owns an item, which trims and deletions
-// it keeps, and what the trash needs from the rest of the node. Package fsm keeps the items, and
+// Package trash is what the parts of a node share about the trash: how items are purged,
+// and what the trash needs from the rest of the node. Package fsm keeps the items, and
 // wal/internal/undo fills and empties the trash.
 package trash
 

@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -45,7 +45,7 @@ func (s *Service) SetGCPaused(ctx context.Context, paused bool) error {
 // RunGC implements api.Collector. It is not repeated once it was sent: a cycle may take
 // hours, and the caller would not learn what the first one did.
 func (s *Service) RunGC(ctx context.Context) (api.GCReport, error) {
-	m, err := ask(ctx, s.pool, nonIdempotent, &adminv1.RunGCRequest{KeepTrash: trash.Spared(ctx)}, gcOf, adminv1.GCServiceClient.RunGC)
+	m, err := ask(ctx, s.pool, nonIdempotent, &adminv1.RunGCRequest{KeepTrash: trashctx.Spared(ctx)}, gcOf, adminv1.GCServiceClient.RunGC)
 	if err != nil {
 		return api.GCReport{}, err
 	}
@@ -58,7 +58,7 @@ func (s *Service) RunGC(ctx context.Context) (api.GCReport, error) {
 
 // StartGC implements api.Collector.
 func (s *Service) StartGC(ctx context.Context) error {
-	_, err := ask(ctx, s.pool, idempotent, &adminv1.StartGCRequest{KeepTrash: trash.Spared(ctx)}, gcOf, adminv1.GCServiceClient.StartGC)
+	_, err := ask(ctx, s.pool, idempotent, &adminv1.StartGCRequest{KeepTrash: trashctx.Spared(ctx)}, gcOf, adminv1.GCServiceClient.StartGC)
 	return err
 }
 
@@ -66,7 +66,7 @@ func (s *Service) StartGC(ctx context.Context) error {
 func (s *Service) PlanGC(ctx context.Context, each func(api.Garbage) error) (api.GCPlan, error) {
 	var p *adminv1.GCPlan
 	var stopped error
-	err := receiveFrom(ctx, s.pool, &adminv1.PlanGCRequest{TotalsOnly: each == nil, KeepTrash: trash.Spared(ctx)}, gcOf, adminv1.GCServiceClient.PlanGC, func(m *adminv1.PlanGCResponse) error {
+	err := receiveFrom(ctx, s.pool, &adminv1.PlanGCRequest{TotalsOnly: each == nil, KeepTrash: trashctx.Spared(ctx)}, gcOf, adminv1.GCServiceClient.PlanGC, func(m *adminv1.PlanGCResponse) error {
 		if p = m.GetPlan(); each == nil {
 			return nil
 		}

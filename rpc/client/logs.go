@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -88,7 +88,7 @@ func pageOf(limit int) uint32 { return uint32(min(max(limit, 0), math.MaxInt32))
 
 // Delete implements api.Service.
 func (s *Service) Delete(ctx context.Context, log fragment.LogID) error {
-	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.DeleteLogRequest{LogId: uint64(log), TrashOwner: trash.Owner(ctx)}, logv1.LogServiceClient.DeleteLog)
+	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.DeleteLogRequest{LogId: uint64(log), TrashOwner: trashctx.Owner(ctx)}, logv1.LogServiceClient.DeleteLog)
 	return err
 }
 
@@ -103,7 +103,7 @@ func (s *Service) Configure(ctx context.Context, log fragment.LogID, version uin
 
 // Trim implements api.Service. It is idempotent.
 func (s *Service) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error {
-	q := &logv1.TrimLogRequest{LogId: uint64(log), BeforeLsn: uint64(before), KeepInTrash: trash.KeepsTrim(ctx)}
+	q := &logv1.TrimLogRequest{LogId: uint64(log), BeforeLsn: uint64(before), KeepInTrash: trashctx.KeepsTrim(ctx)}
 	_, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.TrimLog)
 	return err
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -112,7 +112,7 @@ func (s *Service) TrimBefore(ctx context.Context, log fragment.LogID, t fragment
 	if err := s.requireRetention(ctx); err != nil {
 		return 0, err
 	}
-	q := &logv1.TrimLogByTimeRequest{LogId: uint64(log), BeforeMicros: int64(t), KeepInTrash: trash.KeepsTrim(ctx)}
+	q := &logv1.TrimLogByTimeRequest{LogId: uint64(log), BeforeMicros: int64(t), KeepInTrash: trashctx.KeepsTrim(ctx)}
 	a, err := ask(ctx, s.pool, idempotent, q, retentionOf, logv1.RetentionServiceClient.TrimLogByTime)
 	return fragment.LSN(a.GetFirstLsn()), err
 }

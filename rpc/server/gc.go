@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -55,7 +55,7 @@ func (g *gcService) SetGCPaused(ctx context.Context, r *adminv1.SetGCPausedReque
 func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv1.RunGCResponse, error) {
 	ctx, cancel := g.admin.untilDrain(ctx)
 	defer cancel()
-	r, err := g.gc.RunGC(trash.SpareIf(ctx, q.GetKeepTrash()))
+	r, err := g.gc.RunGC(trashctx.SpareIf(ctx, q.GetKeepTrash()))
 	if err = endOf(ctx, err); err != nil && r == (api.GCReport{}) {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv
 }
 
 func (g *gcService) StartGC(ctx context.Context, r *adminv1.StartGCRequest) (*adminv1.StartGCResponse, error) {
-	return &adminv1.StartGCResponse{}, g.gc.StartGC(trash.SpareIf(ctx, r.GetKeepTrash()))
+	return &adminv1.StartGCResponse{}, g.gc.StartGC(trashctx.SpareIf(ctx, r.GetKeepTrash()))
 }
 
 func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreamingServer[adminv1.PlanGCResponse]) error {
@@ -86,7 +86,7 @@ func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreaming
 	if r.GetTotalsOnly() {
 		each = nil
 	}
-	p, err := g.gc.PlanGC(trash.SpareIf(ctx, r.GetKeepTrash()), each)
+	p, err := g.gc.PlanGC(trashctx.SpareIf(ctx, r.GetKeepTrash()), each)
 	if err != nil {
 		return endOf(ctx, err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/router/logcall"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -137,7 +137,7 @@ func (l *logService) ConfigureLog(ctx context.Context, r *logv1.ConfigureLogRequ
 
 func (l *logService) DeleteLog(ctx context.Context, r *logv1.DeleteLogRequest) (*logv1.DeleteLogResponse, error) {
 	id := fragment.LogID(r.GetLogId())
-	ctx = trash.WithOwner(ctx, r.GetTrashOwner()) // the caller's own token takes precedence
+	ctx = trashctx.WithOwner(ctx, r.GetTrashOwner()) // the caller's own token takes precedence
 	switch {
 	case !r.GetErase():
 		return &logv1.DeleteLogResponse{}, l.logs().Delete(ctx, id)

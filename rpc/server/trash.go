@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -21,7 +21,7 @@ type trashService struct {
 // keepTrim returns the context of a trim, given its request's keep_in_trash.
 func keepTrim(ctx context.Context, keep bool) context.Context {
 	if keep {
-		return trash.KeepTrim(ctx)
+		return trashctx.KeepTrim(ctx)
 	}
 	return ctx
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 )
 
 // keepTimeout bounds each step with which the trash delays a change. The change must not fail for the trash's sake.
@@ -29,8 +29,8 @@ func (s *Service) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, er
 
 // keep returns nil unless the command is to keep its logs.
 func (s *Service) keep(ctx context.Context, c *fsmpb.Command) *fsmpb.KeepInTrash {
-	routineTrim := c.GetTrim() != nil && !trash.KeepsTrim(ctx)
-	if routineTrim || trash.IsRoutine(ctx) {
+	routineTrim := c.GetTrim() != nil && !trashctx.KeepsTrim(ctx)
+	if routineTrim || trashctx.IsRoutine(ctx) {
 		return nil
 	}
 	var atLevel bool
@@ -46,7 +46,7 @@ func (s *Service) keep(ctx context.Context, c *fsmpb.Command) *fsmpb.KeepInTrash
 	}
 	// The state machine decides whether the trash is on, because another node may just have turned it on.
 	tails := s.tails(ctx, staying)
-	return &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: cmp.Or(auth.From(ctx).Creator(), trash.Owner(ctx)), Tails: tails}
+	return &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: cmp.Or(auth.From(ctx).Creator(), trashctx.Owner(ctx)), Tails: tails}
 }
 
 // tails returns nil if it cannot find them in time. The item then also keeps some entries from after the change.

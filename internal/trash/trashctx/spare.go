@@ -1,4 +1,4 @@
-package trash
+package trashctx
 
 import "context"
 

@@ -1,8 +1,9 @@
-package trash
+// Package trashctx has the options of calls that concern the trash. The interfaces of wal/api cannot gain
+// parameters, so these travel in the context.
+package trashctx
 
 import "context"
 
-// The calls of api.Service cannot gain parameters, so these travel in the context.
 type (
 	ownerKey   struct{}
 	trimKey    struct{}
