@@ -118,12 +118,15 @@ func (s *Service) forget(l *log) {
 	delete(s.logs, l.id)
 	s.mu.Unlock()
 	l.mu.Lock()
-	c := l.chain
+	c, last := l.chain, l.last
 	l.deleted, l.chain = true, nil
 	l.read.SetDeleted()
 	l.mu.Unlock()
 	if c == nil {
 		return
+	}
+	if c.Journaled() { // the trash may keep the log, and a recovery asks for no journals of a deleted log
+		c.Writer.Upload(last)
 	}
 	c.Logs.Add(-1)
 	if c.Log != 0 {

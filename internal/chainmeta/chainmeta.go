@@ -39,11 +39,22 @@ func Sealed(c *fsm.Chain) *segment.Cut {
 	return last
 }
 
-// Attachments lists the logs whose last extent is on a chain.
+// Attachments lists the logs whose last extent is on a chain. Deleted logs in the trash count, so that
+// they too show a loss at the chain's end when they are restored.
 func Attachments(m *fsm.State, e fragment.Epoch) (all []segment.Stay) {
 	for l := range m.LogsOn(e) {
 		x, _ := l.Last()
 		all = append(all, segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First})
+	}
+	for item := range m.Trash() {
+		if item.Reason != fsm.TrashDeleted {
+			continue
+		}
+		for _, l := range item.Logs {
+			if x, ok := l.Last(); ok && x.End == 0 && x.Epoch == e {
+				all = append(all, segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First})
+			}
+		}
 	}
 	return all
 }

@@ -120,9 +120,11 @@ func (s *Set) replaceIfBloated(c *Chain) {
 		return
 	}
 	attached := make(map[fragment.LogID]bool)
-	for _, k := range s.meta.AttachedTo(c.Epoch) {
-		attached[k.Log] = true
-	}
+	s.meta.View(func(m *fsm.State) {
+		for l := range m.LogsOn(c.Epoch) {
+			attached[l.ID] = true
+		}
+	})
 	gone := c.Writer.StateBytes(func(id fragment.LogID) bool { return !attached[id] })
 	if gone < StateBytesMax/2 {
 		return
