@@ -105,8 +105,8 @@ func (c *Client) Logs(ctx context.Context, prefix string) iter.Seq2[LogInfo, err
 	}, func(info LogInfo) string { return info.Name })
 }
 
-// Delete permanently removes the log that has the name now, with all its entries. Its handles
-// return ErrDeleted from then on. Errors: ErrNotFound, *HeldError, ErrClosed.
+// Delete removes the log that has the name now, with all its entries. Its handles return ErrDeleted
+// from then on. While the trash keeps it, RestoreTrash brings it back. Errors: ErrNotFound, *HeldError, ErrClosed.
 func (c *Client) Delete(ctx context.Context, name string) error {
 	log, err := c.Log(ctx, name)
 	if err != nil {

@@ -2,10 +2,11 @@ package wpd
 
 import "iter"
 
-// pages yields the items of a listing that is paged by name. It ends after an error.
-func pages[T any](page func(after string) ([]T, error), name func(T) string) iter.Seq2[T, error] {
+// pages yields the items of a listing that is paged by a key, such as the name. It ends after an error.
+func pages[T, K any](page func(after K) ([]T, error), key func(T) K) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		for after := ""; ; {
+		var after K
+		for {
 			items, err := page(after)
 			if err != nil {
 				yield(*new(T), err)
@@ -18,7 +19,7 @@ func pages[T any](page func(after string) ([]T, error), name func(T) string) ite
 					return
 				}
 			}
-			after = name(items[len(items)-1])
+			after = key(items[len(items)-1])
 		}
 	}
 }

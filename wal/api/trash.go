@@ -30,6 +30,9 @@ type TrashItem struct {
 	Config     LogConfig // before the change
 	// RestoredAs is set if a restore has created its logs, but has not finished. The same restore finishes it.
 	RestoredAs string
+	// MayRestore and MayPurge say that the caller has the permission read, or delete, on Name. A restore also needs
+	// create on the new name.
+	MayRestore, MayPurge bool
 }
 
 // TrashRestore says which item to restore.

@@ -255,7 +255,7 @@ func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client 
 		return log, err
 	}
 	if topic, _ := fsm.SplitPartition(c.log); topic != c.log && !c.create {
-		return nil, exit.Advise(err, "wpd topic show "+topic+" lists its partitions, and wpd topic create or set makes them")
+		return nil, lookup.AdviseMissing(ctx, client, err, c.log, "wpd topic show "+topic+" lists its partitions, and wpd topic create or set makes them")
 	}
 	if _, other := client.Log(ctx, fsm.PartitionName(c.log, 0)); other == nil && !c.create {
 		return nil, exit.Advise(err, "append to one of its partitions, such as "+fsm.PartitionName(c.log, 0))
@@ -264,7 +264,7 @@ func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client 
 		return nil, exit.Advise(err, "no log can have that name: "+invalid.Error())
 	}
 	if !c.create {
-		return nil, exit.Advise(err, "--create makes the log")
+		return nil, lookup.AdviseMissing(ctx, client, err, c.log, "--create makes the log")
 	}
 	log, err = client.Create(ctx, c.log, wpd.LogConfig{})
 	if errors.Is(err, wpd.ErrExists) { // another client has made it meanwhile

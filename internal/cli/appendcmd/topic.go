@@ -159,7 +159,7 @@ func (c *topicAppendCommand) run(cmd *cobra.Command) error {
 func (c *topicAppendCommand) findTopic(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, admin *client.Admin) (_ *topicio.Topic, config topics.Config, _ error) {
 	described, _, err := admin.Topic(ctx, lookup.LogName(c.log)) // a wpd.Client does not tell the Kafka settings
 	if errors.Is(err, wpd.ErrNotFound) {
-		return nil, config, exit.Advise(err, "wpd topic create "+c.log+" makes it")
+		return nil, config, lookup.AdviseMissing(ctx, logs, err, lookup.LogName(c.log), "wpd topic create "+c.log+" makes it")
 	}
 	if err != nil {
 		return nil, config, err

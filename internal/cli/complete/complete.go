@@ -3,10 +3,12 @@ package complete
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 )
@@ -38,10 +40,41 @@ func LogThenFile(cmd *cobra.Command, args []string, prefix string) ([]string, co
 	return nil, cobra.ShellCompDirectiveNoFileComp
 }
 
-// logNames asks a server for names that start with prefix. No answer in time
+// Trash completes the one argument NAME by what a server's trash has.
+func Trash(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return askServer(cmd, func(ctx context.Context, c *wpd.Client) (names []string) {
+		for item, err := range c.Trash(ctx, prefix) {
+			if err != nil || len(names) == completeMax {
+				break
+			}
+			if !slices.Contains(names, item.Name) {
+				names = append(names, item.Name)
+			}
+		}
+		return names
+	}), cobra.ShellCompDirectiveNoFileComp
+}
+
+// logNames asks a server for names that start with prefix.
+func logNames(cmd *cobra.Command, prefix string) []string {
+	return askServer(cmd, func(ctx context.Context, c *wpd.Client) (names []string) {
+		for info, err := range c.Logs(ctx, prefix) {
+			if err != nil || len(names) == completeMax {
+				break
+			}
+			names = append(names, info.Name)
+		}
+		return names
+	})
+}
+
+// askServer returns the names that ask gets from a server. No answer in time
 // is no names: a completion has nowhere to say what is wrong. A node in this
 // process is not opened for it.
-func logNames(cmd *cobra.Command, prefix string) (names []string) {
+func askServer(cmd *cobra.Command, ask func(context.Context, *wpd.Client) []string) []string {
 	t, err := connect.TargetOf(cmd)
 	if err != nil || t.Bucket != "" {
 		return nil
@@ -57,13 +90,7 @@ func logNames(cmd *cobra.Command, prefix string) (names []string) {
 		return nil
 	}
 	defer c.Close() //nolint:errcheck // nothing was written
-	for info, err := range c.Logs(ctx, prefix) {
-		if err != nil || len(names) == completeMax {
-			break
-		}
-		names = append(names, info.Name)
-	}
-	return names
+	return ask(ctx, c)
 }
 
 // Topics completes the one argument TOPIC by what a server has.

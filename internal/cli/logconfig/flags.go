@@ -3,6 +3,7 @@ package logconfig
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -107,21 +108,27 @@ func (f *Flags) Apply(cmd *cobra.Command, c *wpd.LogConfig) {
 // 10 is easily meant as gigabytes, or 6m as months.
 func (f *Flags) EchoRetention(cmd *cobra.Command, log string) {
 	if f.RetentionAge > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed permanently\n", log, durationInWords(time.Duration(f.RetentionAge)))
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed permanently\n", log, DurationInWords(time.Duration(f.RetentionAge)))
 	}
-	if bytes := int64(f.RetentionBytes); bytes > 0 {
-		size := output.Count(bytes) + " bytes"
-		if bytes == 1 {
-			size = "1 byte"
-		} else if bytes >= 1<<10 {
-			size = fmt.Sprintf("%s (%s)", output.Size(bytes), size)
-		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s beyond the newest %s will be trimmed permanently\n", log, size)
+	if f.RetentionBytes > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s beyond the newest %s will be trimmed permanently\n", log, SizeInWords(uint64(f.RetentionBytes)))
 	}
 }
 
-// durationInWords is, for example, "1 day 12 hours".
-func durationInWords(d time.Duration) string {
+// SizeInWords is, for example, "10 bytes" or "2.00 KiB (2,048 bytes)".
+func SizeInWords(n uint64) string {
+	bytes := int64(min(n, math.MaxInt64))
+	switch {
+	case bytes == 1:
+		return "1 byte"
+	case bytes < 1<<10:
+		return output.Count(bytes) + " bytes"
+	}
+	return fmt.Sprintf("%s (%s bytes)", output.Size(bytes), output.Count(bytes))
+}
+
+// DurationInWords is, for example, "1 day 12 hours".
+func DurationInWords(d time.Duration) string {
 	var words []string
 	for _, unit := range []struct {
 		size time.Duration

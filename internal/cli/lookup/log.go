@@ -11,7 +11,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -19,7 +18,7 @@ import (
 func Log(ctx context.Context, c *wpd.Client, name string) (*wpd.Log, error) {
 	log, err := c.Log(ctx, name)
 	if errors.Is(err, wpd.ErrNotFound) {
-		err = exit.Advise(err, "wpd log list shows what is there")
+		err = AdviseMissing(ctx, c, err, name, "wpd log list shows what is there")
 	}
 	return log, err
 }

@@ -35,7 +35,7 @@ func Topic(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string) 
 	}
 	t, err := topicio.Open(ctx, c, LogName(name))
 	if errors.Is(err, wpd.ErrNotFound) {
-		err = exit.Advise(err, "wpd topic list shows what is there")
+		err = AdviseMissing(ctx, c, err, LogName(name), "wpd topic list shows what is there")
 	}
 	return t, err
 }

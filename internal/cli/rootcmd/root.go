@@ -28,6 +28,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/tokencmd"
 	"github.com/wpd-io/wpd/internal/cli/topiccmd"
 	"github.com/wpd-io/wpd/internal/cli/transactioncmd"
+	"github.com/wpd-io/wpd/internal/cli/trashcmd"
 	"github.com/wpd-io/wpd/internal/cli/verifycmd"
 	"github.com/wpd-io/wpd/internal/cli/versioncmd"
 	_ "github.com/wpd-io/wpd/internal/keys/services" // for --master-key-url
@@ -91,6 +92,7 @@ Exit codes:
 		groupcmd.NewCommand(),
 		transactioncmd.NewCommand(),
 		exportcmd.NewCommand(),
+		trashcmd.NewCommand(),
 	)
 	addGroup(root, "Servers",
 		traced(servecmd.NewDevCommand()),

@@ -67,6 +67,8 @@ type nodeStatus struct {
 	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
 	CutFailure      string `json:"cut_failure,omitempty"`
 	CreateFailure   string `json:"create_failure,omitempty"`
+
+	TrashWindowS *float64 `json:"trash_window_seconds,omitempty"` // 0: the trash is off
 }
 
 type listenerJSON struct {
@@ -117,6 +119,7 @@ From feature level 6 on, it gives the age of the cluster's last good backup.`,
 			if err != nil {
 				return err
 			}
+			s.TrashWindowS = readTrashWindow(ctx, a)
 			return output.Result(cmd, s, s.print)
 		},
 	}
@@ -231,6 +234,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	line("logs", "%s", output.Count(s.Logs))
 	if s.RetentionPaused > 0 {
 		line("retention", "%s", ink.Red(notice.RetentionPausedText(s.RetentionPaused)))
+	}
+	if s.TrashWindowS != nil {
+		line("trash", "%s", notice.TrashText(output.Seconds(*s.TrashWindowS)))
 	}
 	if s.Backup != nil {
 		line("backup", "%s", s.Backup.text(ink))

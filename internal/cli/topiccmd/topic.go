@@ -81,7 +81,7 @@ func topicCommand(cmd *cobra.Command, run func(ctx context.Context, a *client.Ad
 		case errors.Is(err, wpd.ErrUncertain):
 			err = exit.Advise(err, "wpd topic show "+args[0]+" shows whether it was done")
 		case errors.Is(err, wpd.ErrNotFound):
-			err = exit.Advise(err, "wpd topic list shows what is there")
+			err = lookup.AdviseMissing(ctx, a, err, lookup.LogName(args[0]), "wpd topic list shows what is there")
 		}
 		return connect.JoinDone(err, done)
 	}

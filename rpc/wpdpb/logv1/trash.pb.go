@@ -38,7 +38,11 @@ type TrashItem struct {
 	// Before the change.
 	Config *LogConfig `protobuf:"bytes,8,opt,name=config,proto3" json:"config,omitempty"`
 	// Set if a restore has created its logs, but has not finished.
-	RestoredAs    string `protobuf:"bytes,9,opt,name=restored_as,json=restoredAs,proto3" json:"restored_as,omitempty"`
+	RestoredAs string `protobuf:"bytes,9,opt,name=restored_as,json=restoredAs,proto3" json:"restored_as,omitempty"`
+	// The caller has read on the name. A restore also needs create on the new one.
+	MayRestore bool `protobuf:"varint,190,opt,name=may_restore,json=mayRestore,proto3" json:"may_restore,omitempty"`
+	// The caller has delete on the name.
+	MayPurge      bool `protobuf:"varint,191,opt,name=may_purge,json=mayPurge,proto3" json:"may_purge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +138,20 @@ func (x *TrashItem) GetRestoredAs() string {
 		return x.RestoredAs
 	}
 	return ""
+}
+
+func (x *TrashItem) GetMayRestore() bool {
+	if x != nil {
+		return x.MayRestore
+	}
+	return false
+}
+
+func (x *TrashItem) GetMayPurge() bool {
+	if x != nil {
+		return x.MayPurge
+	}
+	return false
 }
 
 type GetTrashWindowRequest struct {
@@ -726,7 +744,7 @@ var File_wpd_log_v1_trash_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_trash_proto_rawDesc = "" +
 	"\n" +
 	"\x16wpd/log/v1/trash.proto\x12\n" +
-	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\x8f\x02\n" +
+	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\xcf\x02\n" +
 	"\tTrashItem\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
@@ -740,7 +758,10 @@ const file_wpd_log_v1_trash_proto_rawDesc = "" +
 	"\x0eexpires_micros\x18\a \x01(\x03R\rexpiresMicros\x12-\n" +
 	"\x06config\x18\b \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\x12\x1f\n" +
 	"\vrestored_as\x18\t \x01(\tR\n" +
-	"restoredAs\"\x17\n" +
+	"restoredAs\x12 \n" +
+	"\vmay_restore\x18\xbe\x01 \x01(\bR\n" +
+	"mayRestore\x12\x1c\n" +
+	"\tmay_purge\x18\xbf\x01 \x01(\bR\bmayPurge\"\x17\n" +
 	"\x15GetTrashWindowRequest\"=\n" +
 	"\x16GetTrashWindowResponse\x12#\n" +
 	"\rwindow_micros\x18\x01 \x01(\x03R\fwindowMicros\"<\n" +

@@ -43,7 +43,7 @@ func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Tra
 		return api.TrashRestored{}, err
 	}
 	r := &restore{Service: s, item: items[len(items)-1], answer: api.TrashRestored{Name: cmp.Or(q.As, q.Name)}}
-	s.Meta.View(func(m *fsm.State) { r.answer.Item = s.describe(m, r.item) })
+	s.Meta.View(func(m *fsm.State) { r.answer.Item = s.describe(m, r.item, auth.From(ctx)) })
 	if len(items) > 1 {
 		r.warn("This is the newest of %d states of %q in the trash. wpd trash list shows the others.", len(items), q.Name)
 	}

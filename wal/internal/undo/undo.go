@@ -18,13 +18,8 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-const (
-	// pageMax keeps a page of items within one message.
-	pageMax = 500
-	// The limits of the window. An item is kept at least until the next cycle of collection anyway.
-	windowMin = time.Second
-	windowMax = 365 * 24 * time.Hour
-)
+// pageMax keeps a page of items within one message.
+const pageMax = 500
 
 // Service implements api.Trash. Safe for concurrent use.
 type Service struct {
@@ -51,8 +46,8 @@ func (s *Service) TrashWindow(ctx context.Context) (window time.Duration, _ erro
 
 // SetTrashWindow implements api.Trash.
 func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) error {
-	if window != 0 && (window < windowMin || window > windowMax) {
-		return fmt.Errorf("%w: the window of the trash is %v; want a second to 365 days, or 0 to turn the trash off", api.ErrInvalid, window)
+	if err := trash.CheckWindow(window); err != nil {
+		return err
 	}
 	old, err := s.TrashWindow(ctx)
 	if err != nil {
@@ -75,7 +70,7 @@ func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) (p
 				return
 			}
 			if uint64(item.ID) > after && strings.HasPrefix(item.Name(), prefix) && caller.Sees(item.Name()) {
-				page = append(page, s.describe(m, item))
+				page = append(page, s.describe(m, item, caller))
 			}
 		}
 	})
@@ -87,11 +82,12 @@ var reasons = map[fsm.TrashReason]api.TrashReason{
 	fsm.TrashRetention: api.TrashRetention, fsm.TrashCompaction: api.TrashCompaction,
 }
 
-func (s *Service) describe(m *fsm.State, item *fsm.TrashItem) api.TrashItem {
+func (s *Service) describe(m *fsm.State, item *fsm.TrashItem, caller *auth.Call) api.TrashItem {
 	at := time.UnixMicro(int64(item.Time))
 	return api.TrashItem{
 		ID: uint64(item.ID), Name: item.Name(), Partitions: len(item.Logs), Reason: reasons[item.Reason], By: item.Owner,
 		Time: at, Expires: at.Add(duration(m.TrashWindow())), Config: s.InfoOf(item.Logs[0].Log).Config, RestoredAs: restoredAs(m, item),
+		MayRestore: caller.WouldAllow(auth.Read, item.Name()) == nil, MayPurge: caller.WouldAllow(auth.Delete, item.Name()) == nil,
 	}
 }
 
