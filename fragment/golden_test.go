@@ -148,6 +148,7 @@ func goldens(t testing.TB) map[string]Frozen {
 	deleted[1].Deleted = []ProducerID{3, 12<<32 | 1}
 	return map[string]Frozen{
 		"times":     goldenTimes(t),
+		"imports":   goldenImports(t),
 		"deleted":   {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: deleted, Index: &Index{From: 1, To: 65, States: deleted[1:]}})},
 		"kafka":     {Object: Encode(goldenHead(KindFragment, 64), kafka)},
 		"floors":    {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: crowded, Index: &Index{From: 1, To: 65, States: crowded[1:]}})},
@@ -212,7 +213,7 @@ func TestGolden(t *testing.T) {
 				require.Equal(t, s.End(), want.Directory.Slices[i].End())
 			}
 			again := Encode(got.Head, got.Directory)
-			if name == "fragment" || name == "sum" || name == "recovered" || name == "transactions" {
+			if name == "fragment" || name == "sum" || name == "recovered" || name == "transactions" || name == "imports" {
 				again = rebuild(got).Object
 			}
 			if name == "pack" || name == "times" {
@@ -271,7 +272,7 @@ func dump(t testing.TB, f Frozen) []byte {
 		fmt.Fprintf(&out, "recovered %+v\n", *d.Recovered)
 	}
 	for i, s := range d.Slices {
-		fmt.Fprintf(&out, "slice %+v\n", s)
+		fmt.Fprintln(&out, strings.Replace(fmt.Sprintf("slice %+v", s), " Absent:0", "", 1))
 		for _, b := range f.Batches[i] {
 			fmt.Fprintf(&out, "  batch bytes=%d LSN=%d time=%d epoch=%d attachment=%d codec=%s count=%d raw=%d producer=%#x/%d seq=%d lowest=%d generation=%d payload=%08x\n",
 				b.Len(), b.From(), b.Time(), b.Epoch(), b.Attachment(), b.Codec(), b.Count(), b.RawLen(), uint64(b.Producer()), b.ProducerEpoch(), b.FirstSeq(), b.LowestSeq(), b.Generation(), b.PayloadChecksum())
@@ -284,10 +285,13 @@ func dump(t testing.TB, f Frozen) []byte {
 		fmt.Fprintf(&out, "end before %+v\n", e)
 	}
 	for _, a := range d.Attached {
-		fork, cleaning := a.Fork, a.Cleaning
-		a.Fork, a.Cleaning = nil, nil
-		fmt.Fprintln(&out, strings.NewReplacer(" Fork:<nil>", "", " Attributes: Topic:<nil>", "", " Topic:<nil>", "", " Key: Cleaning:<nil>", "", " Cleaning:<nil>", "",
+		fork, cleaning, imported := a.Fork, a.Cleaning, a.Import
+		a.Fork, a.Cleaning, a.Import = nil, nil, nil
+		fmt.Fprintln(&out, strings.NewReplacer(" Import:<nil>", "", " Fork:<nil>", "", " Attributes: Topic:<nil>", "", " Topic:<nil>", "", " Key: Cleaning:<nil>", "", " Cleaning:<nil>", "",
 			fmt.Sprintf("%p", a.Topic), fmt.Sprintf("%+v", a.Topic)[1:]).Replace(fmt.Sprintf("attached %+v", a)))
+		if imported != nil {
+			fmt.Fprintf(&out, "  import %+v\n", *imported)
+		}
 		if cleaning != nil {
 			fmt.Fprintf(&out, "  cleaning %+v %+v\n", cleaning.Settings, cleaning.Base)
 		}

@@ -64,17 +64,27 @@ func (b Batch) Importer() uint64 {
 // compressed entries, and no producer, generation or transaction.
 // Errors: ErrEncrypted, *CorruptError, *LimitError.
 func (b Batch) ForImport(log LogID, importer uint64) (Batch, error) {
-	switch {
-	case b.Encrypted():
+	if b.Encrypted() {
 		return Batch{}, ErrEncrypted
-	case b.Marker():
+	}
+	if b.Marker() {
 		return Batch{}, corrupt(offBatchOptional, "batch: it is the marker of a transaction, which an import leaves out")
-	case b.Len() > ImportBytesMax:
-		return Batch{}, &LimitError{What: "bytes of an imported batch", Limit: ImportBytesMax, Value: uint64(b.Len())}
 	}
 	// The copy gets checksums of its own, which must not vouch for damaged memory.
 	c := Batch{bytes.Clone(b.b)}
 	if err := c.verifyPayload(); err != nil {
+		return Batch{}, err
+	}
+	if b.overcompressed() {
+		raw, err := b.Codec().decompress(nil, c.b[c.headerLen():], b.RawLen())
+		if err != nil {
+			return Batch{}, err
+		}
+		c.b = slices.Concat(c.header(), raw)
+		c.b[offBatchCodec] = byte(CodecNone)
+		le.PutUint32(c.b[offBatchLength:], uint32(len(c.b)))
+	}
+	if err := checkImportSize(c.b); err != nil {
 		return Batch{}, err
 	}
 	c.b[offBatchOptional] &= optionalKafkaCodec | kafkaAppendTime
@@ -96,6 +106,16 @@ func (b Batch) ForImport(log LogID, importer uint64) (Batch, error) {
 	le.PutUint32(c.b[offBatchPayloadSum:], payloadSum(c.b, c.headerLen()))
 	c.Stamp(Stamp{Log: log, Epoch: Epoch(importer), From: b.From(), Time: b.Time()})
 	return c, nil
+}
+
+// overcompressed reports whether a sparse batch has so many entries for each byte that a slice could not count them.
+func (b Batch) overcompressed() bool { return b.Sparse() && b.Count() > kafkaRecordsPerByte*b.Len() }
+
+func checkImportSize(b []byte) error {
+	if len(b) > ImportBytesMax {
+		return &LimitError{What: "bytes of an imported batch", Limit: ImportBytesMax, Value: uint64(len(b))}
+	}
+	return nil
 }
 
 // noKafkaProducer is -1 for the producer, its epoch and the sequence.
@@ -141,8 +161,8 @@ func (b Batch) entryTimes() (first, last Micros, _ error) {
 // OpenImport is Open for a result of ForImport. The batch is held to the highest limits that any log can have,
 // because its source may have had them. It may be decompressed for that.
 func (i *Intake) OpenImport(b []byte, log LogID) (Batch, error) {
-	if len(b) > ImportBytesMax {
-		return Batch{}, &LimitError{What: "bytes of an imported batch", Limit: ImportBytesMax, Value: uint64(len(b))}
+	if err := checkImportSize(b); err != nil {
+		return Batch{}, err
 	}
 	if !i.sums.saw(b) {
 		i = &Intake{}
@@ -182,8 +202,8 @@ func (i *Intake) OpenImport(b []byte, log LogID) (Batch, error) {
 }
 
 func (b Batch) checkImportedSparse() error {
-	if most := kafkaRecordsPerByte * b.Len(); b.Count() > most {
-		return &LimitError{What: fmt.Sprintf("entries in a batch of %d bytes", b.Len()), Limit: uint64(most), Value: uint64(b.Count())}
+	if b.overcompressed() {
+		return &LimitError{What: fmt.Sprintf("entries in a batch of %d bytes", b.Len()), Limit: uint64(kafkaRecordsPerByte * b.Len()), Value: uint64(b.Count())}
 	}
 	first, last, err := b.entryTimes()
 	if err == nil && (first != b.FirstTime() || last != b.Time()) {

@@ -31,7 +31,7 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 	}
 	for i, s := range dir.Slices {
 		x := second.Slice{
-			Log: uint64(s.Log), Attachment: uint64(s.Attachment), First: uint64(s.First), Count: uint64(s.Count), TimeMin: int64(s.TimeMin), TimeMax: int64(s.TimeMax),
+			Log: uint64(s.Log), Attachment: uint64(s.Attachment), First: uint64(s.First), Count: uint64(s.Count) + s.Absent, TimeMin: int64(s.TimeMin), TimeMax: int64(s.TimeMax),
 			Offset: uint64(s.Offset), Length: uint64(s.Length), Sum: s.Sum, RecordTime: boundInSecond(s.RecordTime),
 		}
 		for _, p := range s.Points {
@@ -63,6 +63,9 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 					Dropped: uint64(b.Dropped), Entries: b.Entries, Bytes: b.Bytes, Time: int64(b.Time), Tombstones: int64(b.Tombstones), Appended: int64(b.Appended),
 				}
 			}
+		}
+		if x := a.Import; x != nil {
+			last.Import = second.Import{Source: x.Source, First: uint64(x.First), Promoted: x.Promoted}
 		}
 		if x := a.Topic; x != nil {
 			last.Topic = second.Topic{ID: uint64(x.ID), Partitions: uint64(x.Partitions), Settings: x.Settings}
@@ -154,6 +157,9 @@ func batchInSecond(t *testing.T, b fragment.Batch) second.Batch {
 	require.NoError(t, err)
 	for e, ok := entries.Next(); ok; e, ok = entries.Next() {
 		y := second.Entry{LSN: x.LSN + uint64(len(x.Entries)), Time: x.Time, Data: append([]byte{}, e.Data...)}
+		if b.Sparse() {
+			y.LSN, y.Time = uint64(entries.LSN()), int64(entries.Time())
+		}
 		for _, h := range e.Headers {
 			y.Headers = append(y.Headers, second.Header{Key: h.Key, Value: append([]byte{}, h.Value...)})
 		}

@@ -34,7 +34,8 @@ func updatesOf(t *testing.T, log *wpd.Log, from wpd.Position, opts ...wpd.ReadOp
 func TestImportThroughATakeover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		c := testcluster.New(t, 3, testcluster.WithEncryption(), testcluster.WithSecurity())
+		c := testcluster.New(t, 3, testcluster.WithEncryption(), testcluster.WithSecurity(),
+			testcluster.WithConfig(func(_ int, n *node.Config) { n.Log.ScrubInterval = time.Second }))
 		s := mixedSource(1000)
 		spec := importSpec("log", 1000)
 		spec.Config = wpd.LogConfig{Encrypt: true, Durability: wpd.DurabilityJournal}
@@ -74,6 +75,10 @@ func TestImportThroughATakeover(t *testing.T) {
 		require.ErrorContains(t, s.dense(1).send(t, second, s.next), "is not importing")
 		put(t, openWriter(t, log), "own")
 		require.Equal(t, tail, updatesOf(t, log, wpd.Last(1))[0].LSN)
+		scrubbedAgain(c)
+		for _, i := range c.Up() {
+			require.Empty(t, c.Node(i).Node().Logs().Scrub().Problems)
+		}
 	})
 }
 

@@ -8,9 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/second"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -222,3 +224,55 @@ func TestImportIsRecovered(t *testing.T) {
 }
 
 func microsOf(t time.Time) fragment.Micros { return fragment.Micros(t.UnixMicro()) }
+
+// A writer that no promotion has visited begins the new attachment at the first ordinary append.
+func TestInterruptedPromotion(t *testing.T) {
+	inCleaning(t, -1, func(c *cleaning) {
+		t := c.T
+		imports := importsOf(t, c.node.Client())
+		spec := importSpec("topic", 1, 1)
+		spec.Config.Dedicated = true
+		s := newImportSource(1).dense(2)
+		topic := imports.create(spec)
+		require.NoError(t, s.send(t, imports.open(topic.Logs[1]), s.next))
+		require.NoError(t, c.node.Logs().Imports().Promote(t.Context(), topic.Logs[0]))
+		l := &keyedLog{cleaning: c, name: "topic~1", all: s.all}
+		l.put("own", "entry")
+		require.Len(t, l.info().Extents, 2)
+		l.stores(l.all)
+	})
+}
+
+func TestImportIsResumedFromABackupAndTheTrash(t *testing.T) {
+	inCleaning(t, -1, func(c *cleaning) {
+		t := c.T
+		s, spec, backup := mixedSource(20), importSpec("log", 20), blobtest.NewMem()
+		c.imported(spec, s)
+		_, err := node.Backup(t.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
+		require.NoError(t, err)
+		require.Empty(t, c.recoverFrom(backup))
+		c.imported(spec, s.sparse(2)).has(s.all)
+
+		require.NoError(t, c.node.Client().Delete(t.Context(), "log"))
+		_, err = node.Router(c.node).RestoreTrash(t.Context(), api.TrashRestore{Name: "log"})
+		require.NoError(t, err)
+		l := c.imported(spec, s.dense(2))
+		require.True(t, l.info().Importing)
+		l.has(s.all)
+	})
+}
+
+// A lost object is a loss of exactly its LSNs, and is not taken for a gap.
+func TestImportLosesAFragment(t *testing.T) {
+	inCleaning(t, -1, func(c *cleaning) {
+		s, spec := newImportSource(1), importSpec("log", 1)
+		c.imported(spec, s.dense(2))
+		before, from := c.mem.Keys("chains/"), s.next
+		c.imported(spec, s.sparse(3))
+		written, to := c.mem.Keys("chains/")[len(before):], s.next
+		l := c.imported(spec, s.gap(4).dense(2))
+		c.restart()
+		require.True(c, c.mem.Lose(written[len(written)-1]))
+		l.stores(slices.Concat(s.all[:2], s.all[5:]), second.Range{From: uint64(from), To: uint64(to)})
+	})
+}

@@ -151,7 +151,7 @@ func (p *pipeline) put(ctx context.Context, source fragment.Batch) error {
 		p.sender.budget.Release(cost)
 		return p.err
 	}
-	p.sender.bytes.Add(cost)
+	p.sender.bytes.Add(int64(b.Len()))
 	p.queue = append(p.queue, &pending{batch: b, stamp: stamp, to: b.To(), cost: cost})
 	p.wakeLocked()
 	return nil
@@ -235,7 +235,7 @@ func (p *pipeline) send(b *pending) {
 		r.Batch = b.batch.CopyFor(p.log, p.log)
 		r.Batch.Stamp(b.stamp)
 	} else {
-		r.ReadyBytes = int(p.sender.bytes.Add(-b.cost) + b.cost)
+		r.ReadyBytes = int(p.sender.bytes.Add(-int64(b.batch.Len()))) + b.batch.Len()
 	}
 	b.tried = true
 	if err := p.sender.service.Append(p.sender.ctx, r, func(_ api.Ack, err error) { p.answer(b, err) }); err != nil {
@@ -271,7 +271,7 @@ func (p *pipeline) failLocked(err error) {
 	p.err = err
 	for len(p.queue) > 0 {
 		if first := p.queue[0]; !first.tried {
-			p.sender.bytes.Add(-first.cost)
+			p.sender.bytes.Add(-int64(first.batch.Len()))
 		}
 		p.dropFirstLocked()
 	}

@@ -307,6 +307,9 @@ func (p *inspectPrinter) batch(x fragment.ExaminedBatch) []string {
 	if b := x.Batch; b.Len() > 0 {
 		copy(row[2:], []string{num(b.From()), num(b.To()), timestamp(b.Time()), dash(b.Producer()), num(b.ProducerEpoch()),
 			fmt.Sprintf("[%d, %d)", b.FirstSeq(), b.LastSeq()+1), b.Codec().String()})
+		if b.Sparse() {
+			row[7] = fmt.Sprintf("sparse: %d", b.Count())
+		}
 		if b.Encrypted() {
 			row[11] = "key " + b.KeyID().String()
 		}
@@ -330,9 +333,9 @@ func entriesOf(b fragment.Batch) iter.Seq2[fragment.LSN, fragment.Entry] {
 		if err != nil {
 			return
 		}
-		for lsn := b.From(); ; lsn++ {
+		for {
 			e, ok := entries.Next()
-			if !ok || !yield(lsn, e) {
+			if !ok || !yield(entries.LSN(), e) {
 				return
 			}
 		}

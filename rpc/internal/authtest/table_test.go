@@ -92,6 +92,8 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 		return []proto.Message{&logv1.AbortTransactionRequest{Id: log.Name()}}
 	case "CreateLog":
 		return []proto.Message{&logv1.CreateLogRequest{Name: log.Name()}}
+	case "CreateImport":
+		return []proto.Message{&logv1.CreateImportRequest{Name: log.Name()}}
 	case "ForkTopic":
 		return []proto.Message{&logv1.ForkTopicRequest{Source: log.Name(), Name: log.Name()}}
 	case "ForkLog":
@@ -173,7 +175,7 @@ func TestEveryRPC(t *testing.T) {
 			{w.token("near", never, "admin:orders/a/*", "admin:orders", "admin:orders/ab", "admin:orders/A*", "admin:rders/*"), "valid"},
 			{w.token("metrics", never, "metrics"), "valid|metrics"},
 			{w.token("create", never, "create:*"), "valid|any|create$"},
-			{w.token("append", never, "append:orders/*"), "valid|any|append"},
+			{w.token("append", never, "append:orders/*"), "valid|any|^append"},
 			{w.token("read", never, "read:orders/a"), "valid|any|read$"},
 			{w.token("trim", never, "trim:orders/a*"), "valid|any|trim"},
 			{w.token("delete", never, "delete:o*"), "valid|any|delete"},

@@ -48,6 +48,8 @@ export interface Log {
   fallback: boolean;
   lastAppendMicros: string;
   closed: boolean;
+  importing: boolean;
+  importSource: string;
   expiresAtMicros: string;
   ttlMicros: string;
   /** Of its topic; 0 unless that has several. */

@@ -20,6 +20,8 @@ export interface Topic {
   /** Those that are set. */
   settings: Setting[];
   createdMicros: string;
+  importing: boolean;
+  importSource: string;
   /** The name is empty if the source is hidden from the caller. */
   forkOf?: { name: string; id: string };
 }

@@ -86,7 +86,7 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
 
   const actions = (
     <>
-      {can("append") && !log.closed && (
+      {can("append") && !log.closed && !log.importing && (
         <DialogButton class="primary" label="Append">
           {(close) => <AppendDialog {...view} reload={entriesChanged} onClose={close} />}
         </DialogButton>
@@ -116,6 +116,7 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
         {log.config?.contentType && <span>{log.config.contentType}</span>}
         {expiryText(log) && <span>Expires {expiryText(log)}</span>}
         {log.closed && <span>Closed</span>}
+        {log.importing && <span>Importing from {log.importSource}, and may be incomplete</span>}
       </PageHeader>
       <Tabs
         label="Log"

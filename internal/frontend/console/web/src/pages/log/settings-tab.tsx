@@ -47,6 +47,7 @@ export function SettingsTab(view: LogView) {
               "Partition of": log.partitions > 0 && <a href={href("topic", { name: topicOf(log) })}>{topicOf(log)}</a>,
               Created: moment(log.createdMicros),
               "Last append": log.lastAppendMicros !== "0" && moment(log.lastAppendMicros),
+              "Imported from": log.importSource !== "" && log.importSource,
               Closed: log.closed && "yes, it takes no more entries",
               Expires: expiryText(log),
               LSNs: `first ${log.firstLsn}, tail ${log.tailLsn}`,

@@ -104,6 +104,7 @@ export function LogTable({
       {log.fork && <Badge>fork</Badge>}
       {log.holds.length > 0 && <Badge>held</Badge>}
       {log.closed && <Badge>closed</Badge>}
+      {log.importing && <Badge>importing</Badge>}
       {error && <small class="wrap">{sentence(error)}</small>}
     </span>
   );

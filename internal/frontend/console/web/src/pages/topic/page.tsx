@@ -81,6 +81,7 @@ function OneTopic({ view, params }: { view: TopicView; params: Params }) {
         <span>{usesJournal(topic.config) ? "Journal" : "Bucket"} durability</span>
         {topic.config?.compaction?.enabled && <span>Compacted by key</span>}
         {topic.config?.encrypt && <span>Encrypted</span>}
+        {topic.importing && <span>Importing from {topic.importSource}, and may be incomplete</span>}
         {topic.kafkaName !== topic.name && <span>In Kafka: {topic.kafkaName}</span>}
         {topic.forkOf && (
           <span>
