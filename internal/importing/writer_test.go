@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -21,14 +22,15 @@ type flakyLog struct {
 	importing.Service
 	t *testing.T
 
-	mu       sync.Mutex
-	random   *rand.Rand
-	fail     func() (stored bool, err error) // nil: nothing fails
-	tail     fragment.LSN
-	batches  []fragment.Batch
-	faults   int
-	inFlight int
-	peak     int // of inFlight, in bytes
+	mu      sync.Mutex
+	random  *rand.Rand
+	fail    func() (stored bool, err error) // nil: nothing fails
+	tail    fragment.LSN
+	batches []fragment.Batch
+	faults  int
+
+	unanswered []fragment.Batch // an answer covers the batches before it too
+	peak       int              // their bytes, if all have one size
 }
 
 func (l *flakyLog) Open(context.Context, fragment.LogID) (importing.Opened, error) {
@@ -43,9 +45,10 @@ func (l *flakyLog) Append(_ context.Context, r api.AppendRequest, done func(api.
 		l.t.Error(err)
 		return err
 	}
-	stored := true
-	if l.fail != nil {
+	stored, delay := true, time.Millisecond
+	if l.fail != nil { // then answers also overtake each other
 		stored, err = l.fail()
+		delay *= time.Duration(1 + l.random.IntN(20))
 	}
 	switch {
 	case !stored, b.To() <= l.tail:
@@ -56,11 +59,11 @@ func (l *flakyLog) Append(_ context.Context, r api.AppendRequest, done func(api.
 		l.tail = b.To()
 		l.batches = append(l.batches, b)
 	}
-	l.inFlight += b.Len()
-	l.peak = max(l.peak, l.inFlight)
-	time.AfterFunc(time.Duration(1+l.random.IntN(20))*time.Millisecond, func() {
+	l.unanswered = append(l.unanswered, b)
+	l.peak = max(l.peak, len(l.unanswered)*b.Len())
+	time.AfterFunc(delay, func() {
 		l.mu.Lock()
-		l.inFlight -= b.Len()
+		l.unanswered = slices.DeleteFunc(l.unanswered, func(x fragment.Batch) bool { return x.To() <= b.To() })
 		l.mu.Unlock()
 		done(api.Ack{From: b.From(), To: b.To()}, err)
 	})
@@ -118,7 +121,8 @@ func TestWriterFillsItsBudgetAndNoMore(t *testing.T) {
 			require.NoError(t, w.Append(t.Context(), denseBatch(t, w.Next(), 1, 1_000_000)))
 		}
 		require.NoError(t, w.Flush(t.Context()))
-		require.InDelta(t, 15_500_000, l.peak, 600_000)
+		require.Greater(t, l.peak, fragment.ImportBytesMax-1_100_000)
+		require.LessOrEqual(t, l.peak, fragment.ImportBytesMax)
 	})
 }
 

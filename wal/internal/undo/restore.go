@@ -186,7 +186,10 @@ func (r *restore) forkPoints(ctx context.Context) ([]*fsmpb.ForkLog, error) {
 	}
 	points := make([]*fsmpb.ForkLog, len(states))
 	for p, l := range r.item.Logs {
-		last := max(states[p].Time, r.item.Time)
+		last := states[p].Time
+		if !l.Import.Active() { // an importer goes on with the times of its source
+			last = max(last, r.item.Time)
+		}
 		if l.Fork != nil {
 			last = max(last, l.Fork.Time)
 		}
