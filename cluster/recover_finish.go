@@ -70,6 +70,8 @@ type (
 	//		MayBeAhead        []AheadPosition `json:"may_be_ahead,omitempty"`
 	//		// Aborted are the transactions that were open, by id.
 	//		Aborted []AbortedTransaction `json:"transactions_aborted,omitempty"`
+	//		// Importing names the logs and topics whose import has not ended, so that they may be incomplete.
+	//		Importing []string `json:"logs_importing,omitempty"`
 	//		// FeatureLevel is the cluster's feature level after the recovery.
 	//		FeatureLevel uint64 `json:"feature_level"`
 	//		// CollectionPaused says that garbage collection is paused, either as before the recovery
