@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
+	"github.com/wpd-io/wpd/internal/preview"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/internal/topics/topicfork"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -32,6 +33,7 @@ func (n *Node) serveGRPC() (err error) {
 		View: m.View, Logs: n.router, Topics: c.Topics, Forker: n.router.Topics(), Groups: c.Groups, Pause: n.txns.PauseCommits,
 		Checkpoint: n.checkpoint,
 	}
+	c.Previews = &preview.Service{Meta: m, Router: n.router, Topics: c.Topics, Cursors: n.cursors, Groups: n.groups.Admin(), ReadOnly: n.cfg.ReadOnly}
 	if n.peers != nil {
 		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.router.WriterAddr, true
 		h := &handlers{member: m, here: n.router.AwaitLocal}

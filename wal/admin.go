@@ -12,9 +12,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/keycompact/base"
 	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/catalog"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -200,26 +203,17 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 	if err != nil {
 		return api.LogInfo{}, err
 	}
-	if c, err = s.topics.Completed(ctx, id, c); err != nil {
-		return api.LogInfo{}, err
-	}
-	config, err := s.configOf(c)
+	change, err := s.planConfigure(ctx, l, version, c)
 	if err != nil {
 		return api.LogInfo{}, err
 	}
-	if c.Encrypt && l.keyID.IsZero() {
-		return api.LogInfo{}, fmt.Errorf("%w: log %q is not encrypted, and only a new log can be: create one and copy the entries, or fork it", api.ErrInvalid, l.name)
+	_, err = s.undo.Propose(ctx, change.command)
+	err = metadata.Refusal(err)
+	if change.before.ConfigVersion == version { // otherwise it is stale, or repeats a call that was logged
+		changelog.Configured(ctx, s.cfg.Logger, change.before, change.after, err)
 	}
-	retyped := false
-	if c.ContentType != "" {
-		if config.Attributes, retyped, err = s.retype(ctx, id, version, c.ContentType); err != nil {
-			return api.LogInfo{}, err
-		}
-	}
-	command := fsm.NewConfigureLog(id, version, config)
-	command.GetConfigureLog().ReplaceAttributes = retyped
-	if _, err := s.undo.Propose(ctx, command); err != nil {
-		return api.LogInfo{}, metadata.Refusal(err)
+	if err != nil {
+		return api.LogInfo{}, err
 	}
 	if m, err := s.meta.Log(id); err == nil {
 		s.applyMetadata(l, m) // takes effect here at once; a writer on another node follows shortly
@@ -227,18 +221,58 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 	return s.info(ctx, id)
 }
 
-// retype applies streams.Retype to the log's attributes, as of the given configuration version or a later one.
-func (s *Service) retype(ctx context.Context, id fragment.LogID, version uint64, contentType string) (string, bool, error) {
-	m, err := s.meta.Log(id)
-	if err == nil && m.ConfigVersion < version {
-		if err = s.meta.Confirm(ctx); err == nil {
-			m, err = s.meta.Log(id)
+// configChange is a planned change of a log's configuration.
+type configChange struct {
+	command *fsmpb.Command
+	before  api.LogInfo
+	after   api.LogConfig
+}
+
+// planConfigure checks a new configuration, as far as the metadata do not.
+func (s *Service) planConfigure(ctx context.Context, l *log, version uint64, c api.LogConfig) (configChange, error) {
+	c, err := s.topics.Completed(ctx, l.id, c)
+	if err != nil {
+		return configChange{}, err
+	}
+	config, err := s.configOf(c)
+	if err != nil {
+		return configChange{}, err
+	}
+	if c.Encrypt && l.keyID.IsZero() {
+		return configChange{}, fmt.Errorf("%w: log %q is not encrypted, and only a new log can be: create one and copy the entries, or fork it", api.ErrInvalid, l.name)
+	}
+	m, err := s.logAtVersion(ctx, l.id, version)
+	if err != nil {
+		return configChange{}, err
+	}
+	retyped := false
+	if c.ContentType != "" {
+		if config.Attributes, retyped, err = streams.Retype(m.Config.Attributes, c.ContentType); err != nil {
+			return configChange{}, err
 		}
 	}
-	if err != nil {
-		return "", false, err
+	command := fsm.NewConfigureLog(l.id, version, config)
+	command.GetConfigureLog().ReplaceAttributes = retyped
+
+	next := *m
+	next.Config = config
+	next.Config.Topic, next.Config.Key = m.Config.Topic, m.Config.Key
+	if !retyped {
+		next.Config.Attributes = m.Config.Attributes
 	}
-	return streams.Retype(m.Config.Attributes, contentType)
+	return configChange{command: command, before: infoOf(m), after: infoOf(&next).Config}, nil
+}
+
+// logAtVersion returns a log's metadata as of the given configuration version or a later one, if there is such a version.
+func (s *Service) logAtVersion(ctx context.Context, id fragment.LogID, version uint64) (*fsm.Log, error) {
+	m, err := s.meta.Log(id)
+	if err != nil || m.ConfigVersion >= version {
+		return m, err
+	}
+	if err := s.meta.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	return s.meta.Log(id)
 }
 
 // Trim implements api.Service.
@@ -275,9 +309,17 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err := s.reads.AwaitUploaded(ctx, l.read, before); err != nil {
 		return 0, err
 	}
-	r, err := s.undo.Propose(ctx, fsm.NewTrim(id, before, tail))
+	old, err := s.meta.Log(id)
 	if err != nil {
-		return 0, metadata.Refusal(err)
+		return 0, err
+	}
+	r, err := s.undo.Propose(ctx, fsm.NewTrim(id, before, tail))
+	err = metadata.Refusal(err)
+	if trashctx.KeepsTrim(ctx) {
+		changelog.Trimmed(ctx, s.cfg.Logger, infoOf(old), before, err)
+	}
+	if err != nil {
+		return 0, err
 	}
 	l.read.Wake()
 	return r.Log.Start(), nil

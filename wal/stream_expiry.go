@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/logtime"
 	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -39,7 +40,9 @@ func (w streamWriter) expire(ctx context.Context, l *log, renew bool) (fragment.
 	if !expired {
 		return at, nil
 	}
-	switch err := w.s.Delete(trashctx.Routine(ctx), l.id); {
+	err = w.s.Delete(trashctx.Routine(ctx), l.id)
+	changelog.Expired(ctx, w.s.cfg.Logger, infoOf(m), err)
+	switch {
 	case errs.Has[*api.HeldError](err):
 		return at, nil
 	case err != nil && !errors.Is(err, api.ErrNotFound):

@@ -51,6 +51,8 @@ var rules = map[string]rule{
 	"wpd.log.v1.RetentionService/SetHold":       onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/ReleaseHold":   onLog(Trim, "log_id"),
 
+	"wpd.log.v1.PreviewService/PreviewChange": inHandler,
+
 	"wpd.log.v1.SnapshotService/BeginSnapshot":  onLog(Trim, "log_id"), // a new snapshot replaces older ones; its data needs Append
 	"wpd.log.v1.SnapshotService/CommitSnapshot": onLog(Trim, "log_id"),
 	"wpd.log.v1.SnapshotService/AbortSnapshot":  onLog(Trim, "log_id"),

@@ -19,9 +19,9 @@ type OfLog struct {
 	LagKnown bool // false: the log did not tell its tail in time
 }
 
-// All returns the cursors of all logs, in no order. It reads each shard once, at this node, so
-// its cost does not grow with the logs that have no cursor. It checks no permissions.
-func (s *Service) All(ctx context.Context) ([]OfLog, error) {
+// Positions returns the cursors of the wanted logs, in no order and without their lag. It reads each shard
+// once, at this node, so its cost does not grow with the logs that have no cursor. It checks no permissions.
+func (s *Service) Positions(ctx context.Context, wanted func(fragment.LogID) bool) ([]OfLog, error) {
 	var (
 		mu  sync.Mutex
 		all []OfLog
@@ -31,7 +31,7 @@ func (s *Service) All(ctx context.Context) ([]OfLog, error) {
 		g.Go(func() error {
 			some, err := shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (some []OfLog, _ error) {
 				for log, records := range t.logs {
-					if s.shards.Deleted(log) {
+					if !wanted(log) || s.shards.Deleted(log) {
 						continue
 					}
 					for _, r := range records {
@@ -47,6 +47,15 @@ func (s *Service) All(ctx context.Context) ([]OfLog, error) {
 		})
 	}
 	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// All is Positions for all logs, with the lag.
+func (s *Service) All(ctx context.Context) ([]OfLog, error) {
+	all, err := s.Positions(ctx, func(fragment.LogID) bool { return true })
+	if err != nil {
 		return nil, err
 	}
 	firsts := make(map[fragment.LogID]fragment.LSN)

@@ -155,7 +155,7 @@ func (a *Admin) list(ctx context.Context, r *logv1.ListGroupsRequest) (*logv1.Li
 		if r.Shard != nil && int(r.GetShard()) != shard {
 			return nil, nil
 		}
-		q := &logv1.ListGroupsRequest{Prefix: r.GetPrefix(), After: r.GetAfter(), Shard: new(uint32(shard))}
+		q := &logv1.ListGroupsRequest{Prefix: r.GetPrefix(), After: r.GetAfter(), Shard: new(uint32(shard)), PositionsIn: r.GetPositionsIn()}
 		some, err := atCoordinator(ctx, s, s.shards.Log(shard), true, q, Remote.ListGroups, s.listHere)
 		if err != nil && r.Shard == nil {
 			mu.Lock()
@@ -174,6 +174,9 @@ func (s *Service) listHere(ctx context.Context, r *logv1.ListGroupsRequest) (*lo
 	all = slices.DeleteFunc(all, func(d Description) bool {
 		return r.GetAfter() != "" && d.Name <= r.GetAfter() || !strings.HasPrefix(d.Name, r.GetPrefix())
 	})
+	if topic := r.GetPositionsIn(); topic != "" {
+		return &logv1.ListGroupsResponse{Groups: s.positionsIn(all, topic)}, err
+	}
 	answer := &logv1.ListGroupsResponse{Groups: s.report(ctx, all, api.Level{})}
 	for _, g := range answer.Groups {
 		g.Members = nil

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/filter"
 	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -155,7 +156,8 @@ func (s *Router) deleteAtWriter(ctx context.Context, log fragment.LogID) error {
 }
 
 // Erase implements api.Eraser.
-func (s *Router) Erase(ctx context.Context, log fragment.LogID) error {
+func (s *Router) Erase(ctx context.Context, log fragment.LogID) (outcome error) {
+	defer s.logOutcome(ctx, log, changelog.Erased)(&outcome)
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
 		return nothing{}, l.EraseAfter(ctx, log, func() error { return s.Delete(ctx, log) })
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal"
@@ -99,13 +100,22 @@ func (t *Topics) Create(ctx context.Context, name string, partitions int, c topi
 }
 
 // Grow implements topics.Admin.
-func (t *Topics) Grow(ctx context.Context, name string, partitions int, checkOnly bool) (*topics.Topic, error) {
+func (t *Topics) Grow(ctx context.Context, name string, partitions int, checkOnly bool) (_ *topics.Topic, outcome error) {
+	if !checkOnly {
+		defer t.logGrowth(ctx, name, partitions)(&outcome)
+	}
 	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Grow(ctx, name, partitions, checkOnly) })
 }
 
 // Configure implements topics.Admin.
 func (t *Topics) Configure(ctx context.Context, name string, change func(*topics.Config) error, checkOnly bool) (*topics.Topic, error) {
-	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Configure(ctx, name, change, checkOnly) })
+	configure := func(change func(*topics.Config) error) (*topics.Topic, error) {
+		return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Configure(ctx, name, change, checkOnly) })
+	}
+	if checkOnly {
+		return configure(change)
+	}
+	return t.logSettings(ctx, name, change, configure)
 }
 
 // Describe implements topics.Admin.
@@ -154,7 +164,8 @@ func (t *Topics) Watch() topics.Watcher { return t.own.Watch() }
 func (t *Topics) NewFollower() topics.Follower { return t.own.NewFollower() }
 
 // Delete implements topics.Admin. Once it has returned nil, no node acknowledges a later append.
-func (t *Topics) Delete(ctx context.Context, name string) error {
+func (t *Topics) Delete(ctx context.Context, name string) (outcome error) {
+	defer t.logDeletion(ctx, name)(&outcome)
 	log, err := topics.LogName(name)
 	if err != nil {
 		return err
@@ -197,7 +208,8 @@ func (t *Topics) delete(ctx context.Context, name string) error {
 }
 
 // Erase implements topics.Service.
-func (t *Topics) Erase(ctx context.Context, topic *topics.Topic) error {
+func (t *Topics) Erase(ctx context.Context, topic *topics.Topic) (outcome error) {
+	defer t.router.logOutcome(ctx, topic.Partitions[0].Log, changelog.Erased)(&outcome)
 	_, err := locally(ctx, t.router, func(l *wal.Service) (nothing, error) {
 		return nothing{}, l.EraseAfter(ctx, topic.Partitions[0].Log, func() error { return t.Delete(ctx, topic.Name) })
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/internal/txn"
@@ -116,7 +117,8 @@ func (s *Router) tailsForTrash(ctx context.Context, logs []*fsm.Log) ([]fragment
 }
 
 // Delete implements api.Service.
-func (s *Router) Delete(ctx context.Context, log fragment.LogID) error {
+func (s *Router) Delete(ctx context.Context, log fragment.LogID) (outcome error) {
+	defer s.logOutcome(ctx, log, changelog.Deleted)(&outcome)
 	ctx = trashctx.WithOwner(ctx, cmp.Or(auth.From(ctx).Creator(), trashctx.Owner(ctx)))
 	if _, err := s.AwaitLocal(ctx); err != nil {
 		return err

@@ -74,6 +74,7 @@ type Config struct {
 
 	TopicForks topicForker      // nil: there is no TopicForkService
 	Records    topics.Forwarder // nil: there is no RecordService
+	Previews   previewer        // nil: there is no PreviewService; needs Topics
 
 	Topics    topics.Admin     // nil: there is no TopicService
 	Keys      keys.Eraser      // nil: there is no KeyService

@@ -31,7 +31,7 @@ func (s *Server) unary(handle grpc.MethodHandler) grpc.MethodHandler {
 		if c.auth.Waits() {
 			defer c.auth.Watch(c.cancel)()
 		}
-		return handle(impl, auth.With(ctx, c.auth), func(v any) error { return c.receive(ctx, decode, v) }, nil)
+		return handle(impl, auth.With(c.withOrigin(ctx), c.auth), func(v any) error { return c.receive(ctx, decode, v) }, nil)
 	}
 }
 

@@ -158,6 +158,9 @@ func New(c Config) (*Server, error) {
 	if c.Topics != nil {
 		topics := &topicService{logs: s.logs, topics: c.Topics}
 		logv1.RegisterTopicServiceServer(r, topics)
+		if c.Previews != nil {
+			logv1.RegisterPreviewServiceServer(r, &previewService{logs: &logService{s: s}, topics: topics, previews: c.Previews})
+		}
 		if c.TopicForks != nil {
 			logv1.RegisterTopicForkServiceServer(r, &topicForkService{topics: topics, forker: c.TopicForks})
 		}

@@ -165,7 +165,13 @@ func (s *topicService) ConfigureTopic(ctx context.Context, r *logv1.ConfigureTop
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.topics.Configure(ctx, name, func(c *topics.Config) error {
+	t, err := s.topics.Configure(ctx, name, s.changeOf(ctx, r), false)
+	return &logv1.ConfigureTopicResponse{Topic: topicTo(ctx, t)}, err
+}
+
+// changeOf returns what a request does to its topic's configuration.
+func (s *topicService) changeOf(ctx context.Context, r *logv1.ConfigureTopicRequest) func(*topics.Config) error {
+	return func(c *topics.Config) error {
 		// This is at least as new as c. If it is newer, Configure fails.
 		now, err := s.describe(ctx, r.GetName(), r.GetId())
 		if err != nil {
@@ -175,8 +181,7 @@ func (s *topicService) ConfigureTopic(ctx context.Context, r *logv1.ConfigureTop
 			return &api.StaleError{What: "config version", Have: want, Want: now.Version}
 		}
 		return changeTopicConfig(c, r.GetConfig(), r.GetSettings())
-	}, false)
-	return &logv1.ConfigureTopicResponse{Topic: topicTo(ctx, t)}, err
+	}
 }
 
 func (s *topicService) GrowTopic(ctx context.Context, r *logv1.GrowTopicRequest) (*logv1.GrowTopicResponse, error) {

@@ -85,6 +85,7 @@ var methods = map[string]methodKind{
 	"wpd.log.v1.RetentionService/SetHold":       unary,
 	"wpd.log.v1.RetentionService/ReleaseHold":   unary,
 	"wpd.log.v1.ForkService/ForkLog":            unary,
+	"wpd.log.v1.PreviewService/PreviewChange":   unary,
 
 	"wpd.admin.v1.AdminService/GetStatus":        unary,
 	"wpd.admin.v1.ClusterService/GetCluster":     unary,

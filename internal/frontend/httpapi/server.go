@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -227,7 +228,7 @@ func (s *Server) delete(w http.ResponseWriter, r *http.Request) error {
 				return err
 			}
 		}
-		return s.cfg.Logs.Delete(ctx, st.ID)
+		return s.cfg.Logs.Delete(changelog.WithOrigin(ctx, "http", r.RemoteAddr), st.ID)
 	})
 	if err == nil {
 		w.WriteHeader(http.StatusNoContent)

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -55,7 +56,7 @@ func (h *adminHandler) administer(ctx context.Context, r *request, need auth.Per
 		if err := checkUnambiguous(ctx, h.logs, call, topic); err != nil {
 			return err
 		}
-		return f(auth.With(ctx, call), call)
+		return f(auth.With(changelog.WithOrigin(ctx, "kafka", r.conn.peer), call), call)
 	})
 }
 

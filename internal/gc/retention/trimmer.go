@@ -42,6 +42,8 @@ type trimmer struct {
 	now    fragment.Micros
 	cutoff fragment.Micros // entries before this time expire; 0: none does
 	known
+
+	metLoss bool // the trim point depends on lost entries
 }
 
 // point returns the first LSN to keep.
@@ -91,6 +93,7 @@ func (t *trimmer) byAge(ctx context.Context, tail fragment.LSN) (fragment.LSN, e
 		row := rows[0]
 		if row.Lost {
 			lsn = row.End()
+			t.metLoss = true
 			continue
 		}
 		t.oldestTime = row.TimeMin
@@ -101,6 +104,7 @@ func (t *trimmer) byAge(ctx context.Context, tail fragment.LSN) (fragment.LSN, e
 				t.oldestTime = chunk.Batches[0].Time()
 			case isLoss(err):
 				t.oldestTime = row.TimeMax
+				t.metLoss = true
 			default:
 				return 0, err
 			}
@@ -145,6 +149,7 @@ func (t *trimmer) bySize(ctx context.Context, before, end, tail fragment.LSN) (f
 		}
 	}
 	point := s.from
+	t.metLoss = t.metLoss || added.lost || lost
 	if lost { // the sum is no longer exact
 		*s = span{}
 		if !recount { // it may even be too high: an earlier pass counted rows that are lost now

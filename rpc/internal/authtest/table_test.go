@@ -75,6 +75,11 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 			&logv1.AppendAtomicRequest{Id: "wpd-atomic-x", Parts: []*logv1.AtomicPart{{Log: log.Name()}}},
 			&logv1.AppendAtomicRequest{Id: "wpd-atomic-x", Parts: []*logv1.AtomicPart{{LogId: uint64(log.ID())}}},
 		}
+	case "PreviewChange":
+		return []proto.Message{
+			&logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_DeleteLog{DeleteLog: &logv1.DeleteLogRequest{LogId: uint64(log.ID())}}},
+			&logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_DeleteTopic{DeleteTopic: &logv1.DeleteTopicRequest{Name: log.Name()}}},
+		}
 	case "CheckFences":
 		return []proto.Message{&logv1.CheckFencesRequest{Claims: []*logv1.FenceClaim{{LogId: uint64(log.ID())}}}}
 	case "AppendAtomicStream":

@@ -527,7 +527,10 @@ type ListGroupsRequest struct {
 	// Only groups whose names come after it.
 	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
 	// Only the groups of this shard. Nodes use it to ask each other.
-	Shard         *uint32 `protobuf:"varint,3,opt,name=shard,proto3,oneof" json:"shard,omitempty"`
+	Shard *uint32 `protobuf:"varint,3,opt,name=shard,proto3,oneof" json:"shard,omitempty"`
+	// Only the groups that have offsets or assignments in this topic, which is named as in TopicService. Each has
+	// only its name and its partitions of that topic, without their ends. An older node ignores the field.
+	PositionsIn   string `protobuf:"bytes,180,opt,name=positions_in,json=positionsIn,proto3" json:"positions_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -581,6 +584,13 @@ func (x *ListGroupsRequest) GetShard() uint32 {
 		return *x.Shard
 	}
 	return 0
+}
+
+func (x *ListGroupsRequest) GetPositionsIn() string {
+	if x != nil {
+		return x.PositionsIn
+	}
+	return ""
 }
 
 type ListGroupsResponse struct {
@@ -1346,11 +1356,12 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
 	"instanceId\x12\x1b\n" +
 	"\tclient_id\x18\x03 \x01(\tR\bclientId\x12\x12\n" +
-	"\x04host\x18\x04 \x01(\tR\x04host\"f\n" +
+	"\x04host\x18\x04 \x01(\tR\x04host\"\x8a\x01\n" +
 	"\x11ListGroupsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x19\n" +
-	"\x05shard\x18\x03 \x01(\rH\x00R\x05shard\x88\x01\x01B\b\n" +
+	"\x05shard\x18\x03 \x01(\rH\x00R\x05shard\x88\x01\x01\x12\"\n" +
+	"\fpositions_in\x18\xb4\x01 \x01(\tR\vpositionsInB\b\n" +
 	"\x06_shard\"u\n" +
 	"\x12ListGroupsResponse\x12)\n" +
 	"\x06groups\x18\x01 \x03(\v2\x11.wpd.log.v1.GroupR\x06groups\x12\x12\n" +

@@ -145,7 +145,8 @@ func keyedDigest(key *keys.Key, digest string) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(b), err
 }
 
-// Erase destroys the key of a log once remove has deleted the log, or its whole topic.
+// Erase destroys the key of a log once remove has deleted the log, or its whole topic. If remove is nil, it only
+// returns what the erasure would be refused with.
 func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() error) error {
 	if err := k.Meta.Writable(); err != nil {
 		return err
@@ -174,7 +175,7 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 		err = k.checkOwner(checking)
 	}
 	cancel()
-	if err != nil {
+	if err != nil || remove == nil {
 		return Error(m.Name, err)
 	}
 
