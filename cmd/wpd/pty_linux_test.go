@@ -42,7 +42,7 @@ func TestConfirmOnTerminal(t *testing.T) {
 		code, shown := x.End()
 		require.Equal(t, c.code, code, "%+v: %s", c, shown)
 		require.Contains(t, shown, c.shown)
-		require.Contains(t, shown, "for ever")
+		require.Contains(t, shown, "this can be undone only within 1 day, with: wpd trash restore a")
 		if c.left != "" {
 			require.Equal(t, c.left, w.OK("read", "a"))
 		}

@@ -35,40 +35,20 @@ type Expired struct {
 // Expire keeps the newest backups that lead to the newest timeline, those that they are increments to, and all backups
 // after the oldest of them. It removes the others, and the WAL that only they need. A second run finishes an interrupted one.
 func Expire(ctx context.Context, client *wpd.Client, cfg ExpireConfig) (*Expired, error) {
-	if cfg.Keep < 1 && cfg.KeepFor <= 0 {
-		return nil, refuse(wpd.ErrInvalid, "", "nothing says which backups to keep; want a number of 1 or more, or a window of time")
+	e, err := newExpiry(cfg)
+	if err != nil {
+		return nil, err
 	}
-	name := cfg.Name
-	e := &expiry{ExpireConfig: cfg, read: map[string]error{}}
-	c, err := updateCatalog(ctx, client, name, func(c *catalog) (*record, error) {
-		oldest, err := e.oldestToKeep(ctx, c)
-		if oldest == 0 || err != nil {
-			return nil, err
-		}
-		var r record
-		for _, b := range c.backups[:oldest] {
-			r.Removed = append(r.Removed, b.ID)
-		}
-		return &r, nil
-	})
+	c, err := updateCatalog(ctx, client, cfg.Name, func(c *catalog) (*record, error) { return e.oldBackups(ctx, c) })
 	if err != nil {
 		return nil, err
 	}
 	result := &Expired{Kept: []string{}}
-	result.Removed, err = removeUnfinished(ctx, client, name, func(info wpd.LogInfo) bool {
-		return time.Since(info.Created) > abandonedAfter && time.Since(info.LastAppend) > abandonedAfter
-	})
+	result.Removed, err = removeUnfinished(ctx, client, cfg.Name, isAbandoned)
 	if err != nil || len(c.backups) == 0 {
 		return result, err
 	}
-	result.WALFrom = ^Position(0)
-	for _, b := range c.backups {
-		result.Kept = append(result.Kept, b.ID)
-		if e.read[b.ID] != nil {
-			result.Damaged = append(result.Damaged, b.ID)
-		}
-		result.WALFrom = min(result.WALFrom, b.Start.segmentStart(c.segmentSize()))
-	}
+	e.addKept(result, c)
 	for _, t := range c.timelines {
 		if err := c.trimWAL(ctx, client, t, result.WALFrom); err != nil {
 			return result, err
@@ -77,9 +57,45 @@ func Expire(ctx context.Context, client *wpd.Client, cfg ExpireConfig) (*Expired
 	return result, nil
 }
 
+func isAbandoned(info wpd.LogInfo) bool {
+	return time.Since(info.Created) > abandonedAfter && time.Since(info.LastAppend) > abandonedAfter
+}
+
 type expiry struct {
 	ExpireConfig
 	read map[string]error // the backups that were read in full, with their damage
+}
+
+func newExpiry(cfg ExpireConfig) (*expiry, error) {
+	if cfg.Keep < 1 && cfg.KeepFor <= 0 {
+		return nil, refuse(wpd.ErrInvalid, "", "nothing says which backups to keep; want a number of 1 or more, or a window of time")
+	}
+	return &expiry{ExpireConfig: cfg, read: map[string]error{}}, nil
+}
+
+// oldBackups returns the record that removes the backups that are not kept; nil if there is none.
+func (e *expiry) oldBackups(ctx context.Context, c *catalog) (*record, error) {
+	oldest, err := e.oldestToKeep(ctx, c)
+	if oldest == 0 || err != nil {
+		return nil, err
+	}
+	var r record
+	for _, b := range c.backups[:oldest] {
+		r.Removed = append(r.Removed, b.ID)
+	}
+	return &r, nil
+}
+
+// addKept fills in the backups that are left in a catalog, and the WAL that they need.
+func (e *expiry) addKept(result *Expired, c *catalog) {
+	result.WALFrom = ^Position(0)
+	for _, b := range c.backups {
+		result.Kept = append(result.Kept, b.ID)
+		if e.read[b.ID] != nil {
+			result.Damaged = append(result.Damaged, b.ID)
+		}
+		result.WALFrom = min(result.WALFrom, b.Start.segmentStart(c.segmentSize()))
+	}
 }
 
 // oldestToKeep returns an index of the catalog's backups. Before it lets any go, it reads in full
@@ -164,26 +180,34 @@ func (e *expiry) readWhole(ctx context.Context, c *catalog, b Backup) error {
 	return c.scanWAL(ctx, c.timeline(b.Timeline), b.Start, b.End, func(*walRecord) bool { return true })
 }
 
-// trimWAL trims the entries before a position. The last entry stays, because it says where the timeline ends.
-func (c *catalog) trimWAL(ctx context.Context, client *wpd.Client, t *timeline, before Position) error {
+// walTrim returns the trim of the entries before a position; zero if there is none. The last entry stays, because it
+// says where the timeline ends.
+func (c *catalog) walTrim(ctx context.Context, t *timeline, before Position) (Release, error) {
 	w, err := c.openWAL(ctx, t)
 	if err != nil {
-		return err
+		return Release{}, err
 	}
 	e, err := w.seek(ctx, before, 0)
 	if err != nil || e.lsn == 0 || e.start > before {
+		return Release{}, err
+	}
+	return Release{Log: w.log.name, ID: w.log.id, Before: e.lsn}, nil
+}
+
+func (c *catalog) trimWAL(ctx context.Context, client *wpd.Client, t *timeline, before Position) error {
+	trim, err := c.walTrim(ctx, t, before)
+	if err != nil || trim.Before == 0 {
 		return err
 	}
-	log, err := client.Log(ctx, w.log.name)
+	log, err := client.Log(ctx, trim.Log)
 	if err != nil {
 		return err
 	}
-	return log.Trim(ctx, e.lsn)
+	return log.Trim(ctx, trim.Before)
 }
 
-// removeUnfinished deletes the logs of removed backups, and those of unfinished ones for which abandoned
-// is true. It records the removal first, so that a backup that still runs cannot finish without its log.
-func removeUnfinished(ctx context.Context, client *wpd.Client, name string, abandoned func(wpd.LogInfo) bool) ([]string, error) {
+// backupLogs returns the logs of all backups, finished or not, by their IDs.
+func backupLogs(ctx context.Context, client *wpd.Client, name string) (map[string]wpd.LogInfo, error) {
 	logs := map[string]wpd.LogInfo{}
 	for info, err := range client.Logs(ctx, baseLog(name, "")) {
 		if err != nil {
@@ -194,18 +218,31 @@ func removeUnfinished(ctx context.Context, client *wpd.Client, name string, aban
 			logs[id] = info
 		}
 	}
-	c, err := updateCatalog(ctx, client, name, func(c *catalog) (*record, error) {
-		var r record
-		for id, info := range logs {
-			if !slices.ContainsFunc(c.backups, func(b Backup) bool { return b.ID == id }) && !slices.Contains(c.removed, id) && abandoned(info) {
-				r.Removed = append(r.Removed, id)
-			}
+	return logs, nil
+}
+
+// unfinished returns the record that removes the unfinished backups for which abandoned is true; nil if there is none.
+func (c *catalog) unfinished(logs map[string]wpd.LogInfo, abandoned func(wpd.LogInfo) bool) *record {
+	var r record
+	for id, info := range logs {
+		if !slices.ContainsFunc(c.backups, func(b Backup) bool { return b.ID == id }) && !slices.Contains(c.removed, id) && abandoned(info) {
+			r.Removed = append(r.Removed, id)
 		}
-		if r.Removed == nil {
-			return nil, nil
-		}
-		return &r, nil
-	})
+	}
+	if r.Removed == nil {
+		return nil
+	}
+	return &r
+}
+
+// removeUnfinished deletes the logs of removed backups, and those of unfinished ones for which abandoned
+// is true. It records the removal first, so that a backup that still runs cannot finish without its log.
+func removeUnfinished(ctx context.Context, client *wpd.Client, name string, abandoned func(wpd.LogInfo) bool) ([]string, error) {
+	logs, err := backupLogs(ctx, client, name)
+	if err != nil {
+		return nil, err
+	}
+	c, err := updateCatalog(ctx, client, name, func(c *catalog) (*record, error) { return c.unfinished(logs, abandoned), nil })
 	if err != nil {
 		return nil, err
 	}

@@ -37,3 +37,12 @@ func ClientAndAdmin(cmd *cobra.Command) (context.Context, *wpd.Client, *client.A
 	}
 	return ctx, c, admin, func() error { return errors.Join(admin.Close(), done()) }, nil
 }
+
+// WithClientAndAdmin connects, runs, and closes.
+func WithClientAndAdmin(cmd *cobra.Command, run func(context.Context, *wpd.Client, *client.Admin) error) error {
+	ctx, c, admin, done, err := ClientAndAdmin(cmd)
+	if err != nil {
+		return err
+	}
+	return errors.Join(run(ctx, c, admin), done())
+}

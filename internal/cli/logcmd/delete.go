@@ -16,7 +16,11 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/warn"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -26,14 +30,18 @@ func newLogTrimCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trim LOG {--before LSN | --before-time TIME}",
 		Short: "Drop the entries before an LSN or a time",
-		Long: `Permanently drop the entries of a log before an LSN, or those appended before a time.
-A trim past a hold or the newest snapshot fails with exit code 4. The command asks for
-confirmation. Without a terminal it requires --yes.`,
+		Long: `Drop the entries of a log before an LSN, or those appended before a time. A trim past a
+hold or the newest snapshot fails with exit code 4. The command says what goes and who has
+not read it, and asks for confirmation. Without a terminal it requires --yes.
+
+While the trash is on, it keeps the log as it was: wpd trash restore LOG --as NEW.
+Otherwise the trim is permanent.`,
 		Example: `  wpd log trim orders --before 1000
   wpd log trim orders --before-time 2026-01-31T15:04:05Z
+  wpd log trim orders --before-time -30d --dry-run
   wpd log trim orders --before-time -30d --yes`,
 	}
-	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
+	previewingCommand(cmd, func(ctx context.Context, c *wpd.Client, a *client.Admin, name string) error {
 		byTime := cmd.Flags().Changed("before-time")
 		t, err := cmdline.ParseTime(beforeTime, time.Now())
 		switch {
@@ -55,17 +63,17 @@ confirmation. Without a terminal it requires --yes.`,
 				return err
 			}
 		}
-		return trimLog(ctx, cmd, log, lsn, strings.EqualFold(beforeTime, "latest"))
+		return trimLog(ctx, cmd, a, log, lsn, strings.EqualFold(beforeTime, "latest"))
 	})
 	cmd.Flags().Var(&before, "before", "the first LSN to keep")
 	cmd.Flags().StringVar(&beforeTime, "before-time", "", "the earliest append time to keep: "+cmdline.TimeForms)
-	cmdline.AddYesFlag(cmd)
+	warn.AddFlags(cmd)
 	return cmd
 }
 
 // trimLog drops the entries before lsn, after a confirmation. With all it drops every entry,
 // whatever this machine's clock says.
-func trimLog(ctx context.Context, cmd *cobra.Command, log *wpd.Log, lsn wpd.LSN, all bool) error {
+func trimLog(ctx context.Context, cmd *cobra.Command, a *client.Admin, log *wpd.Log, lsn wpd.LSN, all bool) error {
 	info, err := currentInfo(ctx, log)
 	if err != nil {
 		return err
@@ -81,23 +89,35 @@ func trimLog(ctx context.Context, cmd *cobra.Command, log *wpd.Log, lsn wpd.LSN,
 		}
 		return exit.Advise(&wpd.BeyondTailError{LSN: lsn, Tail: info.Tail}, advice)
 	case lsn <= info.First:
-		return tellLog(ctx, cmd, log, fmt.Sprintf("nothing to trim: log %s starts at LSN %d", info.Name, info.First))
+		nothing := fmt.Sprintf("nothing to trim: log %s starts at LSN %d", info.Name, info.First)
+		if warn.DryRun(cmd) {
+			return warn.Nothing(cmd, warn.Target{Name: info.Name}).Print(nothing)
+		}
+		return tellLog(ctx, cmd, log, nothing)
 	case held != nil && lsn > held.Hold.From:
 		return held
 	}
 	part := info
 	part.Tail = lsn
-	gone := fmt.Sprintf("%s of log %s, LSNs [%d, %d)", output.Entries(jsonlines.EntryCount(part)), info.Name, info.First, lsn)
+	count := output.Entries(jsonlines.EntryCount(part))
 	if lsn < info.Cleaning.To {
-		gone = "up to " + gone
+		count = "up to " + count
 	}
-	if err := cmdline.Confirm(ctx, cmd, "This drops "+gone+", for ever", "yes"); err != nil {
+	where := fmt.Sprintf(" of log %s, LSNs [%d, %d)", info.Name, info.First, lsn)
+	request := &logv1.TrimLogRequest{LogId: uint64(info.ID), BeforeLsn: uint64(lsn), KeepInTrash: true}
+	preview := warn.Ask(ctx, cmd, a, warn.Target{Name: info.Name}, &logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_TrimLog{TrimLog: request}})
+	what := "this drops " + preview.Amount(count) + where
+	if warn.DryRun(cmd) {
+		return preview.Print(what)
+	}
+	if err := preview.Confirm(ctx, what, "yes"); err != nil {
 		return err
 	}
-	if err := log.Trim(ctx, lsn); err != nil {
+	if err := log.Trim(trashctx.KeepTrim(ctx), lsn); err != nil {
 		return err
 	}
-	return tellLog(ctx, cmd, log, "trimmed "+gone)
+	defer preview.SayUndo()
+	return tellLog(ctx, cmd, log, "trimmed "+count+where)
 }
 
 // trimLimit is logconfig.LowestHold, but counts the newest snapshot as a hold.
@@ -134,18 +154,22 @@ func newLogDeleteCommand() *cobra.Command {
 		Use:     "delete LOG",
 		Aliases: []string{"rm"},
 		Short:   "Delete a log and all its entries",
-		Long: `Permanently delete a log and all its entries. The command asks you to type the log's
-name again. Without a terminal it requires --yes. A log that has a hold can't be deleted.
+		Long: `Delete a log and all its entries. The command says what goes and who has not read it, and
+asks you to type the log's name again. Without a terminal it requires --yes. A log that has
+a hold can't be deleted.
 
-The entries stay in the bucket until they are collected, and in backups. --erase also
-destroys the key of an encrypted log, so that no copy can be read any more. It is refused
-while a fork needs the key.`,
+While the trash is on, it keeps the log: wpd trash restore LOG. Otherwise the deletion is
+permanent, but the entries stay in the bucket until they are collected, and in backups.
+
+--erase also destroys the key of an encrypted log, so that no copy can be read any more.
+That cannot be undone. It is refused while a fork needs the key.`,
 		Example: `  wpd log delete orders
+  wpd log delete orders --dry-run
   wpd log delete orders --yes
   wpd log delete patients --erase`,
 	}
 	erase := cmd.Flags().Bool("erase", false, "destroy the key of an encrypted log too")
-	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
+	previewingCommand(cmd, func(ctx context.Context, c *wpd.Client, a *client.Admin, name string) error {
 		log, err := lookup.Log(ctx, c, name)
 		if err != nil {
 			return err
@@ -157,11 +181,13 @@ while a fork needs the key.`,
 		if held := logconfig.LowestHold(info); held != nil {
 			return held
 		}
-		content := output.Entries(jsonlines.EntryCount(info))
+		request := &logv1.DeleteLogRequest{LogId: uint64(info.ID), Erase: *erase}
+		preview := warn.Ask(ctx, cmd, a, warn.Target{Name: info.Name}, &logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_DeleteLog{DeleteLog: request}})
+		content := preview.Amount(output.Entries(jsonlines.EntryCount(info)))
 		if n := len(info.Snapshots); n > 0 {
 			content += " and " + output.Plural(n, "snapshot")
 		}
-		what := fmt.Sprintf("This removes log %s with %s, for ever", name, content)
+		what := fmt.Sprintf("this removes log %s with %s", name, content)
 		remove, key := c.Delete, ""
 		switch {
 		case *erase && !info.Config.Encrypt:
@@ -172,7 +198,10 @@ while a fork needs the key.`,
 		case info.Config.Encrypt:
 			key = fmt.Sprintf("; its key stays for backups and forks, until: wpd key erase %s", info.Keys[0])
 		}
-		if err := cmdline.Confirm(ctx, cmd, what, name); err != nil {
+		if warn.DryRun(cmd) {
+			return preview.Print(what)
+		}
+		if err := preview.Confirm(ctx, what, name); err != nil {
 			return err
 		}
 		if err := remove(ctx, name); *erase && errors.Is(err, wpd.ErrUncertain) {
@@ -180,6 +209,7 @@ while a fork needs the key.`,
 		} else if err != nil {
 			return err
 		}
+		defer preview.SayUndo()
 		if output.WantsObjects(cmd) {
 			return output.Object(cmd, jsonlines.LogOf(info))
 		}
@@ -189,6 +219,6 @@ while a fork needs the key.`,
 		}
 		return err
 	})
-	cmdline.AddYesFlag(cmd)
+	warn.AddFlags(cmd)
 	return cmd
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/rpc/client"
 )
 
 // NewCommand returns wpd log.
@@ -41,15 +42,26 @@ tail is the LSN of the next entry.`,
 // logCommand is a command about the one log that its argument names. Its run
 // gets a context and a client that are good until it returns.
 func logCommand(cmd *cobra.Command, run func(ctx context.Context, c *wpd.Client, name string) error) *cobra.Command {
+	return aboutOneLog(cmd, func(name string) error {
+		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error { return run(ctx, c, name) })
+	})
+}
+
+// previewingCommand is logCommand for a command that asks the node what it would release.
+func previewingCommand(cmd *cobra.Command, run func(ctx context.Context, c *wpd.Client, a *client.Admin, name string) error) *cobra.Command {
+	return aboutOneLog(cmd, func(name string) error {
+		return connect.WithClientAndAdmin(cmd, func(ctx context.Context, c *wpd.Client, a *client.Admin) error { return run(ctx, c, a, name) })
+	})
+}
+
+func aboutOneLog(cmd *cobra.Command, run func(name string) error) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.Logs
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error {
-			err := run(ctx, c, args[0])
-			if errors.Is(err, wpd.ErrUncertain) {
-				err = exit.AdviseByDefault(err, "wpd log show "+args[0]+" shows whether it was done")
-			}
-			return err
-		})
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		err := run(args[0])
+		if errors.Is(err, wpd.ErrUncertain) {
+			err = exit.AdviseByDefault(err, "wpd log show "+args[0]+" shows whether it was done")
+		}
+		return err
 	}
 	connect.AddFlags(cmd)
 	return cmd

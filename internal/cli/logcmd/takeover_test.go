@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/export"
 	"github.com/wpd-io/wpd/node"
+	rpcclient "github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -30,6 +31,9 @@ func TestCommandsDuringTakeover(t *testing.T) {
 		}))
 		time.Sleep(time.Second) // each node has heard of the others' leases
 		client := c.Node(1).Client()
+		admin, err := rpcclient.DialAdmin(ctx, rpcclient.Config{Addrs: []string{c.Node(1).Addr()}, Dialer: c.Net.Host(testcluster.ClientHost).Dial})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, admin.Close()) }()
 		fill := func(name string, d wpd.Durability) *wpd.Log {
 			log, err := client.Create(ctx, name, wpd.LogConfig{Durability: d})
 			require.NoError(t, err)
@@ -80,8 +84,8 @@ func TestCommandsDuringTakeover(t *testing.T) {
 		require.NotContains(t, stderr.String(), "unread", "it has no cursor, so its tail does not matter")
 
 		for name, call := range map[string]func() error{
-			"trim":          func() error { return trimLog(ctx, cmd, log, 50, false) },
-			"trim latest":   func() error { return trimLog(ctx, cmd, log, 0, true) },
+			"trim":          func() error { return trimLog(ctx, cmd, admin, log, 50, false) },
+			"trim latest":   func() error { return trimLog(ctx, cmd, admin, log, 0, true) },
 			"Trim":          func() error { return log.Trim(ctx, 50) },
 			"TrimBefore":    func() error { return errorOf(log.TrimBefore(ctx, time.Now())) },
 			"Fork":          func() error { return errorOf(log.Fork(ctx, "fork", wpd.ForkOptions{})) },
@@ -99,7 +103,7 @@ func TestCommandsDuringTakeover(t *testing.T) {
 				r.Release()
 			}
 		})
-		require.NoError(t, trimLog(ctx, cmd, log, 50, false))
+		require.NoError(t, trimLog(ctx, cmd, admin, log, 50, false))
 		info, err = log.Info(ctx)
 		require.NoError(t, err)
 		require.Equal(t, []wpd.LSN{50, 101}, []wpd.LSN{info.First, info.Tail})

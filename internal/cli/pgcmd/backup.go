@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/warn"
 	"github.com/wpd-io/wpd/internal/postgres"
 )
 
@@ -101,17 +102,18 @@ func newPGExpireCommand() *cobra.Command {
 that restore any moment of the last TIME. With both flags, keep what either asks for. The
 backups that an increment builds on stay with it. Remove older backups, the WAL before the
 oldest one left, and unfinished backups that have been idle for an hour. Garbage collection
-then frees the space.
+then frees the space. This cannot be undone, so try it with --dry-run first.
 
 Before it removes a backup, expire reads a newer one in full. A damaged one does not count.
 After a failover it keeps all backups until a receiver has reached the successor.`,
 		Example: `  wpd pg expire shop --keep 7
-  wpd pg expire shop --keep-for 30d`,
+  wpd pg expire shop --keep-for 30d --dry-run`,
 	}
 	var cfg postgres.ExpireConfig
 	f := cmd.Flags()
 	f.IntVar(&cfg.Keep, "keep", 0, "how many backups to keep, 1 or more")
 	f.Var((*cmdline.Duration)(&cfg.KeepFor), "keep-for", "keep what restores any moment of this window, such as 30d")
+	warn.AddDryRunFlag(cmd)
 	return pgCommand(cmd, func(args []string) error {
 		switch {
 		case f.Changed("keep-for") && cfg.KeepFor == 0:
@@ -121,25 +123,33 @@ After a failover it keeps all backups until a receiver has reached the successor
 		}
 		show, clear := pgProgress(cmd, "reading a backup")
 		cfg.Name, cfg.Progress, cfg.Logger = args[0], show, pgLogger(cmd)
+		if warn.DryRun(cmd) {
+			return planExpiry(cmd, cfg, clear)
+		}
 		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error {
 			r, err := postgres.Expire(ctx, c, cfg)
 			clear()
 			if err != nil {
 				return err
 			}
-			list := func(ids []string) string {
-				if len(ids) == 0 {
-					return "no backup"
-				}
-				return strings.Join(ids, ", ")
-			}
 			return output.Result(cmd, r, func(w io.Writer, ink output.Ink) error {
-				fields := [][2]string{{"kept", list(r.Kept)}, {"removed", list(r.Removed)}, {"WAL", "kept from " + r.WALFrom.String()}}
-				if len(r.Damaged) > 0 {
-					fields = append(fields, [2]string{"damaged", ink.Red(list(r.Damaged)) + "; take a full backup"})
-				}
-				return output.Fields(w, ink, fields)
+				return output.Fields(w, ink, expiredFields(r, ink, "kept", "removed"))
 			})
 		})
 	})
+}
+
+// expiredFields are the lines of wpd pg expire. kept and removed are the labels of the backups.
+func expiredFields(r *postgres.Expired, ink output.Ink, kept, removed string) [][2]string {
+	list := func(ids []string) string {
+		if len(ids) == 0 {
+			return "no backup"
+		}
+		return strings.Join(ids, ", ")
+	}
+	fields := [][2]string{{kept, list(r.Kept)}, {removed, list(r.Removed)}, {"WAL", "kept from " + r.WALFrom.String()}}
+	if len(r.Damaged) > 0 {
+		fields = append(fields, [2]string{"damaged", ink.Red(list(r.Damaged)) + "; take a full backup"})
+	}
+	return fields
 }

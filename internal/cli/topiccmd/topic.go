@@ -1,6 +1,7 @@
 package topiccmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/readcmd"
+	"github.com/wpd-io/wpd/internal/cli/warn"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -250,13 +252,19 @@ func newTopicSetCommand() *cobra.Command {
 		Short: "Change a topic's settings, or add partitions",
 		Long: `Change the settings of all partitions of a topic, or add partitions. Settings without a
 flag stay as they are. A topic cannot lose partitions. After it has gained some, producers
-send a key to another partition than before. -o json prints the changed topic.`,
+send a key to another partition than before. -o json prints the changed topic.
+
+If a new or lower limit or compaction releases records, the command says how many, and which
+groups and cursors have not read them. A terminal asks first; a script goes on. While the
+trash is on, it keeps the topic as it was: wpd trash restore TOPIC --as NEW.`,
 		Example: `  wpd topic set clicks --partitions 12
   wpd topic set clicks --retention-age 30d --config message.timestamp.type=LogAppendTime
+  wpd topic set clicks --config retention.ms=3600000 --dry-run
   wpd topic set offsets --delete-config cleanup.policy`,
 	}
 	flags := addTopicFlags(cmd, 0, "raise the number of partitions to this, up to 1024")
 	cmd.Flags().StringArrayVar(&flags.reset, "delete-config", nil, "return the Kafka setting `KEY` to its default; repeat the flag for more")
+	warn.AddFlags(cmd)
 	return topicCommand(cmd, func(ctx context.Context, a *client.Admin, name string) error {
 		settings, err := flags.settings(cmd)
 		configures := len(settings) > 0 || flags.log.Given(cmd)
@@ -273,13 +281,22 @@ send a key to another partition than before. -o json prints the changed topic.`,
 		if partitions != 0 && partitions < t.GetPartitions() {
 			return exit.Usagef(cmd, "--partitions is %d, but %s cannot lose any", partitions, topicText(t))
 		}
-		if configures {
-			t, err = a.ConfigureTopic(ctx, &logv1.ConfigureTopicRequest{
-				Name: name, Id: t.GetId(), ConfigVersion: t.GetConfigVersion(), Config: flags.config(cmd, t), Settings: settings,
-			})
-			if err != nil {
+		request := &logv1.ConfigureTopicRequest{Name: name, Id: t.GetId(), ConfigVersion: t.GetConfigVersion(), Config: flags.config(cmd, t), Settings: settings}
+		preview, what := previewSettings(ctx, cmd, a, t, request)
+		if warn.DryRun(cmd) {
+			if err := cmp.Or(preview.Err(), checkGrowth(ctx, cmd, a, t, partitions)); err != nil {
 				return err
 			}
+			return preview.Print(what)
+		}
+		if configures {
+			if err := preview.ConfirmSettings(ctx, what); err != nil {
+				return err
+			}
+			if t, err = a.ConfigureTopic(ctx, request); err != nil {
+				return err
+			}
+			defer preview.SayUndo()
 		}
 		if partitions > t.GetPartitions() {
 			grown, err := a.GrowTopic(ctx, name, partitions)
@@ -299,11 +316,15 @@ func newTopicDeleteCommand() *cobra.Command {
 		Use:     "delete TOPIC",
 		Aliases: []string{"rm"},
 		Short:   "Delete a topic and all its records",
-		Long: `Permanently delete all partitions of a topic, with their records. The command asks you to
-type the topic's name again. Without a terminal it requires --yes. A topic can't be deleted
-while one of its partitions has a hold. --erase also destroys the key of an encrypted topic,
-as in wpd log delete.`,
+		Long: `Delete all partitions of a topic, with their records. The command says what goes and who
+has not read it, and asks you to type the topic's name again. Without a terminal it requires
+--yes. A topic can't be deleted while one of its partitions has a hold.
+
+While the trash is on, it keeps the topic: wpd trash restore TOPIC. Otherwise the deletion
+is permanent. --erase also destroys the key of an encrypted topic, as in wpd log delete.
+That cannot be undone.`,
 		Example: `  wpd topic delete clicks
+  wpd topic delete clicks --dry-run
   wpd topic delete clicks --yes`,
 	}
 	erase := cmd.Flags().Bool("erase", false, "destroy the key of an encrypted topic too")
@@ -317,18 +338,25 @@ as in wpd log delete.`,
 				return &wpd.HeldError{Log: p.GetLog(), Hold: rpc.HoldFrom(h)}
 			}
 		}
-		remove, what, key := a.DeleteTopic, "This removes "+topicText(t)+" and all its records, for ever", ""
+		request := &logv1.DeleteTopicRequest{Name: name, Id: t.GetId(), Erase: *erase}
+		preview := warn.Ask(ctx, cmd, a, targetOf(t), &logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_DeleteTopic{DeleteTopic: request}})
+		what := "this removes " + topicText(t) + " and " + preview.Amount("all its records")
+		remove, key := a.DeleteTopic, ""
 		if *erase {
 			remove, what, key = a.EraseTopic, what+", and makes them unreadable in all backups", ", and destroyed its key"
 		}
-		if err := cmdline.Confirm(ctx, cmd, what, cmd.Flags().Arg(0)); err != nil {
+		if warn.DryRun(cmd) {
+			return preview.Print(what)
+		}
+		if err := preview.Confirm(ctx, what, cmd.Flags().Arg(0)); err != nil {
 			return err
 		}
 		if err := remove(ctx, name, t.GetId()); err != nil {
 			return err
 		}
+		defer preview.SayUndo()
 		return tellTopic(cmd, t, t, "removed "+topicText(t)+key)
 	})
-	cmdline.AddYesFlag(cmd)
+	warn.AddFlags(cmd)
 	return cmd
 }

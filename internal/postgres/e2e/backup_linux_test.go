@@ -104,7 +104,22 @@ func TestDamagedBackup(t *testing.T) {
 	damaged := s.damagedBackup()
 	s.insert(3)
 	w.refusesRestore(7, "is not whole", "--backup", damaged.ID)
+	var plan struct {
+		postgres.Expired
+		Logs []struct {
+			Name           string
+			Entries, Bytes uint64
+		}
+	}
+	w.wpd("log", "hold", "db/base/"+first.ID, "audit")
+	w.pg("expire", "--keep", "1", "--dry-run").fails(4, `hold "audit"`)
+	w.wpd("log", "release", "db/base/"+first.ID, "audit")
+	w.json(&plan, "pg", "expire", "db", "--keep", "1", "--dry-run")
+	require.Len(t, w.status().Backups, 3)
+	require.Contains(t, plan.Logs[0].Name, first.ID)
+	require.Positive(t, plan.Logs[0].Bytes)
 	expired := w.expire("--keep", "1")
+	require.Equal(t, expired, plan.Expired)
 	require.Equal(t, []string{good.ID, damaged.ID}, expired.Kept)
 	require.Equal(t, []string{first.ID}, expired.Removed)
 	require.Equal(t, []string{damaged.ID}, expired.Damaged)

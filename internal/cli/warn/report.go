@@ -1,0 +1,79 @@
+package warn
+
+import (
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/wpd-io/wpd/internal/cli/output"
+)
+
+// Report is a preview as -o json prints it.
+type Report struct {
+	DryRun  bool    `json:"dry_run"`
+	Name    string  `json:"name"`
+	Entries *uint64 `json:"entries"` // null: unknown
+	Bytes   *uint64 `json:"bytes"`
+	AtMost  bool    `json:"at_most"`
+	Unknown string  `json:"unknown,omitempty"` // why
+
+	Unread        []unreadBy `json:"unread"`
+	MoreUnread    uint32     `json:"more_unread"`
+	HiddenGroups  uint32     `json:"hidden_groups"`
+	HiddenCursors uint32     `json:"hidden_cursors"`
+	UnreadUnknown string     `json:"unread_unknown,omitempty"` // why some may be missing
+
+	FirstLSN    uint64  `json:"first_lsn,omitzero"` // after a trim
+	Hold        *hold   `json:"hold,omitempty"`     // that keeps new settings from releasing more
+	UndoSeconds float64 `json:"undo_seconds"`       // 0: it cannot be undone
+}
+
+type unreadBy struct {
+	Kind    string  `json:"kind"` // group or cursor
+	Name    string  `json:"name"`
+	Entries *uint64 `json:"entries"` // null: unknown
+	AtMost  bool    `json:"at_most"`
+}
+
+type hold struct {
+	Log     string `json:"log"`
+	Name    string `json:"name"`
+	FromLSN uint64 `json:"from_lsn"`
+}
+
+// Report returns the figures of a preview whose Err is nil.
+func (p *Preview) Report() Report {
+	a := p.answer
+	r := Report{
+		DryRun: true, Name: p.target.Name, Entries: a.Entries, Bytes: a.Bytes, AtMost: a.GetAtMost(), Unknown: a.GetUnknown(),
+		Unread: []unreadBy{}, MoreUnread: a.GetMoreUnread(), HiddenGroups: a.GetHiddenGroups(), HiddenCursors: a.GetHiddenCursors(),
+		UnreadUnknown: a.GetUnreadUnknown(), FirstLSN: a.GetFirstLsn(), UndoSeconds: p.undoWindow().Seconds(),
+	}
+	for _, u := range a.GetUnread() {
+		kind, name := consumerOf(u)
+		r.Unread = append(r.Unread, unreadBy{Kind: kind, Name: name, Entries: u.Entries, AtMost: u.GetAtMost()})
+	}
+	if h := a.GetTightening().GetHold(); h != nil {
+		r.Hold = &hold{Log: a.GetTightening().GetHoldLog(), Name: h.GetName(), FromLSN: h.GetFromLsn()}
+	}
+	return r
+}
+
+// Summary is the amount and the groups and cursors, for a dry run of several changes.
+func (p *Preview) Summary() []string {
+	return append([]string{p.Amount("") + " of " + p.target.String()}, p.details()...)
+}
+
+// Print ends a dry run: it prints the preview, or returns what the change would fail with.
+func (p *Preview) Print(what string) error {
+	if err := p.Err(); err != nil {
+		return err
+	}
+	return output.Result(p.cmd, p.Report(), func(w io.Writer, _ output.Ink) error {
+		for _, line := range slices.Concat([]string{p.headline(what)}, p.details(), p.undoOffer()) {
+			fmt.Fprintln(w, sentence(line))
+		}
+		_, err := fmt.Fprintln(w, "Dry run: nothing was changed")
+		return err
+	})
+}
