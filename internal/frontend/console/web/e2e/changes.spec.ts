@@ -36,7 +36,7 @@ test("create, append, fork, trim and delete", async ({ ui, page, cluster }) => {
   expect((await cluster.log("events")).firstLsn).toBe("1");
   await ui.button("Trim").click();
   await ui.fill({ Before: "3" });
-  await expect(ui.dialog()).toContainText("2 entries, LSN 1 to 2");
+  await expect(ui.dialog()).toContainText(/2 entries \(\d+ B\), LSN 1 to 2/);
   await ui.inspect("trim");
   await ui.submit("Trim");
   await expect(ui.lsns()).toHaveText(range(3, 6));
@@ -79,6 +79,7 @@ test("encrypt, delete and erase", async ({ ui, page, cluster }) => {
     await ui.button("Delete").click();
     await ui.dialog().getByLabel("Its key").selectOption(key);
     await ui.fill({ "Type the log's name to confirm": name });
+    await expect(ui.dialog()).toContainText(key === "keep" ? "It can be undone" : "It cannot be undone");
     await ui.inspect(`delete-${key}`);
     await ui.submit("Delete");
     await expect(cluster.log(name)).rejects.toThrow("NOT_FOUND");
@@ -100,7 +101,7 @@ test("settings, holds, clients and storage", async ({ ui, cluster }) => {
   await ui.link("Settings").click();
   await ui.button("Edit settings").click();
   await ui.fill({ "Retention size": "10GiB" });
-  await expect(ui.dialog()).toContainText("cannot be undone");
+  await expect(ui.dialog()).toContainText("With a size limit of 10 GiB, this releases no entries");
   await ui.submit("Save");
   await expect(ui.region("Settings")).toContainText("10GiB");
   expect(await cluster.log("billing/invoices")).toMatchObject({ config: { retentionBytes: String(10 * 2 ** 30) } });

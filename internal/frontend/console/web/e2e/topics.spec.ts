@@ -137,7 +137,8 @@ test("create, change, fork and delete a topic", async ({ ui, page, cluster }) =>
   await ui.button("Edit settings").click();
   await ui.field("Cleanup").selectOption("compact,delete");
   await ui.fill({ "Tombstone age": "2h" });
-  await expect(ui.dialog()).toContainText("cannot be undone");
+  await expect(ui.dialog()).toContainText("With compaction by key, this releases up to 150 records");
+  await ui.fill({ "Type the topic's name to confirm": "shop/carts" });
   await ui.inspect("topic-edit");
   await ui.submit("Save");
   await expect(ui.row("Settings", "delete.retention.ms")).toContainText("7200000 (2h)");

@@ -132,14 +132,16 @@ export const listProducers = async (logId: string, signal: AbortSignal) =>
 
 export const createLog = (name: string, config: LogConfig) => call(logs + "CreateLog", { name, config });
 
+export const configureRequest = (log: Log, config: LogConfig) => ({ logId: log.id, configVersion: log.configVersion, config });
+
 /** Fails if the configuration has changed since log was read. */
-export const configureLog = (log: Log, config: LogConfig) =>
-  call(logs + "ConfigureLog", { logId: log.id, configVersion: log.configVersion, config });
+export const configureLog = (log: Log, config: LogConfig) => call(logs + "ConfigureLog", configureRequest(log, config));
 
 export const deleteProducer = (logId: string, name: string) => call(logs + "DeleteProducer", { logId, name });
 export const deleteLog = (logId: string, erase: boolean) => call(logs + "DeleteLog", { logId, erase });
-export const trimLog = (logId: string, beforeLsn: bigint) => call(logs + "TrimLog", { logId, beforeLsn });
-export const trimLogByTime = (logId: string, beforeMicros: bigint) => call(retention + "TrimLogByTime", { logId, beforeMicros });
+export const trimLog = (logId: string, beforeLsn: bigint) => call(logs + "TrimLog", { logId, beforeLsn, keepInTrash: true });
+export const trimLogByTime = (logId: string, beforeMicros: bigint) =>
+  call(retention + "TrimLogByTime", { logId, beforeMicros, keepInTrash: true });
 export const forkLog = (logId: string, name: string, atLsn?: bigint) =>
   call("wpd.log.v1.ForkService/ForkLog", { logId, name, atLsn });
 export const setHold = (logId: string, name: string, fromLsn?: bigint) =>

@@ -37,6 +37,18 @@ export function duration(micros: Numeric): string {
   return `${Math.floor(seconds / 86400)} days`;
 }
 
+/** An exact duration, such as "1 day 12 hours". It shows that 6m is not six months. */
+export function durationInWords(micros: Numeric): string {
+  const units = { day: 86400e6, hour: 3600e6, minute: 60e6, second: 1e6, millisecond: 1e3, microsecond: 1 };
+  const words: string[] = [];
+  let rest = BigInt(micros);
+  for (const [name, length] of Object.entries(units)) {
+    if (rest >= length) words.push(plural(rest / BigInt(length), name));
+    rest %= BigInt(length);
+  }
+  return words.join(" ");
+}
+
 export function dollars(n: number): string {
   if (n > 0 && n < 0.01) return "< $0.01";
   return n < 100 ? `$${n.toFixed(2)}` : `$${count(n)}`;

@@ -1,8 +1,8 @@
 import { useState } from "preact/hooks";
-import { configureLog, type Compaction } from "../../api/logs";
+import { configureLog, configureRequest, type Compaction } from "../../api/logs";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
-import { Notice } from "../../components/states";
+import { unlessInvalid, useSettingsQuestion } from "../../components/preview";
 import type { Flags } from "../../lib/shell";
 import { durationText, parseDuration } from "../../lib/units";
 import { useCli } from "../../session";
@@ -44,16 +44,20 @@ export function CompactionDialog({ log: current, reload, onClose }: LogDialogPro
     flags[key] = enabled && form[key] !== before[key] && (form[key].replaceAll(" ", "") || defaults[key]);
   }
   const begins = enabled && !old?.enabled;
+  const config = () => ({ ...parseForm(formOf(log.config)), compaction: parse(enabled, enabled ? form : before) });
+  const change = begins ? unlessInvalid(() => ({ configureLog: configureRequest(log, config()) })) : undefined;
+  const { question, danger, blocked } = useSettingsQuestion({ noun: "log", name: log.name }, change);
 
   async function submit() {
-    await configureLog(log, { ...parseForm(formOf(log.config)), compaction: parse(enabled, enabled ? form : before) });
+    await configureLog(log, config());
     reload();
   }
   return (
     <Dialog
       title={`Compaction of ${log.name}`}
       verb="Save"
-      danger={begins}
+      danger={danger}
+      disabled={blocked}
       command={cli("log set", [log.name], flags)}
       submit={submit}
       onClose={onClose}
@@ -82,11 +86,7 @@ export function CompactionDialog({ log: current, reload, onClose }: LogDialogPro
           <Field label="Maximum lag" {...bind("compact-max-lag")} placeholder="no limit" hint="Clean once an entry is this old" />
         </div>
       )}
-      {begins && (
-        <Notice tone="warn">
-          Only the last entry of each key in <strong>{log.name}</strong> will be kept. That cannot be undone.
-        </Notice>
-      )}
+      {question}
     </Dialog>
   );
 }

@@ -1,8 +1,10 @@
 import { useState } from "preact/hooks";
 import { deleteLog, entryCount, type Log } from "../../api/logs";
+import type { Change } from "../../api/preview";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
-import { Notice } from "../../components/states";
+import { amount, PreviewNotice } from "../../components/preview";
+import { usePreview } from "../../hooks/use-preview";
 import { plural } from "../../lib/format";
 import { href, navigate } from "../../lib/route";
 import { useCli } from "../../session";
@@ -11,23 +13,35 @@ import type { LogDialogProps } from "./view";
 export function DeleteDialog({ log, onClose }: LogDialogProps) {
   const content = plural(entryCount(log), "entry", "entries");
   return (
-    <ConfirmDelete noun="log" target={log} content={content} remove={(erase) => deleteLog(log.id, erase)} onClose={onClose} />
+    <ConfirmDelete
+      noun="log"
+      target={log}
+      content={content}
+      change={(erase) => ({ deleteLog: { logId: log.id, erase } })}
+      remove={(erase) => deleteLog(log.id, erase)}
+      onClose={onClose}
+    />
   );
 }
 
 interface Props {
   noun: "log" | "topic";
   target: Pick<Log, "name" | "config">;
-  /** What is deleted with it. */
+  /** What is deleted with it, as far as the page knows. */
   content: string;
+  /** Follows the content. */
+  where?: string;
+  change: (erase: boolean) => Change;
   remove: (erase: boolean) => Promise<unknown>;
   onClose: () => void;
 }
 
-export function ConfirmDelete({ noun, target: { name, config }, content, remove, onClose }: Props) {
+export function ConfirmDelete({ noun, target: { name, config }, content, where, change, remove, onClose }: Props) {
   const cli = useCli();
   const [typed, setTyped] = useState("");
   const [erase, setErase] = useState(false);
+  const subject = { noun, name };
+  const state = usePreview(change(erase));
 
   async function submit() {
     await remove(erase);
@@ -38,14 +52,15 @@ export function ConfirmDelete({ noun, target: { name, config }, content, remove,
       title={`Delete ${name}?`}
       verb="Delete"
       danger
-      disabled={typed !== name}
+      disabled={typed !== name || state.pending}
       command={cli(`${noun} delete`, [name], { erase })}
       submit={submit}
       onClose={onClose}
     >
-      <Notice tone="warn">
-        This deletes <strong>{name}</strong> with its {content}. It cannot be undone.
-      </Notice>
+      <PreviewNotice subject={subject} state={state} deletes>
+        This deletes <strong>{name}</strong> with {amount(subject, state, content)}
+        {where}.
+      </PreviewNotice>
       {config?.encrypt && (
         <Field
           label="Its key"

@@ -1,8 +1,8 @@
 import { useState } from "preact/hooks";
-import { configureLog, topicOf, type Log } from "../../api/logs";
+import { configureLog, configureRequest, topicOf, type Log } from "../../api/logs";
 import { Dialog, DialogButton } from "../../components/dialog";
 import { Card, Facts } from "../../components/layout";
-import { Notice } from "../../components/states";
+import { unlessInvalid, useSettingsQuestion } from "../../components/preview";
 import { moment, size } from "../../lib/format";
 import { href, logHref } from "../../lib/route";
 import { useCli } from "../../session";
@@ -81,6 +81,8 @@ function SettingsDialog({ log: current, reload, onClose }: LogDialogProps) {
   const [form, setForm] = useState(formOf(log.config));
   const flags = changedFlags(formOf(log.config), form);
   const limited = (["retention-age", "retention-bytes"] as const).some((key) => flags[key] && flags[key] !== "0");
+  const change = limited ? unlessInvalid(() => ({ configureLog: configureRequest(log, parseForm(form)) })) : undefined;
+  const { question, danger, blocked } = useSettingsQuestion({ noun: "log", name: log.name }, change);
 
   async function submit() {
     const config = parseForm(form);
@@ -94,17 +96,14 @@ function SettingsDialog({ log: current, reload, onClose }: LogDialogProps) {
     <Dialog
       title={`Settings of ${log.name}`}
       verb="Save"
-      danger={limited}
+      danger={danger}
+      disabled={blocked}
       command={cli("log set", [log.name], flags)}
       submit={submit}
       onClose={onClose}
     >
       <ConfigFields form={form} onChange={setForm} />
-      {limited && (
-        <Notice tone="warn">
-          Entries of <strong>{log.name}</strong> beyond the new limit will be trimmed. That cannot be undone.
-        </Notice>
-      )}
+      {question}
     </Dialog>
   );
 }

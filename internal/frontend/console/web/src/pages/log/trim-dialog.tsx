@@ -1,37 +1,45 @@
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { entryCount, trimLog, trimLogByTime, type Log } from "../../api/logs";
+import type { Change } from "../../api/preview";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
-import { Notice } from "../../components/states";
+import { amount, PreviewNotice, unlessInvalid } from "../../components/preview";
+import { usePreview, type PreviewState } from "../../hooks/use-preview";
 import { moment, plural } from "../../lib/format";
 import { parseLsnOrTime, withZone } from "../../lib/position";
 import { useCli } from "../../session";
 import type { LogDialogProps } from "./view";
 
+type Point = ReturnType<typeof parseLsnOrTime>;
+
 /** Names the entries that a trim would remove. */
-function removed(log: Log, text: string): string {
-  try {
-    const at = parseLsnOrTime("Before", text);
-    if ("micros" in at) return `all entries appended before ${moment(at.micros)}`;
-    const first = BigInt(log.firstLsn);
-    const uncounted = at.lsn > first && at.lsn < BigInt(log.cleaning?.toLsn ?? 0);
-    if (uncounted || at.lsn > BigInt(log.tailLsn)) return `all entries before LSN ${at.lsn}`;
-    return at.lsn > first
-      ? `${plural(entryCount(log, at.lsn), "entry", "entries")}, LSN ${first} to ${at.lsn - 1n},`
-      : "no entries";
-  } catch {
-    return "the oldest entries"; // the text is incomplete; submitting it says what is wrong
-  }
+function removed(log: Log, at: Point | undefined, state: PreviewState): string {
+  if (!at) return "the oldest entries";
+  const figures = (own: string) => amount({ noun: "log", name: log.name }, state, own);
+  if ("micros" in at) return `${figures("all entries")} appended before ${moment(at.micros)}`;
+  const first = BigInt(log.firstLsn);
+  if (at.lsn <= first) return "no entries";
+  const uncounted = at.lsn < BigInt(log.cleaning?.toLsn ?? 0) || at.lsn > BigInt(log.tailLsn);
+  const own = uncounted ? "all entries" : plural(entryCount(log, at.lsn), "entry", "entries");
+  return `${figures(own)}, LSN ${first} to ${at.lsn - 1n},`;
 }
+
+const changeOf = (logId: string, at: Point): Change =>
+  "lsn" in at
+    ? { trimLog: { logId, beforeLsn: String(at.lsn), keepInTrash: true } }
+    : { trimLogByTime: { logId, beforeMicros: String(at.micros), keepInTrash: true } };
 
 export function TrimDialog({ log, reload, onClose }: LogDialogProps) {
   const cli = useCli();
   const [input, setInput] = useState("");
   const text = input.trim();
   const flags = /^\d*$/.test(text) ? { before: text || "LSN" } : { "before-time": withZone(text) };
+  // A time such as -30d is fixed when it is typed, so that no more goes than was shown.
+  const point = useMemo(() => unlessInvalid(() => parseLsnOrTime("Before", text)), [text]);
+  const state = usePreview(point && changeOf(log.id, point));
 
   async function submit() {
-    const at = parseLsnOrTime("Before", text);
+    const at = point ?? parseLsnOrTime("Before", text);
     await ("lsn" in at ? trimLog(log.id, at.lsn) : trimLogByTime(log.id, at.micros));
     reload();
   }
@@ -40,6 +48,7 @@ export function TrimDialog({ log, reload, onClose }: LogDialogProps) {
       title={`Trim ${log.name}?`}
       verb="Trim"
       danger
+      disabled={state.pending}
       command={cli("log trim", [log.name], flags)}
       submit={submit}
       onClose={onClose}
@@ -51,9 +60,9 @@ export function TrimDialog({ log, reload, onClose }: LogDialogProps) {
         required
         hint={`The first LSN to keep, from ${log.firstLsn} to ${log.tailLsn}, or a time such as 2026-01-31 15:04 or -30d`}
       />
-      <Notice tone="warn">
-        This removes {removed(log, text)} from <strong>{log.name}</strong>. It cannot be undone.
-      </Notice>
+      <PreviewNotice subject={{ noun: "log", name: log.name }} state={state}>
+        This removes {removed(log, point, state)} from <strong>{log.name}</strong>.
+      </PreviewNotice>
     </Dialog>
   );
 }

@@ -4,12 +4,13 @@ import { ConfirmDelete } from "../log/delete-dialog";
 import { recordCount, type TopicDialogProps } from "./view";
 
 export function DeleteDialog({ topic, partitions, onClose }: TopicDialogProps) {
-  const content = `${plural(recordCount(partitions), "record")} in ${plural(topic.partitions, "partition")}`;
   return (
     <ConfirmDelete
       noun="topic"
       target={topic}
-      content={content}
+      content={plural(recordCount(partitions), "record")}
+      where={` in ${plural(topic.partitions, "partition")}`}
+      change={(erase) => ({ deleteTopic: { name: topic.name, id: topic.id, erase } })}
       remove={(erase) => deleteTopic(topic, erase)}
       onClose={onClose}
     />

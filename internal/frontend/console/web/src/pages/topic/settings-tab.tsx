@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { configureTopic, describeSettings, type SettingInfo } from "../../api/topics";
 import { Dialog, DialogButton } from "../../components/dialog";
 import { Badge, Card } from "../../components/layout";
+import { useSettingsQuestion } from "../../components/preview";
 import { Loaded, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
@@ -75,6 +76,9 @@ function SettingsDialog({ topic: current, reload, onClose }: TopicDialogProps) {
   const before = formOf(topic.settings);
   const [form, setForm] = useState(before);
   const changes = changesSoFar(before, form);
+  const { name, id, configVersion } = topic;
+  const change = removesRecords(changes) ? { configureTopic: { name, id, configVersion, settings: changes } } : undefined;
+  const { question, danger, blocked } = useSettingsQuestion({ noun: "topic", name }, change);
 
   async function submit() {
     await configureTopic(topic, changesOf(before, form));
@@ -84,17 +88,14 @@ function SettingsDialog({ topic: current, reload, onClose }: TopicDialogProps) {
     <Dialog
       title={`Settings of ${topic.name}`}
       verb="Save"
-      danger={removesRecords(changes)}
+      danger={danger}
+      disabled={blocked}
       command={cli("topic set", [topic.name], flagsOf(changes))}
       submit={submit}
       onClose={onClose}
     >
       <SettingFields form={form} onChange={setForm} />
-      {removesRecords(changes) && (
-        <Notice tone="warn">
-          Records of <strong>{topic.name}</strong> that the new settings do not keep will be removed. That cannot be undone.
-        </Notice>
-      )}
+      {question}
     </Dialog>
   );
 }

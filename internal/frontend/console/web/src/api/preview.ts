@@ -1,0 +1,51 @@
+// What a change would release. The messages are those of rpc/proto/wpd/log/v1/preview.proto.
+
+import type { ErrorDetail } from "./errors";
+import type { Hold, LogConfig } from "./logs";
+import type { Setting } from "./topics";
+import { call } from "./transport";
+
+/** The request of the call that makes the change. */
+export type Change =
+  | { configureLog: { logId: string; configVersion: string; config: LogConfig } }
+  | { configureTopic: { name: string; id: string; configVersion: string; settings: Setting[] } }
+  | { trimLog: { logId: string; beforeLsn: string; keepInTrash: true } }
+  | { trimLogByTime: { logId: string; beforeMicros: string; keepInTrash: true } }
+  | { deleteLog: { logId: string; erase: boolean } }
+  | { deleteTopic: { name: string; id: string; erase: boolean } };
+
+export interface UnreadBy {
+  group?: string;
+  cursor?: string;
+  /** Absent: unknown. */
+  entries?: string;
+  atMost: boolean;
+}
+
+export interface Tightening {
+  retentionAgeMicros: string;
+  retentionBytes: string;
+  compaction: boolean;
+  hold?: Hold;
+  holdLog: string;
+}
+
+export interface Preview {
+  refusal?: ErrorDetail;
+  /** Both are absent if they are unknown. */
+  entries?: string;
+  bytes?: string;
+  atMost: boolean;
+  unknown: string;
+  unread: UnreadBy[];
+  moreUnread: number;
+  hiddenGroups: number;
+  hiddenCursors: number;
+  unreadUnknown: string;
+  tightening?: Tightening;
+  /** 0: the change cannot be undone. */
+  undoMicros: string;
+}
+
+export const previewChange = (change: Change, signal: AbortSignal) =>
+  call<Preview>("wpd.log.v1.PreviewService/PreviewChange", change, { signal });
