@@ -181,6 +181,8 @@ func (s *State) checkFacts(l *Log, chainOf func(fragment.Epoch) *Chain) error {
 	switch {
 	case l.ID == 0 || l.ID > s.highestLog:
 		return fmt.Errorf("its id is not in [1, %d]", s.highestLog)
+	case l.FormerID != 0 && l.FormerID >= l.ID:
+		return fmt.Errorf("its former id %d is not below its id", l.FormerID)
 	case l.ConfigVersion == 0:
 		return errors.New("its configuration has no version")
 	case l.First == 0 || l.First > lsnMax:

@@ -61,6 +61,7 @@ func TestLargestRecordsCanBeRead(t *testing.T) {
 			Log: anyNumber, Key: fragment.KeyID{1}, Directory: anyNumber, Tail: anyNumber, From: anyNumber, Start: anyNumber, To: anyNumber,
 			Entries: anyNumber, Bytes: anyNumber, Appended: -1, Time: -1, Tombstones: -1,
 		},
+		FormerID:      anyNumber,
 		recoveredEnds: slices.Repeat([]recoveredEnd{{anyNumber, anyNumber, anyNumber}}, recoveredEndsMax),
 	}
 	token := &Token{

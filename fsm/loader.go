@@ -206,6 +206,7 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		Creator:       p.GetCreator(),
 		Fork:          forkOf(p.GetFork(), nil, nil),
 		Base:          baseOf(p.GetBase()),
+		FormerID:      fragment.LogID(p.GetFormerId()),
 		recoveredEnds: recoveredEndsOf(p.GetRecoveredEnds()),
 	}
 	if l.item != nil {

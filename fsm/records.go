@@ -87,6 +87,7 @@ func (l *Log) proto() *fsmpb.Log {
 		Fork:          forkProto(l.Fork),
 		Base:          baseProto(l.Base),
 		RecoveredEnds: recoveredEndsProto(l.recoveredEnds),
+		FormerId:      uint64(l.FormerID),
 	}
 }
 

@@ -58,6 +58,7 @@ func (s *State) Freeze() *Frozen {
 	f.logs = cloneTree(s.logs)
 	f.names = cloneTree(s.names)
 	f.forks = cloneTree(s.forks)
+	f.formerIDs = cloneTree(s.formerIDs)
 	f.created = cloneTree(s.created)
 	f.trash = cloneTree(s.trash)
 	f.trashLinks = cloneTree(s.trashLinks)

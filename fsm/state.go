@@ -35,6 +35,7 @@ type State struct {
 	trashWindow fragment.Micros
 	trash       tree[*TrashItem] // by id
 	trashLinks  tree[trashLink]  // derived from trash
+	formerIDs   tree[*Log]       // the logs that have a FormerID, by that
 
 	packs bool // see NewPacked
 
@@ -59,6 +60,7 @@ func New() *State {
 
 		trash:      newTree(func(a, b *TrashItem) bool { return a.ID < b.ID }),
 		trashLinks: newTree(trashLink.less),
+		formerIDs:  newTree(func(a, b *Log) bool { return a.FormerID < b.FormerID }),
 	}
 }
 
@@ -243,6 +245,9 @@ func (s *State) putLog(l *Log) {
 		s.countCreated(l.Creator, 1)
 	}
 	s.names.ReplaceOrInsert(l)
+	if l.FormerID != 0 {
+		s.formerIDs.ReplaceOrInsert(l)
+	}
 	s.hold(l)
 	l.eachLink(s.forks.ReplaceOrInsert)
 }
@@ -250,6 +255,7 @@ func (s *State) putLog(l *Log) {
 func (s *State) dropLog(l *Log) {
 	s.logs.Delete(l)
 	s.names.Delete(l)
+	s.formerIDs.Delete(l)
 	s.countCreated(l.Creator, -1)
 	s.release(l)
 	l.eachLink(s.forks.Delete)

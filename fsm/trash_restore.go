@@ -67,6 +67,7 @@ func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
 		l.Name = item.restoredName(c.GetName(), p)
 		l.Created = fragment.Micros(c.GetCreatedMicros())
 		l.Creator = c.GetCreator()
+		l.FormerID = item.formerID(c.GetName(), p)
 		l.Config.Key = key
 		l.Config.Topic = item.restoredTopic(s.highestLog + 1)
 		if c.GetHold() != "" {

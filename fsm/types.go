@@ -174,6 +174,9 @@ type Log struct {
 	Base *fragment.Base
 	// Snapshots are ordered by Next, and none needs an entry below Start.
 	Snapshots []LogSnapshot
+	// FormerID is 0, unless the log is partition 0 and was restored under its name after a deletion. Then it is
+	// the id that the log had at first.
+	FormerID fragment.LogID
 
 	recoveredEnds []recoveredEnd // oldest first; see State.EndAfter
 	packed        extentRuns     // the extents before Extents

@@ -6057,6 +6057,7 @@ type Log struct {
 	Base          *Base                  `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"`                                        // absent unless it has a cleaned part
 	RecoveredEnds []*RecoveredEnd        `protobuf:"bytes,130,rep,name=recovered_ends,json=recoveredEnds,proto3" json:"recovered_ends,omitempty"` // oldest first; feature level 6
 	TrashTail     uint64                 `protobuf:"varint,150,opt,name=trash_tail,json=trashTail,proto3" json:"trash_tail,omitempty"`            // of a log in the trash; see fsm.TrashedLog
+	FormerId      uint64                 `protobuf:"varint,190,opt,name=former_id,json=formerId,proto3" json:"former_id,omitempty"`               // feature level 6; see fsm.Log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6206,6 +6207,13 @@ func (x *Log) GetRecoveredEnds() []*RecoveredEnd {
 func (x *Log) GetTrashTail() uint64 {
 	if x != nil {
 		return x.TrashTail
+	}
+	return 0
+}
+
+func (x *Log) GetFormerId() uint64 {
+	if x != nil {
+		return x.FormerId
 	}
 	return 0
 }
@@ -7388,7 +7396,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Cut\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
-	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xd1\x04\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xef\x04\n" +
 	"\x03Log\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -7411,7 +7419,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04base\x18n \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\x12@\n" +
 	"\x0erecovered_ends\x18\x82\x01 \x03(\v2\x18.wpd.fsm.v1.RecoveredEndR\rrecoveredEnds\x12\x1e\n" +
 	"\n" +
-	"trash_tail\x18\x96\x01 \x01(\x04R\ttrashTail\"D\n" +
+	"trash_tail\x18\x96\x01 \x01(\x04R\ttrashTail\x12\x1c\n" +
+	"\tformer_id\x18\xbe\x01 \x01(\x04R\bformerId\"D\n" +
 	"\fRecoveredEnd\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x10\n" +

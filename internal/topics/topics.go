@@ -83,7 +83,7 @@ type Admin interface {
 	List(ctx context.Context) ([]*Topic, error)
 }
 
-// ID identifies one life of a topic. It is never zero.
+// ID identifies one life of a topic, which goes on if a deletion is undone under the same name. It is never zero.
 type ID [16]byte
 
 // Topic describes a topic. It is shared, and must not be changed.

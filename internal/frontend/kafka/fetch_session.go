@@ -278,7 +278,7 @@ func (f *fetching) resolve(ctx context.Context) {
 		if t.err != nil || t.found != was {
 			x.quiet = false
 		}
-		if was != nil && (t.err != nil || t.found.ID != was.ID) {
+		if was != nil && (t.err != nil || t.found.Partitions[0].Log != was.Partitions[0].Log) {
 			f.r.conn.fetches.unwatch()
 		}
 	}

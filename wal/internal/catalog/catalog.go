@@ -2,6 +2,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -76,7 +77,12 @@ func (c *Catalog) named(ctx context.Context, name string) (*topics.Topic, *fsm.L
 // FindID returns a topic by id.
 func (c *Catalog) FindID(ctx context.Context, id topics.ID) (*topics.Topic, error) {
 	log := fragment.LogID(binary.BigEndian.Uint64(id[8:]))
-	t, _, err := c.find(ctx, func(s *fsm.State) (*fsm.Log, bool) { return s.Log(log) })
+	t, _, err := c.find(ctx, func(s *fsm.State) (*fsm.Log, bool) {
+		if l, ok := s.Log(log); ok {
+			return l, true
+		}
+		return s.LogByFormerID(log)
+	})
 	if err == nil && (t == nil || t.ID != id) {
 		return nil, fmt.Errorf("topic with id %x: %w", id, api.ErrNotFound)
 	}
@@ -144,7 +150,7 @@ func (c *Catalog) topicOf(s *fsm.State, first *fsm.Log) (*topics.Topic, error) {
 	}
 	cluster := s.Cluster().ID
 	copy(t.ID[:8], cluster[:])
-	binary.BigEndian.PutUint64(t.ID[8:], uint64(first.ID))
+	binary.BigEndian.PutUint64(t.ID[8:], uint64(cmp.Or(first.FormerID, first.ID)))
 	for p := range t.Partitions {
 		l, ok := s.Partition(log, p)
 		if !ok {
