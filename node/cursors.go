@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/groups"
 	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/trash/carry"
 	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
@@ -16,20 +17,24 @@ import (
 
 // openCursors makes the services of cursors, consumer groups and transactions. Their rounds end as soon as the node begins to close.
 func (n *Node) openCursors() {
+	n.positions = &carry.Service{Context: n.draining, Meta: n.member, Router: n.router}
 	n.cursors = cursors.New(n.draining, cursors.Config{
-		Meta: n.member, History: n.router.History, Logs: n.router, AtWriter: n.router.CursorsAtWriter, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
+		Meta: n.member, History: n.router.History, Logs: n.router, AtWriter: n.router.CursorsAtWriter, Restore: n.positions.RestoreCursors,
+		HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.groups = groups.New(n.draining, groups.Config{
 		Meta: n.member, History: n.router.History, Logs: n.router, Topics: n.router.Topics(), AtWriter: n.atCoordinator, Node: n.member.Name(),
 		Settings: n.cfg.Kafka.groupSettings(), Journal: n.cfg.Kafka.GroupJournal, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
+	n.positions.Groups = n.groups
+	n.positions.Cursors = n.cursors
 	n.groups.SampleLag(n.router.WriterTail)
 	n.txns = coordinator.New(n.draining, coordinator.Config{
 		Meta: n.member, History: n.router.History, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
 		Checkpoint: n.checkpoint, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.router.SetTransactions(n.txns.Settle)
-	n.router.SetTrash(trash.Node{Checkpoint: n.checkpoint}, n.txns.PauseCommits)
+	n.router.SetTrash(trash.Node{Checkpoint: n.checkpoint, Positions: n.positions}, n.txns.PauseCommits)
 	n.closers = append(n.closers, func(context.Context) error {
 		n.txns.Close()
 		n.cursors.Close()
@@ -50,7 +55,7 @@ func (n *Node) atCoordinator(ctx context.Context, log fragment.LogID, repeatable
 
 // expire applies retention, after the holds have followed their cursors.
 func (n *Node) expire(ctx context.Context, all bool) ([]fsm.Expiry, error) {
-	maintainErr := errors.Join(n.cursors.Maintain(ctx, all), n.groups.Maintain(ctx, all), n.txns.Maintain(ctx, all))
+	maintainErr := errors.Join(n.positions.Maintain(ctx), n.cursors.Maintain(ctx, all), n.groups.Maintain(ctx, all), n.txns.Maintain(ctx, all))
 	trims, err := n.retention.Run(ctx, all)
 	return trims, errors.Join(maintainErr, err, n.expireSnapshots(ctx, all))
 }

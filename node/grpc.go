@@ -42,6 +42,7 @@ func (n *Node) serveGRPC() (err error) {
 			peer.RegisterJournals(c.ClusterID, m.Identity(), n.localJournals))
 		c.Register = both(c.Register, peer.RegisterTransactions(c.ClusterID, n.txns.Serve))
 		c.Register = both(c.Register, peer.RegisterPauses(c.ClusterID, n.servePause))
+		c.Register = both(c.Register, peer.RegisterPositions(c.ClusterID, n.positions.Serve))
 		c.Register = both(c.Register, peer.RegisterSubscriptions(c.ClusterID, h.subscribe))
 		c.Register = both(c.Register, peer.RegisterProbes(c.ClusterID, n.serveProbe))
 		c.Register = both(c.Register, peer.RegisterStreams(c.ClusterID, n.router.Streams(), tracing.New(c.TracerProvider, c.NodeID)))

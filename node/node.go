@@ -31,6 +31,7 @@ import (
 	"github.com/wpd-io/wpd/internal/membership/probe"
 	"github.com/wpd-io/wpd/internal/outage"
 	"github.com/wpd-io/wpd/internal/router"
+	"github.com/wpd-io/wpd/internal/trash/carry"
 	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
@@ -63,6 +64,7 @@ type Node struct {
 	retention *retention.Service
 	cursors   *cursors.Service
 	groups    *groups.Service
+	positions *carry.Service
 	txns      *coordinator.Service
 	router    *router.Router
 	peers     *peers       // nil: there are none

@@ -138,6 +138,7 @@ var rules = map[string]rule{
 	"wpd.peer.v1.FeedService/*":    nodesOnly,
 
 	"wpd.peer.v1.TransactionService/*": nodesOnly,
+	"wpd.peer.v1.PositionService/*":    nodesOnly,
 
 	"PUT /v1/stream/{name...}":    onLog(Create, "name"), // and append for content, read for a fork's source
 	"POST /v1/stream/{name...}":   onLog(Append, "name"),

@@ -60,7 +60,7 @@ func (s *Service) onCursor(ctx context.Context, name string, o operation[api.Cur
 func (s *Service) find(t *table, k key, create bool) (record, error) {
 	r := t.get(k)
 	if r.next == 0 && create && t.count >= perShardMax {
-		t.Drop(s.shards.Deleted)
+		s.shards.Drop(t)
 	}
 	switch {
 	case s.shards.Deleted(k.log):

@@ -58,10 +58,11 @@ type floors struct {
 	of         map[fragment.LogID]fragment.LSN
 }
 
-// floorsOf also frees the cursors of deleted logs, which an idle shard would keep.
+// floorsOf also frees the cursors of deleted logs, which an idle shard would keep. It counts as a write, so that its
+// round first keeps them for the trash.
 func (s *Service) floorsOf(ctx context.Context, sh *shard) (floors, error) {
-	return shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (floors, error) {
-		t.Drop(s.shards.Deleted)
+	return shardlog.Do(ctx, sh, true, func(_ context.Context, t *table) (floors, error) {
+		s.shards.Drop(t)
 		f := floors{asOf: t.CompleteTail(), base: t.Base(), of: map[fragment.LogID]fragment.LSN{}}
 		need := func(r record) {
 			if old, ok := f.of[r.log]; r.hold && (!ok || r.next < old) {

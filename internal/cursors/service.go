@@ -34,6 +34,8 @@ type Config struct {
 	// AtWriter calls f with the service of the node that writes a log, or with nil if that is this
 	// node. A repeatable f is called again after a take-over.
 	AtWriter func(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, api.Cursors) error) error
+	// Restore returns once those logs of item.Restored that belong to a shard have their cursors. It may be nil.
+	Restore func(ctx context.Context, item *fsm.TrashItem, shard int) error
 	// HideNames keeps the names of logs out of the metrics.
 	HideNames bool
 	ReadOnly  bool         // refuses all changes
@@ -51,6 +53,7 @@ func New(ctx context.Context, c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return &Service{cfg: c, shards: shardlog.New(ctx, shardlog.Config[*table]{
 		Noun: noun, Meta: c.Meta, Logs: c.Logs, History: c.History, NewTable: newTable, ReadOnly: c.ReadOnly, Logger: c.Logger,
+		Trash: &shardlog.Trash[*table]{Positions: (*table).positions},
 	})}
 }
 
@@ -107,6 +110,9 @@ func (o operation[T]) do(ctx context.Context, s *Service) (result T, err error) 
 }
 
 func (o operation[T]) try(ctx context.Context, s *Service) (result T, err error) {
+	if err := s.awaitRestored(ctx, o.log); err != nil {
+		return result, err
+	}
 	log, err := s.shardLog(ctx, o.log, o.creates)
 	if err != nil {
 		return result, err

@@ -17,8 +17,9 @@ func (s *Service) Maintain(ctx context.Context, all bool) error {
 	var failed []error
 	for i, sh := range s.shards.Choose(all) {
 		due := false
-		base, err := shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (fragment.LSN, error) {
-			t.Drop(s.shards.Deleted) // otherwise an idle shard keeps the offsets in deleted topics
+		// The call counts as a write, so that its round keeps the offsets of new items of the trash.
+		base, err := shardlog.Do(ctx, sh, true, func(_ context.Context, t *table) (fragment.LSN, error) {
+			s.shards.Drop(t) // otherwise an idle shard keeps the offsets in deleted topics
 			for _, g := range t.groups {
 				// Members need a coordinator to time out, even if no client asks for one.
 				due = due || len(g.generation.Members) > 0 || s.expiry(g.used, g.list()) <= now() || len(s.expired(g, nil)) > 0

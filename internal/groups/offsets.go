@@ -156,6 +156,18 @@ func (s *Service) named(offsets []Offset) (all []Committed) {
 // Offsets returns all that a group has committed before the call, in no order. A caller that
 // names a member and its epoch is checked as for a commit, if the group is incremental.
 func (s *Service) Offsets(ctx context.Context, who Identity) ([]Committed, Unstable, error) {
+	known := s.logsVersion()
+	f, err := s.fetch(ctx, who)
+	if err == nil {
+		err = s.shards.Confirm(ctx) // so that no offset of a deleted topic is taken for one of its successor
+	}
+	if err == nil && s.logsVersion().highest != known.highest {
+		f, err = s.fetch(ctx, who) // the first round may not have known that a topic is restored from the trash
+	}
+	return s.named(f.offsets), Unstable{s.shards.Log(ShardOf(who.Group)), f.open, s.named(f.pending)}, err
+}
+
+func (s *Service) fetch(ctx context.Context, who Identity) (fetched, error) {
 	var read func() (fetched, error)
 	err := s.inGroup(ctx, who.Group, func(c *coordinator, g *group) error {
 		if g != nil && g.incremental && who.Member != "" && who.Generation >= 0 {
@@ -167,13 +179,9 @@ func (s *Service) Offsets(ctx context.Context, who Identity) ([]Committed, Unsta
 		return nil
 	})
 	if err != nil {
-		return nil, Unstable{}, err
+		return fetched{}, err
 	}
-	f, err := read()
-	if err == nil {
-		err = s.shards.Confirm(ctx) // so that no offset of a deleted topic is taken for one of its successor
-	}
-	return s.named(f.offsets), Unstable{s.shards.Log(ShardOf(who.Group)), f.open, s.named(f.pending)}, err
+	return read()
 }
 
 func (g *stored) list() []Offset {

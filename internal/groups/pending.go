@@ -149,7 +149,7 @@ func (s *Service) Stage(ctx context.Context, who Identity, token string, produce
 	}
 	stored := start(ctx, c, true, func(t *table) (none struct{}, _ error) {
 		t.extended = true // the coordinator has seen the feature level
-		t.end(grant.Last)
+		s.end(t, grant.Last)
 		old, open := t.pending[producer.ID]
 		if !ticket.Allows(grant) || open && old.Serial != grant.Serial {
 			return none, txn.ErrOvertaken
@@ -195,7 +195,7 @@ func (s *Service) End(ctx context.Context, log fragment.LogID, e txn.End) (fragm
 	}
 	c.tickets.End(e)
 	return start(ctx, c, true, func(t *table) (fragment.Micros, error) {
-		t.end(e.Decision)
+		s.end(t, e.Decision)
 		if e.Probe != 0 {
 			// This forces an entry, which keeps an earlier one with an unknown outcome from being stored later.
 			t.SetTerm(t.Term())

@@ -96,7 +96,7 @@ func (s *Service) admit(t *table, name, token string, more usage) (owner string,
 			t.accounts.check(token, owner, size, more, most.shard, s.cfg.TokenPercent))
 	}
 	if check() != nil && time.Since(t.dropped) >= time.Second {
-		t.Drop(s.shards.Deleted)
+		s.shards.Drop(t)
 	}
 	return token, check()
 }

@@ -40,6 +40,12 @@ func (w *world) move(log string, to int) {
 
 // recovered recovers a bucket into a single node, and starts that.
 func (w *world) recovered(bucket *blobtest.Mem) ([]cluster.SetBack, *wpd.Client, client.Groups) {
+	setBack, logs, config := w.recoveredAt(bucket)
+	return setBack, logs, w.dial(config)
+}
+
+// recoveredAt is recovered, and returns how to dial the node.
+func (w *world) recoveredAt(bucket *blobtest.Mem) ([]cluster.SetBack, *wpd.Client, client.Config) {
 	home := &testcluster.World{Raw: bucket, Dir: filepath.Join(w.TempDir(), "node"), Network: &testcluster.Network{}}
 	r, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: home.Dir})
 	require.NoError(w, err)
@@ -48,7 +54,7 @@ func (w *world) recovered(bucket *blobtest.Mem) ([]cluster.SetBack, *wpd.Client,
 	p, err := home.Start(w.Context())
 	require.NoError(w, err)
 	w.Cleanup(p.Crash)
-	return report.SetBack, p.Client(), w.dial(client.Config{Addrs: []string{"node:1"}, Dialer: home.Network.DialContext})
+	return report.SetBack, p.Client(), client.Config{Addrs: []string{"node:1"}, Dialer: home.Network.DialContext}
 }
 
 // The backup has a partition's first ten records, and a commit that came after ten more.

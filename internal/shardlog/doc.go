@@ -9,6 +9,8 @@
 // from. So any node may work on any shard at any time, and sending calls to the node that writes
 // the log only avoids conflicts. Cursors need no more than that.
 //
+// A shard of cursors or groups also keeps the positions in the logs that the trash has: see trash.go.
+//
 // Groups and transactions also keep state in memory, so one node must be in charge of a shard. That
 // [Coordinator] is the node that writes the shard's log. [Coordinators] starts and replaces them, and
 // the [Term] of each keeps it from changing the table once it is replaced.

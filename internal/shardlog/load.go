@@ -30,7 +30,7 @@ func (sh *Shard[T]) catchUp(ctx context.Context) error {
 		err = sh.salvage(ctx, tail)
 	}
 	// The entries have what their writer dropped to make room. With that, the table could exceed its limits.
-	sh.table.Drop(sh.set.Deleted)
+	sh.set.Drop(sh.table)
 	return err
 }
 

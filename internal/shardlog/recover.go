@@ -32,20 +32,23 @@ func (sh *Shard[T]) setBack(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	err = t.SetBack(func(name string, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error) {
-		limit, err := p.recovery.Limit(ctx, log, lsn)
+	limit := func(name string, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error) {
+		limit, err := p.recovery.Limit(ctx, log, p.recovery.LimitInTrash(log, lsn))
 		if errs.Has[*api.DataLossError](err) || errors.Is(err, fragment.ErrCorrupt) {
 			// One damaged log must not make the positions in the others unusable.
 			cfg.Logger.Error(fmt.Sprintf("a %[1]s may be beyond the end of its log: check it with wpd %[1]s list", cfg.Noun), "log", uint64(log), cfg.Noun, name, "err", err)
 			return limit, nil
 		}
 		return limit, err
-	})
+	}
+	if err = t.SetBack(limit); err == nil {
+		err = sh.setBackKept(limit)
+	}
 	if err != nil {
 		t.Settle(false)
 		return err
 	}
-	p.checked = t.Changes() == 0
+	p.checked = changes(t) == 0
 	return nil
 }
 

@@ -45,6 +45,7 @@ type Config[T Table] struct {
 	// History tells conversions from recoveries. It is called only after Logs has answered.
 	// nil: each new incarnation is a recovery.
 	History func() positions.History
+	Trash   *Trash[T] // nil: the tables have no positions
 }
 
 // Set is this node's copies of the shards of one kind. Safe for concurrent use.

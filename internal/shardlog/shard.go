@@ -47,11 +47,12 @@ type Shard[T Table] struct {
 }
 
 type call[T Table] struct {
-	ctx   context.Context
-	apply func(context.Context, T) error
-	done  func(error)
-	err   error
-	wrote bool
+	ctx    context.Context
+	apply  func(context.Context, T) error
+	done   func(error)
+	writes bool // apply may change something
+	err    error
+	wrote  bool
 }
 
 // Do runs f on the current table, and returns once what it has seen and changed is durable.
@@ -64,10 +65,11 @@ func Do[T Table, R any](ctx context.Context, sh *Shard[T], writes bool, f func(c
 func Start[T Table, R any](ctx context.Context, sh *Shard[T], writes bool, f func(context.Context, T) (R, error)) (wait func() (R, error)) {
 	var result, none R
 	done := make(chan error, 1)
-	err := sh.Enqueue(ctx, func(ctx context.Context, t T) (err error) {
+	apply := func(ctx context.Context, t T) (err error) {
 		result, err = f(ctx, t)
 		return err
-	}, func(err error) { done <- err })
+	}
+	err := sh.enqueue(&call[T]{ctx: ctx, apply: apply, done: func(err error) { done <- err }, writes: writes})
 	if err != nil {
 		done <- err
 	}
@@ -90,13 +92,17 @@ func Start[T Table, R any](ctx context.Context, sh *Shard[T], writes bool, f fun
 // Enqueue is Start with a callback, which runs before the next round begins and must not block.
 // If ctx ends before the call's round begins, neither function is called. Errors: api.ErrClosed.
 func (sh *Shard[T]) Enqueue(ctx context.Context, apply func(context.Context, T) error, done func(error)) error {
+	return sh.enqueue(&call[T]{ctx: ctx, apply: apply, done: done, writes: true})
+}
+
+func (sh *Shard[T]) enqueue(c *call[T]) error {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if !sh.running && !sh.set.Go(sh.run) {
 		return api.ErrClosed
 	}
 	sh.running = true
-	sh.waiting = append(sh.waiting, &call[T]{ctx: ctx, apply: apply, done: done})
+	sh.waiting = append(sh.waiting, c)
 	select {
 	case sh.arrived <- struct{}{}:
 	default:
@@ -176,6 +182,7 @@ func (sh *Shard[T]) take() []*call[T] {
 func (sh *Shard[T]) round(calls []*call[T]) error {
 	ctx, cancel := context.WithTimeout(sh.set.ctx, roundPatience)
 	defer cancel()
+	writes := slices.ContainsFunc(calls, func(c *call[T]) bool { return c.writes })
 	for n := 0; ; n++ {
 		if err := retry.Sleep(ctx, min(time.Duration(max(n-1, 0))*backoff.Min, backoff.Max)); err != nil {
 			return err
@@ -190,17 +197,18 @@ func (sh *Shard[T]) round(calls []*call[T]) error {
 		}
 		t := sh.table
 		if t.progress().SnapshotDue() {
-			t.Drop(sh.set.Deleted)
+			sh.set.Drop(t)
 		}
 		if err := sh.setBack(ctx); err != nil {
 			return err
 		}
+		sh.followTrash(writes)
 		for _, c := range calls {
-			before := t.Changes()
+			before := changes(t)
 			c.err = c.apply(ctx, t)
-			c.wrote = t.Changes() > before
+			c.wrote = changes(t) > before
 		}
-		if t.Changes() == 0 {
+		if changes(t) == 0 {
 			if current {
 				return nil
 			}
@@ -212,18 +220,29 @@ func (sh *Shard[T]) round(calls []*call[T]) error {
 	}
 }
 
+// changes is Table.Changes with those of the positions that are kept for the trash.
+func changes(t Table) int { return t.Changes() + t.progress().kept.Changes() }
+
 // write stores the table's changes, or undoes them.
 func (sh *Shard[T]) write(ctx context.Context) error {
 	t, p := sh.table, sh.table.progress()
 	entry, base := t.Pending()
+	entry = p.kept.Wrap(entry, base == p.Tail())
 	last, err := sh.store(ctx, entry, base)
 	t.Settle(err == nil)
+	if err != nil {
+		p.followed = 0
+		if p.kept.Changes() > 0 { // the table may have dropped the positions that were copied
+			sh.table = sh.set.cfg.NewTable()
+		}
+	}
 	if errors.Is(err, api.ErrStored) {
 		return api.ErrUncertain // the next round reads it
 	}
 	if err != nil {
 		return err
 	}
+	p.kept.Stored()
 	p.advance(p.Tail(), last, base, len(entry))
 	return nil
 }

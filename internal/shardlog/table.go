@@ -3,6 +3,7 @@ package shardlog
 import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cursors/positions"
+	"github.com/wpd-io/wpd/internal/shardlog/kept"
 )
 
 // A snapshot is due after deltasMin other entries, if these have a quarter of its size, and after
@@ -53,6 +54,9 @@ type Progress struct {
 
 	checked  bool                // no position is beyond what a recovery kept: see setBack
 	recovery *positions.Recovery // that came after applied; nil: none is known
+
+	kept     kept.Records
+	followed fragment.LogID // the highest id of a log when followTrash last ran on this content; 0: it must run
 }
 
 //lint:ignore U1000 the tables of other packages get it by embedding
@@ -102,8 +106,14 @@ func replay(t Table, lsn fragment.LSN, stored []byte) (fragment.LSN, error) {
 		}
 		first, entry = p.assembly.first, p.assembly.data
 	}
-	base, err := t.Replay(first, entry)
+	prefix, own, err := kept.Unwrap(entry)
+	if err != nil {
+		return 0, err
+	}
+	base, err := t.Replay(first, own)
 	if err == nil {
+		p.kept.Replay(prefix, base == first)
+		p.followed = 0
 		p.advance(first, lsn, base, len(entry))
 	}
 	return base, err

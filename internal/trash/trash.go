@@ -28,9 +28,9 @@ type Node struct {
 type Positions interface {
 	// Keep is called after a command has added an item.
 	Keep(ctx context.Context, item *fsm.TrashItem) error
-	// Restore gives the positions to the logs that item.Restored names, whose tails are given. It can be repeated.
+	// Restore gives the positions to the logs that item.Restored names. It can be repeated.
 	// The item is removed after it has succeeded.
-	Restore(ctx context.Context, item *fsm.TrashItem, tails []fragment.LSN) (RestoredPositions, error)
+	Restore(ctx context.Context, item *fsm.TrashItem) (RestoredPositions, error)
 }
 
 // RestoredPositions is the outcome of Positions.Restore.

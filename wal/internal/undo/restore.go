@@ -256,7 +256,7 @@ func (r *restore) finish(ctx context.Context) error {
 		}
 	}
 	if r.Node.Positions != nil {
-		positions, err := r.Node.Positions.Restore(ctx, r.item, r.answer.Tails)
+		positions, err := r.Node.Positions.Restore(ctx, r.item)
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,180 @@
+// Package kept is the part of a shard that belongs to the trash: for each item, the positions that groups or
+// cursors had in its logs. It has the records, their bound and their stored form. Package shardlog fills it.
+package kept
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+const (
+	// BytesMax bounds the positions of a shard. They count against none of the limits of groups and cursors.
+	BytesMax = 8 << 20
+	// positionBytes is what a position counts besides its strings: about its memory, and more than its stored form.
+	positionBytes = 96
+)
+
+// Position is a group's offset, or a cursor, in one partition of an item.
+type Position struct {
+	Partition int
+	Name      string
+	LSN       fragment.LSN // that is read next; 0 for a negative offset
+	Hold      bool         // of a cursor
+
+	// Of an offset.
+	Metadata  string
+	Token     string // that the group counts against
+	Retention time.Duration
+}
+
+// Compare orders positions by partition and name.
+func Compare(a, b Position) int {
+	return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Name, b.Name))
+}
+
+// Outcome counts the groups or cursors of a restore.
+type Outcome struct {
+	Restored int
+	Lowered  int  // of those restored: they had a position beyond the end of a log
+	Refused  int  // for example by a limit
+	Lost     bool // the positions from the time of the change were no longer there
+}
+
+// Add adds the outcome in another shard.
+func (o *Outcome) Add(other Outcome) {
+	o.Restored += other.Restored
+	o.Lowered += other.Lowered
+	o.Refused += other.Refused
+	o.Lost = o.Lost || other.Lost
+}
+
+// Mark names an item. Its id is not enough, because a recovery may give out ids again that a shard has seen.
+type Mark struct {
+	ID   fragment.LogID
+	Time fragment.Micros
+}
+
+// Record is what a shard has for one item. Its Positions are shared, and must not be changed.
+type Record struct {
+	Item      Mark
+	Owner     string     // of the item
+	Positions []Position // in the order of Compare
+	Evicted   bool       // the positions had to make room
+
+	// Restored is partition 0 of the logs that have got their positions in this shard; 0: none have.
+	Restored fragment.LogID
+	Outcome  Outcome
+}
+
+func (r Record) size() (n int) {
+	for _, p := range r.Positions {
+		n += positionBytes + len(p.Name) + len(p.Metadata) + len(p.Token)
+	}
+	return n
+}
+
+// Records is the records of a shard. The zero value has none. A change cannot be taken back: if its
+// entry is not stored, the shard is loaded again.
+type Records struct {
+	// Seen has the highest id and time of the items whose positions were kept. Those without any have no record.
+	Seen Mark
+
+	byItem  map[fragment.LogID]Record
+	bytes   int
+	changed []fragment.LogID // since the last entry
+}
+
+// HasSeen reports whether an item's positions were kept.
+func (k *Records) HasSeen(item Mark) bool { return item.ID <= k.Seen.ID && item.Time <= k.Seen.Time }
+
+// Get returns an item's record, or an empty one for it.
+func (k *Records) Get(item Mark) Record {
+	if r, ok := k.byItem[item.ID]; ok && r.Item == item {
+		return r
+	}
+	return Record{Item: item}
+}
+
+// All yields the records in no order.
+func (k *Records) All() iter.Seq[Record] { return maps.Values(k.byItem) }
+
+// Put replaces an item's record, as a change for the next entry. Call Evict once the positions have grown.
+func (k *Records) Put(r Record) {
+	k.put(r)
+	k.changed = append(k.changed, r.Item.ID)
+}
+
+func (k *Records) put(r Record) {
+	if k.byItem == nil {
+		k.byItem = map[fragment.LogID]Record{}
+	}
+	k.bytes += r.size() - k.byItem[r.Item.ID].size()
+	k.byItem[r.Item.ID] = r
+}
+
+// Changes grows with each change since the last entry, from 0.
+func (k *Records) Changes() int { return len(k.changed) }
+
+// Stored says that an entry has the changes.
+func (k *Records) Stored() { k.changed = nil }
+
+// Drop forgets the records of items that have left the trash. No entry records that.
+func (k *Records) Drop(gone func(Mark) bool) {
+	for id, r := range k.byItem {
+		if gone(r.Item) {
+			k.bytes -= r.size()
+			delete(k.byItem, id)
+		}
+	}
+}
+
+// Evict gives up positions until the others are within BytesMax, and returns their items. The owner that has the
+// most loses its oldest first, so no owner's items push out those of one that has less.
+func (k *Records) Evict() (items []fragment.LogID) {
+	if k.bytes <= BytesMax {
+		return nil
+	}
+	evict := func(r Record) {
+		r.Positions = nil
+		r.Evicted = true
+		k.Put(r)
+		items = append(items, r.Item.ID)
+	}
+	type share struct {
+		bytes   int
+		records []Record // the oldest first
+	}
+	var shares []*share
+	byOwner := map[string]*share{}
+	for _, id := range slices.Sorted(maps.Keys(k.byItem)) {
+		r := k.byItem[id]
+		size := r.size()
+		if size > BytesMax {
+			evict(r) // giving up others would not make room for it
+			continue
+		}
+		if size == 0 {
+			continue
+		}
+		if byOwner[r.Owner] == nil {
+			byOwner[r.Owner] = &share{}
+			shares = append(shares, byOwner[r.Owner])
+		}
+		own := byOwner[r.Owner]
+		own.bytes += size
+		own.records = append(own.records, r)
+	}
+	for k.bytes > BytesMax {
+		largest := slices.MaxFunc(shares, func(a, b *share) int { return cmp.Compare(a.bytes, b.bytes) })
+		oldest := largest.records[0]
+		largest.records = largest.records[1:]
+		largest.bytes -= oldest.size()
+		evict(oldest)
+	}
+	return items
+}
