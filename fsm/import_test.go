@@ -60,7 +60,7 @@ func TestImport(t *testing.T) {
 	require.NoError(t, apply(fsm.NewAttach(2, 1, 500, 0, false)))
 	store(fsm.NewOpenImport(2, 1, 0, 70))
 	require.ErrorContains(t, apply(fsm.NewOpenImport(2, 1, 0, 80)), "importer", "a delayed open must not fence a later one")
-	require.ErrorContains(t, apply(fsm.NewBeginSnapshot(2, 0, 500, 3)), "is being imported")
+	require.ErrorContains(t, apply(fsm.NewBeginSnapshot(2, 0, 499, 3)), "499", "no snapshot lies before the first LSN")
 
 	config.Topic.Partitions = 3
 	require.NoError(t, apply(fsm.NewConfigureTopic(1, 1, config, 3, "")))
@@ -74,6 +74,7 @@ func TestImport(t *testing.T) {
 	s, err := fsm.Restore(&snapshot)
 	require.NoError(t, err)
 	require.NoError(t, apply(fsm.NewOpenImport(2, 1, 70, 80)))
+	require.NoError(t, apply(fsm.NewBeginSnapshot(2, 0, 500, 3)), "a restore saves the snapshots before it promotes")
 
 	store(fsm.NewPromoteImport(2))
 	require.NoError(t, apply(fsm.NewPromoteImport(1)))

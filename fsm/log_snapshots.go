@@ -172,7 +172,7 @@ func (s *State) beginSnapshot(c *fsmpb.BeginSnapshot) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	if err := cmp.Or(l.RefuseImporting(), l.checkNewSnapshot(c.GetGeneration(), fragment.LSN(c.GetNext()))); err != nil {
+	if err := l.checkNewSnapshot(c.GetGeneration(), fragment.LSN(c.GetNext())); err != nil {
 		return Result{}, err
 	}
 	others := s.unfinishedSnapshots(snapshotsOf(l.ID))
