@@ -50,6 +50,9 @@ func AddFlags(cmd *cobra.Command) {
 	AddCredentialFlags(cmd)
 }
 
+// UsesKeys is the annotation of a command that uses the key flags itself, so that they go with --addr too.
+const UsesKeys = "uses-keys"
+
 var errJournalDir = errors.New("--journal-dir needs --bucket and --data-dir: only a node in this process reads journals")
 
 // Target is what the flags of AddFlags say.
@@ -111,6 +114,7 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 	switch {
 	case t.Bucket != "":
 		t.keys, err = KeysOf(cmd)
+	case cmd.Annotations[UsesKeys] != "":
 	case f.Lookup("data-dir") != nil: // with AddServerFlags, the command itself may use the keys
 		err = RefuseKeyFlags(cmd)
 	}

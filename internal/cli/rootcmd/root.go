@@ -23,6 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/logcmd"
 	"github.com/wpd-io/wpd/internal/cli/pgcmd"
 	"github.com/wpd-io/wpd/internal/cli/readcmd"
+	"github.com/wpd-io/wpd/internal/cli/restorecmd"
 	"github.com/wpd-io/wpd/internal/cli/servecmd"
 	"github.com/wpd-io/wpd/internal/cli/statuscmd"
 	"github.com/wpd-io/wpd/internal/cli/tokencmd"
@@ -109,6 +110,7 @@ Exit codes:
 	addGroup(root, "Clusters",
 		clustercmd.NewCommand(),
 		backupcmd.NewCommand(),
+		restorecmd.NewCommand(),
 	)
 	addGroup(root, "Databases",
 		pgcmd.NewCommand(),

@@ -1,0 +1,227 @@
+// Package restorecmd implements wpd restore.
+package restorecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/dirurl"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/memory"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/restore"
+)
+
+// memoryBytes is what the command stays within, unless it also runs a node.
+const memoryBytes = 256 << 20
+
+// command holds the flags.
+type command struct {
+	restore.Config
+	from           string
+	groups         bool
+	pauseRetention bool
+}
+
+// NewCommand returns wpd restore.
+func NewCommand() *cobra.Command {
+	var c command
+	cmd := &cobra.Command{
+		Use:   "restore NAME --from DIR|URL",
+		Short: "Bring one log or topic from a backup into a running cluster",
+		Long: `Copy a log, or all partitions of a topic, from a backup into a cluster, which may be
+another than the one that was backed up. The entries keep their LSNs, offsets, times, keys
+and headers, and the log its settings, holds and snapshots. Aborted records are left out,
+and so are those of transactions that are open in the backup.
+
+A restore never overwrites a log: if the name is taken, choose another with --as. The new log
+refuses producers until it is complete. After an interruption, run the same command again.
+It goes on where it stopped, from the same run of the backup.
+
+A log with a retention limit, an expiry or compaction by key gets the hold ` + wpd.RecoveryHold + `,
+so that it does not lose what was just restored. wpd gc resume --retention releases it.
+
+--groups and --cursors bring the consumers' positions too. A group that has members, and a
+consumer that has a position in the new log already, are left out; the exit code is then 6.
+
+This process reads the backup, and needs no more than to read and list it. An encrypted log
+needs the key store and master key of the cluster that was backed up, and gets a new key.
+
+If the backup has lost entries, the restore stops before them with exit code 7. With
+--skip-lost it goes on without them, lists them, and still exits with 7.`,
+		Example: `  wpd restore orders --from s3://our-wal-backup --groups
+  wpd restore orders --from /mnt/backup/wpd --at -2d --as orders-monday
+  wpd restore clicks~3 --from s3://our-wal-backup --as clicks-3 --dry-run
+  wpd restore payments --from s3://our-wal-backup --key-store s3://our-keys --master-key-file master.key`,
+		Args:              cobra.ExactArgs(1),
+		Annotations:       map[string]string{connect.UsesKeys: "true"},
+		ValidArgsFunction: c.completeName,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c.Name = args[0]
+			return c.run(cmd)
+		},
+	}
+	connect.AddFlags(cmd)
+	connect.AddKeyFlags(cmd)
+	connect.AddAtFlag(cmd)
+	f := cmd.Flags()
+	f.StringVar(&c.from, "from", "", "the backup: a directory, or file:///path, s3://, gs://, azblob://")
+	f.StringVar(&c.As, "as", "", "the `NAME` that the log or topic gets (default: the one that it had)")
+	f.BoolVar(&c.groups, "groups", false, "also restore the offsets that Kafka groups had in it")
+	f.BoolVar(&c.Cursors, "cursors", false, "also restore its cursors")
+	f.BoolVar(&c.pauseRetention, "pause-retention", true, "hold the restored entries; with =false, retention and cleaning remove them as usual")
+	f.BoolVar(&c.SkipLost, "skip-lost", false, "go on without the entries and snapshots that the backup has lost")
+	f.BoolVar(&c.DryRun, "dry-run", false, "say what would be restored, and change nothing")
+	return cmd
+}
+
+func (c *command) parse(cmd *cobra.Command) (err error) {
+	switch {
+	case c.from == "":
+		return exit.Usagef(cmd, "--from is missing; want the directory or bucket URL that wpd backup --to was given")
+	case c.As == "" && cmd.Flags().Changed("as"):
+		return exit.Usagef(cmd, "--as is empty; want the name of the new log or topic")
+	}
+	if c.from, err = dirurl.Parse(c.from); err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	c.NoPause = !c.pauseRetention
+	c.AtText, _ = cmd.Flags().GetString("at") // the flag is there
+	c.At, err = connect.At(cmd)
+	return err
+}
+
+func (c *command) run(cmd *cobra.Command) (err error) {
+	if err := c.parse(cmd); err != nil {
+		return err
+	}
+	target, err := connect.TargetOf(cmd)
+	if err != nil {
+		return err
+	}
+	// The backup is opened first, so that a wrong one starts no embedded node.
+	store, err := connect.OpenExistingBucket(cmd.Context(), c.from)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	c.Copy = store
+	ctx, client, admin, done, err := connect.ClientAndAdmin(cmd)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, done()) }()
+	c.Client = client
+	if c.groups {
+		c.Groups = admin.Groups()
+	}
+	if target.Bucket == "" {
+		memory.PrepareClient(memoryBytes)
+	}
+	var closeKeys func() error
+	if c.Keys, closeKeys, err = connect.OfflineKeys(ctx, cmd); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, closeKeys()) }()
+	return c.restore(ctx, cmd)
+}
+
+func (c *command) restore(ctx context.Context, cmd *cobra.Command) error {
+	say := output.NewProgress(cmd)
+	began := time.Now()
+	c.Logger = output.Warnings(cmd.ErrOrStderr())
+	c.Chosen = func(run backup.RunInfo) { connect.SayRun(cmd, run) }
+	c.Progress = func(p restore.Progress) {
+		rate := output.PerSecond(float64(p.Bytes), time.Since(began))
+		say.Say("restoring: %s of %s LSNs; sent %s, %s/s", output.Count(p.LSNs), output.Count(p.Of), output.Size(int64(p.Bytes)), output.Size(int64(rate)))
+	}
+	r, err := restore.Run(ctx, c.Config)
+	say.Clear()
+	if err != nil {
+		return explain(err)
+	}
+	printErr := output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printReport(w, ink, r) })
+	return errors.Join(shortfall(r), printErr)
+}
+
+// explain adds the exit code and advice to an error of a restore.
+func explain(err error) error {
+	unfinished, isUnfinished := errors.AsType[*restore.UnfinishedError](err)
+	notInRun, isNotInRun := errors.AsType[*restore.NotInRunError](err)
+	code, try := exit.Classify(err)
+	switch {
+	case errs.Has[*wpd.DataLossError](err):
+		return exit.Advise(err, "put the object back into the backup and run this again, or give these entries up with --skip-lost")
+	case isUnfinished && errors.Is(err, backup.ErrRunGone):
+		return exit.Advise(exit.WithCode(exit.NotFound, err), fmt.Sprintf("restore another run with --as NEW, or first delete %s; "+
+			"wpd log show lists the holds that prevent that, and wpd log release ends one", unfinished.Name))
+	case isUnfinished && code == exit.Unavailable, isUnfinished && code == exit.Unknown:
+		return exit.Advise(exit.WithCode(exit.Unknown, err), "run the same command again: it goes on where it stopped")
+	case isNotInRun && notInRun.Other != nil && !notInRun.Other.Time.IsZero():
+		return exit.Advise(err, "--at "+notInRun.Other.Time.Format(backup.TimeLayout))
+	case errors.Is(err, keys.ErrNoStore):
+		return exit.Advise(err, "give --key-store and --master-key-file or --master-key-url of the cluster that was backed up")
+	case errors.Is(err, wpd.ErrExists) && try == "":
+		return exit.Advise(err, "restore it under another name with --as NEW")
+	case errors.Is(err, backup.ErrUnfinished):
+		return exit.WithCode(exit.NotFound, err)
+	}
+	return connect.RunError(err)
+}
+
+// shortfall returns an error if a restore has ended without something that it was asked for.
+func shortfall(r *restore.Report) error {
+	switch {
+	case r.LostTotal > 0:
+		return exit.WithCode(exit.DataLoss, exit.Advise(fmt.Errorf("%s lacks what the backup has lost: %s", r.As, output.Plural(r.LostTotal, "range")),
+			"another run of the backup may have them: wpd backup list shows the runs"))
+	case len(r.LeftOut) > 0 && !r.DryRun:
+		return exit.WithCode(exit.Unknown, exit.Advise(fmt.Errorf("%s is restored, but without the positions of %s", r.As, output.Plural(len(r.LeftOut), "consumer")),
+			"once the reasons are gone, restore it again from the same run: that only adds the positions"))
+	}
+	return nil
+}
+
+const (
+	// completeWait is how long a shell waits for the names in a backup.
+	completeWait = 2 * time.Second
+	// completeMax is how many names it is offered.
+	completeMax = 200
+)
+
+// completeName offers the names in the backup, once --from is on the line. A completion has nowhere to say what is wrong.
+func (c *command) completeName(cmd *cobra.Command, args []string, prefix string) (names []string, _ cobra.ShellCompDirective) {
+	if len(args) == 0 && c.parse(cmd) == nil {
+		names, _ = c.names(prefix) // an error is no names
+	}
+	return names, cobra.ShellCompDirectiveNoFileComp
+}
+
+func (c *command) names(prefix string) ([]string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), completeWait)
+	defer cancel()
+	store, err := connect.OpenExistingBucket(ctx, c.from)
+	if err != nil {
+		return nil, err
+	}
+	defer store.Close() //nolint:errcheck // it was read only
+	view, err := backup.OpenAt(ctx, store, c.At)
+	if err != nil {
+		return nil, err
+	}
+	meta, err := view.Metadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return restore.Names(meta, prefix, completeMax), nil
+}
