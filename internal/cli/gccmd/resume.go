@@ -20,8 +20,9 @@ func newGCResumeCommand() *cobra.Command {
 		Long: `End a pause. The next background cycle, or wpd gc run, frees what has accumulated.
 
 A recovery that finds expired entries pauses retention, with the hold ` + wpd.RecoveryHold + ` on
-each log that has a limit. --retention releases these holds instead. The expired entries
-are then removed for good, so first raise the limits of the logs that you want to keep.
+each log that has a limit, and so does wpd restore. --retention releases these holds instead.
+The expired entries are then removed for good, so first raise the limits of the logs that
+you want to keep.
 An expired HTTP stream is deleted unless it has a hold of your own.`,
 		Example: `  wpd gc resume
   wpd gc resume --retention`,
