@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -401,5 +402,26 @@ func TestJournalUnderLoad(t *testing.T) {
 			}
 		})
 		require.True(t, compacted, "a journal chain was compacted")
+	})
+}
+
+func TestLogFromTheTrashShowsItsLostJournals(t *testing.T) {
+	inJournaled(t, 3, nil, func(x *journaled) {
+		x.put(5, wpd.DurabilityJournal)
+		epoch := x.blockSeal(os.Remove)
+		admin, err := client.DialAdmin(x.soon(), client.Config{Addrs: []string{x.Node(1).Addr()}, Dialer: x.Net.Host(ClientHost).Dial})
+		require.NoError(x, err)
+		defer admin.Close() //nolint:errcheck // the test has checked all calls
+		require.ErrorIs(x, admin.DeleteTopic(x.soon(), "a", 0), wpd.ErrUncertain, "it is deleted, but the chain has no seal")
+		_, err = x.Node(1).Node().AcceptJournalLoss(x.soon(), uint64(epoch))
+		require.NoError(x, err)
+
+		_, err = x.Node(1).Client().RestoreTrash(x.soon(), wpd.TrashRestore{Name: "a"})
+		require.NoError(x, err)
+		out, err := x.at(1).Writer(x.soon())
+		require.NoError(x, err)
+		_, err = out.Append(x.soon(), nil)
+		require.NoError(x, errors.Join(err, out.Close()))
+		x.requireLoss(x.at(1), 5, 6+1<<32)
 	})
 }

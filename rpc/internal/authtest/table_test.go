@@ -99,6 +99,10 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 		return []proto.Message{&logv1.CreateLogRequest{Name: log.Name()}}
 	case "CreateImport":
 		return []proto.Message{&logv1.CreateImportRequest{Name: log.Name()}}
+	case "RestoreTrash":
+		return []proto.Message{&logv1.RestoreTrashRequest{Name: log.Name()}, &logv1.RestoreTrashRequest{Name: log.Name(), NewName: log.Name()}}
+	case "PurgeTrash":
+		return []proto.Message{&logv1.PurgeTrashRequest{Name: log.Name()}}
 	case "ForkTopic":
 		return []proto.Message{&logv1.ForkTopicRequest{Source: log.Name(), Name: log.Name()}}
 	case "ForkLog":
