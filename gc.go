@@ -83,8 +83,6 @@ type (
 	//		// Skipped says which parts of the bucket could not be judged, because they are damaged.
 	//		// It has the first hundred.
 	//		Skipped []string
-	//		// PurgedItems counts the items that would be removed from the trash first.
-	//		PurgedItems uint64
 	//	}
 	GCPlan = api.GCPlan
 	// Garbage is an object that a cycle would delete.

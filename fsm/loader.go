@@ -116,6 +116,7 @@ func (l *loader) head(h *fsmpb.Head) error {
 	s.highestAttachment = fragment.Attachment(h.GetHighestAttachment())
 	s.lastBackup = lastBackupOf(h.GetLastBackup())
 	s.trashWindow = fragment.Micros(h.GetTrashWindowMicros())
+	s.trashSince = fragment.Micros(h.GetTrashSinceMicros())
 	c := h.GetCollection()
 	s.collection = Collection{
 		Paused: c.GetPaused(), Changed: c.GetChanged(), CutsRequested: c.GetCutsRequested(),

@@ -15,8 +15,8 @@ func (s *State) headProto() *fsmpb.Head {
 		HighestEpoch:      uint64(s.highestEpoch),
 		HighestLog:        uint64(s.highestLog),
 		HighestAttachment: uint64(s.highestAttachment),
-		TrashWindowMicros: int64(s.trashWindow),
-		LastBackup:        s.lastBackup.proto(),
+		TrashWindowMicros: int64(s.trashWindow), TrashSinceMicros: int64(s.trashSince),
+		LastBackup: s.lastBackup.proto(),
 	}
 	if id := s.cluster.ID; !id.IsZero() {
 		h.Cluster = id[:]

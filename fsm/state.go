@@ -33,6 +33,7 @@ type State struct {
 	forks   tree[forkLink]    // derived from logs
 
 	trashWindow fragment.Micros
+	trashSince  fragment.Micros  // the window of older items begins then
 	trash       tree[*TrashItem] // by id
 	trashLinks  tree[trashLink]  // derived from trash
 	formerIDs   tree[*Log]       // the logs that have a FormerID, by that

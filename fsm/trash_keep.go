@@ -103,6 +103,9 @@ func (s *State) setTrashWindow(c *fsmpb.SetTrashWindow) error {
 		return &InvalidError{Field: "trash window", Reason: "is negative"}
 	}
 	s.trashWindow = fragment.Micros(c.GetWindowMicros())
+	if since := c.GetSinceMicros(); since != 0 {
+		s.trashSince = fragment.Micros(since)
+	}
 	return nil
 }
 

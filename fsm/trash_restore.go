@@ -69,6 +69,7 @@ func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
 		l.Creator = c.GetCreator()
 		l.FormerID = item.formerID(c.GetName(), p)
 		l.Config.Key = key
+		l.Config.Journal = l.Config.Journal && !c.GetNoJournal()
 		l.Config.Topic = item.restoredTopic(s.highestLog + 1)
 		if c.GetHold() != "" {
 			l.Holds = []Hold{{Name: c.GetHold(), From: l.Start()}}

@@ -24,5 +24,5 @@ func newUndo(s *Service) *undo.Service {
 		})
 		return state, err
 	}
-	return &undo.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, InfoOf: infoOf}
+	return &undo.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, InfoOf: infoOf, Stateless: s.cfg.Stateless}
 }

@@ -3316,6 +3316,7 @@ func (x *KeepInTrash) GetTails() []uint64 {
 type SetTrashWindow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	WindowMicros  int64                  `protobuf:"varint,1,opt,name=window_micros,json=windowMicros,proto3" json:"window_micros,omitempty"`
+	SinceMicros   int64                  `protobuf:"varint,2,opt,name=since_micros,json=sinceMicros,proto3" json:"since_micros,omitempty"` // unless 0, the window of older items begins then
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3357,6 +3358,13 @@ func (x *SetTrashWindow) GetWindowMicros() int64 {
 	return 0
 }
 
+func (x *SetTrashWindow) GetSinceMicros() int64 {
+	if x != nil {
+		return x.SinceMicros
+	}
+	return 0
+}
+
 // RestoreTrash creates forks of the logs of an item.
 type RestoreTrash struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3364,9 +3372,10 @@ type RestoreTrash struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	CreatedMicros int64                  `protobuf:"varint,3,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
 	Creator       string                 `protobuf:"bytes,4,opt,name=creator,proto3" json:"creator,omitempty"`
-	KeyId         []byte                 `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"` // of the new logs; empty: they take over the item's
-	Partitions    []*ForkLog             `protobuf:"bytes,6,rep,name=partitions,proto3" json:"partitions,omitempty"`    // by number, with only "at" and "time_micros"
-	Hold          string                 `protobuf:"bytes,7,opt,name=hold,proto3" json:"hold,omitempty"`                // unless empty, each new log gets a hold of that name on all its entries
+	KeyId         []byte                 `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`              // of the new logs; empty: they take over the item's
+	Partitions    []*ForkLog             `protobuf:"bytes,6,rep,name=partitions,proto3" json:"partitions,omitempty"`                 // by number, with only "at" and "time_micros"
+	Hold          string                 `protobuf:"bytes,7,opt,name=hold,proto3" json:"hold,omitempty"`                             // unless empty, each new log gets a hold of that name on all its entries
+	NoJournal     bool                   `protobuf:"varint,8,opt,name=no_journal,json=noJournal,proto3" json:"no_journal,omitempty"` // the new logs get durability bucket
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3448,6 +3457,13 @@ func (x *RestoreTrash) GetHold() string {
 		return x.Hold
 	}
 	return ""
+}
+
+func (x *RestoreTrash) GetNoJournal() bool {
+	if x != nil {
+		return x.NoJournal
+	}
+	return false
 }
 
 // PurgeTrash removes items, and skips those that are gone.
@@ -5393,6 +5409,7 @@ type Head struct {
 	HighestAttachment uint64                 `protobuf:"varint,7,opt,name=highest_attachment,json=highestAttachment,proto3" json:"highest_attachment,omitempty"`
 	Collection        *Collection            `protobuf:"bytes,8,opt,name=collection,proto3" json:"collection,omitempty"`                                             // absent while all of it is zero
 	TrashWindowMicros int64                  `protobuf:"varint,150,opt,name=trash_window_micros,json=trashWindowMicros,proto3" json:"trash_window_micros,omitempty"` // feature level 6
+	TrashSinceMicros  int64                  `protobuf:"varint,190,opt,name=trash_since_micros,json=trashSinceMicros,proto3" json:"trash_since_micros,omitempty"`    // feature level 6; see SetTrashWindow
 	LastBackup        *LastBackup            `protobuf:"bytes,170,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`                         // feature level 6; absent if there was none
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -5487,6 +5504,13 @@ func (x *Head) GetCollection() *Collection {
 func (x *Head) GetTrashWindowMicros() int64 {
 	if x != nil {
 		return x.TrashWindowMicros
+	}
+	return 0
+}
+
+func (x *Head) GetTrashSinceMicros() int64 {
+	if x != nil {
+		return x.TrashSinceMicros
 	}
 	return 0
 }
@@ -7169,9 +7193,10 @@ const file_fsm_proto_rawDesc = "" +
 	"\vtime_micros\x18\x01 \x01(\x03R\n" +
 	"timeMicros\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x14\n" +
-	"\x05tails\x18\x03 \x03(\x04R\x05tails\"5\n" +
+	"\x05tails\x18\x03 \x03(\x04R\x05tails\"X\n" +
 	"\x0eSetTrashWindow\x12#\n" +
-	"\rwindow_micros\x18\x01 \x01(\x03R\fwindowMicros\"\xd7\x01\n" +
+	"\rwindow_micros\x18\x01 \x01(\x03R\fwindowMicros\x12!\n" +
+	"\fsince_micros\x18\x02 \x01(\x03R\vsinceMicros\"\xf6\x01\n" +
 	"\fRestoreTrash\x12\x12\n" +
 	"\x04item\x18\x01 \x01(\x04R\x04item\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -7181,7 +7206,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x06 \x03(\v2\x13.wpd.fsm.v1.ForkLogR\n" +
 	"partitions\x12\x12\n" +
-	"\x04hold\x18\a \x01(\tR\x04hold\"\"\n" +
+	"\x04hold\x18\a \x01(\tR\x04hold\x12\x1d\n" +
+	"\n" +
+	"no_journal\x18\b \x01(\bR\tnoJournal\"\"\n" +
 	"\n" +
 	"PurgeTrash\x12\x14\n" +
 	"\x05items\x18\x01 \x03(\x04R\x05items\"\x86\x01\n" +
@@ -7323,7 +7350,7 @@ const file_fsm_proto_rawDesc = "" +
 	"trash_item\x18\x96\x01 \x01(\v2\x15.wpd.fsm.v1.TrashItemH\x00R\ttrashItemB\b\n" +
 	"\x06record\"\x1b\n" +
 	"\x03Run\x12\x14\n" +
-	"\x05items\x18\x01 \x01(\fR\x05items\"\x8e\x03\n" +
+	"\x05items\x18\x01 \x01(\fR\x05items\"\xbd\x03\n" +
 	"\x04Head\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12 \n" +
@@ -7336,7 +7363,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"collection\x18\b \x01(\v2\x16.wpd.fsm.v1.CollectionR\n" +
 	"collection\x12/\n" +
-	"\x13trash_window_micros\x18\x96\x01 \x01(\x03R\x11trashWindowMicros\x128\n" +
+	"\x13trash_window_micros\x18\x96\x01 \x01(\x03R\x11trashWindowMicros\x12-\n" +
+	"\x12trash_since_micros\x18\xbe\x01 \x01(\x03R\x10trashSinceMicros\x128\n" +
 	"\vlast_backup\x18\xaa\x01 \x01(\v2\x16.wpd.fsm.v1.LastBackupR\n" +
 	"lastBackup\"\xcc\x01\n" +
 	"\n" +

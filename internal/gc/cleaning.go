@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/keycompact"
+	"github.com/wpd-io/wpd/internal/trash"
 )
 
 const (
@@ -87,7 +88,11 @@ func (s *Service) cleanerStaysBusy(ctx context.Context) bool {
 func (s *Service) purgeDue() (due bool) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		for b := range m.Logs(fsm.BasePrefix) {
-			if l := m.BaseUser(b.ID); l != nil && l.Config.Compaction.MaxLag != 0 {
+			l := m.BaseUser(b.ID)
+			if l == nil { // the values that were replaced before a deletion must not wait for the trash
+				_, l = trash.Keeper(m, b.ID)
+			}
+			if l != nil && l.Config.Compaction.MaxLag != 0 {
 				lag := time.Duration(l.Config.Compaction.MaxLag) * time.Microsecond
 				due = due || time.Since(s.purged) >= min(max(lag, purgeEveryMin), purgeEveryMax)
 			}

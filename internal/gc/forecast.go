@@ -32,7 +32,7 @@ func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fs
 		src.Skipped = []string{unplanned.Error()}
 	}
 	if purge {
-		if src.PurgedItems, err = forecastPurge(ctx, state); err != nil {
+		if err := forecastPurge(ctx, state); err != nil {
 			return survey.Source{}, err
 		}
 	}

@@ -32,17 +32,19 @@ func (s *Service) expireTrash(ctx context.Context, r *Report) error {
 }
 
 // expiredTrash returns the items that a cycle removes by their age. While collection is paused, that would
-// free nothing. While a recovery has paused retention, the operator has yet to decide what may go.
+// free nothing. While a recovery has paused retention, the operator has yet to decide about what it brought back.
 func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
+	if m.Collection().Paused {
+		return nil
+	}
 	now := fragment.Micros(time.Now().UnixMicro())
-	window := m.TrashWindow()
 	for item := range m.Trash() {
-		if window == 0 || now-item.Time >= window {
+		if m.TrashWindow() == 0 || m.TrashExpiry(item) <= now {
 			expired = append(expired, item)
 		}
 	}
-	if len(expired) == 0 || m.Collection().Paused || retention.PausedLogs(m) > 0 {
-		return nil
+	if slices.ContainsFunc(expired, m.TrashRecovered) && retention.PausedLogs(m) > 0 {
+		return slices.DeleteFunc(expired, m.TrashRecovered)
 	}
 	return expired
 }
@@ -88,17 +90,17 @@ func (s *Service) Trash() (items uint64, window time.Duration) {
 }
 
 // forecastPurge removes the items from a private copy of the metadata that an operator's cycle would remove.
-func forecastPurge(ctx context.Context, private *fsm.State) (uint64, error) {
+func forecastPurge(ctx context.Context, private *fsm.State) error {
 	items := slices.Collect(private.Trash())
 	if trashctx.Spared(ctx) {
 		items = expiredTrash(private)
 	}
 	if len(items) == 0 {
-		return 0, nil
+		return nil
 	}
 	var ids []fragment.LogID
 	for _, item := range items {
 		ids = append(ids, item.ID)
 	}
-	return uint64(len(ids)), apply(private, fsm.NewPurgeTrash(ids))
+	return apply(private, fsm.NewPurgeTrash(ids))
 }

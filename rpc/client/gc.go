@@ -85,7 +85,7 @@ func (s *Service) PlanGC(ctx context.Context, each func(api.Garbage) error) (api
 	case p == nil:
 		return api.GCPlan{}, protocolErrorf("a plan without totals")
 	}
-	return api.GCPlan{Objects: p.GetObjects(), Bytes: p.GetBytes(), CopiedBytes: p.GetCopiedBytes(), Skipped: p.GetSkipped(), PurgedItems: p.GetPurgedItems()}, nil
+	return api.GCPlan{Objects: p.GetObjects(), Bytes: p.GetBytes(), CopiedBytes: p.GetCopiedBytes(), Skipped: p.GetSkipped()}, nil
 }
 
 // Usage implements api.Collector.

@@ -90,7 +90,7 @@ func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreaming
 	if err != nil {
 		return endOf(ctx, err)
 	}
-	m.Plan = &adminv1.GCPlan{Objects: p.Objects, Bytes: p.Bytes, CopiedBytes: p.CopiedBytes, Skipped: validTexts(p.Skipped), PurgedItems: p.PurgedItems}
+	m.Plan = &adminv1.GCPlan{Objects: p.Objects, Bytes: p.Bytes, CopiedBytes: p.CopiedBytes, Skipped: validTexts(p.Skipped)}
 	return endOf(ctx, g.admin.sendSoon(ctx, stream, m))
 }
 

@@ -99,8 +99,6 @@ type GCPlan struct {
 	// Skipped says which parts of the bucket could not be judged, because they are damaged.
 	// It has the first hundred.
 	Skipped []string
-	// PurgedItems counts the items that would be removed from the trash first.
-	PurgedItems uint64
 }
 
 // Space is what a log, or the whole cluster, takes in the bucket.

@@ -188,7 +188,7 @@ func (s *gcStatus) trashText() string {
 	case s.TrashWindowSeconds == 0:
 		text = "off, with " + itemsText(s.TrashItems) + " left"
 	}
-	if s.TrashItems > 0 && (s.Paused || s.RetentionPaused > 0) {
+	if s.TrashItems > 0 && s.Paused {
 		text += "; none expires during the pause"
 	}
 	return text

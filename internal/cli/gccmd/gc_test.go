@@ -48,6 +48,7 @@ func TestGCAndDu(t *testing.T) {
 	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
 		w.OK("append", "kept", clitest.InputFile(t, "1\n2\n"), "--create")
 		w.OK("append", "old", clitest.InputFile(t, strings.Repeat("x", 100_000)+"\n"), "--create")
+		w.OK("trash", "window", "0")
 		w.OK("log", "trim", "old", "--before", "2", "--yes")
 
 		du := resultOf[duResult](w, "du", "--prices", "storage=10000,create=0")

@@ -48,14 +48,12 @@ during a pause. It does not foresee what cleaning frees.`,
 		var items uint64
 		if keepTrash {
 			ctx = wpd.KeepTrash(ctx)
-		} else if !dryRun {
-			if items, err = confirmPurge(ctx, cmd, c); err != nil {
-				return err
-			}
+		} else if items, err = confirmPurge(ctx, cmd, c, dryRun); err != nil {
+			return err
 		}
 		switch bucket, _ := cmd.Flags().GetString("bucket"); {
 		case dryRun:
-			err = planGC(ctx, cmd, c)
+			err = planGC(ctx, cmd, c, items)
 		case wait || bucket != "": // an embedded node ends with the command
 			err = runGC(ctx, cmd, c)
 		default:
@@ -69,13 +67,13 @@ during a pause. It does not foresee what cleaning frees.`,
 	})
 }
 
-// confirmPurge returns the number of items in the trash. If there are any, it asks at a terminal.
-func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client) (items uint64, _ error) {
+// confirmPurge returns the number of items in the trash. If they are about to go, it asks at a terminal.
+func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun bool) (items uint64, _ error) {
 	s, err := c.GCStatus(ctx)
 	switch {
 	case err != nil:
 		return 0, err
-	case s.TrashItems == 0, s.Paused, !cmdline.Asks(cmd): // during a pause, the cycle is refused
+	case s.TrashItems == 0, dryRun, s.Paused, !cmdline.Asks(cmd): // during a pause, the cycle is refused
 		return s.TrashItems, nil
 	}
 	what := fmt.Sprintf("This removes %s from the trash for good; --keep-trash would not", itemsText(s.TrashItems))
@@ -170,8 +168,8 @@ type gcPlan struct {
 	PurgedItems uint64   `json:"purged_items"`
 }
 
-// planGC prints each object as it comes, so that a list of any length takes no memory.
-func planGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
+// planGC prints each object as it comes, so that a list of any length takes no memory. For items, see startGC.
+func planGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client, items uint64) error {
 	p, err := c.PlanGC(ctx, func(o wpd.Garbage) error {
 		return output.Result(cmd, garbageJSON(o), func(w io.Writer, ink output.Ink) error {
 			_, err := fmt.Fprintf(w, "%9s  %s  %s\n", output.Size(int64(o.Bytes)), o.Key, ink.Dim(o.Reason))
@@ -182,7 +180,7 @@ func planGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
 		return err
 	}
 	warnSkipped(cmd, p.Skipped)
-	v := gcPlan{true, p.Objects, p.Bytes, p.CopiedBytes, p.Bytes - p.CopiedBytes, p.Skipped, p.PurgedItems}
+	v := gcPlan{true, p.Objects, p.Bytes, p.CopiedBytes, p.Bytes - p.CopiedBytes, p.Skipped, items}
 	return output.Result(cmd, v, func(w io.Writer, _ output.Ink) error {
 		if v.PurgedItems > 0 {
 			if _, err := fmt.Fprintf(w, "a cycle would purge %s of the trash\n", itemsText(v.PurgedItems)); err != nil {

@@ -49,10 +49,10 @@ func (n need) liveBytes(row fragment.Row) uint64 {
 	return uint64(row.Length) * n.ranges.Count(row.First, row.End()) / row.Count
 }
 
-// lasting reports whether any log needs a row that its retention will not trim soon.
+// lasting reports whether any log needs a row that its retention will not trim soon. Retention trims no log of the trash.
 func (n need) lasting(row fragment.Row, now fragment.Micros) bool {
 	return slices.ContainsFunc(n.uses, func(u fsm.Use) bool {
-		return u.Count(row.First, row.End()) > 0 && !expiresSoon(u.Log, row, now)
+		return u.Count(row.First, row.End()) > 0 && (u.Trash != nil || !expiresSoon(u.Log, row, now))
 	})
 }
 

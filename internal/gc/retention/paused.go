@@ -12,11 +12,8 @@ func Paused(l *fsm.Log) bool {
 	return slices.ContainsFunc(l.Holds, func(h fsm.Hold) bool { return h.Name == api.RecoveryHold })
 }
 
-// PausedLogs counts the logs whose retention a recovery has paused.
+// PausedLogs counts the logs whose retention a recovery or a restore has paused.
 func PausedLogs(s *fsm.State) (count uint64) {
-	if s.Cluster().Incarnation <= 1 {
-		return 0
-	}
 	for l := range s.Logs("") {
 		if Paused(l) {
 			count++

@@ -47,15 +47,12 @@ type Source struct {
 	Uncut *repack.Uncut
 	// Skipped says which logs retention could not examine.
 	Skipped []string
-	// PurgedItems is how many items of the trash were removed from State.
-	PurgedItems uint64
 
 	trashApart bool // see repack.Survey
 }
 
 // Plan calls each for every object that a whole cycle would delete.
 func Plan(ctx context.Context, src Source, each func(api.Garbage) error) (p api.GCPlan, err error) {
-	p.PurgedItems = src.PurgedItems
 	p.Skipped, err = walk(ctx, src, nil, func(o object) error {
 		if o.Fate == repack.Kept {
 			return nil

@@ -867,9 +867,7 @@ type GCPlan struct {
 	Bytes       uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	CopiedBytes uint64                 `protobuf:"varint,3,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
 	// Damaged parts of the bucket that could not be judged; the first hundred.
-	Skipped []string `protobuf:"bytes,4,rep,name=skipped,proto3" json:"skipped,omitempty"`
-	// Items that would be removed from the trash first.
-	PurgedItems   uint64 `protobuf:"varint,190,opt,name=purged_items,json=purgedItems,proto3" json:"purged_items,omitempty"`
+	Skipped       []string `protobuf:"bytes,4,rep,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -930,13 +928,6 @@ func (x *GCPlan) GetSkipped() []string {
 		return x.Skipped
 	}
 	return nil
-}
-
-func (x *GCPlan) GetPurgedItems() uint64 {
-	if x != nil {
-		return x.PurgedItems
-	}
-	return 0
 }
 
 type GetUsageRequest struct {
@@ -1427,13 +1418,12 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12!\n" +
-	"\fcopied_bytes\x18\x04 \x01(\x04R\vcopiedBytes\"\x99\x01\n" +
+	"\fcopied_bytes\x18\x04 \x01(\x04R\vcopiedBytes\"u\n" +
 	"\x06GCPlan\x12\x18\n" +
 	"\aobjects\x18\x01 \x01(\x04R\aobjects\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12!\n" +
 	"\fcopied_bytes\x18\x03 \x01(\x04R\vcopiedBytes\x12\x18\n" +
-	"\askipped\x18\x04 \x03(\tR\askipped\x12\"\n" +
-	"\fpurged_items\x18\xbe\x01 \x01(\x04R\vpurgedItems\")\n" +
+	"\askipped\x18\x04 \x03(\tR\askipped\")\n" +
 	"\x0fGetUsageRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\"\x9a\x01\n" +
 	"\x10GetUsageResponse\x12*\n" +

@@ -87,6 +87,10 @@ func (r *restore) create(ctx context.Context) error {
 		r.warn("All entries are older than the retention age of %v, so retention is paused for %q. Raise that limit to keep them, and then run: wpd gc resume --retention",
 			duration(age), r.answer.Name)
 	}
+	if r.Stateless && r.item.Logs[0].Config.Journal {
+		command.GetRestoreTrash().NoJournal = true
+		r.warn("%q had durability journal, and has durability bucket now, because this node is stateless.", r.answer.Name)
+	}
 	done, err := r.Meta.ProposeAtLevel(ctx, command)
 	if err != nil {
 		return r.refusal(err)

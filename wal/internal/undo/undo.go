@@ -29,6 +29,8 @@ type Service struct {
 	// StateOf returns the state of a log at the end of what the bucket has of its extents.
 	StateOf func(context.Context, *fsm.Log) (fragment.LogState, error)
 	InfoOf  func(*fsm.Log) api.LogInfo
+	// Stateless says that the node cannot give durability journal.
+	Stateless bool
 }
 
 var _ api.Trash = (*Service)(nil)
@@ -86,7 +88,7 @@ func (s *Service) describe(m *fsm.State, item *fsm.TrashItem, caller *auth.Call)
 	at := time.UnixMicro(int64(item.Time))
 	return api.TrashItem{
 		ID: uint64(item.ID), Name: item.Name(), Partitions: len(item.Logs), Reason: reasons[item.Reason], By: item.Owner,
-		Time: at, Expires: at.Add(duration(m.TrashWindow())), Config: s.InfoOf(item.Logs[0].Log).Config, RestoredAs: restoredAs(m, item),
+		Time: at, Expires: time.UnixMicro(int64(m.TrashExpiry(item))), Config: s.InfoOf(item.Logs[0].Log).Config, RestoredAs: restoredAs(m, item),
 		MayRestore: caller.WouldAllow(auth.Read, item.Name()) == nil, MayPurge: caller.WouldAllow(auth.Delete, item.Name()) == nil,
 	}
 }
