@@ -81,6 +81,8 @@ type (
 	//		// RetentionPaused counts the logs that have api.RecoveryHold, from this recovery or an earlier one.
 	//		Expired         []string `json:"logs_expired,omitempty"`
 	//		RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
+	//		// TrashItems counts the items of the trash. Its window begins anew for them.
+	//		TrashItems int `json:"trash_items,omitempty"`
 	//		// TokensSuspended counts the tokens that are not valid until an admin resumes them.
 	//		TokensSuspended int `json:"tokens_suspended"`
 	//		// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.

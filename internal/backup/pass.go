@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -221,9 +222,9 @@ func (p *pass) checkEnds() {
 	}
 }
 
-// appendLive adds the part of a range of an extent that its log needs, and that each fork does.
+// appendLive adds the part of a range of an extent that its log needs, that each fork does, and that only the trash does.
 func (p *pass) appendLive(all []Range, log fragment.LogID, a fragment.Attachment, first, end fragment.LSN) []Range {
-	for _, u := range p.state.Uses(log, a) {
+	for _, u := range trash.Uses(p.state, log, a) {
 		if u.Count(first, end) > 0 {
 			all = append(all, Range{Log: u.Log.Name, First: max(first, u.From), End: min(end, u.To)})
 		}
@@ -235,7 +236,7 @@ func (p *pass) appendLive(all []Range, log fragment.LogID, a fragment.Attachment
 func (p *pass) forBaseUsers(ranges []Range) []Range {
 	for _, r := range ranges {
 		if stored, ok := p.state.LogByName(r.Log); ok {
-			for l := range p.state.BaseUsers(stored.ID) {
+			for _, l := range trash.BaseUsers(p.state, stored.ID) {
 				ranges = append(ranges, Range{Log: l.Name, First: l.Start(), End: l.First, Cleaned: true})
 			}
 		}

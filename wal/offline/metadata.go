@@ -20,11 +20,14 @@ type metadata struct {
 	chains            map[fragment.Epoch]*fsm.Chain
 	logs              map[fragment.LogID]*fsm.Log
 	extents           map[fragment.Attachment]fsm.Extent
-	forks             map[fragment.Attachment][]fsm.Use // what forks need of each
+	forks             map[fragment.Attachment][]fsm.Use // what forks and the trash need of each
 	sharedChains      []fragment.Epoch                  // that hold shared extents
 	highestLog        fragment.LogID
 	highestAttachment fragment.Attachment
 	collection        fsm.Collection
+
+	trashedBases    map[fragment.LogID]*fsm.Log // the user of each base that only the trash needs
+	trashedWithKeys []*fsm.Log
 }
 
 // metadataOf copies what it needs, so s may change afterwards.
@@ -52,6 +55,7 @@ func metadataOf(s *fsm.State) metadata {
 			m.forks[x.Attachment] = append(m.forks[x.Attachment], fsm.Use{Log: l, Range: fsm.Range{From: max(x.First, l.First), To: x.End}})
 		}
 	}
+	m.noteTrash(s)
 	return m
 }
 

@@ -111,6 +111,7 @@ func (v *verifier) run(ctx context.Context) error {
 			return err
 		}
 	}
+	v.nameTrashedBases()
 	for _, key := range v.strays {
 		v.foreign(key)
 	}

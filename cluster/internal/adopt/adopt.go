@@ -130,7 +130,7 @@ func (a *adoption) steps(ctx context.Context) []func() error {
 	return []func() error{
 		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.findSnapshotLogs, a.logs, a.topics, a.imports,
 		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.pause, a.Check, losses, setBack,
-		func() error { return a.pauseRetention(ctx) },
+		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow,
 	}
 }
 

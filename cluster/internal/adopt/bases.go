@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/trash"
 )
 
 // bases deletes the bases that no log uses, and reports those that the bucket lacks.
@@ -31,7 +32,7 @@ func (a *adoption) bases() error {
 // the base itself, which a recovery may have no key for.
 func (r *Report) nameCleanedLosses(s *fsm.State) {
 	for _, x := range r.Lost {
-		for l := range s.BaseUsers(x.ID) {
+		for _, l := range trash.BaseUsers(s, x.ID) {
 			lost := LostRange{Name: l.Name, ID: l.ID, From: l.Start(), To: l.First, Cleaned: true}
 			if x.From < l.Base.Tail && !slices.Contains(r.Lost, lost) {
 				r.Lost = append(r.Lost, lost)

@@ -77,17 +77,23 @@ func (v inventory) has(id fragment.ObjectID) bool {
 	return v.packs[id] || id.Job.IsZero() && v.covers(id.N, id.N+1)
 }
 
+// logExtent is an extent that a log reads from an LSN on.
+type logExtent struct {
+	fragment.SharedExtent
+	log  *fsm.Log
+	from fragment.LSN
+}
+
 // losses reports the entries that the base knows of and the bucket lacks. It runs after all
 // chains are sealed, and looks entries up the way a node will.
 func (a *adoption) losses(ctx context.Context) error {
-	logs := make(map[fragment.Epoch][]*fsm.Log)
+	extents := make(map[fragment.Epoch][]logExtent)
 	for l := range a.Logs("") {
 		for _, x := range storedExtents(l) {
-			if n := len(logs[x.Epoch]); n == 0 || logs[x.Epoch][n-1] != l {
-				logs[x.Epoch] = append(logs[x.Epoch], l)
-			}
+			extents[x.Epoch] = append(extents[x.Epoch], logExtent{x, l, max(x.First, l.First)})
 		}
 	}
+	a.appendTrashedExtents(extents)
 	damaged := make(map[fragment.Epoch]bool)
 	for _, x := range a.in.Found.Chains {
 		damaged[x.Epoch] = x.Damaged
@@ -95,7 +101,7 @@ func (a *adoption) losses(ctx context.Context) error {
 	var chains []*fsm.Chain
 	gaps := make(map[fragment.Epoch]bool)
 	for known := range a.in.Base.Chains() {
-		if c, _ := a.Chain(known.Epoch); len(logs[c.Epoch]) > 0 {
+		if c, _ := a.Chain(known.Epoch); len(extents[c.Epoch]) > 0 {
 			chains = append(chains, c)
 			// A sealer fills holes with gaps, which a listing does not show.
 			gaps[c.Epoch] = known.State != fsm.ChainSealed && damaged[c.Epoch]
@@ -107,7 +113,7 @@ func (a *adoption) losses(ctx context.Context) error {
 			return fmt.Errorf("compare the chains with the metadata: %w", err)
 		}
 		for i, c := range some {
-			if err := a.chainLosses(ctx, c, inventories[i], logs[c.Epoch], gaps[c.Epoch]); err != nil {
+			if err := a.chainLosses(ctx, c, inventories[i], extents[c.Epoch], gaps[c.Epoch]); err != nil {
 				return fmt.Errorf("compare chain %d with the metadata: %w", uint64(c.Epoch), err)
 			}
 		}
@@ -125,21 +131,16 @@ func (a *adoption) losses(ctx context.Context) error {
 	return nil
 }
 
-func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, there inventory, logs []*fsm.Log, gaps bool) error {
+func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, there inventory, extents []logExtent, gaps bool) error {
 	if whole, err := a.whole(ctx, c, there); err != nil || whole && !gaps {
 		return err
 	}
 	reader := segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes))
 	defer reader.Close()
 	view, before := a.view(c), len(a.report.Lost)
-	for _, l := range logs {
-		for _, x := range storedExtents(l) {
-			if x.Epoch != c.Epoch {
-				continue
-			}
-			if err := a.extentLosses(ctx, reader, view, there, l, x); err != nil {
-				return err
-			}
+	for _, x := range extents {
+		if err := a.extentLosses(ctx, reader, view, there, x); err != nil {
+			return err
 		}
 	}
 	if a.in.Preview || len(a.report.Lost) == before || there.covers(c.Seal.At, c.Seal.At+1) {
@@ -184,9 +185,10 @@ func (a *adoption) view(c *fsm.Chain) segment.View {
 	}
 }
 
-func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v segment.View, there inventory, l *fsm.Log, x fragment.SharedExtent) error {
+func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v segment.View, there inventory, x logExtent) error {
+	l := x.log
 	stay := segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}
-	for from := max(x.First, l.First); x.End == 0 || from < x.End; {
+	for from := x.from; x.End == 0 || from < x.End; {
 		rows, err := reader.Rows(ctx, v, stay, from, lossRows)
 		switch {
 		case err != nil && !errs.Damaged(err):

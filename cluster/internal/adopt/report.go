@@ -60,6 +60,8 @@ type Report struct {
 	// RetentionPaused counts the logs that have api.RecoveryHold, from this recovery or an earlier one.
 	Expired         []string `json:"logs_expired,omitempty"`
 	RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
+	// TrashItems counts the items of the trash. Its window begins anew for them.
+	TrashItems int `json:"trash_items,omitempty"`
 	// TokensSuspended counts the tokens that are not valid until an admin resumes them.
 	TokensSuspended int `json:"tokens_suspended"`
 	// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.
@@ -141,7 +143,7 @@ func (r *Report) drop(f foundLog, reason string) {
 
 // lose adds a lost range, or extends the last one.
 func (r *Report) lose(l *fsm.Log, from, to fragment.LSN) {
-	if n := len(r.Lost); n > 0 && r.Lost[n-1].ID == l.ID && r.Lost[n-1].To == from {
+	if n := len(r.Lost); n > 0 && r.Lost[n-1].ID == l.ID && r.Lost[n-1].Name == l.Name && r.Lost[n-1].To == from {
 		r.Lost[n-1].To = to
 		return
 	}

@@ -222,6 +222,9 @@ func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	if r.RetentionPaused > 0 {
 		fmt.Fprintln(w, "retention is "+notice.RetentionPausedText(r.RetentionPaused))
 	}
+	if r.TrashItems > 0 {
+		fmt.Fprintf(w, "the trash has %s, and its window begins anew: wpd trash list shows what can be restored\n", output.Plural(r.TrashItems, "item"))
+	}
 }
 
 func printImporting(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -64,16 +65,18 @@ func (x *Scrubber) found(problems ...offline.Problem) {
 	}
 }
 
-// stillReadable reports whether a problem's entries are still readable through some log, and fills in that log.
+// stillReadable reports whether a problem's entries are still readable through some log or kept in the trash, and fills in that log.
 func (x *Scrubber) stillReadable(p *offline.Problem) bool {
 	if p.Log == 0 {
 		return true
 	}
 	var m, cleaned *fsm.Log
 	x.cfg.Meta.View(func(st *fsm.State) {
-		cleaned = st.BaseUser(p.Log)
+		if users := trash.BaseUsers(st, p.Log); len(users) > 0 {
+			cleaned = users[0]
+		}
 		if m, _ = st.Log(p.Log); m == nil || p.To <= m.First {
-			m = cmp.Or(st.ForkSharing(p.Log, p.From, p.To), m)
+			m = cmp.Or(st.ForkSharing(p.Log, p.From, p.To), trash.Needing(st, p.Log, p.From, p.To), m)
 		}
 	})
 	if m == nil {

@@ -1,0 +1,36 @@
+package adopt
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/trash"
+)
+
+// restartTrashWindow gives the operator a whole window for the items, however old the metadata are.
+func (a *adoption) restartTrashWindow() error {
+	for range a.Trash() {
+		a.report.TrashItems++
+	}
+	if a.report.TrashItems == 0 {
+		return nil
+	}
+	if err := a.do(a.NewRestartTrashWindow(fragment.Micros(time.Now().UnixMicro()))); err != nil {
+		return fmt.Errorf("restart the window of the trash: %w", err)
+	}
+	return nil
+}
+
+// appendTrashedExtents adds, by chain, the ranges that only the trash needs.
+func (a *adoption) appendTrashedExtents(all map[fragment.Epoch][]logExtent) {
+	for _, n := range trash.Needs(a.State) {
+		x := logExtent{log: n.Log, SharedExtent: n.Extent, from: n.From}
+		x.End = n.To
+		if n.To == fsm.NoEnd {
+			x.End = 0
+		}
+		all[x.Epoch] = append(all[x.Epoch], x)
+	}
+}

@@ -1,0 +1,38 @@
+package offline
+
+import (
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/trash"
+)
+
+// noteTrash adds what only the trash needs. Readers do not see its logs, but Verify checks their entries as it
+// does those that a fork shares.
+func (m *metadata) noteTrash(s *fsm.State) {
+	for _, n := range trash.Needs(s) {
+		m.forks[n.Extent.Attachment] = append(m.forks[n.Extent.Attachment], n.Use)
+	}
+	m.trashedBases = make(map[fragment.LogID]*fsm.Log)
+	for item := range s.Trash() {
+		for _, l := range item.Logs {
+			if len(l.Keys()) > 0 {
+				m.trashedWithKeys = append(m.trashedWithKeys, trash.Marked(l.Log))
+			}
+			if _, keeper := trash.Keeper(s, l.Base.ID()); keeper != nil {
+				m.trashedBases[l.Base.ID()] = keeper
+			}
+		}
+	}
+}
+
+// nameTrashedBases gives the problems of a base that only the trash needs to the log that has it.
+func (v *verifier) nameTrashedBases() {
+	for i := range v.r.Problems {
+		p := &v.r.Problems[i]
+		if l := v.meta.trashedBases[p.Log]; l != nil {
+			p.Log, p.Name = l.ID, l.Name
+			p.From, p.To = 0, 0
+			p.Detail += "; it belongs to the log's cleaned part"
+		}
+	}
+}
