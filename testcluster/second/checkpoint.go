@@ -104,6 +104,7 @@ const (
 	recordExtentRun = 14
 	recordCutRun    = 15
 	recordSnapshot  = 140
+	recordTrashItem = 150
 )
 
 type record struct {
@@ -138,9 +139,13 @@ func newCheckpoint(head message, records []record) *checkpoint {
 	var chain *chainRecord
 	var epoch uint64
 	var log *logRecord
+	inTrash := false // the logs that follow are copies
 	for _, r := range records {
 		switch r.kind {
 		case recordNode, recordHold, recordAncestor, recordToken, recordSnapshot:
+		case recordTrashItem:
+			must(head.number(4) >= 6, "an item of the trash below level 6")
+			inTrash = true
 		case recordChain:
 			chain = &chainRecord{durable: r.number(8), sealAt: r.number(10), retired: r.number(13) == 1}
 			must((r.number(7) == 3) == (chain.sealAt > 0), "state and seal of chain %d", r.number(1))
@@ -152,7 +157,9 @@ func newCheckpoint(head message, records []record) *checkpoint {
 			chain.cuts = append(chain.cuts, cut{r.number(1), r.number(2), ref.text(1), ref.number(2), uint32(ref.number(3))})
 		case recordLog:
 			log = &logRecord{name: r.text(2), trim: r.number(7), base: baseRecord(r.nested(110))}
-			c.logs[r.number(1)] = log
+			if !inTrash {
+				c.logs[r.number(1)] = log
+			}
 			if at := r.nested(65).number(1); at > 0 {
 				log.fork = &Fork{At: at}
 			}

@@ -58,7 +58,20 @@ func metadataJSON(s *fsm.State) any {
 		Nodes      []*fsm.Node
 		Chains     []*fsm.Chain
 		Logs       []*fsm.Log
-	}{s.Cluster(), s.AppliedIndex(), s.Collection(), slices.Collect(s.Nodes()), slices.Collect(s.Chains()), slices.Collect(s.Unpacked().Logs(""))}))
+		Trash      []fsm.TrashItem
+	}{s.Cluster(), s.AppliedIndex(), s.Collection(), slices.Collect(s.Nodes()), slices.Collect(s.Chains()), slices.Collect(s.Unpacked().Logs("")), unpackedTrash(s)}))
+}
+
+func unpackedTrash(s *fsm.State) (all []fsm.TrashItem) {
+	for item := range s.Trash() {
+		unpacked := *item
+		unpacked.Logs = nil
+		for _, l := range item.Logs {
+			unpacked.Logs = append(unpacked.Logs, fsm.TrashedLog{Log: l.Unpacked(), Tail: l.Tail})
+		}
+		all = append(all, unpacked)
+	}
+	return all
 }
 
 func (p *inspectPrinter) metadata(s *fsm.State) {
@@ -96,4 +109,19 @@ func (p *inspectPrinter) metadata(s *fsm.State) {
 	p.table("Logs", []string{"log", "<name", "first left", "generation", "holds", "<created"}, logs)
 	p.table("Extents", []string{"log", "attachment", "chain", "from", "to"}, extents)
 	p.table("Shared extents", []string{"fork", "of log", "attachment", "chain", "from", "to"}, shared)
+	p.trash(s)
+}
+
+func (p *inspectPrinter) trash(s *fsm.State) {
+	var rows [][]string
+	for item := range s.Trash() {
+		for _, l := range item.Logs {
+			tail := "-"
+			if l.Tail != 0 {
+				tail = num(l.Tail)
+			}
+			rows = append(rows, []string{num(item.ID), num(l.ID), l.Name, num(l.Start()), tail, timestamp(item.Time)})
+		}
+	}
+	p.table("Trash", []string{"item", "log", "<name", "first left", "tail", "<kept since"}, rows)
 }

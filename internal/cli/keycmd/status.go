@@ -26,6 +26,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/internal/keys/keystore"
+	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -61,7 +62,8 @@ func newKeyStatusCommand() *cobra.Command {
 hold their keys in memory, so this finds a loss that they would notice only after a restart.
 
 The command lists the keys with a problem, and then exits with code 3. It counts the keys
-that no log uses: those of logs that were deleted without --erase. --all lists these too.`,
+that no log uses: those of logs that were deleted without --erase, and have left the trash.
+--all lists these too.`,
 		Example: `  wpd key status --key-store s3://our-wal-keys --master-key-file master.key
   wpd key status --all
   wpd key status --store-only --key-store /mnt/backup/keys`,
@@ -79,7 +81,8 @@ that no log uses: those of logs that were deleted without --erase. --all lists t
 type keysInUse struct {
 	admin  *client.Admin
 	server *adminv1.GetKeyStoreResponse // nil from an older server
-	logs   map[keys.ID][]string         // that need each key, by its current metadata
+	logs   map[keys.ID][]string         // that need each key, by its current metadata; those in the trash come last
+	trash  map[keys.ID]int              // how many of them are items of the trash
 }
 
 // withKeysInUse calls f with the key store, and with what a server says of it.
@@ -102,14 +105,30 @@ func withKeysInUse(cmd *cobra.Command, e node.EncryptionConfig, f func(context.C
 		if err != nil {
 			return exit.Advise(fmt.Errorf("read the server's metadata: %v", err), "use the cluster's version of wpd")
 		}
-		logs := make(map[keys.ID][]string)
-		for l := range state.Logs("") {
-			for _, id := range l.Keys() {
-				logs[keys.ID(id)] = append(logs[keys.ID(id)], l.Name)
-			}
-		}
-		return f(ctx, store, keysInUse{a, server, logs})
+		use := keysInUse{admin: a, server: server}
+		use.find(state)
+		return f(ctx, store, use)
 	})
+}
+
+// find fills in who needs each key.
+func (use *keysInUse) find(state *fsm.State) {
+	use.logs = make(map[keys.ID][]string)
+	use.trash = make(map[keys.ID]int)
+	for l := range state.Logs("") {
+		if item, _ := trash.Keeper(state, l.ID); item != nil {
+			continue // it goes with the item
+		}
+		for _, id := range l.Keys() {
+			use.logs[keys.ID(id)] = append(use.logs[keys.ID(id)], l.Name)
+		}
+	}
+	for item := range state.Trash() {
+		for _, id := range item.Keys() {
+			use.logs[keys.ID(id)] = append(use.logs[keys.ID(id)], item.Name()+trash.Mark)
+			use.trash[keys.ID(id)]++
+		}
+	}
 }
 
 func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
@@ -225,7 +244,8 @@ func newKeyEraseCommand() *cobra.Command {
 log that was deleted without --erase, and finishes an erasure that was interrupted.
 wpd key status --all shows the ids. A server destroys the key, and records that in its
 audit log. A key that a log or a fork still uses is refused, and so is any key if the
-server's cluster does not own the key store. At a terminal, the command asks first.`,
+server's cluster does not own the key store. Items of the trash that need the key are
+purged. At a terminal, the command asks first.`,
 		Example: `  wpd key erase 7b7c831d1c902015740489ea15542638`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -248,11 +268,18 @@ server's cluster does not own the key store. At a terminal, the command asks fir
 	return cmd
 }
 
+// erasedKey is the result of wpd key erase.
+type erasedKey struct {
+	keystore.KeyInfo
+	PurgedItems int `json:"purged_items,omitempty"` // of the trash
+}
+
 func eraseKey(ctx context.Context, cmd *cobra.Command, store *keystore.Store, use keysInUse, id keys.ID) error {
 	if use.server.GetNotOwner() != "" {
 		return notOwner(use.server)
 	}
-	if logs := use.logs[id]; len(logs) > 0 {
+	items := use.trash[id]
+	if logs := use.logs[id][:len(use.logs[id])-items]; len(logs) > 0 {
 		return exit.Advise(exit.WithCode(exit.Conflict, fmt.Errorf("key %s is used by log %s", id, notice.KeyUsersText(logs))), "wpd log delete LOG --erase")
 	}
 	info, err := store.Describe(ctx, id)
@@ -265,6 +292,9 @@ func eraseKey(ctx context.Context, cmd *cobra.Command, store *keystore.Store, us
 	// Scripts may call the command without --yes, so only a terminal is asked.
 	if output.IsTerminalInput(cmd.InOrStdin()) && output.IsTerminal(cmd.ErrOrStderr()) && info.State != keystore.StateErased {
 		what := fmt.Sprintf("This destroys the key of the deleted log %q, and makes it unreadable in all backups", info.Log)
+		if items > 0 {
+			what += ". It also purges " + output.Plural(items, "item") + " of the trash"
+		}
 		if err := cmdline.Confirm(ctx, cmd, what, "erase"); err != nil {
 			return err
 		}
@@ -275,8 +305,12 @@ func eraseKey(ctx context.Context, cmd *cobra.Command, store *keystore.Store, us
 		return err
 	}
 	info.State = keystore.StateErased
-	return output.Result(cmd, info, func(w io.Writer, _ output.Ink) error {
-		_, err := fmt.Fprintf(w, "erased key %s; copies of the key store keep it until the next wpd key backup to them\n", id)
+	return output.Result(cmd, erasedKey{info, items}, func(w io.Writer, _ output.Ink) error {
+		text := fmt.Sprintf("erased key %s; copies of the key store keep it until the next wpd key backup to them\n", id)
+		if items > 0 {
+			text += "purged " + output.Plural(items, "item") + " of the trash that needed it\n"
+		}
+		_, err := io.WriteString(w, text)
 		return err
 	})
 }

@@ -50,7 +50,7 @@ func TestLimitsOfTheMetadata(t *testing.T) {
 	}
 	r := prometheus.NewPedanticRegistry()
 	r.MustRegister(limits.OfMetadata(func(f func(*fsm.State)) { f(s) })...)
-	require.Equal(t, map[string]float64{"attachments": 0, "tokens": 0, "log_holds": 0, "topic_partitions": 0}, scrape(t, r))
+	require.Equal(t, map[string]float64{"attachments": 0, "tokens": 0, "log_holds": 0, "topic_partitions": 0, "trash": 0, "token_trash": 0}, scrape(t, r))
 
 	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions))
 	apply(fsm.NewCreateTopic("events", fsm.LogConfig{EntryBytesMax: 1, Topic: fragment.Topic{Partitions: 512}}, 1, ""))
@@ -66,5 +66,27 @@ func TestLimitsOfTheMetadata(t *testing.T) {
 	apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.LevelTransactions}))
 	apply(fsm.NewGrantChain("n1-a", 1, 8, fsm.KindObjects, 0))
 	apply(fsm.NewAttach(held.ID, 1, 1, 0, false))
-	require.Equal(t, map[string]float64{"attachments": 1.0 / fsm.AttachmentMax, "tokens": 0.0002, "log_holds": 0.25, "topic_partitions": 0.5}, scrape(t, r))
+	require.Equal(t, map[string]float64{"attachments": 1.0 / fsm.AttachmentMax, "tokens": 0.0002, "log_holds": 0.25, "topic_partitions": 0.5, "trash": 0, "token_trash": 0}, scrape(t, r))
+}
+
+func TestOfTheTrash(t *testing.T) {
+	s := fsm.New()
+	apply := func(c *fsmpb.Command) fsm.Result {
+		r, err := s.Apply(s.AppliedIndex()+1, c)
+		require.NoError(t, err)
+		require.NoError(t, r.Err)
+		return r
+	}
+	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
+	apply(fsm.NewSetTrashWindow(1))
+	for _, owner := range []string{"a", "b", "a"} {
+		c := fsm.NewDeleteLog(apply(fsm.NewCreateLog("log", fsm.LogConfig{EntryBytesMax: 1000}, 1)).Log.ID)
+		fsm.KeepInTrash(c, &fsmpb.KeepInTrash{Owner: owner})
+		apply(c)
+	}
+	r := prometheus.NewRegistry()
+	r.MustRegister(limits.OfMetadata(func(f func(*fsm.State)) { f(s) })...)
+	used := scrape(t, r)
+	require.Equal(t, 3.0/fsm.TrashItemsMax, used["trash"])
+	require.Equal(t, 2.0/fsm.TrashOwnerItemsMax, used["token_trash"])
 }

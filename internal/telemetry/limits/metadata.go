@@ -19,7 +19,31 @@ func OfMetadata(view func(func(*fsm.State))) []prometheus.Collector {
 		gauge("tokens", fsm.TokensMax, unrevokedTokens),
 		gauge("log_holds", fsm.HoldsMax, largest(func(l *fsm.Log) int { return len(l.Holds) })),
 		gauge("topic_partitions", fsm.PartitionsMax, largest((*fsm.Log).Partitions)),
+		gauge("trash", 1, trashUsed),
+		gauge("token_trash", 1, largestTrashShare),
 	}
+}
+
+// trashUsed returns the use of the limit of the whole trash that is closer: that of its items or that of their logs.
+func trashUsed(s *fsm.State) float64 {
+	var items, logs float64
+	for item := range s.Trash() {
+		items++
+		logs += float64(len(item.Logs))
+	}
+	return max(items/fsm.TrashItemsMax, logs/fsm.TrashLogsMax)
+}
+
+// largestTrashShare is trashUsed for the owner that has used most of its share.
+func largestTrashShare(s *fsm.State) (most float64) {
+	items := make(map[string]float64)
+	logs := make(map[string]float64)
+	for item := range s.Trash() {
+		items[item.Owner]++
+		logs[item.Owner] += float64(len(item.Logs))
+		most = max(most, items[item.Owner]/fsm.TrashOwnerItemsMax, logs[item.Owner]/fsm.TrashOwnerLogsMax)
+	}
+	return most
 }
 
 // unrevokedTokens leaves the revoked ones out, because a new token takes the place of one.
