@@ -60,6 +60,8 @@ func TestCleaningKeepsTheLastOfEachKey(t *testing.T) {
 		require.Zero(c, c.gc().CleanedLogs)
 
 		require.NoError(c, c.node.Client().Delete(c.Context(), "l"))
+		_, err = c.node.Client().PurgeTrash(c.Context(), "l", 0)
+		require.NoError(c, err)
 		require.Zero(c, c.bases())
 	})
 }

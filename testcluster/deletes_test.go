@@ -29,6 +29,8 @@ func collected(t *testing.T) (*Cluster, *blobtest.Mem, *Ledger) {
 	require.NoError(t, load.Run(t.Context(), c.Client()))
 	require.NoError(t, Load{Ledger: NewLedger(2, nil), Logs: []string{"c"}, Named: 1, Rounds: 2}.Run(t.Context(), c.Client()))
 	require.NoError(t, c.Client().Delete(t.Context(), "c"))
+	_, err := c.Client().PurgeTrash(t.Context(), "c", 0)
+	require.NoError(t, err)
 	c.Kill(0)
 	c.Start(0)
 	c.Await("the collection of the first chain", func() bool { return len(mem.Keys(fragment.ChainPrefix(1))) == 2 })

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -21,4 +22,16 @@ func createRemovable(ctx context.Context, c *wpd.Client, name string, config wpd
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(createGrace, cancel) })
 	defer stop()
 	return c.Create(call, name, config)
+}
+
+// removeLog deletes a log of the run, and does not leave it in the trash.
+func removeLog(ctx context.Context, c *wpd.Client, name string) error {
+	if err := c.Delete(ctx, name); err != nil {
+		return err
+	}
+	_, err := c.PurgeTrash(ctx, name, 0)
+	if errors.Is(err, wpd.ErrNotFound) || errors.Is(err, wpd.ErrInvalid) { // the trash is off, or the server is older
+		return nil
+	}
+	return err
 }

@@ -247,6 +247,6 @@ func temporaryLog(ctx context.Context, dial func(context.Context) (*wpd.Client, 
 	return log, func() error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		defer cancel()
-		return errors.Join(c.Delete(ctx, log.Name()), c.Close())
+		return errors.Join(removeLog(ctx, c, log.Name()), c.Close())
 	}, nil
 }

@@ -37,11 +37,15 @@ func awaitStatus(w *clitest.World, met func(*adminv1.GetStatusResponse) bool) {
 	}, 20*time.Second, 10*time.Millisecond)
 }
 
-// logsLeft are the names of the logs that a server has.
+// logsLeft are the names of the logs that a server has, also in its trash.
 func logsLeft(w *clitest.World) (names []string) {
 	for info, err := range dialWorld(w).Logs(w.T.Context(), "") {
 		require.NoError(w.T, err)
 		names = append(names, info.Name)
+	}
+	for item, err := range dialWorld(w).Trash(w.T.Context(), "") {
+		require.NoError(w.T, err)
+		names = append(names, "in the trash: "+item.Name)
 	}
 	return names
 }

@@ -204,7 +204,7 @@ func (r *remote) discard(ctx context.Context, logs []*wpd.Log) error {
 			continue // an interrupt came before it was made
 		}
 		g.Go(func() error {
-			if err := r.conn.Delete(ctx, log.Name()); err != nil && !errors.Is(err, wpd.ErrNotFound) {
+			if err := removeLog(ctx, r.conn, log.Name()); err != nil && !errors.Is(err, wpd.ErrNotFound) {
 				return fmt.Errorf("delete log %s: %w", log.Name(), err)
 			}
 			return nil
