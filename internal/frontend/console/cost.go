@@ -53,6 +53,7 @@ type usage struct {
 	Bytes            uint64   `json:"bytes"`
 	LiveBytes        uint64   `json:"liveBytes"`
 	ReclaimableBytes uint64   `json:"reclaimableBytes"`
+	TrashBytes       uint64   `json:"trashBytes"`
 	Objects          uint64   `json:"objects"`
 	StorageDollars   float64  `json:"storageDollarsPerMonth"`
 	RequestDollars   float64  `json:"requestDollarsPerMonth"`
@@ -71,6 +72,7 @@ func (c *console) usage(ctx context.Context, who caller, _ struct{}) (*usage, er
 	s, r := total.GetSpace(), total.GetRequests()
 	return &usage{
 		Bytes: s.GetBytes(), LiveBytes: s.GetLiveBytes(), ReclaimableBytes: s.GetReclaimableBytes(), Objects: s.GetObjects(),
+		TrashBytes:     total.GetTrashBytes(),
 		StorageDollars: price.Round(p.list.StoragePerMonth(s.GetBytes())),
 		RequestDollars: p.perMonth(api.RequestRates{Create: r.GetCreate(), Read: r.GetRead(), List: r.GetList(), Delete: r.GetDelete()}),
 		Skipped:        append([]string{}, total.GetSkipped()...), prices: p,
