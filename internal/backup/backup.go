@@ -8,6 +8,8 @@
 // Readers of a bucket look beyond its checkpoint, so a checkpoint alone cannot commit a
 // backup. A record in the copy does: it names the checkpoint and the end of each tail, and a
 // [View] hides everything beyond them. docs/format.md specifies the records.
+//
+// A copy may keep a history of its runs. [ReadHistory] lists them, and [OpenAt] shows the copy as one has left it.
 package backup
 
 import (
@@ -282,7 +284,11 @@ func (p *pass) commit(ctx context.Context) error {
 		return fmt.Errorf("read back from the target: %w", err)
 	}
 	run := &contents{Index: id.Index, HighestEpoch: uint64(p.state.HighestEpoch()), Tails: p.tails, Run: p.facts()}
-	if p.pruning, err = p.prune(ctx, p.begun, run.Run, p.damagedTotal > 0); err != nil {
+	before, err := p.recounted(ctx)
+	if err != nil {
+		return err
+	}
+	if p.pruning, err = p.prune(ctx, before, run.Run, p.damagedTotal > 0); err != nil {
 		return err
 	}
 	if p.pruning.keepsPrevious {

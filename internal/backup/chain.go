@@ -33,10 +33,13 @@ func cutsOf(c *fsm.Chain) []segment.Cut {
 func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	cuts := cutsOf(c)
 	copied := make(map[segment.Cut]bool)
+	sizes := make([]uint64, len(cuts))
+	p.sizes[uint64(c.Epoch)] = sizes
 	if was := p.previous.chain(c.Epoch); was != nil {
 		for _, cut := range cutsOf(was) {
 			copied[cut] = true
 		}
+		p.previous.copySizes(sizes, cuts, was)
 		if was.State == fsm.ChainSealed && !slices.ContainsFunc(cuts, func(cut segment.Cut) bool { return !copied[cut] }) {
 			p.count(0, 0, uint64(len(cuts)))
 			return nil
@@ -55,7 +58,7 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	defer p.readAhead(ctx, have.indexKeys(missing))()
 	for i, cut := range cuts {
 		if !copied[cut] {
-			if err := p.copyCut(ctx, have, cuts[:i+1]); err != nil {
+			if sizes[i], err = p.copyCut(ctx, have, cuts[:i+1]); err != nil {
 				return err
 			}
 		}
@@ -78,12 +81,11 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	return p.need(ctx, have, seal)
 }
 
-// copyCut copies the index of the last of cuts, and the objects that the cut keeps.
-func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut) error {
-	cut := cuts[len(cuts)-1]
+// copyCut copies the index of the last of cuts, and the objects that the cut keeps. It returns the size of their entries.
+func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut) (size uint64, _ error) {
 	x, err := p.copyIndex(ctx, have, cuts)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	_, unsealed := p.tails[uint64(have.epoch)]
 	for _, s := range x.States {
@@ -92,10 +94,27 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 			p.latest[logOnChain{s.Log, have.epoch}] = s.Attachment
 		}
 	}
-	rows := make(map[fragment.ObjectID][]row)
 	for _, l := range x.Logs {
 		for _, r := range l.Rows {
 			p.reachInCut(l.Log, l.Attachment, r.End())
+		}
+	}
+	for _, o := range objectsOf(have.epoch, cuts[len(cuts)-1], x) {
+		if err := p.need(ctx, have, o); err != nil {
+			return 0, err
+		}
+		for _, r := range o.rows {
+			size += uint64(r.Length)
+		}
+	}
+	return size, nil
+}
+
+// objectsOf returns the fragments and packs that a cut keeps. x is its index, which is empty if it is lost.
+func objectsOf(e fragment.Epoch, cut segment.Cut, x *fragment.Index) (all []object) {
+	rows := make(map[fragment.ObjectID][]row)
+	for _, l := range x.Logs {
+		for _, r := range l.Rows {
 			// The seal's index keeps its rows when its range is compacted.
 			if cut.Compacted() || r.N >= cut.From {
 				rows[r.Object()] = append(rows[r.Object()], row{l.Log, l.Attachment, r})
@@ -104,36 +123,30 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 	}
 	if cut.Compacted() {
 		for _, kept := range x.Objects {
-			o := dataObject(have.epoch, kept.ID, rows[kept.ID])
+			o := dataObject(e, kept.ID, rows[kept.ID])
 			o.size = int(kept.Bytes)
-			if err := p.need(ctx, have, o); err != nil {
-				return err
-			}
+			all = append(all, o)
 			delete(rows, kept.ID)
 		}
 		// The other rows name gaps, or fragments that were lost before the compaction.
 		for id := range rows {
-			o := dataObject(have.epoch, id, nil)
+			o := dataObject(e, id, nil)
 			o.optional = true
 			o.size = fragment.ObjectBytesMax
-			if err := p.need(ctx, have, o); err != nil {
-				return err
-			}
+			all = append(all, o)
 		}
-		return nil
+		return all
 	}
 	for n := cut.From; n < cut.To; n++ {
 		id := fragment.ObjectID{N: n}
-		o := dataObject(have.epoch, id, rows[id])
+		o := dataObject(e, id, rows[id])
 		for _, r := range o.rows {
 			o.size += int(r.Length) + directoryBytesPerRow
 		}
 		if x.To == 0 { // the index is lost
 			o.size = fragment.ObjectBytesMax
 		}
-		if err := p.need(ctx, have, o); err != nil {
-			return err
-		}
+		all = append(all, o)
 	}
-	return nil
+	return all
 }

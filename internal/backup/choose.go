@@ -101,9 +101,7 @@ func ReadHistory(ctx context.Context, store segment.Store) (*History, error) {
 	var h *History
 	err := withRuns(ctx, store, func(r *record, keys []runKey) error {
 		h = &History{Keep: r.History.keep(), HeldUntil: r.History.heldUntil(), Runs: make([]RunInfo, len(keys))}
-		if r.History != nil {
-			h.Missing = r.History.Runs - min(r.History.Runs, uint64(len(keys)))
-		}
+		h.Missing = r.History.missing(len(keys))
 		g, reading := errgroup.WithContext(ctx)
 		g.SetLimit(requestsAtOnce)
 		for i, k := range keys {

@@ -23,8 +23,6 @@ const (
 	KeepMin = time.Second
 	// levelHistory is the feature level from which copies can have a history.
 	levelHistory = 6
-	// pauseShare says from which part of the period on the time between two runs is a pause.
-	pauseShare = 10
 )
 
 // runsMax bounds the runs of a history. It is enough for one a minute over two months. Only tests change it.
@@ -35,6 +33,7 @@ type history struct {
 	KeepMillis int64  `json:"keep_ms"`
 	Oldest     uint64 `json:"oldest"` // the number of the oldest run that is kept
 	Runs       uint64 `json:"runs"`   // how many are kept, with the record's own
+	GapMillis  int64  `json:"gap_ms"` // from the run before the last to the last; negative if the clock went back
 	Hold       *hold  `json:"hold,omitempty"`
 }
 
@@ -45,7 +44,7 @@ type hold struct {
 	Until time.Time `json:"until"`
 }
 
-// recordVersion returns the version of a record with the history. h may be nil, here and in the next two methods.
+// recordVersion returns the version of a record with the history. h may be nil, here and in the next three methods.
 func (h *history) recordVersion() int {
 	if h == nil {
 		return recordVersion
@@ -65,6 +64,14 @@ func (h *history) heldUntil() time.Time {
 		return time.Time{}
 	}
 	return h.Hold.Until
+}
+
+// missing returns how many runs are gone if a listing has found so many.
+func (h *history) missing(found int) uint64 {
+	if h == nil {
+		return 0
+	}
+	return h.Runs - min(h.Runs, uint64(found))
 }
 
 // Plan says what a run does to the history of its copy.
@@ -217,7 +224,8 @@ func (c *Config) prune(ctx context.Context, r *record, run *runFacts, damaged bo
 		return p, nil
 	}
 	previous := r.Backup.key().time
-	p.history.Hold = nextHold(r.History.Hold, p.Keep, previous, run.Time)
+	p.history.GapMillis = run.Time.Sub(previous).Milliseconds()
+	p.history.Hold = r.History.nextHold(p.Keep, previous, run.Time)
 	asOf := run.Time
 	if h := p.history.Hold; h != nil {
 		asOf = h.AsOf
@@ -260,23 +268,51 @@ func (c *Config) prune(ctx context.Context, r *record, run *runFacts, damaged bo
 
 // nextHold returns the hold after a run at now; nil if runs age as usual. A hold lasts as long as
 // its pause did, and at most for the period.
-func nextHold(h *hold, keep time.Duration, previous, now time.Time) *hold {
-	if h != nil {
-		// More than the period is left only if the clock went back, or the rule was shortened.
-		if left := h.Until.Sub(now); left > 0 && left <= keep {
-			return h
-		}
+func (h *history) nextHold(keep time.Duration, previous, now time.Time) *hold {
+	// More than the period is left only if the clock went back, or the rule was shortened.
+	if left := h.heldUntil().Sub(now); left > 0 && left <= keep {
+		return h.Hold
 	}
-	if gap := now.Sub(previous); gap > keep/pauseShare {
+	gap := now.Sub(previous)
+	unusual := gap.Milliseconds() > 2*h.GapMillis
+	if paused := gap > keep/2 || unusual && gap > keep/10; paused {
 		return &hold{AsOf: previous, Until: now.Add(min(gap, keep))}
 	}
 	return nil
 }
 
+// recounted returns the run's first record, with as many runs as the copy really has if the run rechecks. Nothing
+// else takes a run out of the count whose object is lost.
+func (p *pass) recounted(ctx context.Context) (*record, error) {
+	if p.previous != nil || p.begun.History == nil {
+		return p.begun, nil
+	}
+	found := 0
+	for _, err := range p.begun.keptRuns(ctx, p.Target) {
+		if err != nil {
+			return nil, err
+		}
+		found++
+	}
+	r, h := *p.begun, *p.begun.History
+	if n := h.missing(found); n > 0 {
+		p.Logger.Warn("the history has lost runs, because their objects below "+runsPrefix+" are missing", "runs", n)
+	}
+	h.Runs = uint64(found)
+	r.History = &h
+	return &r, nil
+}
+
 // facts describes the run for its record.
 func (p *pass) facts() *runFacts {
+	size := p.tailBytes
+	for _, cuts := range p.sizes {
+		for _, bytes := range cuts {
+			size += bytes
+		}
+	}
 	return &runFacts{
-		Number: p.begun.n, Time: p.timeAfter(p.begun.Backup), Logs: uint64(len(p.ranges())), CopiedBytes: p.report.CopiedBytes,
+		Number: p.begun.n, Time: p.timeAfter(p.begun.Backup), Logs: uint64(len(p.ranges())), Bytes: size, CopiedBytes: p.report.CopiedBytes,
 		OneMoment: p.oneMoment(), Damaged: p.damagedTotal, Incomplete: uint64(len(p.incompleteLogs(p.state))),
 	}
 }

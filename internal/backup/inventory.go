@@ -32,7 +32,7 @@ func (p *pass) list(ctx context.Context, c *fsm.Chain) (*inventory, error) {
 	if p.firstAttempt() {
 		return v, nil
 	}
-	var afterObject, afterPack, beforeIndex string
+	var afterObject, afterPack, afterIndex, beforeIndex string
 	if was := p.previous.chain(c.Epoch); was != nil {
 		end := cutsEnd(was)
 		if was.State == fsm.ChainSealed {
@@ -48,13 +48,20 @@ func (p *pass) list(ctx context.Context, c *fsm.Chain) (*inventory, error) {
 		}
 		afterPack = fragment.PackKey(c.Epoch, v.firstJob, 0)
 		beforeIndex = indexstore.PartsPrefix(c.Epoch, 0)
+		afterIndex = beforeIndex
+		// With a history, the indexes before these are those of many runs.
+		for _, cut := range cutsOf(c) {
+			if key := cut.Index.Key; key != "" && !cut.Compacted() {
+				afterIndex = min(afterIndex, key[:len(key)-1])
+			}
+		}
 		v.listedParts = make(map[uint64]bool)
 	}
 	err := eachKeyBetween(ctx, p.Target, fragment.ChainPrefix(c.Epoch), afterObject, "", v.addObject)
 	if err != nil || c.Retired {
 		return v, err
 	}
-	if err := eachKeyBetween(ctx, p.Target, fragment.IndexPrefix(c.Epoch), "", beforeIndex, v.addKey); err != nil {
+	if err := eachKeyBetween(ctx, p.Target, fragment.IndexPrefix(c.Epoch), afterIndex, beforeIndex, v.addKey); err != nil {
 		return nil, err
 	}
 	return v, eachKeyBetween(ctx, p.Target, fragment.PackPrefix(c.Epoch), afterPack, "", v.addKey)

@@ -75,13 +75,17 @@ func (p *pass) need(ctx context.Context, have *inventory, o object) error {
 	})
 }
 
+func (p *pass) load(ctx context.Context, store segment.Store, o object) (loaded, error) {
+	return load(ctx, store, p.state.Cluster().ID, o)
+}
+
 // load reads and checks an object. It reads a damaged one twice, since the damage may have
 // happened on the way. Damage is not an error.
-func (p *pass) load(ctx context.Context, store segment.Store, o object) (l loaded, err error) {
+func load(ctx context.Context, store segment.Store, cluster fragment.ClusterID, o object) (l loaded, err error) {
 	for range 2 {
 		l = loaded{object: o}
 		if l.bytes, err = read(ctx, store, o.key()); err == nil {
-			err = l.check(p.state.Cluster().ID)
+			err = l.check(cluster)
 		}
 		if !errors.Is(err, fragment.ErrCorrupt) {
 			break

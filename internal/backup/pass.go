@@ -43,11 +43,13 @@ type pass struct {
 	suspect map[string]bool // objects that an earlier pass stored damaged; read-only
 
 	// These belong to the goroutine that walks.
-	tails   map[uint64]uint64                    // see contents.Tails
-	ends    map[fragment.Attachment]fragment.LSN // where the copy of each extent ends
-	cutEnds map[fragment.Attachment]fragment.LSN // the same without the tails
-	latest  map[logOnChain]fragment.Attachment   // by the indexes of unsealed chains
-	ahead   lookahead                            // for the tail or the indexes that are being copied
+	tails     map[uint64]uint64                    // see contents.Tails
+	ends      map[fragment.Attachment]fragment.LSN // where the copy of each extent ends
+	cutEnds   map[fragment.Attachment]fragment.LSN // the same without the tails
+	latest    map[logOnChain]fragment.Attachment   // by the indexes of unsealed chains
+	sizes     map[uint64][]uint64                  // see summary.Sizes
+	tailBytes uint64                               // of the entries in the tails
+	ahead     lookahead                            // for the tail or the indexes that are being copied
 
 	mu           sync.Mutex // guards what follows
 	report       *Report
@@ -66,6 +68,7 @@ func (p *pass) run(ctx context.Context) error {
 	p.memory = semaphore.NewWeighted(bytesAtOnce)
 	p.suspect, p.tails, p.ends = make(map[string]bool), make(map[uint64]uint64), make(map[fragment.Attachment]fragment.LSN)
 	p.latest = make(map[logOnChain]fragment.Attachment)
+	p.sizes = make(map[uint64][]uint64)
 	p.cutEnds = make(map[fragment.Attachment]fragment.LSN)
 	if p.previous != nil {
 		for a, end := range p.previous.Ends {

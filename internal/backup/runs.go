@@ -37,7 +37,7 @@ type RunInfo struct {
 	RaftIndex   uint64 `json:"raft_index"`
 
 	Logs        uint64 `json:"logs"`
-	Bytes       uint64 `json:"bytes"`        // about how large its objects are, with those that it shares
+	Bytes       uint64 `json:"bytes"`        // of its entries as they are stored, with those that it shares
 	CopiedBytes uint64 `json:"copied_bytes"` // what it added to the copy
 	OneMoment   bool   `json:"one_moment"`
 	Damaged     uint64 `json:"damaged"`    // objects that were damaged or missing in the cluster's bucket

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"maps"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -37,6 +38,8 @@ type summary struct {
 	Sample    uint32    `json:"sample"`    // see sampleOf
 	// Ends has how far the cuts reach, for each extent whose end the metadata lack or whose chain is not sealed.
 	Ends map[uint64]uint64 `json:"ends"`
+	// Sizes has, by epoch, the bytes of the entries in each of cutsOf.
+	Sizes map[uint64][]uint64 `json:"sizes,omitempty"`
 }
 
 // previous is the backup that a run builds on. The target has all objects of its cuts.
@@ -69,7 +72,7 @@ func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.Sta
 	if p.summary, err = decodeSummary(b); err != nil {
 		return unusable(err)
 	}
-	age := time.Since(p.Rechecked)
+	age := c.now().Sub(p.Rechecked)
 	describesLastRun := p.Version == summaryVersion && p.Record == last.Nonce
 	recheckDue := age < 0 || age >= recheckEvery
 	if !describesLastRun || !p.Whole || recheckDue {
@@ -125,6 +128,19 @@ func (p *previous) chain(e fragment.Epoch) *fsm.Chain {
 	return c
 }
 
+// copySizes sets the sizes of those cuts that the previous backup has in its chain was.
+func (p *previous) copySizes(sizes []uint64, cuts []segment.Cut, was *fsm.Chain) {
+	known := make(map[segment.Cut]uint64)
+	for i, cut := range cutsOf(was) {
+		if before := p.Sizes[uint64(was.Epoch)]; i < len(before) {
+			known[cut] = before[i]
+		}
+	}
+	for i, cut := range cuts {
+		sizes[i] = known[cut]
+	}
+}
+
 // neededEnds returns summary.Ends.
 func (p *pass) neededEnds() map[uint64]uint64 {
 	ends := make(map[uint64]uint64)
@@ -161,6 +177,8 @@ func (p *pass) summarize(ctx context.Context, whole bool, swept uint64) error {
 		return nil
 	}
 	s := summary{Version: summaryVersion, Record: p.committed.Nonce, Whole: whole, Rechecked: p.report.Began, Swept: swept, Ends: p.neededEnds()}
+	s.Sizes = maps.Clone(p.sizes)
+	maps.DeleteFunc(s.Sizes, func(_ uint64, cuts []uint64) bool { return len(cuts) == 0 })
 	if p.previous != nil {
 		s.Rechecked = p.previous.Rechecked
 	}

@@ -191,6 +191,7 @@ func (p *pass) takeTail(ctx context.Context, l loaded) error {
 		}
 		for _, s := range d.Slices {
 			p.reach(s.Log, s.Attachment, s.End())
+			p.tailBytes += uint64(s.Length)
 		}
 	}
 	if l.stored {

@@ -18,7 +18,8 @@ import (
 )
 
 // skipAfter is after how many hidden keys in a row a listing starts again behind them: one page on most stores.
-const skipAfter = 1000
+// Only tests change it.
+var skipAfter = 1000
 
 // ErrUnfinished means that the first backup into a bucket has not committed.
 var ErrUnfinished = errors.New("the bucket holds only the beginning of a backup: run wpd backup again")

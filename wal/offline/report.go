@@ -80,6 +80,8 @@ type Report struct {
 	Batches    uint64 `json:"batches"`
 	Entries    uint64 `json:"entries"`
 	Lost       uint64 `json:"lost"` // entries; ranges of unknown size are not counted
+	// Runs is how many runs of a backup's history were checked; 0 for any other bucket, and with Options.At.
+	Runs uint64 `json:"runs,omitempty"`
 
 	// Problems and Notes hold at most VerifyOptions.Keep items each, sorted by object, log and LSN. The totals count
 	// all.

@@ -31,6 +31,9 @@ type VerifyOptions struct {
 //   - With a checkpoint or Options.Metadata, the bucket holds everything that they refer to.
 //   - With Options.Keys, the key store has every key that a log needs.
 //
+// Of a backup with a history, it verifies the last run in this way, and checks the checksums and indexes of all
+// that the other runs need. With Options.At it verifies only the run that is chosen.
+//
 // Garbage is not read. Verify may run while nodes write, compact and collect. Problems of the bucket are in the report;
 // an error is the store's or the key store's.
 func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report, error) {
@@ -116,6 +119,9 @@ func (v *verifier) run(ctx context.Context) error {
 		v.foreign(key)
 	}
 	if err := v.keys(ctx); err != nil {
+		return err
+	}
+	if err := v.olderRuns(ctx); err != nil {
 		return err
 	}
 	if v.unchecked > 0 {
