@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -37,12 +39,18 @@ The target must be empty, or hold an earlier backup of this cluster. Then only n
 objects are copied, and what the cluster has trimmed or deleted leaves the copy too. An
 interrupted run leaves the previous backup whole, and the next run resumes it.
 
+With --keep, the copy keeps each run of that period instead, and the runs share what is
+unchanged. The copy remembers the period, so a run without the flag goes by it. wpd backup
+list shows the runs, and --at chooses one in the commands that open a copy. A shorter period,
+or --keep off, deletes old runs: a terminal asks first, and --dry-run says how many.
+
 This process does the copying, so it needs access to both buckets. It checks every object
 before it stores it, and reads it back afterwards. The exit code is 7 if objects of the
 cluster's bucket are damaged or missing; the backup then holds everything else.
 It is 6 if logs with durability journal may lack their newest entries, because no writer
 uploaded them; the backup then holds everything else, and the command names those logs.`,
 		Example: `  wpd backup --to s3://our-wal-backup
+  wpd backup --to s3://our-wal-backup --keep 30d
   wpd backup --to /mnt/backup/wpd -o json | jq '.logs[]'
   wpd backup --to gs://our-wal-backup --from file:///mnt/wpd/objects`,
 		Args: cobra.NoArgs,
@@ -52,6 +60,10 @@ uploaded them; the backup then holds everything else, and the command names thos
 	cmd.Flags().StringVar(&c.To, "to", "", "where the copy goes: a directory, or file:///path, s3://, gs://, azblob://")
 	cmd.Flags().StringVar(&c.From, "from", "", "directory or URL under which this machine reaches the cluster's bucket (default: the server's URL)")
 	cmd.Flags().BoolVar(&c.Recheck, "recheck", false, "look for every object of the copy, and copy missing ones again (default: once a week)")
+	cmd.Flags().String("keep", "", "keep each run for this `PERIOD`, such as 30d, or off for only the last (default: as the copy remembers)")
+	cmd.Flags().Bool("dry-run", false, "only say how many runs of the copy this one would delete")
+	cmdline.AddYesFlag(cmd)
+	cmd.AddCommand(newListCommand())
 	return cmd
 }
 
@@ -65,6 +77,14 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
+	if c.Keep, err = parseKeep(cmd); err != nil {
+		return err
+	}
+	c.Logger = output.Warnings(cmd.ErrOrStderr())
+	if dry, _ := cmd.Flags().GetBool("dry-run"); dry {
+		return runDry(cmd, c)
+	}
+	c.Approve = func(p node.BackupPlan) error { return approve(cmd, p) }
 	ctx, a, done, err := connect.Admin(cmd)
 	if err != nil {
 		return err
@@ -82,7 +102,6 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 			say.Say("backing up: %s of %s cuts; copied %s objects, %s", output.Count(p.Cuts), output.Count(p.Of), output.Count(p.Objects), output.Size(int64(p.Bytes)))
 		}
 	}
-	c.Logger = output.Warnings(cmd.ErrOrStderr())
 	r, err := node.Backup(ctx, a, c)
 	say.Clear()
 	if e, ok := errors.AsType[*node.BucketError](err); ok && e.URL != blobstore.Redact(c.To) {
@@ -127,9 +146,10 @@ func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport, to string) e
 	}
 	notice.NeededKeys(w, r.Keys)
 	return output.Fields(w, ink, [][2]string{
-		{"backup", fmt.Sprintf("as of %s, raft index %d", r.Began.Format(time.RFC3339), r.RaftIndex)},
+		{"backup", fmt.Sprintf("as of %s, raft index %d", r.Time.Format(backup.TimeLayout), r.RaftIndex)},
 		{"bucket", blobstore.Redact(to)},
 		{"copied", output.Plural(int(r.CopiedObjects), "object") + ", " + output.Size(int64(r.CopiedBytes))},
 		{"deleted", output.Plural(int(r.DeletedObjects), "object") + ", " + output.Size(int64(r.DeletedBytes))},
+		{"history", historyText(r)},
 	})
 }

@@ -14,13 +14,42 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// choosesRun is the annotation that tells the --at of AddAtFlag from that of a fork.
-const choosesRun = "chooses-run"
+// Annotations of --at.
+const (
+	choosesRun  = "chooses-run"  // it is not the flag of a fork
+	needsBucket = "needs-bucket" // the copy is the command's --bucket
+)
 
 // AddAtFlag adds --at, which chooses a run of a backup copy.
 func AddAtFlag(cmd *cobra.Command) {
 	cmd.Flags().String("at", "", "of a backup copy, take the newest run at or before this `TIME`, such as -2h or one that wpd backup list prints (default: the last run)")
 	_ = cmd.Flags().SetAnnotation("at", choosesRun, []string{"true"}) // the flag is there
+}
+
+// AddBucketAtFlag is AddAtFlag for a command that reads a copy with --bucket, and otherwise asks a node.
+// WithOfflineBucket then opens the run, and TargetOf refuses the flag.
+func AddBucketAtFlag(cmd *cobra.Command) {
+	AddAtFlag(cmd)
+	_ = cmd.Flags().SetAnnotation("at", needsBucket, []string{"true"}) // the flag is there
+}
+
+func refuseAtOnNode(cmd *cobra.Command) error {
+	if HasAt(cmd) && cmd.Flags().Lookup("at").Annotations[needsBucket] != nil {
+		return exit.Usagef(cmd, "--at chooses a run of a backup, so it needs --bucket with the copy, and no --data-dir")
+	}
+	return nil
+}
+
+// ChosenRun is OpenRun if --at was given. Otherwise it returns the store as it is.
+func ChosenRun(ctx context.Context, cmd *cobra.Command, store segment.Store) (segment.Store, error) {
+	if !HasAt(cmd) {
+		return store, nil
+	}
+	v, err := OpenRun(ctx, cmd, store)
+	if err != nil {
+		return nil, err
+	}
+	return v, nil
 }
 
 // HasAt reports whether the flag of AddAtFlag was given.
@@ -43,7 +72,8 @@ func At(cmd *cobra.Command) (time.Time, error) {
 		return time.Time{}, exit.Usagef(cmd, "--at is %s, which is before any backup", text)
 	}
 	cmdline.SayZone(cmd, "at")
-	return at, nil
+	// A time such as -2h then means the same in every call.
+	return at, cmd.Flags().Set("at", at.UTC().Format(time.RFC3339Nano))
 }
 
 // OpenRun opens the run of a backup copy that --at chooses, or else the last, and says on stderr which that is.

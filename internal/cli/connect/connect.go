@@ -79,6 +79,9 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 	t.dataDir, _ = f.GetString("data-dir")
 	t.journalDir, _ = f.GetString("journal-dir")
 	t.unsafeBucket, _ = f.GetBool(exit.UnsafeFlag[2:])
+	if err := refuseAtOnNode(cmd); err != nil {
+		return t, err
+	}
 	switch {
 	case t.timeout < 0:
 		return t, exit.Usagef(cmd, "--timeout is %v; want a time, or 0 for none", t.timeout)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -33,7 +34,11 @@ func WithOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f f
 		return err
 	}
 	defer func() { err = errors.Join(err, closeKeys()) }()
-	b, err := offline.Open(ctx, store, offline.Options{Keys: keys, Progress: func(p offline.Progress) {
+	run, err := ChosenRun(ctx, cmd, store)
+	if err != nil {
+		return err
+	}
+	b, err := offline.Open(ctx, run, offline.Options{Keys: keys, Progress: func(p offline.Progress) {
 		say.Say("looking for logs: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
 	}})
 	say.Clear()
@@ -41,10 +46,14 @@ func WithOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f f
 		return exit.WithCode(exit.DataLoss, err)
 	}
 	if err != nil {
-		return err
+		return RunError(err)
 	}
 	if damage := b.Checkpoint().Damage; damage != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the newest checkpoint is not used: %v\n", damage)
 	}
-	return f(ctx, b)
+	err = f(ctx, b)
+	if _, isCopy := b.BackupRun(); isCopy && errors.Is(err, api.ErrNotFound) {
+		return exit.Advise(err, "another run of the backup may have it: wpd backup list shows the runs, and --at chooses one")
+	}
+	return RunError(err)
 }

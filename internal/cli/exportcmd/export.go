@@ -77,7 +77,6 @@ With --bucket and without --data-dir, the command reads the bucket directly, as 
 	cmd.ValidArgsFunction = complete.Logs
 	c.define(cmd, c.run)
 	cmd.Flags().StringVar(&c.from, "from", "1", "leave out the entries before this LSN, or before a time such as 2026-01-31 or -7d")
-	connect.AddKeyFlags(cmd)
 	return cmd
 }
 
@@ -103,6 +102,8 @@ func (c *exportCommand) define(cmd *cobra.Command, run func(cmd *cobra.Command, 
 	f.BoolVar(&c.acceptRecovery, "accept-recovery", false, "go on after a recovery that has kept all exported entries, if the last one can no longer be compared")
 	f.DurationVar(&c.interval, "flush-interval", time.Minute, "with --follow, how often new entries are written")
 	connect.AddFlags(cmd)
+	connect.AddKeyFlags(cmd)
+	connect.AddBucketAtFlag(cmd)
 	cmdline.CompleteValues(cmd, "format", "parquet")
 }
 
@@ -167,30 +168,18 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 	cmdline.SayZone(cmd, "from")
 	say := output.NewProgress(cmd)
 	if bucket := connect.OfflineURL(cmd); bucket != "" {
-		return connect.WithOfflineBucket(cmd, bucket, say, func(ctx context.Context, b *offline.Bucket) error {
+		return c.withBucket(cmd, bucket, say, func(ctx context.Context, b *offline.Bucket, sourceOf bucketLogs) error {
 			log, err := lookup.PartitionInBucket(cmd, b, name)
 			if err != nil {
 				return err
 			}
-			if b.Cluster() == "" {
-				return exit.Advise(exit.WithCode(exit.DataLoss, errors.New("no object in the bucket names its cluster, which an export must record")),
-					"restore cluster.json from a copy; wpd read --bucket works without it")
-			}
 			if cfg.From, err = c.startInBucket(ctx, b, log); err != nil {
 				return err
 			}
-			keys, closeKeys, err := connect.OfflineKeys(ctx, cmd)
-			if err != nil {
-				return err
-			}
-			store, err := connect.OpenExistingBucket(ctx, bucket)
-			if err != nil {
-				return errors.Join(err, closeKeys())
-			}
 			cfg.Identity = export.Identity{Cluster: b.Cluster(), Log: log.Name, ID: log.ID}
-			cfg.Source = export.FromBucket(b, log, store, offline.Options{Keys: keys})
+			cfg.Source = sourceOf(log)
 			defer notice.OpenTransaction(cmd.ErrOrStderr(), log.Name, log.Stable(), log.End)
-			return errors.Join(c.export(ctx, cmd, cfg, say), store.Close(), closeKeys())
+			return c.export(ctx, cmd, cfg, say)
 		})
 	}
 	ctx, client, cluster, done, err := connect.ClientAndCluster(cmd)

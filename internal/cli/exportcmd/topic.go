@@ -43,7 +43,8 @@ interrupted, it exports what has arrived and exits with 0.
 Records that were trimmed or lost before they were exported are reported on stderr and in
 the result, and so are tombstones that expired. Lost records give exit code 7.
 
---json-columns, --where and --skip-lost work as in wpd export.`,
+--json-columns, --where and --skip-lost work as in wpd export. With --bucket and without
+--data-dir, the command reads a bucket or a backup directly; --at chooses a run of the backup.`,
 		Example: `  wpd topic export clicks --to clicks-export
   duckdb -c "SELECT partition, count(*) FROM 'clicks-export/*/*/*.parquet' GROUP BY ALL"
   wpd topic export clicks --to recent --from -7d --json-columns
@@ -79,6 +80,9 @@ func (c *exportCommand) runTopic(cmd *cobra.Command, name string) (err error) {
 		return exit.UsageError(cmd, err)
 	}
 	cmdline.SayZone(cmd, "from")
+	if bucket := connect.OfflineURL(cmd); bucket != "" {
+		return c.runTopicInBucket(cmd, bucket, name, cfg)
+	}
 	ctx, client, cluster, done, err := connect.ClientAndCluster(cmd)
 	if err != nil {
 		return err
@@ -89,9 +93,12 @@ func (c *exportCommand) runTopic(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	cfg.Identity = export.Identity{Cluster: cluster, Log: topic.Name, ID: topic.Partitions[0].ID()}
-	say := output.NewProgress(cmd)
+	return c.exportTopic(ctx, cmd, name, cfg, output.NewProgress(cmd), exportedTopic{topic, c.start})
+}
+
+func (c *exportCommand) exportTopic(ctx context.Context, cmd *cobra.Command, name string, cfg export.Config, say *output.Progress, topic export.TopicSource) error {
 	return c.withDestination(ctx, cmd, cfg, say, func(cfg export.Config) error {
-		x := export.NewTopic(cfg, exportedTopic{topic, c.start})
+		x := export.NewTopic(cfg, topic)
 		err := c.drive(ctx, x, say)
 		r := x.Report()
 		lost := 0

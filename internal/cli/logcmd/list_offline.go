@@ -38,6 +38,8 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 		asOf := "the bucket has no checkpoint: deleted logs may be listed, and logs without entries are not"
 		if key := b.Checkpoint().Key; key == metalog.Prefix {
 			asOf = "as of the stateless node's last change"
+		} else if _, isCopy := b.BackupRun(); isCopy && connect.HasAt(cmd) && key != "" {
+			asOf = "as of " + key
 		} else if key != "" {
 			asOf = "as of " + key + ": later entries are included, later deletions, trims and settings may not be"
 		}

@@ -51,6 +51,7 @@ it names. It does not know sizes and writers.`,
 		},
 	}
 	connect.AddFlags(cmd)
+	connect.AddBucketAtFlag(cmd)
 	return cmd
 }
 

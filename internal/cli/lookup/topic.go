@@ -71,9 +71,14 @@ func RefuseAmbiguous(ctx context.Context, cmd *cobra.Command, a *client.Admin, n
 
 // CheckPartitions refuses numbers that a topic does not have.
 func CheckPartitions(t *topicio.Topic, numbers ...int) error {
+	return CheckPartitionsOf(t.Name, len(t.Partitions), numbers...)
+}
+
+// CheckPartitionsOf is CheckPartitions for a topic with n partitions.
+func CheckPartitionsOf(topic string, n int, numbers ...int) error {
 	for _, p := range numbers {
-		if n := len(t.Partitions); p < 0 || p >= n {
-			return exit.WithCode(exit.Usage, fmt.Errorf("topic %s has no partition %d; it has %s, numbered from 0", t.Name, p, output.Plural(n, "partition")))
+		if p < 0 || p >= n {
+			return exit.WithCode(exit.Usage, fmt.Errorf("topic %s has no partition %d; it has %s, numbered from 0", topic, p, output.Plural(n, "partition")))
 		}
 	}
 	return nil

@@ -72,6 +72,7 @@ func newPGBackupsCommand() *cobra.Command {
 		Example: `  wpd pg backups shop
   wpd pg backups shop -o json | jq -r 'last.id'`,
 	}
+	connect.AddBucketAtFlag(cmd)
 	return pgCommand(cmd, func(args []string) error {
 		return withPGSource(cmd, func(ctx context.Context, source postgres.Source, _ *wpd.Client) error {
 			s, err := postgres.ReadStatus(ctx, source, false, args[0], nil)

@@ -66,6 +66,7 @@ was only in journals: about the last second's.`,
 	failover := f.Bool("failover", false, "fence the old primary, and make its successor")
 	standbyNames := f.String("synchronous-standby-names", "", "the successor's `setting`; empty lets it commit without wpd (default: as the original, and naming the receiver)")
 	f.BoolVar(&cfg.AcceptGap, "accept-gap", false, "if the WAL has a gap, end recovery there and lose the later commits")
+	connect.AddBucketAtFlag(cmd)
 	return pgCommand(cmd, func(args []string) (err error) {
 		if cfg.Target, err = pgTarget(cmd); err != nil {
 			return err
@@ -246,6 +247,13 @@ func pgFetchCommand(cmd *cobra.Command, program string, cfg postgres.RestoreConf
 				target = append(target, flag...)
 			}
 		}
+		at, err := connect.At(cmd)
+		if err != nil {
+			return "", err
+		}
+		if !at.IsZero() {
+			target = append(target, "--at", at.UTC().Format(time.RFC3339Nano))
+		}
 	} else {
 		t, err := connect.TargetOf(cmd)
 		if err != nil {
@@ -288,6 +296,7 @@ without the remaining commits. So the exit codes differ from those of other comm
 	placement := f.String("tablespaces", "", "where a tablespace that the WAL creates goes: own (into the working directory) or reuse (its original path if that is empty; the default when PostgreSQL calls)")
 	cmdline.CompleteValues(cmd, "tablespaces", "own", "reuse")
 	tablespaces := addTablespaceMapFlag(cmd)
+	connect.AddBucketAtFlag(cmd)
 	return pgCommand(cmd, func(args []string) error {
 		debug.SetTraceback("crash") // a panic then ends in SIGABRT, not in exit code 2
 		cfg.Name, cfg.File, cfg.Path = args[0], args[1], args[2]

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/postgres"
 )
@@ -28,6 +29,7 @@ one. To see the settings of databases and roles, it also connects to a database.
   wpd pg status shop -o json | jq .restorable`,
 	}
 	text := addDSNFlag(cmd)
+	connect.AddBucketAtFlag(cmd)
 	return pgCommand(cmd, func(args []string) error {
 		var server *postgres.DSN
 		if cmd.Flags().Changed("dsn") || os.Getenv("PGHOST") != "" || os.Getenv("PGHOSTADDR") != "" || os.Getenv("PGSERVICE") != "" {

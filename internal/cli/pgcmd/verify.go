@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/postgres"
 )
@@ -26,6 +27,7 @@ was accepted. It is 3 if there is no backup.`,
 		Example: `  wpd pg verify shop
   wpd pg verify shop -o json | jq .restorable`,
 	}
+	connect.AddBucketAtFlag(cmd)
 	return pgCommand(cmd, func(args []string) error {
 		return withPGSource(cmd, func(ctx context.Context, source postgres.Source, _ *wpd.Client) error {
 			say := output.NewProgress(cmd)

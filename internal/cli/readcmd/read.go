@@ -90,6 +90,7 @@ return entries that were removed since.
 		},
 	}
 	c.addFlags(cmd)
+	connect.AddBucketAtFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&c.from, "from", "earliest", "where to start: earliest, tail, LSN, -N, a time, or -5m")
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new entries at the end of the log")

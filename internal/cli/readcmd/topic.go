@@ -68,6 +68,9 @@ records), a time, or -5m (that long ago). A list such as 0=17,1=40 gives partiti
 own offsets, and the others start at their earliest. --from and --until mean the time of
 the append. To select by the producer's timestamp, use --where.
 
+With --bucket and without --data-dir, the command reads a bucket or a backup directly, as
+wpd read does. --at chooses a run of the backup.
+
 ` + topicReadLong,
 		Example: `  wpd topic read clicks -o json
   wpd topic read clicks --from -1h --where 'key == "user-7"'
@@ -76,6 +79,8 @@ the append. To select by the producer's timestamp, use --where.
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd) },
 	}
 	c.addFlags(cmd)
+	connect.AddKeyFlags(cmd)
+	connect.AddBucketAtFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&c.from, "from", "earliest", "where to start in each partition: "+topicStarts)
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new records, also in partitions that are added")
@@ -143,8 +148,13 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.Op
 	if notOffset == nil {
 		c.from = strconv.FormatUint(offset+1, 10)
 	} else if strings.Contains(c.from, "=") {
-		if q.FromEach, err = parsePartitionOffsets(c.from); err != nil {
+		offsets, err := parsePartitionOffsets(c.from)
+		if err != nil {
 			return s, q, err
+		}
+		q.FromEach = make(map[int]wpd.Position)
+		for p, offset := range offsets {
+			q.FromEach[p] = wpd.From(wpd.LSN(offset + 1))
 		}
 		c.from = "earliest"
 	}
@@ -180,8 +190,8 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.Op
 	return s, q, nil
 }
 
-func parsePartitionOffsets(list string) (map[int]wpd.Position, error) {
-	starts := make(map[int]wpd.Position)
+func parsePartitionOffsets(list string) (map[int]uint64, error) {
+	starts := make(map[int]uint64)
 	for item := range strings.SplitSeq(list, ",") {
 		left, right, _ := strings.Cut(strings.TrimSpace(item), "=")
 		p, errPartition := strconv.ParseUint(left, 10, 31)
@@ -189,7 +199,7 @@ func parsePartitionOffsets(list string) (map[int]wpd.Position, error) {
 		if _, twice := starts[int(p)]; twice || errPartition != nil || errOffset != nil {
 			return nil, fmt.Errorf("--from has %q; want PARTITION=OFFSET, at most once for each partition", item)
 		}
-		starts[int(p)] = wpd.From(wpd.LSN(offset + 1))
+		starts[int(p)] = offset
 	}
 	return starts, nil
 }
@@ -200,6 +210,9 @@ func (c *topicReadCommand) run(cmd *cobra.Command) error {
 		return exit.UsageError(cmd, err)
 	}
 	cmdline.SayZone(cmd, "from", "until")
+	if bucket := connect.OfflineURL(cmd); bucket != "" {
+		return c.readBucket(cmd, bucket, &s, q)
+	}
 	return connect.WithClient(cmd, func(ctx context.Context, client *wpd.Client) error {
 		t, err := lookup.Topic(ctx, cmd, client, s.Name)
 		if err != nil {

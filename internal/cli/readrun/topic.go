@@ -128,6 +128,11 @@ func (o *topicOutput) noteTransactions() {
 			held = append(held, fmt.Sprintf("partition %d at offset %d of %d", p.Partition, at-1, p.Tail-1))
 		}
 	}
+	o.noteHeld(held)
+}
+
+// noteHeld is noteTransactions, given the places.
+func (o *topicOutput) noteHeld(held []string) {
 	if len(held) > 8 {
 		held = append(held[:7], fmt.Sprintf("and %d more", len(held)-7))
 	}
@@ -177,10 +182,15 @@ func (o *topicOutput) stopped(err error) error {
 		said += "; to go on: --from " + strings.Join(offsets, ",")
 	}
 	fmt.Fprintln(o.streams.Err, said)
+	return o.partial(adviseOnOffsets(o.topic, err))
+}
+
+// partial is readOutput.partly for a topic.
+func (o *topicOutput) partial(err error) error {
 	if code, _ := exit.Classify(err); code == exit.Unavailable && o.count > 0 {
 		return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{o.noun(o.count), err}), "the --from above goes on behind them")
 	}
-	return adviseOnOffsets(o.topic, err)
+	return err
 }
 
 // adviseOnOffsets replaces the advice that is about a log and its LSNs.

@@ -36,6 +36,9 @@ checkpoint, and needs no node or data directory. Otherwise a server checks its o
 against its current metadata. Encrypted entries need no key for their checksums. A server
 with a key store, and --bucket with the key flags, also decrypt and authenticate them.
 
+Of a backup with a history, the command verifies the last run in this way, and checks every
+object that only older runs need, once. --at verifies one run in full, and no other.
+
 Each problem is one line: what is wrong, where, and which entries are lost. Notes
 report findings that are not damage. The exit code is 7 if anything is lost or
 damaged, and 3 if the key store lacks a key that a log needs.`,
@@ -47,6 +50,7 @@ damaged, and 3 if the key store lacks a key that a log needs.`,
 	}
 	connect.AddServerFlags(cmd)
 	connect.AddKeyFlags(cmd)
+	connect.AddBucketAtFlag(cmd)
 	cmd.Flags().StringVar(&bucket, "bucket", "", "URL of the bucket: file:///path, s3://, gs://, azblob://")
 	cmd.Flags().IntVar(&keep, "keep", 1000, "maximum number of problems, and of notes, to print; all are counted")
 	return cmd
@@ -68,7 +72,7 @@ func runVerify(cmd *cobra.Command, bucket string, keep int) error {
 	r, err := verify(cmd, keep, say)
 	say.Clear()
 	if err != nil {
-		return err
+		return connect.RunError(err)
 	}
 	if r.Cluster == "" && r.Chains == 0 && r.OK() {
 		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("%s holds no wpd cluster: no cluster.json, and no chain", where)),
@@ -107,7 +111,11 @@ func verifyBucket(cmd *cobra.Command, url string, keep int, say *output.Progress
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, closeKeys()) }()
-	return offline.Verify(ctx, store, offline.VerifyOptions{Keep: keep, Options: offline.Options{Keys: keys, Progress: func(p offline.Progress) {
+	run, err := connect.ChosenRun(ctx, cmd, store)
+	if err != nil {
+		return nil, err
+	}
+	return offline.Verify(ctx, run, offline.VerifyOptions{Keep: keep, Options: offline.Options{Keys: keys, Progress: func(p offline.Progress) {
 		say.Say("verifying: %s of %s objects, %s", output.Count(p.Objects), output.Count(p.Of), output.Size(int64(p.Bytes)))
 	}}})
 }
@@ -177,6 +185,9 @@ func printReport(w io.Writer, ink output.Ink, r *offline.Report, took time.Durat
 		ink.Dim("took   "), output.Duration(took), rate)
 	if err == nil && r.Checkpoint != "" {
 		_, err = fmt.Fprintf(w, "%s  %s\n", ink.Dim("newest "), r.Checkpoint)
+	}
+	if err == nil && r.Runs > 0 {
+		_, err = fmt.Fprintf(w, "%s  %s; the chains and logs above are those of the last\n", ink.Dim("runs   "), output.Count(r.Runs))
 	}
 	return err
 }
