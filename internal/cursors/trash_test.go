@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -15,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/internal/trash/trashctx"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -149,6 +151,34 @@ func TestAnInterruptedRestoreHasItsCursors(t *testing.T) {
 		require.NoError(w, w.log.DeleteCursor(w.ctx, "deleted"))
 		require.Equal(w, 2, w.undo(2, "").Cursors)
 		require.Equal(w, map[string]wpd.LSN{"billing": 7}, w.positions())
+	})
+}
+
+func TestARestoreThatIsNeverFinished(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const cycle = time.Minute
+		faults := blobtest.NewFaults(blobtest.NewMem())
+		c := testcluster.New(t, 1, testcluster.WithStore(faults), testcluster.WithConfig(func(_ int, c *node.Config) { c.GC.Interval = cycle }))
+		w := &world{T: t, Cluster: c, ctx: t.Context()}
+		var err error
+		w.log, err = w.Client().Create(w.ctx, "orders", wpd.LogConfig{RetentionAge: 3 * cycle})
+		require.NoError(w, err)
+		w.add(10)
+		w.set("billing", 4, true)
+		require.NoError(w, w.log.Trim(trashctx.KeepTrim(w.ctx), 2))
+		checkpoints := faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "checkpoints/", Before: blobtest.ErrFault})
+		_, err = w.trashAt(0).RestoreTrash(w.ctx, api.TrashRestore{Name: "orders", As: "old"})
+		require.ErrorIs(w, err, api.ErrUncertain)
+		checkpoints.Remove()
+
+		time.Sleep(5 * cycle)
+		require.EqualValues(w, 4, w.info().First, "retention has run")
+		w.log, err = w.Client().Log(w.ctx, "old")
+		require.NoError(w, err)
+		require.EqualValues(w, 1, w.info().First)
+		w.gc() // which empties the trash
+		require.EqualValues(w, 4, w.info().First)
+		require.Equal(w, map[string]wpd.LSN{"billing": 4}, w.positions())
 	})
 }
 

@@ -128,13 +128,28 @@ func (s *Service) pass(ctx context.Context, all, remember bool) (now fragment.Mi
 	return now, expiries, errors.Join(clockErr, logErr)
 }
 
+// restoringLogs returns the logs whose restore from the trash has not finished. Their cursors may not hold yet.
+func restoringLogs(m *fsm.State) map[fragment.LogID]bool {
+	logs := map[fragment.LogID]bool{}
+	for item := range m.Trash() {
+		if item.Restored == 0 {
+			continue
+		}
+		for p := range item.Logs {
+			logs[item.Restored+fragment.LogID(p)] = true
+		}
+	}
+	return logs
+}
+
 // choose returns the logs of a pass, and forgets those that have no limit any more.
 func (s *Service) choose(all bool) (chosen []*trimmer) {
 	leads, me := s.meta.Leads(), s.meta.Identity()
 	limited := map[fragment.LogID]bool{}
 	s.meta.View(func(m *fsm.State) {
+		restoring := restoringLogs(m)
 		for l := range m.Logs("") {
-			if l.Config.RetentionAge == 0 && l.Config.RetentionBytes == 0 {
+			if l.Config.RetentionAge == 0 && l.Config.RetentionBytes == 0 || restoring[l.ID] {
 				continue
 			}
 			empty := len(l.Extents)+len(l.Shared()) == 0 && l.Base == nil

@@ -104,7 +104,8 @@ func (s *Service) Restore(ctx context.Context, item *fsm.TrashItem) (r trash.Res
 	return r, nil
 }
 
-// Maintain restores the cursors of the items whose restore was interrupted, so that they hold back retention.
+// Maintain restores the cursors of the items whose restore was interrupted, so that they are not lost if the item
+// expires before the restore is repeated.
 func (s *Service) Maintain(ctx context.Context) error {
 	var interrupted []*fsm.TrashItem
 	s.Meta.View(func(m *fsm.State) {
