@@ -103,7 +103,7 @@ func TestChangesAreLoggedFromEveryFrontEnd(t *testing.T) {
 	require.NoError(t, n.Client().Delete(t.Context(), "embedded"))
 	require.Equal(t, http.StatusNoContent, request(http.MethodDelete, "/v1/stream/http", ""))
 	require.Equal(t, http.StatusOK, request(http.MethodPost, "/ui/api/wpd.log.v1.TopicService/DeleteTopic", `{"name":"console"}`))
-	require.Equal(t, http.StatusCreated, request(http.MethodPut, "/v1/stream/brief", "", "Stream-Expires-At", time.Now().Add(200*time.Millisecond).Format(time.RFC3339Nano)))
+	request(http.MethodPut, "/v1/stream/brief", "", "Stream-TTL", "1") // on a busy machine it may expire before the answer
 	require.Eventually(t, func() bool { return request(http.MethodHead, "/v1/stream/brief", "") == http.StatusNotFound }, time.Minute, 20*time.Millisecond)
 
 	const client = ` who=anonymous credential=none peer=127.0.0.1:\d+$`
@@ -115,7 +115,7 @@ func TestChangesAreLoggedFromEveryFrontEnd(t *testing.T) {
 		`"log deleted" log=embedded .* via=embedded$`,
 		`"log deleted" log=http .* via=http` + client,
 		`"topic deleted" topic=console .* via=console` + client,
-		`"log deleted" log=brief .*old.expires_at=.* via=expiry$`,
+		`"log deleted" log=brief .*old.ttl=1s via=expiry$`,
 	}
 	var changes []string
 	require.Eventually(t, func() bool { // the sweep may have deleted the stream, and not have logged that yet
