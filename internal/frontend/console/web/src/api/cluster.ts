@@ -88,6 +88,7 @@ export interface Usage extends Priced {
   bytes: number;
   liveBytes: number;
   reclaimableBytes: number;
+  trashBytes: number;
   objects: number;
   storageDollarsPerMonth: number;
   skipped: string[];
@@ -100,6 +101,8 @@ export interface GCStatus {
   deletedObjects: string;
   deletedBytes: string;
   checkpoints: string[];
+  trashItems: string;
+  trashWindowMicros: string;
   nodes: { nodeId: string; unreachable: string; running: boolean; lastError: string }[];
 }
 
@@ -118,4 +121,4 @@ export const drainNode = (nodeId: string, signal: AbortSignal) =>
 export const fillNode = (nodeId: string) => call(cluster + "FillNode", { nodeId });
 export const getGCStatus = (signal: AbortSignal) => call<GCStatus>(gc + "GetGCStatus", {}, { signal });
 export const setGCPaused = (paused: boolean) => call(gc + "SetGCPaused", { paused });
-export const startGC = () => call(gc + "StartGC", {});
+export const startGC = (options: { keepTrash: boolean }) => call(gc + "StartGC", options);

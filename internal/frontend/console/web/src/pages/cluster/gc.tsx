@@ -1,9 +1,10 @@
 import { getGCStatus, setGCPaused, startGC, type GCStatus } from "../../api/cluster";
+import { Dialog, DialogButton } from "../../components/dialog";
 import { Badge, Card, Facts } from "../../components/layout";
 import { Loaded, Notice } from "../../components/states";
 import { useAction } from "../../hooks/use-action";
 import { useQuery } from "../../hooks/use-query";
-import { count, moment, plural, size } from "../../lib/format";
+import { count, durationInWords, moment, plural, size } from "../../lib/format";
 import { sentence } from "../../lib/sentence";
 import { useCli, useIdentity } from "../../session";
 
@@ -13,15 +14,37 @@ export function GarbageCollection() {
   const query = useQuery(getGCStatus);
   const { error, run } = useAction();
   const paused = query.data?.paused;
+  const trashItems = Number(query.data?.trashItems ?? 0);
 
   const actions = admin && query.data && (
     <>
       <button type="button" class="small" onClick={() => run(() => setGCPaused(!paused).then(query.reload))}>
         {paused ? "Resume" : "Pause"}
       </button>
-      <button type="button" class="small" disabled={paused} onClick={() => run(() => startGC().then(query.reload))}>
+      <button
+        type="button"
+        class="small"
+        disabled={paused}
+        onClick={() => run(() => startGC({ keepTrash: true }).then(query.reload))}
+      >
         Run now
       </button>
+      {!paused && trashItems > 0 && (
+        <DialogButton label="Empty the trash" class="small">
+          {(close) => (
+            <Dialog
+              title="Empty the trash and run a cycle"
+              verb="Empty and run"
+              danger
+              command={cli("gc run")}
+              submit={() => startGC({ keepTrash: false }).then(query.reload)}
+              onClose={close}
+            >
+              <p>This removes {plural(trashItems, "item")} from the trash for good, and frees the space now.</p>
+            </Dialog>
+          )}
+        </DialogButton>
+      )}
     </>
   );
   return (
@@ -50,8 +73,15 @@ function Status({ status }: { status: GCStatus }) {
           "Changes since": status.pending ? "yes" : "none",
           "Deleted so far": `${size(status.deletedBytes)} in ${plural(status.deletedObjects, "object")}`,
           Checkpoints: count(status.checkpoints.length),
+          Trash: trashText(status),
         }}
       />
     </>
   );
+}
+
+function trashText({ trashItems, trashWindowMicros }: GCStatus): string {
+  const items = plural(trashItems, "item");
+  if (Number(trashWindowMicros) > 0) return `${items}, kept for ${durationInWords(trashWindowMicros)}`;
+  return Number(trashItems) > 0 ? `off, with ${items} left` : "off";
 }

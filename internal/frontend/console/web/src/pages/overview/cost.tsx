@@ -34,6 +34,7 @@ export function Cost({ overview: { cost, bucket } }: { overview: Overview }) {
           Storage: usage
             ? `${dollars(usage.storageDollarsPerMonth)} for ${size(usage.bytes)} in ${plural(usage.objects, "object")}; ${size(usage.reclaimableBytes)} can be freed`
             : "Not measured, because that lists the whole bucket",
+          Trash: usage && `${size(usage.trashBytes)} of that is kept only for the trash`,
           Total: usage && <strong>{dollars(cost.requestDollarsPerMonth + usage.storageDollarsPerMonth)}</strong>,
           Prices: cost.assumed ? `${cost.prices}, for comparison: this bucket has no list prices` : cost.prices,
           Bucket: <code>{bucket}</code>,
