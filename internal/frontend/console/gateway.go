@@ -87,6 +87,12 @@ var methods = map[string]methodKind{
 	"wpd.log.v1.ForkService/ForkLog":            unary,
 	"wpd.log.v1.PreviewService/PreviewChange":   unary,
 
+	"wpd.log.v1.TrashService/GetTrashWindow": unary,
+	"wpd.log.v1.TrashService/SetTrashWindow": unary,
+	"wpd.log.v1.TrashService/ListTrash":      unary,
+	"wpd.log.v1.TrashService/RestoreTrash":   unary,
+	"wpd.log.v1.TrashService/PurgeTrash":     unary,
+
 	"wpd.admin.v1.AdminService/GetStatus":        unary,
 	"wpd.admin.v1.ClusterService/GetCluster":     unary,
 	"wpd.admin.v1.ClusterService/ListNodes":      unary,

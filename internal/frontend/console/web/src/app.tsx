@@ -18,6 +18,7 @@ import { OverviewPage } from "./pages/overview/page";
 import { SignIn } from "./pages/sign-in";
 import { TopicPage } from "./pages/topic/page";
 import { TopicsPage } from "./pages/topics/page";
+import { TrashPage } from "./pages/trash/page";
 import { Session } from "./session";
 
 const loadIdentity = (signal: AbortSignal) => whoAmI({ signal });
@@ -77,6 +78,7 @@ function Page({ identity, page, params }: Route & { identity: Identity }) {
   if (page === "topic" && params.name) return <TopicPage name={params.name} params={params} />;
   if (page === "logs") return <LogsPage params={params} />;
   if (page === "consumers") return <ConsumersPage params={params} />;
+  if (page === "trash") return <TrashPage params={params} />;
   if (page === "group") return <GroupPage name={params.name ?? ""} params={params} />;
   if (page === "log" && params.name) return <LogPage name={params.name} params={params} />;
   const needsMetrics = page === "overview" || page === "cluster";

@@ -19,7 +19,8 @@ interface Props {
 }
 
 export function TopBar({ identity, page, connected, onSignOut }: Props) {
-  const titles = identity?.metrics ? ["Overview", "Logs", "Topics", "Consumers", "Cluster"] : ["Logs", "Topics", "Consumers"];
+  const forAll = ["Logs", "Topics", "Consumers", "Trash"];
+  const titles = identity?.metrics ? ["Overview", ...forAll, "Cluster"] : forAll;
   return (
     <header class="top">
       <div>

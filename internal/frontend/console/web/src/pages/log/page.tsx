@@ -42,7 +42,8 @@ export function LogPage({ name, params }: { name: string; params: Params }) {
         {gone ? (
           <div class="card">
             <Empty title="There is no log of this name">
-              It may have been deleted. <a href={href("logs")}>Go to the logs</a>
+              It may have been deleted: <a href={href("trash", { q: name.split("~")[0] })}>look in the trash</a>.{" "}
+              <a href={href("logs")}>Go to the logs</a>
             </Empty>
           </div>
         ) : (

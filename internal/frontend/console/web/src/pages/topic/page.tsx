@@ -33,7 +33,8 @@ export function TopicPage({ name: given, params }: { name: string; params: Param
       {gone ? (
         <div class="card">
           <Empty title="There is no topic of this name">
-            It may have been deleted. <a href={href("topics")}>Go to the topics</a>
+            It may have been deleted: <a href={href("trash", { q: name.split("~")[0] })}>look in the trash</a>.{" "}
+            <a href={href("topics")}>Go to the topics</a>
           </Empty>
         </div>
       ) : (
