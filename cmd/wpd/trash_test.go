@@ -110,6 +110,8 @@ func TestTrashWindow(t *testing.T) {
 	require.Equal(t, `{"window_seconds":3600}`+"\n", w.OK("trash", "window", "-o", "json"))
 	w.OK("trash", "window", "off", "--yes")
 	require.Contains(t, w.Said("trash", "list"), "the trash is off")
+	w.OK("log", "create", "a")
+	require.NotContains(t, w.Fails(exit.Conflict, "trash", "restore", "a"), "to the trash", "a deletion would be final")
 	require.Regexp(t, `(?m)^trash +is off`, w.OK("status"))
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -87,8 +88,11 @@ func adviseOnItem(err error, item wpd.TrashItem, as string) error {
 		if other == as {
 			other += "-2"
 		}
-		return exit.Advise(err, fmt.Sprintf("%s; or delete the present %s, which takes its newer entries to the trash, and then: %s",
-			restoreCommand(item, other), cmp.Or(as, item.Name), restoreCommand(item, as)))
+		try := restoreCommand(item, other)
+		if item.Expires.After(time.Now()) { // otherwise the trash may be off, and the item go at any moment
+			try += fmt.Sprintf("; or delete the present %s, which takes its entries to the trash, and then: %s", cmp.Or(as, item.Name), restoreCommand(item, as))
+		}
+		return exit.Advise(err, try)
 	}
 	return err
 }
