@@ -104,6 +104,10 @@ func TestTrashWindow(t *testing.T) {
 	require.Contains(t, w.Said("trash", "window", "60m"), "from 1 day to 1 hour")
 	item := clitest.ObjectOf[[]trashItem](w, "trash", "list")[0]
 	require.Equal(t, time.Hour, item.Expires.Sub(item.Time))
+	require.Eventually(t, func() bool {
+		_, plan, _ := w.Run("trash", "window", "1s", "--dry-run")
+		return strings.Contains(plan, "removes 1 item")
+	}, clitest.ServeWait, 100*time.Millisecond)
 
 	require.Contains(t, w.OK("trash", "window", "off", "--dry-run", "--yes"), "removes 1 item for ever")
 	require.Contains(t, w.Fails(exit.Usage, "trash", "window", "0"), "add --yes")

@@ -100,7 +100,7 @@ func setWindow(ctx context.Context, cmd *cobra.Command, c *wpd.Client, window ti
 	}
 	var expired []wpd.TrashItem
 	if window < earlier {
-		if expired, err = expiredBy(ctx, c, window); err != nil {
+		if expired, err = expiredBy(ctx, c, earlier, window); err != nil {
 			return err
 		}
 	}
@@ -135,10 +135,10 @@ func setWindow(ctx context.Context, cmd *cobra.Command, c *wpd.Client, window ti
 	return err
 }
 
-// expiredBy returns the items that are older than a window. A node's clock may be ahead of this
-// machine's, so a window of 0 takes every item, whatever its time.
-func expiredBy(ctx context.Context, c *wpd.Client, window time.Duration) ([]wpd.TrashItem, error) {
+// expiredBy returns the items that have outlived a shorter window. It goes by their expiry, because a recovery
+// restarts the window. A window of 0 takes every item, even if a node's clock is ahead of this machine's.
+func expiredBy(ctx context.Context, c *wpd.Client, earlier, window time.Duration) ([]wpd.TrashItem, error) {
 	items, err := withPrefix(ctx, c, "")
-	stays := func(item wpd.TrashItem) bool { return window != 0 && time.Since(item.Time) < window }
+	stays := func(item wpd.TrashItem) bool { return window != 0 && time.Until(item.Expires) > earlier-window }
 	return slices.DeleteFunc(items, stays), err
 }

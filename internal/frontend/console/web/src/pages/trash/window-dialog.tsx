@@ -22,11 +22,12 @@ function draftWindow(text: string): bigint | undefined {
   }
 }
 
-/** Counts the items that a shorter window would expire. */
+/** Counts the items that a shorter window would expire. It goes by their expiry, because a recovery restarts the window. */
 function expiredBy(micros: bigint, { windowMicros, items }: Trash): number {
   if (micros >= BigInt(windowMicros)) return 0;
-  const oldestKept = micros === 0n ? Infinity : Date.now() * 1000 - Number(micros);
-  return items.filter((item) => Number(item.timeMicros) <= oldestKept).length;
+  if (micros === 0n) return items.length;
+  const shortenedBy = Number(BigInt(windowMicros) - micros);
+  return items.filter((item) => Number(item.expiresMicros) - shortenedBy <= Date.now() * 1000).length;
 }
 
 export function WindowDialog({ trash, reload, onClose }: { trash: Trash; reload: () => void; onClose: () => void }) {
