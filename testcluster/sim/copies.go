@@ -46,7 +46,8 @@ const (
 type copier struct {
 	w             *world
 	journalCopies int
-	target        *blobtest.Mem // of all backups, so the later ones are incremental
+	target        *blobtest.Mem  // of all backups, so the later ones are incremental
+	backups       chan takenCopy // for the restorer, which skips those that do not fit
 
 	mu     sync.Mutex
 	copies []takenCopy
@@ -60,7 +61,7 @@ type takenCopy struct {
 }
 
 func newCopier(w *world, journalCopies int) *copier {
-	return &copier{w: w, journalCopies: journalCopies, target: blobtest.NewMem()}
+	return &copier{w: w, journalCopies: journalCopies, target: blobtest.NewMem(), backups: make(chan takenCopy, copiesPerRun)}
 }
 
 // atRandom calls f at a random moment in each of copiesPerRun equal parts of the run.
@@ -99,6 +100,12 @@ func (c *copier) begin(kind string, checks ...recoveries.Check) takenCopy {
 func (c *copier) keep(taken takenCopy, bucket *blobtest.Mem) {
 	taken.Bucket = bucket.Clone()
 	taken.Keys = c.w.CopyKeys()
+	if taken.Backup != nil {
+		select {
+		case c.backups <- taken:
+		default:
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.copies = append(c.copies, taken)

@@ -14,6 +14,7 @@
 // Before all that, one port is cut off with no other fault, and every ready node must append while it lasts.
 //
 // Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
+// A client deletes, trims and misconfigures a log, and restores it from the trash. Each backup gives a log back to the running cluster.
 // A consumer commits a cursor that holds back retention.
 // Kafka clients produce and consume, also in a group and in transactions; see package kafkaload.
 // With two seeds in three, all logs and topics are encrypted. Some logs are erased.

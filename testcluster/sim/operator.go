@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -26,7 +27,7 @@ const (
 func (w *world) operate(ctx context.Context, rnd *rand.Rand) {
 	for sleepUpTo(ctx, rnd, operatorPause) {
 		if rnd.IntN(4) > 0 && !w.rareCycles() {
-			w.onSomeNode(ctx, rnd, "whole cycle", wholeCycle)
+			w.onSomeNode(ctx, rnd, "whole cycle", oneOf(rnd, cycleBesideTrash, cycleBesideTrash, w.purges.cycle))
 			continue
 		}
 		w.onSomeNode(ctx, rnd, "pause", pause)
@@ -115,6 +116,29 @@ func (w *world) collectAll(ctx context.Context) {
 func wholeCycle(ctx context.Context, n *node.Node) error {
 	_, err := n.Client().RunGC(ctx)
 	return err
+}
+
+func cycleBesideTrash(ctx context.Context, n *node.Node) error {
+	return wholeCycle(wpd.KeepTrash(ctx), n)
+}
+
+// purges remembers when whole cycles may have emptied the trash.
+type purges struct {
+	running atomic.Int64
+	ended   atomic.Int64 // when the last one did, in nanoseconds
+}
+
+func (p *purges) cycle(ctx context.Context, n *node.Node) error {
+	p.running.Add(1)
+	defer p.running.Add(-1)
+	err := wholeCycle(ctx, n)
+	p.ended.Store(time.Now().UnixNano())
+	return err
+}
+
+// since reports whether a cycle has run since a time. A purge names its items, so a late one takes no newer item.
+func (p *purges) since(t time.Time) bool {
+	return p.running.Load() > 0 || p.ended.Load() >= t.UnixNano()
 }
 
 func pause(ctx context.Context, n *node.Node) error  { return n.Client().SetGCPaused(ctx, true) }

@@ -116,7 +116,7 @@ func TestSimulation(t *testing.T) {
 		require.Positive(t, all.merges, "no cuts were merged")
 		require.GreaterOrEqual(t, all.space[lateDuplicates], all.seeds/3, lateDuplicates)
 		require.GreaterOrEqual(t, all.space[upgraded], all.seeds/8, upgraded)
-		for _, what := range []string{"whole cycle", "pause", "resume", holdsReached, retired, wholeReads, forksMade, forkReads, switches, verdicts, encryptedLogs, moves, withBase + "data directory"} {
+		for _, what := range []string{"whole cycle", "pause", "resume", holdsReached, retired, wholeReads, forksMade, forkReads, undone, restoredLogs, switches, verdicts, encryptedLogs, moves, withBase + "data directory"} {
 			require.GreaterOrEqual(t, all.space[what], all.seeds/3, what)
 		}
 	}

@@ -258,7 +258,7 @@ func (d *deployment) whilePaused(ctx context.Context, wait func(old *instance) b
 func (d *deployment) collectUntil(ctx context.Context, done func() bool) bool {
 	for !done() && retry.Sleep(ctx, time.Second) == nil {
 		if in := d.current(); in != nil {
-			_ = wholeCycle(ctx, in.up) // the operators check its errors
+			_ = cycleBesideTrash(ctx, in.up) // the operators check its errors
 		}
 	}
 	return done()

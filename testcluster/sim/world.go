@@ -81,6 +81,7 @@ type world struct {
 	kafka     *kafkaload.Running
 	retention *retention
 	forks     *forks
+	purges    purges
 	consumer  *consumer
 	table     *table
 	relay     *relay
@@ -387,6 +388,7 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 	}
 	start(2, w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp)
 	start(8, w.forks.run, w.consumer.run, w.table.write, w.table.replay)
+	start(20, (&undoer{forks: forks{w: w, client: w.Dial("undoer")}}).run)
 	if w.stateless {
 		return // the other clients need journals or several nodes
 	}
@@ -395,6 +397,7 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 	}
 	switcher := w.Dial("switcher") // before the first fault, which may stop all nodes
 	start(7, func(ctx context.Context, rnd *rand.Rand) { w.switchDurability(ctx, switcher, rnd) })
+	start(21, (&restorer{forks{w: w, client: w.Dial("restorer")}}).run)
 	start(12, w.copier.copyAtRandom, w.copier.backUpAtRandom, w.moveIdleLogs)
 }
 
