@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/trash/trashctx"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -71,10 +70,8 @@ func TestLossInTheTrashIsNamed(t *testing.T) {
 		require.Empty(c, recovered)
 
 		c.gcBesideTrash()
-		for _, key := range c.objectsWith("<") {
-			if _, _, err := fragment.ParsePackKey(key); err == nil {
-				require.True(c, c.mem.Lose(key))
-			}
+		for _, key := range c.objectsWith("replaced") {
+			require.True(c, c.mem.Lose(key))
 		}
 		verified, backedUp, recovered = c.lossReports()
 		want := lsnsOf("deleted (in the trash) [1, 5)", "trimmed (in the trash) [2, 6)", "trimmed [6, 11)")

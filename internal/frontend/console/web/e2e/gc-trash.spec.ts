@@ -10,7 +10,7 @@ test("a cycle empties the trash only after a question", async ({ ui, cluster }) 
   await ui.button("Measure storage").click();
   await expect(ui.region("Monthly cost")).toContainText(/[1-9].*B of that is kept only for the trash/);
 
-  await ui.open("cluster");
+  await ui.link("Cluster").click();
   await ui.button("Run now").click();
   await expect.poll(async () => (await status()).collectedMicros).not.toBe(before.collectedMicros);
   expect((await status()).trashItems).toBe(before.trashItems);
