@@ -154,6 +154,8 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.acceptJournalLoss(k.AcceptJournalLoss)
 	case *fsmpb.Command_CreateToken:
 		return Result{}, s.createToken(tokenOf(k.CreateToken.GetToken()))
+	case *fsmpb.Command_SetToken:
+		return Result{}, s.setToken(k.SetToken)
 	case *fsmpb.Command_RevokeToken:
 		return Result{}, s.setTokenState(k.RevokeToken.GetName(), TokenRevoked)
 	case *fsmpb.Command_ResumeToken:

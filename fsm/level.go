@@ -121,6 +121,13 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
 	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,
 
+	"wpd.fsm.v1.Command.set_token": LevelLogins,
+	"wpd.fsm.v1.Token.changes":     LevelLogins,
+	"wpd.fsm.v1.Token.subject":     LevelLogins,
+	"wpd.fsm.v1.Token.user":        LevelLogins,
+	"wpd.fsm.v1.Token.verifier":    LevelLogins,
+	"wpd.fsm.v1.Token.decoy_key":   LevelLogins,
+
 	"wpd.fsm.v1.Command.create_token": LevelTokens,
 	"wpd.fsm.v1.Command.revoke_token": LevelTokens,
 	"wpd.fsm.v1.Command.resume_token": LevelTokens,

@@ -41,8 +41,8 @@ func (s TokenState) String() string {
 // Token is a credential with its permissions and quotas.
 type Token struct {
 	Name string
-	// Hash is the SHA-256 of the secret, as raw bytes. If it is empty, the token stands
-	// for the client certificates of its name.
+	// Hash is the SHA-256 of the secret, as raw bytes. Without it, a Subject and a User, the
+	// token stands for the client certificates of its name.
 	Hash string
 	// Allow has the grants, separated by spaces. The state machine does not interpret them.
 	Allow             string
@@ -50,6 +50,16 @@ type Token struct {
 	AppendBytesPerSec uint64          // 0: no limit
 	LogsMax           uint64          // 0: no limit
 	State             TokenState
+
+	// Changes grows with each change, and when a new token takes the name of a revoked one.
+	Changes uint64
+	// Subject is a common name, DNS name or URI of the client certificates that the token stands for.
+	Subject string
+	// User logs in with the password that Verifier was made of. The state machine does not interpret that.
+	User, Verifier string
+	// DecoyKey is the secret from which nodes make the salts of unknown users. A token with a User
+	// inherits it from the others, so that those salts stay the same.
+	DecoyKey string
 }
 
 // QuotaError refuses a log whose creator has as many as it may, or a token if the cluster has.
@@ -112,6 +122,9 @@ func (s *State) createToken(t *Token) error {
 			oldest = x
 		}
 	}
+	if err := s.admitLogin(t); err != nil {
+		return err
+	}
 	tokens := slices.DeleteFunc(slices.Clone(s.tokens), func(x *Token) bool { return x.Name == t.Name })
 	if len(tokens) >= TokensMax {
 		if oldest == nil {
@@ -131,7 +144,7 @@ func (s *State) setTokenState(name string, state TokenState) error {
 	}
 	next := *s.tokens[i]
 	if next.State == TokenRevoked && state != TokenRevoked {
-		return &InvalidError{Field: "token", Reason: fmt.Sprintf("%q is revoked, which is final: create a new one", name)}
+		return revokedError(name)
 	}
 	next.State = state
 	s.tokens = slices.Clone(s.tokens)
@@ -187,7 +200,7 @@ func (t *Token) check() error {
 	case t.Name == "":
 		return &InvalidError{Field: "token name", Reason: "is empty"}
 	}
-	return cmp.Or(checkText("token name", t.Name, NameBytesMax, '!'), checkText("allow", t.Allow, tokenAllowBytesMax, ' '))
+	return cmp.Or(checkText("token name", t.Name, NameBytesMax, '!'), checkText("allow", t.Allow, tokenAllowBytesMax, ' '), t.checkLogin())
 }
 
 func (s *State) checkTokens() error {
@@ -206,6 +219,7 @@ func (t *Token) proto() *fsmpb.Token {
 	return &fsmpb.Token{
 		Name: t.Name, Hash: []byte(t.Hash), Allow: t.Allow, CreatedMicros: int64(t.Created), ExpiresMicros: int64(t.Expires),
 		AppendBytesPerSec: t.AppendBytesPerSec, LogsMax: t.LogsMax, State: uint32(t.State),
+		Changes: t.Changes, Subject: t.Subject, User: t.User, Verifier: []byte(t.Verifier), DecoyKey: []byte(t.DecoyKey),
 	}
 }
 
@@ -214,5 +228,6 @@ func tokenOf(p *fsmpb.Token) *Token {
 		Name: p.GetName(), Hash: string(p.GetHash()), Allow: p.GetAllow(),
 		Created: fragment.Micros(p.GetCreatedMicros()), Expires: fragment.Micros(p.GetExpiresMicros()),
 		AppendBytesPerSec: p.GetAppendBytesPerSec(), LogsMax: p.GetLogsMax(), State: TokenState(p.GetState()),
+		Changes: p.GetChanges(), Subject: p.GetSubject(), User: p.GetUser(), Verifier: string(p.GetVerifier()), DecoyKey: string(p.GetDecoyKey()),
 	}
 }

@@ -68,6 +68,7 @@ type Command struct {
 	//	*Command_CreateToken
 	//	*Command_RevokeToken
 	//	*Command_ResumeToken
+	//	*Command_SetToken
 	//	*Command_ReleaseExclusive
 	//	*Command_ForkLog
 	//	*Command_CreateTopic
@@ -444,6 +445,15 @@ func (x *Command) GetResumeToken() *ResumeToken {
 	return nil
 }
 
+func (x *Command) GetSetToken() *SetToken {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetToken); ok {
+			return x.SetToken
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetReleaseExclusive() *OpenExclusive {
 	if x != nil {
 		if x, ok := x.Command.(*Command_ReleaseExclusive); ok {
@@ -762,6 +772,10 @@ type Command_ResumeToken struct {
 	ResumeToken *ResumeToken `protobuf:"bytes,34,opt,name=resume_token,json=resumeToken,proto3,oneof"`
 }
 
+type Command_SetToken struct {
+	SetToken *SetToken `protobuf:"bytes,210,opt,name=set_token,json=setToken,proto3,oneof"` // feature level 6
+}
+
 type Command_ReleaseExclusive struct {
 	// Feature level 3: starts a generation that ordinary writers share.
 	ReleaseExclusive *OpenExclusive `protobuf:"bytes,53,opt,name=release_exclusive,json=releaseExclusive,proto3,oneof"`
@@ -916,6 +930,8 @@ func (*Command_CreateToken) isCommand_Command() {}
 func (*Command_RevokeToken) isCommand_Command() {}
 
 func (*Command_ResumeToken) isCommand_Command() {}
+
+func (*Command_SetToken) isCommand_Command() {}
 
 func (*Command_ReleaseExclusive) isCommand_Command() {}
 
@@ -4958,23 +4974,122 @@ func (x *ResumeToken) GetName() string {
 	return ""
 }
 
+// SetToken replaces these fields of a token that is not revoked, and counts the change.
+type SetToken struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Changes           uint64                 `protobuf:"varint,2,opt,name=changes,proto3" json:"changes,omitempty"` // what the token must have
+	Allow             string                 `protobuf:"bytes,3,opt,name=allow,proto3" json:"allow,omitempty"`
+	ExpiresMicros     int64                  `protobuf:"varint,4,opt,name=expires_micros,json=expiresMicros,proto3" json:"expires_micros,omitempty"`
+	AppendBytesPerSec uint64                 `protobuf:"varint,5,opt,name=append_bytes_per_sec,json=appendBytesPerSec,proto3" json:"append_bytes_per_sec,omitempty"`
+	LogsMax           uint64                 `protobuf:"varint,6,opt,name=logs_max,json=logsMax,proto3" json:"logs_max,omitempty"`
+	Verifier          []byte                 `protobuf:"bytes,7,opt,name=verifier,proto3" json:"verifier,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *SetToken) Reset() {
+	*x = SetToken{}
+	mi := &file_fsm_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetToken) ProtoMessage() {}
+
+func (x *SetToken) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
+func (*SetToken) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *SetToken) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetToken) GetChanges() uint64 {
+	if x != nil {
+		return x.Changes
+	}
+	return 0
+}
+
+func (x *SetToken) GetAllow() string {
+	if x != nil {
+		return x.Allow
+	}
+	return ""
+}
+
+func (x *SetToken) GetExpiresMicros() int64 {
+	if x != nil {
+		return x.ExpiresMicros
+	}
+	return 0
+}
+
+func (x *SetToken) GetAppendBytesPerSec() uint64 {
+	if x != nil {
+		return x.AppendBytesPerSec
+	}
+	return 0
+}
+
+func (x *SetToken) GetLogsMax() uint64 {
+	if x != nil {
+		return x.LogsMax
+	}
+	return 0
+}
+
+func (x *SetToken) GetVerifier() []byte {
+	if x != nil {
+		return x.Verifier
+	}
+	return nil
+}
+
 type Token struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Hash              []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`   // SHA-256 of the secret; empty: the client certificate of this name
+	Hash              []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`   // SHA-256 of the secret; without it, a subject and a user: the client certificate of this name
 	Allow             string                 `protobuf:"bytes,3,opt,name=allow,proto3" json:"allow,omitempty"` // grants, separated by spaces
 	CreatedMicros     int64                  `protobuf:"varint,4,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
 	ExpiresMicros     int64                  `protobuf:"varint,5,opt,name=expires_micros,json=expiresMicros,proto3" json:"expires_micros,omitempty"`                 // 0: never
 	AppendBytesPerSec uint64                 `protobuf:"varint,6,opt,name=append_bytes_per_sec,json=appendBytesPerSec,proto3" json:"append_bytes_per_sec,omitempty"` // 0: no limit
 	LogsMax           uint64                 `protobuf:"varint,7,opt,name=logs_max,json=logsMax,proto3" json:"logs_max,omitempty"`                                   // 0: no limit
 	State             uint32                 `protobuf:"varint,8,opt,name=state,proto3" json:"state,omitempty"`                                                      // 0 active, 1 suspended, 2 revoked
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Feature level 6.
+	Changes       uint64 `protobuf:"varint,210,opt,name=changes,proto3" json:"changes,omitempty"`
+	Subject       string `protobuf:"bytes,211,opt,name=subject,proto3" json:"subject,omitempty"`                   // a common name, DNS name or URI of client certificates
+	User          string `protobuf:"bytes,212,opt,name=user,proto3" json:"user,omitempty"`                         // logs in with a password
+	Verifier      []byte `protobuf:"bytes,213,opt,name=verifier,proto3" json:"verifier,omitempty"`                 // of that password
+	DecoyKey      []byte `protobuf:"bytes,214,opt,name=decoy_key,json=decoyKey,proto3" json:"decoy_key,omitempty"` // the same in all tokens with a user; makes the salts of unknown users
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4986,7 +5101,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4999,7 +5114,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Token) GetName() string {
@@ -5058,6 +5173,41 @@ func (x *Token) GetState() uint32 {
 	return 0
 }
 
+func (x *Token) GetChanges() uint64 {
+	if x != nil {
+		return x.Changes
+	}
+	return 0
+}
+
+func (x *Token) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Token) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Token) GetVerifier() []byte {
+	if x != nil {
+		return x.Verifier
+	}
+	return nil
+}
+
+func (x *Token) GetDecoyKey() []byte {
+	if x != nil {
+		return x.DecoyKey
+	}
+	return nil
+}
+
 // Record is one piece of a snapshot. Records come in this order: head, then
 // nodes by identity, then chains by epoch, each followed by its cuts, then
 // logs by id, each followed by its extents, its holds, its snapshots, its ancestors
@@ -5089,7 +5239,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5101,7 +5251,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5114,7 +5264,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -5363,7 +5513,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5375,7 +5525,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5388,7 +5538,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Run) GetItems() []byte {
@@ -5417,7 +5567,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5429,7 +5579,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5442,7 +5592,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -5537,7 +5687,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5549,7 +5699,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5562,7 +5712,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{63}
+	return file_fsm_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -5636,7 +5786,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5648,7 +5798,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5661,7 +5811,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{64}
+	return file_fsm_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Node) GetIdentity() string {
@@ -5787,7 +5937,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5799,7 +5949,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5812,7 +5962,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{65}
+	return file_fsm_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -5946,7 +6096,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5958,7 +6108,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5971,7 +6121,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{66}
+	return file_fsm_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -6013,7 +6163,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6025,7 +6175,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6038,7 +6188,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{67}
+	return file_fsm_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -6088,7 +6238,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6100,7 +6250,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6113,7 +6263,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{68}
+	return file_fsm_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Log) GetId() uint64 {
@@ -6254,7 +6404,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6266,7 +6416,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6279,7 +6429,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{69}
+	return file_fsm_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -6313,7 +6463,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6325,7 +6475,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6338,7 +6488,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{70}
+	return file_fsm_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -6366,7 +6516,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6378,7 +6528,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6391,7 +6541,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{71}
+	return file_fsm_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -6423,7 +6573,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6435,7 +6585,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6448,7 +6598,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{72}
+	return file_fsm_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -6503,7 +6653,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6515,7 +6665,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6528,7 +6678,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{73}
+	return file_fsm_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Hold) GetName() string {
@@ -6558,7 +6708,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6570,7 +6720,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6583,7 +6733,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{74}
+	return file_fsm_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -6631,7 +6781,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6643,7 +6793,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6656,7 +6806,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{75}
+	return file_fsm_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -6679,7 +6829,7 @@ type CreateImport struct {
 
 func (x *CreateImport) Reset() {
 	*x = CreateImport{}
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6691,7 +6841,7 @@ func (x *CreateImport) String() string {
 func (*CreateImport) ProtoMessage() {}
 
 func (x *CreateImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6704,7 +6854,7 @@ func (x *CreateImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateImport.ProtoReflect.Descriptor instead.
 func (*CreateImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{76}
+	return file_fsm_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *CreateImport) GetCreate() *CreateLog {
@@ -6748,7 +6898,7 @@ type OpenImport struct {
 
 func (x *OpenImport) Reset() {
 	*x = OpenImport{}
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6760,7 +6910,7 @@ func (x *OpenImport) String() string {
 func (*OpenImport) ProtoMessage() {}
 
 func (x *OpenImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6773,7 +6923,7 @@ func (x *OpenImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImport.ProtoReflect.Descriptor instead.
 func (*OpenImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{77}
+	return file_fsm_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *OpenImport) GetLog() uint64 {
@@ -6814,7 +6964,7 @@ type PromoteImport struct {
 
 func (x *PromoteImport) Reset() {
 	*x = PromoteImport{}
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6826,7 +6976,7 @@ func (x *PromoteImport) String() string {
 func (*PromoteImport) ProtoMessage() {}
 
 func (x *PromoteImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6839,7 +6989,7 @@ func (x *PromoteImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImport.ProtoReflect.Descriptor instead.
 func (*PromoteImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{78}
+	return file_fsm_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PromoteImport) GetLog() uint64 {
@@ -6861,7 +7011,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6873,7 +7023,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6886,7 +7036,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{79}
+	return file_fsm_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Import) GetSource() string {
@@ -6915,7 +7065,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xf5\x19\n" +
+	"wpd.fsm.v1\"\xab\x1a\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -6960,7 +7110,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x13accept_journal_loss\x18( \x01(\v2\x1d.wpd.fsm.v1.AcceptJournalLossH\x00R\x11acceptJournalLoss\x12<\n" +
 	"\fcreate_token\x18  \x01(\v2\x17.wpd.fsm.v1.CreateTokenH\x00R\vcreateToken\x12<\n" +
 	"\frevoke_token\x18! \x01(\v2\x17.wpd.fsm.v1.RevokeTokenH\x00R\vrevokeToken\x12<\n" +
-	"\fresume_token\x18\" \x01(\v2\x17.wpd.fsm.v1.ResumeTokenH\x00R\vresumeToken\x12H\n" +
+	"\fresume_token\x18\" \x01(\v2\x17.wpd.fsm.v1.ResumeTokenH\x00R\vresumeToken\x124\n" +
+	"\tset_token\x18\xd2\x01 \x01(\v2\x14.wpd.fsm.v1.SetTokenH\x00R\bsetToken\x12H\n" +
 	"\x11release_exclusive\x185 \x01(\v2\x19.wpd.fsm.v1.OpenExclusiveH\x00R\x10releaseExclusive\x120\n" +
 	"\bfork_log\x18A \x01(\v2\x13.wpd.fsm.v1.ForkLogH\x00R\aforkLog\x12:\n" +
 	"\fcreate_topic\x18Z \x01(\v2\x15.wpd.fsm.v1.CreateLogH\x00R\vcreateTopic\x12E\n" +
@@ -7320,7 +7471,15 @@ const file_fsm_proto_rawDesc = "" +
 	"\vRevokeToken\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"!\n" +
 	"\vResumeToken\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xf5\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xdd\x01\n" +
+	"\bSetToken\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\achanges\x18\x02 \x01(\x04R\achanges\x12\x14\n" +
+	"\x05allow\x18\x03 \x01(\tR\x05allow\x12%\n" +
+	"\x0eexpires_micros\x18\x04 \x01(\x03R\rexpiresMicros\x12/\n" +
+	"\x14append_bytes_per_sec\x18\x05 \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
+	"\blogs_max\x18\x06 \x01(\x04R\alogsMax\x12\x1a\n" +
+	"\bverifier\x18\a \x01(\fR\bverifier\"\xfb\x02\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
@@ -7329,7 +7488,12 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0eexpires_micros\x18\x05 \x01(\x03R\rexpiresMicros\x12/\n" +
 	"\x14append_bytes_per_sec\x18\x06 \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
 	"\blogs_max\x18\a \x01(\x04R\alogsMax\x12\x14\n" +
-	"\x05state\x18\b \x01(\rR\x05state\"\xc8\x05\n" +
+	"\x05state\x18\b \x01(\rR\x05state\x12\x19\n" +
+	"\achanges\x18\xd2\x01 \x01(\x04R\achanges\x12\x19\n" +
+	"\asubject\x18\xd3\x01 \x01(\tR\asubject\x12\x13\n" +
+	"\x04user\x18\xd4\x01 \x01(\tR\x04user\x12\x1b\n" +
+	"\bverifier\x18\xd5\x01 \x01(\fR\bverifier\x12\x1c\n" +
+	"\tdecoy_key\x18\xd6\x01 \x01(\fR\bdecoyKey\"\xc8\x05\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +
@@ -7514,7 +7678,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -7575,27 +7739,28 @@ var file_fsm_proto_goTypes = []any{
 	(*CreateToken)(nil),       // 56: wpd.fsm.v1.CreateToken
 	(*RevokeToken)(nil),       // 57: wpd.fsm.v1.RevokeToken
 	(*ResumeToken)(nil),       // 58: wpd.fsm.v1.ResumeToken
-	(*Token)(nil),             // 59: wpd.fsm.v1.Token
-	(*Record)(nil),            // 60: wpd.fsm.v1.Record
-	(*Run)(nil),               // 61: wpd.fsm.v1.Run
-	(*Head)(nil),              // 62: wpd.fsm.v1.Head
-	(*Collection)(nil),        // 63: wpd.fsm.v1.Collection
-	(*Node)(nil),              // 64: wpd.fsm.v1.Node
-	(*Chain)(nil),             // 65: wpd.fsm.v1.Chain
-	(*Compaction)(nil),        // 66: wpd.fsm.v1.Compaction
-	(*Cut)(nil),               // 67: wpd.fsm.v1.Cut
-	(*Log)(nil),               // 68: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),      // 69: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),              // 70: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),          // 71: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),      // 72: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),              // 73: wpd.fsm.v1.Hold
-	(*Extent)(nil),            // 74: wpd.fsm.v1.Extent
-	(*End)(nil),               // 75: wpd.fsm.v1.End
-	(*CreateImport)(nil),      // 76: wpd.fsm.v1.CreateImport
-	(*OpenImport)(nil),        // 77: wpd.fsm.v1.OpenImport
-	(*PromoteImport)(nil),     // 78: wpd.fsm.v1.PromoteImport
-	(*Import)(nil),            // 79: wpd.fsm.v1.Import
+	(*SetToken)(nil),          // 59: wpd.fsm.v1.SetToken
+	(*Token)(nil),             // 60: wpd.fsm.v1.Token
+	(*Record)(nil),            // 61: wpd.fsm.v1.Record
+	(*Run)(nil),               // 62: wpd.fsm.v1.Run
+	(*Head)(nil),              // 63: wpd.fsm.v1.Head
+	(*Collection)(nil),        // 64: wpd.fsm.v1.Collection
+	(*Node)(nil),              // 65: wpd.fsm.v1.Node
+	(*Chain)(nil),             // 66: wpd.fsm.v1.Chain
+	(*Compaction)(nil),        // 67: wpd.fsm.v1.Compaction
+	(*Cut)(nil),               // 68: wpd.fsm.v1.Cut
+	(*Log)(nil),               // 69: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),      // 70: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),              // 71: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),          // 72: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),      // 73: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),              // 74: wpd.fsm.v1.Hold
+	(*Extent)(nil),            // 75: wpd.fsm.v1.Extent
+	(*End)(nil),               // 76: wpd.fsm.v1.End
+	(*CreateImport)(nil),      // 77: wpd.fsm.v1.CreateImport
+	(*OpenImport)(nil),        // 78: wpd.fsm.v1.OpenImport
+	(*PromoteImport)(nil),     // 79: wpd.fsm.v1.PromoteImport
+	(*Import)(nil),            // 80: wpd.fsm.v1.Import
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,   // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -7633,90 +7798,91 @@ var file_fsm_proto_depIdxs = []int32{
 	56,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
 	57,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
 	58,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	30,  // 35: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	24,  // 36: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
-	23,  // 37: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
-	21,  // 38: wpd.fsm.v1.Command.configure_topic:type_name -> wpd.fsm.v1.ConfigureTopic
-	26,  // 39: wpd.fsm.v1.Command.delete_topic:type_name -> wpd.fsm.v1.DeleteLog
-	22,  // 40: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
-	15,  // 41: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
-	25,  // 42: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
-	76,  // 43: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
-	77,  // 44: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
-	78,  // 45: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
-	17,  // 46: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
-	18,  // 47: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
-	19,  // 48: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
-	19,  // 49: wpd.fsm.v1.Command.delete_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
-	33,  // 50: wpd.fsm.v1.Command.set_trash_window:type_name -> wpd.fsm.v1.SetTrashWindow
-	34,  // 51: wpd.fsm.v1.Command.restore_trash:type_name -> wpd.fsm.v1.RestoreTrash
-	35,  // 52: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
-	51,  // 53: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
-	11,  // 54: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 55: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 56: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	20,  // 57: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
-	13,  // 58: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
-	14,  // 59: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
-	16,  // 60: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	12,  // 61: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
-	32,  // 62: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 63: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	23,  // 64: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	23,  // 65: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
-	24,  // 66: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
-	32,  // 67: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 68: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	32,  // 69: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	32,  // 70: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	24,  // 71: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
-	67,  // 72: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12,  // 73: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	74,  // 74: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	70,  // 75: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	71,  // 76: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	72,  // 77: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	79,  // 78: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
-	14,  // 79: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	16,  // 80: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
-	74,  // 81: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	44,  // 82: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	45,  // 83: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11,  // 84: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	52,  // 85: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
-	59,  // 86: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	62,  // 87: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	64,  // 88: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	65,  // 89: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	67,  // 90: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	68,  // 91: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	74,  // 92: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	75,  // 93: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	73,  // 94: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	59,  // 95: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	71,  // 96: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	72,  // 97: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	61,  // 98: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	61,  // 99: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
-	16,  // 100: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	36,  // 101: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
-	63,  // 102: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	52,  // 103: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
-	11,  // 104: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	66,  // 105: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	45,  // 106: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11,  // 107: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12,  // 108: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	79,  // 109: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
-	70,  // 110: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14,  // 111: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	69,  // 112: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	23,  // 113: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
-	114, // [114:114] is the sub-list for method output_type
-	114, // [114:114] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	59,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
+	30,  // 36: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	24,  // 37: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
+	23,  // 38: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
+	21,  // 39: wpd.fsm.v1.Command.configure_topic:type_name -> wpd.fsm.v1.ConfigureTopic
+	26,  // 40: wpd.fsm.v1.Command.delete_topic:type_name -> wpd.fsm.v1.DeleteLog
+	22,  // 41: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
+	15,  // 42: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
+	25,  // 43: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
+	77,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
+	78,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
+	79,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
+	17,  // 47: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
+	18,  // 48: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
+	19,  // 49: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
+	19,  // 50: wpd.fsm.v1.Command.delete_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
+	33,  // 51: wpd.fsm.v1.Command.set_trash_window:type_name -> wpd.fsm.v1.SetTrashWindow
+	34,  // 52: wpd.fsm.v1.Command.restore_trash:type_name -> wpd.fsm.v1.RestoreTrash
+	35,  // 53: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
+	51,  // 54: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
+	11,  // 55: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 56: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 57: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	20,  // 58: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	13,  // 59: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
+	14,  // 60: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
+	16,  // 61: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	12,  // 62: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	32,  // 63: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 64: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	23,  // 65: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	23,  // 66: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
+	24,  // 67: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
+	32,  // 68: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 69: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	32,  // 70: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	32,  // 71: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	24,  // 72: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
+	68,  // 73: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12,  // 74: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	75,  // 75: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	71,  // 76: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	72,  // 77: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	73,  // 78: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	80,  // 79: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
+	14,  // 80: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
+	16,  // 81: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
+	75,  // 82: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	44,  // 83: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	45,  // 84: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11,  // 85: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	52,  // 86: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
+	60,  // 87: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	63,  // 88: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	65,  // 89: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	66,  // 90: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	68,  // 91: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	69,  // 92: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	75,  // 93: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	76,  // 94: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	74,  // 95: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	60,  // 96: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	72,  // 97: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	73,  // 98: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	62,  // 99: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	62,  // 100: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	16,  // 101: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	36,  // 102: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
+	64,  // 103: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	52,  // 104: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
+	11,  // 105: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	67,  // 106: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	45,  // 107: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11,  // 108: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12,  // 109: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	80,  // 110: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	71,  // 111: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	14,  // 112: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	70,  // 113: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	23,  // 114: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
+	115, // [115:115] is the sub-list for method output_type
+	115, // [115:115] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -7760,6 +7926,7 @@ func file_fsm_proto_init() {
 		(*Command_CreateToken)(nil),
 		(*Command_RevokeToken)(nil),
 		(*Command_ResumeToken)(nil),
+		(*Command_SetToken)(nil),
 		(*Command_ReleaseExclusive)(nil),
 		(*Command_ForkLog)(nil),
 		(*Command_CreateTopic)(nil),
@@ -7781,7 +7948,7 @@ func file_fsm_proto_init() {
 		(*Command_RecordBackup)(nil),
 	}
 	file_fsm_proto_msgTypes[24].OneofWrappers = []any{}
-	file_fsm_proto_msgTypes[60].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[61].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -7804,7 +7971,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   80,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -59,7 +59,7 @@ func recordOf(h metalog.Head) *recordJSON {
 	return &recordJSON{Fence: h.Fence, Cluster: h.Cluster.String(), Incarnation: h.ID.Incarnation, Nonce: h.Nonce.String(), Commands: []commandJSON{}}
 }
 
-// commandText returns a command as one line of JSON, without the hash of a token's secret.
+// commandText returns a command as one line of JSON, without what is stored of a token's secret or password.
 func commandText(b []byte) ([]byte, error) {
 	c, err := fsm.Decode(b)
 	if err != nil {
@@ -67,6 +67,11 @@ func commandText(b []byte) ([]byte, error) {
 	}
 	if token := c.GetCreateToken().GetToken(); token != nil {
 		token.Hash = nil
+		token.Verifier = nil
+		token.DecoyKey = nil
+	}
+	if set := c.GetSetToken(); set != nil {
+		set.Verifier = nil
 	}
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(c)
 	if err != nil {
