@@ -24,6 +24,9 @@ type TLSConfig struct {
 	// CAFile holds the authorities of other nodes' and clients' certificates. A node
 	// that runs alone needs none.
 	CAFile string
+	// ClientCAFile holds further authorities of clients' certificates, such as a company's.
+	// They cannot issue a node's certificate.
+	ClientCAFile string
 	// Mode is TLSRequire (the default), or a step on the way there for a cluster that
 	// runs without TLS. Nodes in adjacent modes work together.
 	Mode string
@@ -37,7 +40,9 @@ const (
 	TLSRequire = "require" // accepts only TLS
 )
 
-func (t *TLSConfig) on() bool { return t.CertFile != "" || t.KeyFile != "" || t.CAFile != "" }
+func (t *TLSConfig) on() bool {
+	return t.CertFile != "" || t.KeyFile != "" || t.CAFile != "" || t.ClientCAFile != ""
+}
 
 // required reports whether the node refuses plain connections.
 func (t *TLSConfig) required() bool { return t.on() && !t.transitional() }
@@ -74,7 +79,7 @@ func (n *Node) loadCredentials() (err error) {
 	if x.on() {
 		role = certs.Node
 	}
-	n.certs, err = certs.Load(certs.Files{Cert: t.CertFile, Key: t.KeyFile, CA: t.CAFile}, role, n.cfg.Logger)
+	n.certs, err = certs.Load(certs.Files{Cert: t.CertFile, Key: t.KeyFile, CA: t.CAFile, ClientCA: t.ClientCAFile}, role, n.cfg.Logger)
 	return err
 }
 

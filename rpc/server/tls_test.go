@@ -93,7 +93,7 @@ func serveTLS(t *testing.T, c server.Config) (*served, pki) {
 			return 1, nil
 		}
 		who, _ := certs.PeerOf(&info.State)
-		who.Expires = time.Time{}
+		who = certs.Peer{Name: who.Name, Node: who.Node}
 		return map[certs.Peer]fragment.LSN{{}: 2, {Name: "app"}: 3, {Name: "n1", Node: true}: 4}[who], nil
 	}}
 	return serve(t, c), p

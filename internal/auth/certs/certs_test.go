@@ -36,7 +36,7 @@ func filesOf(t *testing.T, p Pair, ca *Authority) Files {
 	dir := t.TempDir()
 	require.NoError(t, p.Write(dir, "x"))
 	require.NoError(t, ca.Write(dir, "ca"))
-	return Files{filepath.Join(dir, "x.crt"), filepath.Join(dir, "x.key"), filepath.Join(dir, "ca.crt")}
+	return Files{Cert: filepath.Join(dir, "x.crt"), Key: filepath.Join(dir, "x.key"), CA: filepath.Join(dir, "ca.crt")}
 }
 
 // foreign is a certificate as another issuer would make it.
@@ -64,6 +64,7 @@ func TestWhoIsANode(t *testing.T) {
 		got, ok := PeerOf(&tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{chain}})
 		require.True(t, ok)
 		want.Expires = p.Expires
+		want.leaf = chain[0]
 		require.Equal(t, want, got, uri)
 	}
 }
@@ -80,11 +81,11 @@ func TestLoadRefuses(t *testing.T) {
 			"is not a node's":                 web,
 			"incompatible key usage":          filesOf(t, foreign(ca, "wpd://node/n1", x509.ExtKeyUsageServerAuth), ca),
 			"unknown authority":               filesOf(t, must(ca.Node("n1", nil, time.Hour)), must(NewAuthority(time.Hour))),
-			"does not match":                  {good.Cert, brief.Key, good.CA},
-			"only one is given":               {good.Cert, "", good.CA},
-			"needs the certificate of the":    {good.Cert, good.Key, ""},
-			"holds no certificate":            {good.Cert, good.Key, good.Key},
-			"no such file":                    {good.Cert, good.Key, good.CA + "x"},
+			"does not match":                  {Cert: good.Cert, Key: brief.Key, CA: good.CA},
+			"only one is given":               {Cert: good.Cert, Key: "", CA: good.CA},
+			"needs the certificate of the":    {Cert: good.Cert, Key: good.Key, CA: ""},
+			"holds no certificate":            {Cert: good.Cert, Key: good.Key, CA: good.Key},
+			"no such file":                    {Cert: good.Cert, Key: good.Key, CA: good.CA + "x"},
 		} {
 			_, err := Load(f, Node, nil)
 			require.ErrorContains(t, err, cause)

@@ -16,6 +16,24 @@ type Peer struct {
 	Name    string // of a node, NAME in wpd://node/NAME; otherwise the common name
 	Node    bool
 	Expires time.Time // a connection outlives its certificate
+
+	leaf *x509.Certificate
+}
+
+// Subjects returns the names by which a token may stand for a client: its certificate's common
+// name, DNS names and URIs.
+func (p Peer) Subjects() (names []string) {
+	if p.Name != "" {
+		names = append(names, p.Name)
+	}
+	if p.leaf == nil {
+		return names
+	}
+	names = append(names, p.leaf.DNSNames...)
+	for _, u := range p.leaf.URIs {
+		names = append(names, u.String())
+	}
+	return names
 }
 
 // PeerOf returns who is at the other end of a connection. It reports false if
@@ -25,6 +43,7 @@ func PeerOf(state *tls.ConnectionState) (Peer, bool) {
 		return Peer{}, false
 	}
 	p := ownerOf(state.VerifiedChains[0][0])
+	p.leaf = state.VerifiedChains[0][0]
 	p.Expires = expiryOf(state.VerifiedChains)
 	return p, true
 }
@@ -72,14 +91,15 @@ func verify(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUs
 }
 
 // verifyNode is verify for a chain that must be a node's.
-func verifyNode(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) error {
-	if _, err := verify(chain, roots, usage); err != nil {
+func (m material) verifyNode(chain []*x509.Certificate, usage x509.ExtKeyUsage) error {
+	chains, err := verify(chain, m.roots, usage)
+	if err != nil {
 		return err
 	}
 	if p := ownerOf(chain[0]); !p.Node {
 		return fmt.Errorf("certificate %.64q is not a node's: it has no subject alternative name of the form %s", p.Name, nodeURI("NAME"))
 	}
-	return nil
+	return m.checkNotOfClients(chains)
 }
 
 // ErrClientCertificate marks the errors of Verified.
@@ -94,7 +114,12 @@ func Verified(c *Conn, config *tls.Config) (tls.ConnectionState, error) {
 		return state, nil
 	}
 	var err error
-	if state.VerifiedChains, err = verify(state.PeerCertificates, config.ClientCAs, x509.ExtKeyUsageClientAuth); err != nil {
+	state.VerifiedChains, err = verify(state.PeerCertificates, config.ClientCAs, x509.ExtKeyUsageClientAuth)
+	if err == nil && config.VerifyConnection != nil {
+		err = config.VerifyConnection(state) // in the handshake, it saw no verified chain
+	}
+	if err != nil {
+		state.VerifiedChains = nil
 		return state, fmt.Errorf("%w: %w", ErrClientCertificate, err)
 	}
 	return state, nil

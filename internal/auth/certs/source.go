@@ -14,6 +14,8 @@ type Files struct {
 	Cert string // the leaf, then any intermediates
 	Key  string
 	CA   string // one or more authorities
+	// ClientCA has further authorities, which cannot issue a node's certificate.
+	ClientCA string
 }
 
 // Role is what a certificate is loaded for.
@@ -36,6 +38,9 @@ type material struct {
 	pair    *tls.Certificate // nil: none
 	roots   *x509.CertPool   // nil: none
 	expires time.Time        // of pair
+
+	clientsOnly []*x509.Certificate // of Files.ClientCA
+	clientRoots *x509.CertPool      // these and roots; nil: none
 }
 
 // Load reads the files and checks that they suit the role. logger, which may be
@@ -49,17 +54,23 @@ func Load(f Files, role Role, logger *slog.Logger) (*Source, error) {
 	case f.CA == "" && role == Node:
 		return nil, errors.New("TLS in a cluster needs the certificate of the authority that issues the nodes' certificates")
 	}
-	files, err := newReloader(logger, func(b [][]byte) (material, error) { return f.parse(role, b[0], b[1], b[2]) }, f.Cert, f.Key, f.CA)
+	files, err := newReloader(logger, func(b [][]byte) (material, error) { return f.parse(role, b[0], b[1], b[2], b[3]) }, f.Cert, f.Key, f.CA, f.ClientCA)
 	if err != nil {
 		return nil, err
 	}
 	return &Source{files}, nil
 }
 
-func (f Files) parse(role Role, cert, key, ca []byte) (m material, err error) {
+func (f Files) parse(role Role, cert, key, ca, clientCA []byte) (m material, err error) {
 	if f.CA != "" {
 		if m.roots = x509.NewCertPool(); !m.roots.AppendCertsFromPEM(ca) {
 			return m, fmt.Errorf("%s holds no certificate in PEM format; want that of an authority", f.CA)
+		}
+	}
+	m.clientRoots = m.roots
+	if f.ClientCA != "" {
+		if err := m.addClientAuthorities(f.ClientCA, clientCA); err != nil {
+			return m, err
 		}
 	}
 	if f.Cert == "" {
@@ -79,7 +90,7 @@ func (f Files) parse(role Role, cert, key, ca []byte) (m material, err error) {
 		return m, nil
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if err := verifyNode(chain, m.roots, usage); err != nil {
+		if err := m.verifyNode(chain, usage); err != nil {
 			return m, fmt.Errorf("%s must be a node's certificate from an authority in %s, for serverAuth and clientAuth: %w", f.Cert, f.CA, err)
 		}
 	}
@@ -140,18 +151,22 @@ func (s *Source) ClientConfig(base *tls.Config) *tls.Config {
 func (s *Source) ServerConfig() *tls.Config {
 	m := s.files.get()
 	c := &tls.Config{MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, Certificates: []tls.Certificate{*m.pair}}
-	if m.roots != nil {
-		c.ClientCAs, c.ClientAuth = m.roots, tls.VerifyClientCertIfGiven
+	if m.clientRoots != nil {
+		c.ClientCAs, c.ClientAuth = m.clientRoots, tls.VerifyClientCertIfGiven
+	}
+	if len(m.clientsOnly) > 0 {
+		c.VerifyConnection = m.refuseFalseNode
 	}
 	return c
 }
 
 // NodeServerConfig is for a listener that admits only nodes.
 func (s *Source) NodeServerConfig() *tls.Config {
-	c := s.ServerConfig()
+	c, m := s.ServerConfig(), s.files.get()
+	c.ClientCAs = m.roots
 	c.ClientAuth = tls.RequireAnyClientCert
 	c.VerifyConnection = func(state tls.ConnectionState) error {
-		return verifyNode(state.PeerCertificates, c.ClientCAs, x509.ExtKeyUsageClientAuth)
+		return m.verifyNode(state.PeerCertificates, x509.ExtKeyUsageClientAuth)
 	}
 	return c
 }
@@ -160,11 +175,10 @@ func (s *Source) NodeServerConfig() *tls.Config {
 // certificate in place of a host name: all nodes are trusted alike, and they reach
 // each other at addresses that change, such as those of pods.
 func (s *Source) NodeClientConfig() *tls.Config {
-	c := s.ClientConfig(nil)
-	roots := c.RootCAs
+	c, m := s.ClientConfig(nil), s.files.get()
 	c.InsecureSkipVerify = true // VerifyConnection verifies the chain
 	c.VerifyConnection = func(state tls.ConnectionState) error {
-		return verifyNode(state.PeerCertificates, roots, x509.ExtKeyUsageServerAuth)
+		return m.verifyNode(state.PeerCertificates, x509.ExtKeyUsageServerAuth)
 	}
 	return c
 }

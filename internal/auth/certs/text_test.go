@@ -91,10 +91,10 @@ func TestExpiryFollowsTheIssuers(t *testing.T) {
 	chain, key := slices.Concat(leaf.Cert, pair.Cert), fileWith(t, string(leaf.Key))
 	excess := must(NewAuthority(time.Minute)).Cert
 	for name, f := range map[string]Files{
-		"behind the leaf":    {fileWith(t, string(chain)), key, fileWith(t, string(root.Cert))},
-		"with no authority":  {fileWith(t, string(chain)), key, ""},
-		"as the authority":   {fileWith(t, string(leaf.Cert)), key, fileWith(t, string(pair.Cert))},
-		"with an unused one": {fileWith(t, string(chain)+string(excess)), key, fileWith(t, string(root.Cert)+string(excess))},
+		"behind the leaf":    {Cert: fileWith(t, string(chain)), Key: key, CA: fileWith(t, string(root.Cert))},
+		"with no authority":  {Cert: fileWith(t, string(chain)), Key: key},
+		"as the authority":   {Cert: fileWith(t, string(leaf.Cert)), Key: key, CA: fileWith(t, string(pair.Cert))},
+		"with an unused one": {Cert: fileWith(t, string(chain)+string(excess)), Key: key, CA: fileWith(t, string(root.Cert)+string(excess))},
 	} {
 		require.Equal(t, pair.Expires, must(Load(f, Server, nil)).Expires(), name)
 	}
