@@ -24,6 +24,12 @@ type (
 	//		// ClientCertificate gives the permissions to client certificates whose common name is
 	//		// the token's name. Such a token has no secret.
 	//		ClientCertificate bool
+	//		// Certificate gives the permissions to client certificates that have exactly this common
+	//		// name, DNS name or URI. Such a token has no secret. It needs feature level 6.
+	//		Certificate string
+	//		// User and Password give the permissions to Kafka clients that log in with them, by SCRAM or
+	//		// PLAIN. Such a token has no secret. They need feature level 6.
+	//		User, Password string
 	//		// AppendBytesPerSec limits the stored bytes that each node takes from the token. Appends
 	//		// over it wait. 0 means no limit.
 	//		AppendBytesPerSec uint64
@@ -47,6 +53,9 @@ type (
 	//		AppendBytesPerSec uint64
 	//		LogsMax           uint64
 	//		Logs              uint64 // how many logs count against LogsMax
+	//		Certificate       string // if it is set, so is ClientCertificate
+	//		User              string
+	//		Version           uint64 // grows with each change; 0 from a server that cannot change tokens
 	//	}
 	Token = api.Token
 	// TokenState says whether a token is valid: [TokenActive], [TokenExpired], [TokenSuspended] or [TokenRevoked].
@@ -67,9 +76,14 @@ const (
 
 // CreateToken creates a token, and returns it with its secret. The secret is made in this
 // process and only its hash is sent, so it cannot be shown again. It is empty for a client
-// certificate. Errors: ErrExists, ErrInvalid, *LimitError, *LevelError. After ErrUncertain,
+// certificate and for a user, of whose password only a salted verifier is sent.
+// Errors: ErrExists, ErrInvalid, *LimitError, *LevelError. After ErrUncertain,
 // revoke the name and try again.
 func (c *Client) CreateToken(ctx context.Context, name string, config TokenConfig) (Token, string, error) {
+	if config.Certificate != "" || config.User != "" || config.Password != "" {
+		t, err := c.createLogin(ctx, name, config)
+		return t, "", err
+	}
 	s, err := c.tokens()
 	if err != nil {
 		return Token{}, "", err

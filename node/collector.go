@@ -25,11 +25,15 @@ type (
 	clientService struct {
 		*router.Router
 		*collector
-		api.Tokens
+		tokenCalls
 		cursorCalls
 		api.Transactions
 	}
 	cursorCalls = api.Cursors // as a field named Cursors, it would hide its own method
+	tokenCalls  interface {
+		api.Tokens
+		api.Logins
+	}
 )
 
 // ClientLogger tells wpd.NewClient where the warnings of readers go.

@@ -75,11 +75,14 @@ type Authorizer struct {
 	started      time.Time
 	trustedUntil atomic.Int64 // nanoseconds after started
 
-	mu      sync.Mutex
-	meta    Metadata             // nil until Attach
-	roots   map[string]*identity // by hash
-	stored  map[string]*identity // by Token.key
-	watches map[*Call]func(error)
+	mu       sync.Mutex
+	meta     Metadata             // nil until Attach
+	roots    map[string]*identity // by hash
+	stored   map[string]*identity // by Token.key
+	watches  map[*Call]func(error)
+	decoyKey string // see Token.DecoyKey
+
+	failures failures // of logins with passwords
 
 	reloading sync.Mutex
 	rootsOnce bool   // there is no file, or it is a pipe
@@ -200,19 +203,28 @@ func (a *Authorizer) trustUntil(t time.Time) {
 	a.trustedUntil.Store(max(int64(t.Sub(a.started)), a.trustedUntil.Load()))
 }
 
-// sweep ends the open calls whose credentials are no longer valid.
+// sweep ends the open calls whose credentials are no longer valid, or that have lost their permission.
 func (a *Authorizer) sweep() {
-	var ends []func()
+	var suspects []*Call
 	a.mu.Lock()
 	a.syncLocked()
-	for c, end := range a.watches {
-		if err := c.Valid(); err != nil {
-			ends = append(ends, func() { end(err) })
-			delete(a.watches, c)
+	for c := range a.watches {
+		if c.checkCredentials() != nil || !c.ruleIsChecked() {
+			suspects = append(suspects, c)
 		}
 	}
 	a.mu.Unlock()
-	for _, end := range ends {
-		end()
+	for _, c := range suspects {
+		err := c.Valid() // it may take a.mu
+		if err == nil {
+			continue
+		}
+		a.mu.Lock()
+		end := a.watches[c]
+		delete(a.watches, c)
+		a.mu.Unlock()
+		if end != nil {
+			end(err)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -26,7 +27,10 @@ type Call struct {
 	certExpires time.Time     // of the client certificate that who stands for; zero: there is none
 	grace       time.Duration // see SetGrace
 
+	checked atomic.Pointer[access] // what the rule was last applied to
+
 	mu      sync.Mutex
+	ruled   target // the log that the rule has allowed; zero: none yet
 	target  target
 	request map[string]any // of an administrative call
 	audited bool           // although its rule is not administrative
@@ -70,18 +74,24 @@ func (a *Authorizer) Begin(ctx context.Context, action string, cred Credentials)
 		return c, fmt.Errorf("%w: %s has no authorization rule", api.ErrNotAllowed, action)
 	case (r.kind == kindNodes || cred.Forwarded) && c.who.kind != byNode:
 		return c, fmt.Errorf("%w: only a node's certificate allows peer calls and forwarded calls", api.ErrNotAllowed)
-	case r.kind == kindCluster && !c.who.grants.allowEverywhere(r.need):
-		return c, fmt.Errorf("%w: %s lacks the permission %s on the cluster", api.ErrNotAllowed, c.who, r.need)
 	}
 	return c, c.Valid()
 }
 
-// Valid returns an error once the caller's credentials have ended, or this node cannot tell.
-// It costs one reading of the clock.
+// Valid returns an error once the caller's credentials have ended, its grants do not allow what
+// the call's rule needs, or this node cannot tell. It normally costs one reading of the clock.
 func (c *Call) Valid() error {
 	if c == nil {
 		return nil
 	}
+	if err := c.checkCredentials(); err != nil {
+		return err
+	}
+	return c.checkRule()
+}
+
+// checkCredentials takes no lock.
+func (c *Call) checkCredentials() error {
 	now := time.Now()
 	if !c.certExpires.IsZero() && now.After(c.certExpires.Add(c.grace)) {
 		return fmt.Errorf("%w: the client %s expired at %s", api.ErrUnauthenticated, c.who, c.certExpires.UTC().Format(time.RFC3339))
@@ -127,12 +137,12 @@ func (c *Call) Request(ctx context.Context, request any) error {
 		switch f := m.Descriptor().Fields().ByName(protoreflect.Name(name)); {
 		case f == nil || !m.Has(f):
 		case f.Kind() == protoreflect.StringKind:
-			return c.Allow(c.rule.need, m.Get(f).String())
+			return c.applyRule(ctx, target{name: m.Get(f).String()})
 		default:
-			return c.AllowID(ctx, c.rule.need, fragment.LogID(m.Get(f).Uint()))
+			return c.applyRule(ctx, target{id: fragment.LogID(m.Get(f).Uint())})
 		}
 	}
-	if c.who.grants.allowEverywhere(c.rule.need) {
+	if c.who.grants().allowEverywhere(c.rule.need) {
 		return nil // the handler has the usual error
 	}
 	return fmt.Errorf("%w: the request names no log", api.ErrInvalid)
@@ -144,7 +154,7 @@ func (c *Call) Allow(need Permission, name string) error {
 	if c == nil {
 		return nil
 	}
-	return c.allow(need, target{name: name})
+	return c.allow(c.who.grants(), need, target{name: name})
 }
 
 // AllowID is Allow for a log's id. Further errors: api.ErrDeleted, api.ErrNotFound.
@@ -152,16 +162,17 @@ func (c *Call) AllowID(ctx context.Context, need Permission, id fragment.LogID) 
 	if c == nil {
 		return nil
 	}
-	everywhere := c.who.grants.allowEverywhere(need)
+	have := c.who.grants() // once: narrower grants would need the name, which may not be looked up
+	everywhere := have.allowEverywhere(need)
 	if everywhere && !c.rule.administrative() {
-		return c.allow(need, target{id: id})
+		return c.allow(have, need, target{id: id})
 	}
 	name, err := c.a.logName(ctx, id)
 	if err != nil && !everywhere {
 		// The handler must not see the id: another caller may create that log meanwhile.
 		return err
 	}
-	return c.allow(need, target{c.governingName(need, id, name), id})
+	return c.allow(have, need, target{c.governingName(need, id, name), id})
 }
 
 func (a *Authorizer) logName(ctx context.Context, id fragment.LogID) (string, error) {
@@ -183,17 +194,10 @@ func (a *Authorizer) logName(ctx context.Context, id fragment.LogID) (string, er
 	}
 }
 
-func (c *Call) allow(need Permission, t target) error {
+func (c *Call) allow(have grants, need Permission, t target) error {
 	err := c.Valid()
-	if err == nil && !c.who.grants.allow(need, t.name) {
-		what, log := "lacks the permission "+need.String(), fmt.Sprintf("%.300q", t.name)
-		if need == Any {
-			what = "has no permission"
-		}
-		if t.id != 0 && !c.Sees(t.name) {
-			log = fmt.Sprint(uint64(t.id)) // the name is a secret from this caller
-		}
-		err = fmt.Errorf("%w: %s %s on log %s", api.ErrNotAllowed, c.who, what, log)
+	if err == nil && !have.allow(need, t.name) {
+		err = c.lacks(need, t)
 	}
 	denied := errors.Is(err, api.ErrNotAllowed)
 	if denied || c.rule.kind == kindLog {
@@ -208,11 +212,23 @@ func (c *Call) allow(need Permission, t target) error {
 	return err
 }
 
+// lacks returns the denial of a permission on a log.
+func (c *Call) lacks(need Permission, t target) error {
+	what, log := "lacks the permission "+need.String(), fmt.Sprintf("%.300q", t.name)
+	if need == Any {
+		what = "has no permission"
+	}
+	if t.id != 0 && !c.Sees(t.name) {
+		log = fmt.Sprint(uint64(t.id)) // the name is a secret from this caller
+	}
+	return fmt.Errorf("%w: %s %s on log %s", api.ErrNotAllowed, c.who, what, log)
+}
+
 // Sees reports whether the caller may know of a log.
-func (c *Call) Sees(name string) bool { return c == nil || c.who.grants.allow(Any, name) }
+func (c *Call) Sees(name string) bool { return c == nil || c.who.grants().allow(Any, name) }
 
 // IsAdmin reports whether the caller may see everything, such as texts that may name any log.
-func (c *Call) IsAdmin() bool { return c == nil || c.who.grants.allowEverywhere(Admin) }
+func (c *Call) IsAdmin() bool { return c == nil || c.who.grants().allowEverywhere(Admin) }
 
 // Creator returns the token whose quota a new log counts against; empty: none.
 func (c *Call) Creator() string {

@@ -22,14 +22,14 @@ func (c *Call) Describe(log string) Caller {
 	}
 	d := Caller{
 		Kind: who.kind, Name: who.name, Grants: []string{}, Can: []string{},
-		Admin: who.grants.allowEverywhere(Admin), Metrics: who.grants.allowEverywhere(Metrics),
-		Create: slices.ContainsFunc(who.grants, func(g Grant) bool { return g.has(Create) }),
+		Admin: who.grants().allowEverywhere(Admin), Metrics: who.grants().allowEverywhere(Metrics),
+		Create: slices.ContainsFunc(who.grants(), func(g Grant) bool { return g.has(Create) }),
 	}
-	for _, g := range who.grants {
+	for _, g := range who.grants() {
 		d.Grants = append(d.Grants, g.String())
 	}
 	for p := Create; p <= Admin; p <<= 1 {
-		if who.grants.allow(p, log) {
+		if who.grants().allow(p, log) {
 			d.Can = append(d.Can, p.String())
 		}
 	}

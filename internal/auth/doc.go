@@ -5,7 +5,7 @@
 //
 //	call, err := authorizer.Begin(ctx, action, credentials) // who is it, and the rule
 //	err = call.Request(ctx, message)                        // the log that the request names
-//	stop := call.Watch(cancel)                              // revocation and expiry
+//	stop := call.Watch(cancel)                              // revocation, expiry and lost permissions
 //	call.End(err)                                           // the audit log
 //
 // A handler that learns the log only later gets the [Call] with [From], and uses Allow,
@@ -15,5 +15,5 @@
 // under its own certificate, and only a node's certificate may mark a call as forwarded.
 //
 // A node accepts stored tokens only while a leader has recently confirmed its metadata. So a
-// revocation takes effect everywhere within 5 s, also at a node that is cut off.
+// revocation or a change takes effect everywhere within 5 s, also at a node that is cut off.
 package auth

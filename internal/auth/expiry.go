@@ -7,7 +7,7 @@ func (c *Call) Expires() time.Time {
 	if c == nil {
 		return time.Time{}
 	}
-	if at := c.who.expires; c.certExpires.IsZero() || !at.IsZero() && at.Before(c.certExpires) {
+	if at := c.who.expires(); c.certExpires.IsZero() || !at.IsZero() && at.Before(c.certExpires) {
 		return at
 	}
 	return c.certExpires

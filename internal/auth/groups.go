@@ -16,14 +16,24 @@ func (all grants) allowNamed(p Permission, name string) bool {
 }
 
 // SeesGroup reports whether the caller may know of a consumer group.
-func (c *Call) SeesGroup(name string) bool { return c == nil || c.who.grants.allowNamed(Group, name) }
+func (c *Call) SeesGroup(name string) bool {
+	return c == nil || c.who.grants().allowNamed(Group|Describe, name)
+}
 
 // AllowGroup returns an error unless the caller may use a consumer group. A denial goes to the
 // audit log.
 func (c *Call) AllowGroup(name string) error { return c.allowNamed(Group, "group", name) }
 
+// AllowDescribeGroup is AllowGroup for a call that only shows a group, its offsets or its coordinator.
+func (c *Call) AllowDescribeGroup(name string) error {
+	return c.allowNamed(Group|Describe, "group", name)
+}
+
+// UsesGroup reports whether AllowGroup would allow the group.
+func (c *Call) UsesGroup(name string) bool { return c == nil || c.who.grants().allowNamed(Group, name) }
+
 func (c *Call) allowNamed(p Permission, noun, name string) error {
-	if err := c.Valid(); err != nil || c == nil || c.who.grants.allowNamed(p, name) {
+	if err := c.Valid(); err != nil || c == nil || c.who.grants().allowNamed(p, name) {
 		return err
 	}
 	c.mu.Lock()

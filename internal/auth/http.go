@@ -12,7 +12,7 @@ import (
 
 // Mux is an http.ServeMux that applies each route's rule before its handler runs. The handler
 // finds the call with From(r.Context()). For a GET request, and for a route whose rule is
-// waiting, that context ends with the token; context.Cause says why.
+// waiting, that context ends with the token or its permission; context.Cause says why.
 type Mux struct {
 	a   *Authorizer
 	mux *http.ServeMux
@@ -53,7 +53,7 @@ func (m *Mux) serve(pattern string, h http.Handler, w http.ResponseWriter, r *ht
 	defer func() { c.End(err) }()
 	c.request = map[string]any{"path": clip(r.URL.Path)}
 	if err == nil && c.rule.kind == kindLog {
-		err = c.Allow(c.rule.need, r.PathValue(c.rule.fields[0]))
+		err = c.applyRule(r.Context(), target{name: r.PathValue(c.rule.fields[0])})
 	}
 	if err != nil {
 		refuse(w, err)

@@ -14,25 +14,45 @@ import (
 
 // Credentials are what a call arrives with.
 type Credentials struct {
-	Authorization string     // the header; empty: none
-	Certificate   certs.Peer // verified by TLS; zero: none
-	Forwarded     bool       // the call claims that a node makes it for a client
-	Peer          string     // its address, for the audit log
+	Authorization string         // the header; empty: none
+	Password      *PasswordProof // of an earlier login on the connection; nil: none
+	Certificate   certs.Peer     // verified by TLS; zero: none
+	Forwarded     bool           // the call claims that a node makes it for a client
+	Peer          string         // its address, for the audit log
 }
 
 // Token is a stored token.
 type Token struct {
 	api.Token
-	Hash string // of the secret; empty for a client certificate
+	Hash     string          // of the secret; empty if there is none
+	Verifier secret.Verifier // of the user's password
+	DecoyKey string          // makes the salts of unknown users
 }
 
 func (t Token) key() string {
-	if t.Hash == "" {
-		return certificateKey(t.Name)
+	switch {
+	case t.Hash != "":
+		return secretKey(t.Hash)
+	case t.User != "":
+		return userKey(t.User)
+	case t.Certificate != "":
+		return subjectKey(t.Certificate)
 	}
-	return secretKey(t.Hash)
+	return certificateKey(t.Name)
 }
 
+func (t Token) kind() string {
+	switch {
+	case t.User != "":
+		return byPassword
+	case t.ClientCertificate:
+		return byCertificate
+	}
+	return byToken
+}
+
+func subjectKey(name string) string     { return "subject " + name }
+func userKey(name string) string        { return "user " + name }
 func certificateKey(name string) string { return "certificate " + name }
 func secretKey(hash string) string      { return "secret " + hash }
 
@@ -42,29 +62,36 @@ const (
 	byRoot        = "root"
 	byToken       = "token"
 	byCertificate = "certificate"
+	byPassword    = "password"
 	byNode        = "node"
 )
 
 // identity is a caller. All calls with the same token share one.
 type identity struct {
-	kind, name       string
-	grants           grants
-	created, expires time.Time
-	quota            *byteQuota // nil: no limit
+	kind, name string
+	created    time.Time
+	verifier   secret.Verifier // a new password makes a new identity
+	revoked    bool            // guarded by Authorizer.mu
 
-	ended atomic.Pointer[error] // why it is not valid now; nil: it is
+	access atomic.Pointer[access]
+	ended  atomic.Pointer[error] // why it is not valid now; nil: it is
 }
 
 var (
-	anonymous = &identity{kind: byNothing, name: "anonymous", grants: everything}
-	unknown   = &identity{kind: byNothing, name: "unknown"}
+	anonymous = newIdentity(byNothing, "anonymous", access{grants: everything})
+	unknown   = newIdentity(byNothing, "unknown", access{})
 )
 
-func (id *identity) stored() bool { return id.kind == byToken || id.kind == byCertificate }
+func (id *identity) stored() bool {
+	return id.kind == byToken || id.kind == byCertificate || id.kind == byPassword
+}
 
 func (id *identity) String() string {
-	if id.kind == byRoot {
+	switch id.kind {
+	case byRoot:
 		return "the root token"
+	case byPassword:
+		return fmt.Sprintf("token %q", id.name)
 	}
 	return fmt.Sprintf("%s %q", id.kind, id.name)
 }
@@ -93,18 +120,24 @@ var (
 
 // check returns why an identity is not valid now. It takes no lock.
 func (a *Authorizer) check(id *identity, now time.Time, grace time.Duration) error {
+	expires := id.expires()
 	switch ended := id.ended.Load(); {
 	case ended != nil:
 		return *ended
-	case !id.expires.IsZero() && !now.Before(id.expires.Add(grace)):
-		return fmt.Errorf("%w: %s expired at %s", api.ErrUnauthenticated, id, id.expires.UTC().Format(time.RFC3339))
-	case id.stored() && int64(now.Sub(a.started)) >= a.trustedUntil.Load():
+	case !expires.IsZero() && !now.Before(expires.Add(grace)):
+		return fmt.Errorf("%w: %s expired at %s", api.ErrUnauthenticated, id, expires.UTC().Format(time.RFC3339))
+	case id.stored() && !a.trusted(now):
 		return errUnconfirmed
 	}
 	return nil
 }
 
-// authenticate finds the caller. A token takes precedence over a certificate. The identity
+// trusted reports whether the stored tokens were confirmed recently enough.
+func (a *Authorizer) trusted(now time.Time) bool {
+	return int64(now.Sub(a.started)) < a.trustedUntil.Load()
+}
+
+// authenticate finds the caller. A token or a password takes precedence over a certificate. The identity
 // is never nil.
 func (a *Authorizer) authenticate(ctx context.Context, c Credentials) (*identity, error) {
 	switch cert := c.Certificate; {
@@ -112,12 +145,13 @@ func (a *Authorizer) authenticate(ctx context.Context, c Credentials) (*identity
 		return anonymous, nil
 	case c.Authorization != "":
 		return a.bearer(ctx, c.Authorization)
+	case c.Password != nil:
+		return a.proven(ctx, c.Password)
 	case cert.Node:
 		// A node's key gives control of Raft anyway.
-		return &identity{kind: byNode, name: cert.Name, grants: everything}, nil
-	case cert.Name != "":
-		return a.find(ctx, certificateKey(cert.Name), fmt.Errorf(
-			"%w: the client certificate %.255q has no permissions; wpd token create NAME --client-cert gives it some", api.ErrUnauthenticated, cert.Name))
+		return newIdentity(byNode, cert.Name, access{grants: everything}), nil
+	case len(cert.Subjects()) > 0:
+		return a.certificate(ctx, cert)
 	case a.cfg.Mode == Optional:
 		return anonymous, nil
 	}
@@ -140,20 +174,26 @@ func (a *Authorizer) bearer(ctx context.Context, header string) (*identity, erro
 	case !strings.HasPrefix(token, secret.Prefix):
 		return unknown, errUnknownToken
 	}
-	return a.find(ctx, secretKey(hash), errUnknownToken)
+	return a.findBy(ctx, func() (*identity, error) {
+		if id := a.stored[secretKey(hash)]; id != nil {
+			return id, nil
+		}
+		return nil, errUnknownToken
+	})
 }
 
-// find looks up a stored token. Before it refuses, it asks the leader: the token may just have
-// been created or resumed at another node.
-func (a *Authorizer) find(ctx context.Context, key string, missing error) (*identity, error) {
+// findBy looks up a stored token with match, which runs under a.mu. Before it refuses, it asks the
+// leader: the token may just have been created or resumed at another node.
+func (a *Authorizer) findBy(ctx context.Context, match func() (*identity, error)) (*identity, error) {
 	look := func() (*identity, error) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		a.syncLocked()
-		if id := a.stored[key]; id != nil {
-			return id, a.check(id, time.Now(), 0)
+		id, err := match()
+		if err != nil {
+			return unknown, err
 		}
-		return unknown, missing
+		return id, a.check(id, time.Now(), 0)
 	}
 	id, err := look()
 	switch {
@@ -178,10 +218,19 @@ func (a *Authorizer) syncLocked() {
 	}
 	next := make(map[string]*identity, len(tokens))
 	for _, t := range tokens {
-		id := a.stored[t.key()]
-		if id == nil || !id.created.Equal(t.Created) {
-			id = a.newIdentity(t)
+		if t.DecoyKey != "" {
+			a.decoyKey = t.DecoyKey
 		}
+		// Revoked tokens may have the subject or the user of one other token.
+		if t.State == api.TokenRevoked && next[t.key()] != nil {
+			continue
+		}
+		id := a.stored[t.key()]
+		sameLogin := id != nil && id.name == t.Name && id.created.Equal(t.Created) && id.verifier == t.Verifier
+		if !sameLogin {
+			id = &identity{kind: t.kind(), name: t.Name, created: t.Created, verifier: t.Verifier}
+		}
+		id.revoked = t.State == api.TokenRevoked
 		switch t.State {
 		case api.TokenRevoked:
 			id.end("was revoked")
@@ -190,28 +239,17 @@ func (a *Authorizer) syncLocked() {
 		default:
 			id.ended.Store(nil)
 		}
+		a.updateAccess(id, t)
 		next[t.key()] = id
 	}
 	for key, id := range a.stored {
-		if next[key] != id {
+		switch now := next[key]; {
+		case now == id:
+		case now != nil && now.name == id.name && now.created.Equal(id.created):
+			id.end("has a new password")
+		default:
 			id.end("was revoked")
 		}
 	}
 	a.stored = next
-}
-
-func (a *Authorizer) newIdentity(t Token) *identity {
-	id := &identity{kind: byToken, name: t.Name, created: t.Created, expires: t.Expires, quota: newByteQuota(t.AppendBytesPerSec)}
-	if t.ClientCertificate {
-		id.kind = byCertificate
-	}
-	for _, s := range t.Allow {
-		g, err := ParseGrant(s)
-		if err != nil {
-			a.cfg.Logger.Warn("ignored a grant that this version does not know", "token", t.Name, "err", err)
-			continue
-		}
-		id.grants = append(id.grants, g)
-	}
-	return id
 }

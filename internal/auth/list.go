@@ -10,11 +10,11 @@ import (
 // List is api.Service.List for the logs that the caller may see. It asks only for those, so
 // other callers' logs cost nothing and never make a page look like the last one. limit is positive.
 func (c *Call) List(ctx context.Context, logs api.Service, prefix, after string, limit int) ([]api.LogInfo, error) {
-	if c == nil || c.who.grants.allowEverywhere(Any) {
+	if c == nil || c.who.grants().allowEverywhere(Any) {
 		return logs.List(ctx, prefix, after, limit)
 	}
 	var all []api.LogInfo
-	for _, scope := range c.who.grants.withPartitions().visible(prefix) {
+	for _, scope := range c.who.grants().withPartitions().visible(prefix) {
 		for len(all) < limit {
 			page, err := listScope(ctx, logs, scope, after, limit-len(all))
 			if err != nil {

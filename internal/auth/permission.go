@@ -14,7 +14,7 @@ type Permission uint16
 
 // The permissions. Admin on a log includes the others on that log. Admin on all logs also
 // covers the cluster, Metrics, Group and Transaction. The last two are about consumer groups and
-// transactional ids, not logs.
+// transactional ids, not logs. Describe shows the logs and the groups of a name, and allows nothing else.
 const (
 	Create Permission = 1 << iota
 	Append
@@ -25,12 +25,13 @@ const (
 	Metrics
 	Group
 	Transaction
+	Describe
 
 	// Any lets a caller see that a log exists, with its size and its settings.
-	Any = Create | Append | Read | Trim | Delete | Admin
+	Any = Create | Append | Read | Trim | Delete | Admin | Describe
 )
 
-var permissionNames = []string{"create", "append", "read", "trim", "delete", "admin", "metrics", "group", "transaction"}
+var permissionNames = []string{"create", "append", "read", "trim", "delete", "admin", "metrics", "group", "transaction", "describe"}
 
 func (p Permission) String() string {
 	var names []string

@@ -27,7 +27,7 @@ func (a *Authorizer) loadRoots() error {
 	next := make(map[string]*identity)
 	for _, h := range hashes {
 		if next[h] = a.roots[h]; next[h] == nil {
-			next[h] = &identity{kind: byRoot, name: "root", grants: everything}
+			next[h] = newIdentity(byRoot, "root", access{grants: everything})
 		}
 	}
 	for h, id := range a.roots {

@@ -126,6 +126,8 @@ var rules = map[string]rule{
 	"wpd.admin.v1.KeyService/AddClusterKey": onCluster(Admin),
 
 	"wpd.admin.v1.TokenService/CreateToken": onCluster(Admin),
+	"wpd.admin.v1.TokenService/CreateLogin": onCluster(Admin),
+	"wpd.admin.v1.TokenService/SetToken":    onCluster(Admin),
 	"wpd.admin.v1.TokenService/ListTokens":  onCluster(Admin),
 	"wpd.admin.v1.TokenService/RevokeToken": onCluster(Admin),
 	"wpd.admin.v1.TokenService/ResumeToken": onCluster(Admin),

@@ -28,7 +28,7 @@ func (c *Call) governingName(need Permission, id fragment.LogID, name string) st
 		return name
 	}
 	for _, user := range names {
-		if c.who.grants.allow(need, user) {
+		if c.who.grants().allow(need, user) {
 			return user
 		}
 	}

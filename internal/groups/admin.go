@@ -73,9 +73,9 @@ func atCoordinator[Q, A any](ctx context.Context, s *Service, log fragment.LogID
 	return a, err
 }
 
-// find checks the permission on a group, and returns the log of its shard.
-func (a *Admin) find(ctx context.Context, name string) (fragment.LogID, error) {
-	if err := cmp.Or(CheckName(name), auth.From(ctx).AllowGroup(name)); err != nil {
+// find checks the permission on a group with allow, and returns the log of its shard.
+func (a *Admin) find(ctx context.Context, name string, allow func(group string) error) (fragment.LogID, error) {
+	if err := cmp.Or(CheckName(name), allow(name)); err != nil {
 		return 0, err
 	}
 	if a.s.shards.Log(ShardOf(name)) == 0 {
@@ -197,7 +197,7 @@ func (a *Admin) GetGroup(ctx context.Context, r *logv1.GetGroupRequest) (*logv1.
 }
 
 func (a *Admin) get(ctx context.Context, name string, withHistory bool) (*logv1.Group, error) {
-	log, err := a.find(ctx, name)
+	log, err := a.find(ctx, name, auth.From(ctx).AllowDescribeGroup)
 	if err != nil {
 		return nil, err
 	}
@@ -224,7 +224,7 @@ func (a *Admin) DeleteGroup(ctx context.Context, r *logv1.DeleteGroupRequest) (*
 	if !rpc.Forwarded(ctx) {
 		auth.From(ctx).Audit("group", r.GetName())
 	}
-	log, err := a.find(ctx, r.GetName())
+	log, err := a.find(ctx, r.GetName(), auth.From(ctx).AllowGroup)
 	if err != nil {
 		return nil, err
 	}

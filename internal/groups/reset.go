@@ -34,7 +34,7 @@ func (a *Admin) ResetGroup(ctx context.Context, r *logv1.ResetGroupRequest) (*lo
 	if !rpc.Forwarded(ctx) {
 		r.Token = caller.Creator()
 	}
-	log, err := a.find(ctx, r.GetName())
+	log, err := a.find(ctx, r.GetName(), caller.AllowGroup)
 	if err != nil && !errors.Is(err, api.ErrNotFound) {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -18,15 +19,12 @@ func sendable(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 // CreateToken implements api.Tokens.
 func (s *Service) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
+	if c.Certificate != "" || c.User != "" || c.Password != "" {
+		return api.Token{}, fmt.Errorf("%w: a token with a subject or a user needs CreateLogin", api.ErrInvalid)
+	}
 	r := &adminv1.CreateTokenRequest{
-		Name: sendable(name), SecretHash: secretHash, ClientCertificate: c.ClientCertificate,
-		LifetimeMicros: c.Lifetime.Microseconds(), AppendBytesPerSec: c.AppendBytesPerSec, LogsMax: c.LogsMax,
-	}
-	if r.LifetimeMicros == 0 {
-		r.LifetimeMicros = int64(min(c.Lifetime, 1)) // 0 would mean for ever
-	}
-	for _, grant := range c.Allow {
-		r.Allow = append(r.Allow, sendable(grant))
+		Name: sendable(name), Allow: sendableGrants(c.Allow), SecretHash: secretHash, ClientCertificate: c.ClientCertificate,
+		LifetimeMicros: lifetimeMicros(c.Lifetime), AppendBytesPerSec: c.AppendBytesPerSec, LogsMax: c.LogsMax,
 	}
 	m, err := ask(ctx, s.pool, nonIdempotent, r, tokensOf, adminv1.TokenServiceClient.CreateToken)
 	if err != nil {
@@ -63,6 +61,7 @@ func tokenFrom(m *adminv1.Token) api.Token {
 	t := api.Token{
 		Name: m.GetName(), Allow: m.GetAllow(), ClientCertificate: m.GetClientCertificate(), State: api.TokenState(m.GetState()),
 		Created: time.UnixMicro(m.GetCreatedMicros()).UTC(), AppendBytesPerSec: m.GetAppendBytesPerSec(), LogsMax: m.GetLogsMax(), Logs: m.GetLogs(),
+		Certificate: m.GetCertificate(), User: m.GetUser(), Version: m.GetVersion(),
 	}
 	if us := m.GetExpiresMicros(); us != 0 {
 		t.Expires = time.UnixMicro(us).UTC()

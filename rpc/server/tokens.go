@@ -2,8 +2,6 @@ package server
 
 import (
 	"context"
-	"math"
-	"time"
 
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -16,10 +14,9 @@ type tokenService struct {
 }
 
 func (s *tokenService) CreateToken(ctx context.Context, r *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {
-	const microsMax = math.MaxInt64 / 1000
 	t, err := s.tokens.CreateToken(ctx, r.GetName(), r.GetSecretHash(), api.TokenConfig{
 		Allow: r.GetAllow(), ClientCertificate: r.GetClientCertificate(), AppendBytesPerSec: r.GetAppendBytesPerSec(), LogsMax: r.GetLogsMax(),
-		Lifetime: time.Duration(min(max(r.GetLifetimeMicros(), -microsMax), microsMax)) * time.Microsecond,
+		Lifetime: lifetimeFrom(r.GetLifetimeMicros()),
 	})
 	return &adminv1.CreateTokenResponse{Token: tokenTo(t)}, err
 }
@@ -45,6 +42,7 @@ func tokenTo(t api.Token) *adminv1.Token {
 	m := &adminv1.Token{
 		Name: t.Name, Allow: t.Allow, ClientCertificate: t.ClientCertificate, State: string(t.State),
 		CreatedMicros: t.Created.UnixMicro(), AppendBytesPerSec: t.AppendBytesPerSec, LogsMax: t.LogsMax, Logs: t.Logs,
+		Certificate: t.Certificate, User: t.User, Version: t.Version,
 	}
 	if !t.Expires.IsZero() {
 		m.ExpiresMicros = t.Expires.UnixMicro()

@@ -30,6 +30,12 @@ type TokenConfig struct {
 	// ClientCertificate gives the permissions to client certificates whose common name is
 	// the token's name. Such a token has no secret.
 	ClientCertificate bool
+	// Certificate gives the permissions to client certificates that have exactly this common
+	// name, DNS name or URI. Such a token has no secret. It needs feature level 6.
+	Certificate string
+	// User and Password give the permissions to Kafka clients that log in with them, by SCRAM or
+	// PLAIN. Such a token has no secret. They need feature level 6.
+	User, Password string
 	// AppendBytesPerSec limits the stored bytes that each node takes from the token. Appends
 	// over it wait. 0 means no limit.
 	AppendBytesPerSec uint64
@@ -49,7 +55,7 @@ const (
 	TokenRevoked   TokenState = "revoked"
 )
 
-// Token describes a token. It has neither the secret nor its hash.
+// Token describes a token. It has nothing of its secret or password.
 type Token struct {
 	Name              string
 	Allow             []string
@@ -60,4 +66,7 @@ type Token struct {
 	AppendBytesPerSec uint64
 	LogsMax           uint64
 	Logs              uint64 // how many logs count against LogsMax
+	Certificate       string // if it is set, so is ClientCertificate
+	User              string
+	Version           uint64 // grows with each change; 0 from a server that cannot change tokens
 }

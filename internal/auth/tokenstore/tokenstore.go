@@ -30,7 +30,7 @@ const (
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@:/-]{0,254}$`)
 
-// Store implements api.Tokens and auth.Metadata.
+// Store implements api.Tokens, api.Logins and auth.Metadata.
 type Store struct {
 	member *cluster.Member
 	seen   []*fsm.Token // by Tokens
@@ -48,7 +48,7 @@ func (s *Store) Tokens() (all []auth.Token, changed bool) {
 	}
 	s.seen = now
 	for _, t := range now {
-		all = append(all, auth.Token{Token: tokenOf(t), Hash: t.Hash})
+		all = append(all, auth.Token{Token: tokenOf(t), Hash: t.Hash, Verifier: secret.Verifier(t.Verifier), DecoyKey: t.DecoyKey})
 	}
 	return all, true
 }
@@ -92,52 +92,67 @@ func (s *Store) Confirmed() time.Time { return s.member.Following().Confirmed }
 
 // CreateToken implements api.Tokens.
 func (s *Store) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
-	if err := checkName(name); err != nil {
-		return api.Token{}, err
-	}
 	switch {
-	case name == "root":
-		return api.Token{}, fmt.Errorf("%w: the name root is kept for the root token", api.ErrInvalid)
-	case len(c.Allow) == 0:
-		return api.Token{}, fmt.Errorf("%w: a token needs at least one grant, for example read,append:orders/*", api.ErrInvalid)
-	case len(c.Allow) > grantsMax:
-		return api.Token{}, &api.LimitError{What: "grants of a token", Limit: grantsMax, Value: uint64(len(c.Allow))}
-	case c.Lifetime < 0:
-		return api.Token{}, fmt.Errorf("%w: the lifetime %v is negative; 0 means for ever", api.ErrInvalid, c.Lifetime)
+	case c.Certificate != "" || c.User != "" || c.Password != "":
+		return api.Token{}, fmt.Errorf("%w: a token with a subject or a user needs CreateLogin", api.ErrInvalid)
 	case c.ClientCertificate && len(secretHash) != 0, !c.ClientCertificate && len(secretHash) != sha256.Size:
 		return api.Token{}, fmt.Errorf("%w: a token has either the SHA-256 of a secret or a client certificate", api.ErrInvalid)
 	}
-	allow := make([]string, len(c.Allow))
-	for i, text := range c.Allow {
-		g, err := auth.ParseGrant(text)
-		if err != nil {
+	return s.create(ctx, fsm.Token{Name: name, Hash: string(secretHash)}, c)
+}
+
+// create stores a token that has its name and its credential, with the grants and limits of c.
+func (s *Store) create(ctx context.Context, t fsm.Token, c api.TokenConfig) (api.Token, error) {
+	if err := checkName(t.Name); err != nil {
+		return api.Token{}, err
+	}
+	switch {
+	case t.Name == "root":
+		return api.Token{}, fmt.Errorf("%w: the name root is kept for the root token", api.ErrInvalid)
+	case len(c.Allow) == 0:
+		return api.Token{}, fmt.Errorf("%w: a token needs at least one grant, for example read,append:orders/*", api.ErrInvalid)
+	case c.Lifetime < 0:
+		return api.Token{}, fmt.Errorf("%w: the lifetime %v is negative; 0 means for ever", api.ErrInvalid, c.Lifetime)
+	}
+	grants, err := parseGrants(c.Allow)
+	if err != nil {
+		return api.Token{}, err
+	}
+	if level := levelOf(grants); level != 0 {
+		if err := s.require(ctx, level); err != nil {
 			return api.Token{}, err
-		}
-		if g.AboutTransactions() {
-			if err := s.require(ctx, fsm.LevelTransactions); err != nil {
-				return api.Token{}, err
-			}
-		}
-		if allow[i] = g.String(); g.AboutGroups() {
-			if err := s.require(ctx, fsm.LevelGroups); err != nil {
-				return api.Token{}, err
-			}
 		}
 	}
 	now := time.Now()
-	t := fsm.Token{
-		Name: name, Hash: string(secretHash), Allow: strings.Join(allow, " "), Created: fragment.Micros(now.UnixMicro()),
-		AppendBytesPerSec: c.AppendBytesPerSec, LogsMax: c.LogsMax,
-	}
-	if c.Lifetime > 0 {
-		t.Expires = fragment.Micros(now.Add(c.Lifetime).UnixMicro())
-	}
-	if err := s.propose(ctx, name, fsm.NewCreateToken(t)); err != nil {
+	t.Allow = joinGrants(grants)
+	t.Created = fragment.Micros(now.UnixMicro())
+	t.Expires = expiryOf(now, c.Lifetime)
+	t.AppendBytesPerSec = c.AppendBytesPerSec
+	t.LogsMax = c.LogsMax
+	if err := s.propose(ctx, t.Name, fsm.NewCreateToken(t)); err != nil {
 		return api.Token{}, err
 	}
-	token := tokenOf(&t)
-	s.member.View(func(st *fsm.State) { token.Logs = st.LogsCreatedBy(name) })
-	return token, nil
+	// A token that takes the name of a revoked one continues its versions.
+	if stored, ok := s.find(t.Name); ok && stored.Created == t.Created {
+		t = stored
+	}
+	return s.describe(&t), nil
+}
+
+// levelOf returns the feature level at which all nodes know the grants; 0: that of tokens.
+func levelOf(grants []auth.Grant) (level uint64) {
+	for _, g := range grants {
+		if g.AboutGroups() {
+			level = max(level, fsm.LevelGroups)
+		}
+		if g.AboutTransactions() {
+			level = max(level, fsm.LevelTransactions)
+		}
+		if g.AboutDescribing() {
+			level = max(level, fsm.LevelLogins)
+		}
+	}
+	return level
 }
 
 // ListTokens implements api.Tokens.
@@ -242,8 +257,9 @@ func (existsError) Unwrap() error { return api.ErrExists }
 
 func tokenOf(t *fsm.Token) api.Token {
 	token := api.Token{
-		Name: t.Name, Allow: strings.Fields(t.Allow), ClientCertificate: t.Hash == "", State: api.TokenState(t.State.String()),
+		Name: t.Name, Allow: strings.Fields(t.Allow), ClientCertificate: t.Hash == "" && t.User == "", State: api.TokenState(t.State.String()),
 		Created: time.UnixMicro(int64(t.Created)).UTC(), AppendBytesPerSec: t.AppendBytesPerSec, LogsMax: t.LogsMax,
+		Certificate: t.Subject, User: t.User, Version: versionOf(t),
 	}
 	if t.Expires != 0 {
 		token.Expires = time.UnixMicro(int64(t.Expires)).UTC()

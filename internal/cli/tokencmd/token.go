@@ -2,6 +2,7 @@
 package tokencmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +27,8 @@ func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "token",
 		Aliases: []string{"tokens"},
-		Short:   "Create, list and revoke tokens",
-		Long: `Create, list and revoke tokens. A server with TLS needs a token or a mapped client
+		Short:   "Create, change, list and revoke tokens",
+		Long: `Create, change, list and revoke tokens. A server with TLS needs a token or a mapped client
 certificate for every call. These commands need the permission admin; the first token
 with it is the one in the server's --root-token-file.`,
 		Example: `  wpd token create shop --allow 'read,append:orders/*' --expires 30d > shop.token
@@ -36,7 +37,7 @@ with it is the one in the server's --root-token-file.`,
 		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newTokenCreateCommand(), newTokenListCommand(), newTokenRevokeCommand(), newTokenResumeCommand())
+	cmd.AddCommand(newTokenCreateCommand(), newTokenSetCommand(), newTokenListCommand(), newTokenRevokeCommand(), newTokenResumeCommand())
 	for _, sub := range cmd.Commands() {
 		connect.AddFlags(sub)
 	}
@@ -54,10 +55,13 @@ type tokenJSON struct {
 	AppendBytesPerSec uint64         `json:"append_bytes_per_sec"` // 0: no limit
 	LogsMax           uint64         `json:"logs_max"`             // 0: no limit
 	Logs              uint64         `json:"logs"`
+	Certificate       string         `json:"certificate,omitempty"`
+	User              string         `json:"user,omitempty"`
+	Version           uint64         `json:"version,omitempty"` // an older server has none
 }
 
 func makeTokenJSON(t wpd.Token, secret string) tokenJSON {
-	return tokenJSON{t.Name, secret, t.Allow, t.ClientCertificate, t.State, t.Created, t.Expires, t.AppendBytesPerSec, t.LogsMax, t.Logs}
+	return tokenJSON{t.Name, secret, t.Allow, t.ClientCertificate, t.State, t.Created, t.Expires, t.AppendBytesPerSec, t.LogsMax, t.Logs, t.Certificate, t.User, t.Version}
 }
 
 func newTokenCreateCommand() *cobra.Command {
@@ -67,6 +71,8 @@ func newTokenCreateCommand() *cobra.Command {
 		Use:   "create NAME --allow GRANT...",
 		Short: "Create a token and print its secret",
 		Long: `Create a token, and print its secret alone on stdout. The secret cannot be shown again.
+With --certificate, --client-cert or --user, the token has no secret: it gives its permissions
+to client certificates, or to Kafka clients that log in with a password by SCRAM or PLAIN.
 
 A grant is PERMISSIONS:LOG, or PERMISSIONS:PREFIX* for all logs whose names begin so.
 What no grant allows is denied. The permissions are:
@@ -75,6 +81,7 @@ What no grant allows is denied. The permissions are:
   read      read entries
   trim      trim logs, and set and release holds
   delete    delete logs
+  describe  see logs, topics and consumer groups with their lag, but no entries
   admin     all of the above, and change settings; without a log, everything
   metrics   read metrics and status; takes no log
 
@@ -83,13 +90,18 @@ the place of a log.`,
 		Example: `  wpd token create shop --allow 'read,append:orders/*' --allow read:prices --expires 30d
   wpd token create tenant --allow 'admin:tenant/*' --max-logs 100 --append-rate 10MiB
   wpd token create prometheus --allow metrics
-  wpd token create billing --client-cert --allow 'read:orders/*'`,
+  wpd token create monitor --allow 'describe:*'
+  wpd token create orders --certificate 'Order Service' --allow 'append:orders/*'
+  wpd token create billing --user billing --password-file billing.txt --allow read:clicks`,
 		Args: cobra.ExactArgs(1),
 	}
 	f := cmd.Flags()
 	f.StringArrayVar(&config.Allow, "allow", nil, "a `grant`, such as 'read,append:orders/*'; repeat the flag for more")
 	expires := f.String("expires", "", "how long the token is valid, such as 12h or 30d, or until when, such as 2030-01-31 (default: for ever)")
 	f.BoolVar(&config.ClientCertificate, "client-cert", false, "make no secret; give the permissions to client certificates named NAME")
+	f.StringVar(&config.Certificate, "certificate", "", "make no secret; give the permissions to client certificates with exactly this `subject` as common name, DNS name or URI")
+	f.StringVar(&config.User, "user", "", "make no secret; give the permissions to the Kafka user of this `name`, and ask for its password")
+	passwordFile := f.String("password-file", "", "read the user's password from this `file`; - is stdin. The user is NAME unless --user is given")
 	f.Var(&appendRate, "append-rate", "bytes per second that each node takes from the token (0: no limit)")
 	f.Uint64Var(&config.LogsMax, "max-logs", 0, "how many logs created by the token may exist (0: no limit)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -106,12 +118,11 @@ the place of a log.`,
 			return exit.UsageError(cmd, err)
 		}
 		cmdline.SayZone(cmd, "expires")
-		for i, grant := range config.Allow {
-			permissions, _, _ := strings.Cut(grant, ":") // the names of logs keep their case
-			config.Allow[i] = strings.ToLower(permissions) + grant[len(permissions):]
-			if _, err := auth.ParseGrant(config.Allow[i]); err != nil {
-				return exit.UsageError(cmd, err)
-			}
+		if err := checkGrants(config.Allow); err != nil {
+			return exit.UsageError(cmd, err)
+		}
+		if err := resolveLogin(cmd, args[0], *passwordFile, &config); err != nil {
+			return err
 		}
 		config.AppendBytesPerSec = uint64(appendRate)
 		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error {
@@ -122,6 +133,9 @@ the place of a log.`,
 			if err == nil {
 				err = printNewToken(cmd, t, secret)
 			}
+			if errors.Is(err, wpd.ErrUncertain) && config.Certificate+config.User != "" {
+				return exit.Advise(err, "wpd token list shows whether the token was created")
+			}
 			if errors.Is(err, wpd.ErrUncertain) || err != nil && t.Name != "" {
 				return exit.Advise(err, "the secret is lost: wpd token revoke "+args[0]+", then create it again")
 			}
@@ -131,8 +145,41 @@ the place of a log.`,
 	return cmd
 }
 
+// checkGrants also puts the permissions into lower case.
+func checkGrants(grants []string) error {
+	for i, grant := range grants {
+		permissions, _, _ := strings.Cut(grant, ":") // the names of logs keep their case
+		grants[i] = strings.ToLower(permissions) + grant[len(permissions):]
+		if _, err := auth.ParseGrant(grants[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resolveLogin checks the flags that take the place of a secret, and reads the password.
+func resolveLogin(cmd *cobra.Command, name, passwordFile string, config *wpd.TokenConfig) (err error) {
+	f := cmd.Flags()
+	hasUser, hasSubject := f.Changed("user") || f.Changed("password-file"), f.Changed("certificate")
+	switch {
+	case hasUser && hasSubject, config.ClientCertificate && (hasUser || hasSubject):
+		return exit.Usagef(cmd, "give only one of --certificate, --client-cert and a user with a password")
+	case hasSubject && config.Certificate == "":
+		return exit.Usagef(cmd, "--certificate is empty; want a common name, a DNS name or a URI")
+	case f.Changed("user") && config.User == "":
+		return exit.Usagef(cmd, "--user is empty; want the name with which the Kafka client logs in")
+	case hasUser:
+		config.User = cmp.Or(config.User, name)
+		config.Password, err = readPassword(cmd, passwordFile)
+	}
+	return err
+}
+
 // parseExpires returns the lifetime that --expires asks for. A date alone is the start of that day.
 func parseExpires(s string, now time.Time) (time.Duration, error) {
+	if s == "never" {
+		return 0, nil
+	}
 	d, err := cmdline.ParseDuration(s)
 	if err != nil {
 		t, err := cmdline.ParseTime(s, now)
@@ -143,10 +190,10 @@ func parseExpires(s string, now time.Time) (time.Duration, error) {
 			return 0, fmt.Errorf("--expires is %q; %w", s, err)
 		}
 		if d = t.Sub(now); d == math.MaxInt64 {
-			return 0, fmt.Errorf("--expires %s is more than 292 years away; leave it out for a token that never expires", s)
+			return 0, fmt.Errorf("--expires %s is more than 292 years away; for a token that never expires, give never, or leave it out when you create one", s)
 		}
 	} else if d == 0 {
-		return 0, errors.New("--expires is 0; leave it out for a token that never expires")
+		return 0, errors.New("--expires is 0; for a token that never expires, give never, or leave it out when you create one")
 	}
 	if d <= 0 {
 		return 0, fmt.Errorf("--expires %s lies in the past", s)
@@ -157,7 +204,11 @@ func parseExpires(s string, now time.Time) (time.Duration, error) {
 func printNewToken(cmd *cobra.Command, t wpd.Token, secret string) error {
 	return output.Result(cmd, makeTokenJSON(t, secret), func(w io.Writer, _ output.Ink) error {
 		if t.ClientCertificate {
-			_, err := fmt.Fprintf(cmd.ErrOrStderr(), "client certificates named %s may now %s\n", t.Name, strings.Join(t.Allow, " "))
+			_, err := fmt.Fprintf(cmd.ErrOrStderr(), "client certificates named %s may now %s\n", cmp.Or(t.Certificate, t.Name), strings.Join(t.Allow, " "))
+			return err
+		}
+		if t.User != "" {
+			_, err := fmt.Fprintf(cmd.ErrOrStderr(), "Kafka user %q may now %s\n", t.User, strings.Join(t.Allow, " "))
 			return err
 		}
 		if _, err := fmt.Fprintln(w, secret); err != nil {
@@ -205,7 +256,12 @@ func newTokenListCommand() *cobra.Command {
 
 func tokenRow(t wpd.Token) []string {
 	kind, expires, logs, rate := "secret", "never", output.Count(t.Logs), "-"
-	if t.ClientCertificate {
+	switch {
+	case t.User != "":
+		kind = fmt.Sprintf("user %q", t.User)
+	case t.Certificate != "":
+		kind = fmt.Sprintf("certificate %q", t.Certificate)
+	case t.ClientCertificate:
 		kind = "certificate"
 	}
 	if !t.Expires.IsZero() {

@@ -10,7 +10,7 @@ import (
 const (
 	noACLs   = "wpd has no authorizer for ACLs: tokens carry the permissions; see wpd token create"
 	noQuotas = "wpd has no quotas for users or client ids: tokens carry the quotas; see wpd token create"
-	noSCRAM  = "wpd has no SCRAM: log in with PLAIN or OAUTHBEARER, and a token from wpd token create"
+	noSCRAM  = "wpd's SCRAM users are tokens: manage them with wpd token create --user, wpd token set and wpd token list"
 )
 
 // absentAPIs lists the calls of features that wpd lacks. They are answered as by a broker on which

@@ -16,6 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/auth/scram"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -63,7 +64,8 @@ type conn struct {
 	// The reader and the SASL handlers take turns with these.
 	cred      auth.Credentials
 	mechanism string
-	bareToken bool // the next frame is a SASL message without a header
+	scram     *scram.Exchange // nil: none is in progress
+	bareToken bool            // the next frame is a SASL message without a header
 	unwatch   func()
 	expires   time.Time // of the login; zero: never
 

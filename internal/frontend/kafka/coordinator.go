@@ -63,7 +63,7 @@ func (h *coordinatorHandler) findCoordinator(ctx context.Context, r *request, re
 // groupCoordinator answers FindCoordinator for one group.
 func (h *coordinatorHandler) groupCoordinator(ctx context.Context, r *request, group string) kmsg.FindCoordinatorResponseCoordinator {
 	var log fragment.LogID
-	err := r.call.AllowGroup(group)
+	err := r.call.AllowDescribeGroup(group)
 	if err == nil {
 		log, err = h.groups.Locate(ctx, group)
 	}

@@ -92,6 +92,7 @@ func (h *fetchHandler) fetch(ctx context.Context, r *request, req *kmsg.FetchReq
 		r.frame.Release()
 		r.decoded.Release()
 	}
+	tokenChanged := r.call.Changed()
 	wait := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	if r.decoded.Charged() || req.MinBytes > smallBytes {
 		wait = min(wait, largeFetchWaitMax)
@@ -127,6 +128,8 @@ func (h *fetchHandler) fetch(ctx context.Context, r *request, req *kmsg.FetchReq
 		case <-changed:
 			session.quiet = false
 		case <-timeout.C:
+			waiting = false
+		case <-tokenChanged: // the next request checks the permissions again
 			waiting = false
 		case <-ctx.Done():
 			waiting = false

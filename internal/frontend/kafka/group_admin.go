@@ -46,13 +46,18 @@ func eachGroup[In, Out any](ctx context.Context, asked []In, name func(In) strin
 
 func itself(name string) string { return name }
 
-// groupOperations is what the permission on a group allows.
-const groupOperations = 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDelete
+// groupOperations returns what a caller who sees a group may do with it.
+func groupOperations(call *auth.Call, group string) int32 {
+	if call.UsesGroup(group) {
+		return 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDelete
+	}
+	return 1 << kmsg.ACLOperationDescribe
+}
 
 // describeGroup returns api.ErrNotFound also for a group of the other protocol. Clients try the
 // calls of both protocols, so that error is neither counted nor logged.
 func (h *groupHandler) describeGroup(ctx context.Context, r *request, name string, incremental bool) (d groups.Description, err error) {
-	if err = r.call.AllowGroup(name); err == nil {
+	if err = r.call.AllowDescribeGroup(name); err == nil {
 		d, err = h.groups.Describe(ctx, name)
 	}
 	if err == nil && d.Incremental != incremental {
@@ -100,7 +105,7 @@ func (h *groupHandler) describeGroups(ctx context.Context, r *request, req *kmsg
 			out.Members = append(out.Members, member)
 		}
 		if req.IncludeAuthorizedOperations {
-			out.AuthorizedOperations = groupOperations
+			out.AuthorizedOperations = groupOperations(r.call, name)
 		}
 		return out
 	})

@@ -87,7 +87,7 @@ func (h *groupHandler) consumerGroupDescribe(ctx context.Context, r *request, re
 		out.AssignmentEpoch = d.Number
 		out.AssignorName = cmp.Or(d.Protocol, assignor.Default)
 		if req.IncludeAuthorizedOperations {
-			out.AuthorizedOperations = groupOperations
+			out.AuthorizedOperations = groupOperations(r.call, name)
 		}
 		return out
 	})

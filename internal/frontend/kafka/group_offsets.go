@@ -139,11 +139,11 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, r *request, asked kmsg.
 	var all []groups.Committed
 	var unstable groups.Unstable
 	out := kmsg.OffsetFetchResponseGroup{Group: asked.Group}
-	err := r.inGroup(ctx, asked.Group, func(ctx context.Context) (err error) {
+	err := r.call.AllowDescribeGroup(asked.Group)
+	if err == nil {
 		all, unstable, err = h.stableOffsets(ctx, groups.Identity{Group: asked.Group, Member: orEmpty(asked.MemberID), Generation: asked.MemberEpoch})
-		return err
-	})
-	out.ErrorCode = r.code(err)
+	}
+	out.ErrorCode = r.groupCode(err)
 	if out.ErrorCode != 0 && version >= 2 { // before that, only partitions have codes
 		return out
 	}

@@ -103,6 +103,11 @@ func (r *request) inGroup(ctx context.Context, group string, f func(context.Cont
 	return r.ofGroupError(err)
 }
 
+// waitInGroup calls f, which may wait for minutes, and cancels it when the caller may no longer use the group.
+func (r *request) waitInGroup(ctx context.Context, group string, f func(context.Context) error) error {
+	return r.call.While(ctx, func() error { return r.call.AllowGroup(group) }, f)
+}
+
 func orEmpty(s *string) string { return *cmp.Or(s, new("")) }
 
 func orNull(s string) *string {
@@ -132,10 +137,10 @@ func (h *groupHandler) joinGroup(ctx context.Context, r *request, req *kmsg.Join
 	version := req.Version
 	beginWait(r, req)
 	var joined groups.Joined
-	err := r.call.AllowGroup(join.Group)
-	if err == nil {
+	err := r.waitInGroup(ctx, join.Group, func(ctx context.Context) (err error) {
 		joined, err = h.groups.Join(ctx, join)
-	}
+		return err
+	})
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.ErrorCode = r.groupCode(err)
 	resp.MemberID = cmp.Or(joined.ID, join.Member.ID)
@@ -165,10 +170,10 @@ func (h *groupHandler) syncGroup(ctx context.Context, r *request, req *kmsg.Sync
 	}
 	beginWait(r, req)
 	var synced groups.Synced
-	err := r.call.AllowGroup(sync.Group)
-	if err == nil {
+	err := r.waitInGroup(ctx, sync.Group, func(ctx context.Context) (err error) {
 		synced, err = h.groups.Sync(ctx, sync)
-	}
+		return err
+	})
 	return &kmsg.SyncGroupResponse{
 		ErrorCode: r.groupCode(err), ProtocolType: orNull(synced.ProtocolType), Protocol: orNull(synced.Protocol), MemberAssignment: synced.Assignment,
 	}, nil

@@ -13,16 +13,22 @@ import (
 
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/auth/scram"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// SCRAM is missing because it needs a salted secret, and only a token's SHA-256 is stored.
 const (
 	plain       = "PLAIN"
 	oauthBearer = "OAUTHBEARER"
 )
 
-var mechanisms = []string{plain, oauthBearer}
+// mechanisms has SCRAM only if the node checks credentials: in SCRAM, the server too must know the password.
+func (s *Server) mechanisms() []string {
+	if s.cfg.Auth.ChecksCredentials() {
+		return []string{plain, oauthBearer, scram.SHA256, scram.SHA512}
+	}
+	return []string{plain, oauthBearer}
+}
 
 // loginAction is the rule of a connection, as opposed to its requests.
 const loginAction = "kafka/Connect"
@@ -76,12 +82,13 @@ func (c *conn) login(ctx context.Context) error {
 
 func saslHandshake(_ context.Context, r *request, req *kmsg.SASLHandshakeRequest) (*kmsg.SASLHandshakeResponse, error) {
 	resp := kmsg.NewPtrSASLHandshakeResponse()
-	resp.SupportedMechanisms = mechanisms
-	if !slices.Contains(mechanisms, req.Mechanism) {
+	resp.SupportedMechanisms = r.conn.server.mechanisms()
+	if !slices.Contains(resp.SupportedMechanisms, req.Mechanism) {
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 		return resp, nil
 	}
 	r.conn.mechanism, r.conn.bareToken = req.Mechanism, req.Version == 0
+	r.conn.scram = nil
 	return resp, nil
 }
 
@@ -92,12 +99,17 @@ func saslAuthenticate(ctx context.Context, r *request, req *kmsg.SASLAuthenticat
 		resp.ErrorCode, resp.ErrorMessage = kerr.IllegalSaslState.Code, new(err.Error())
 		return resp, lastWords{err}
 	}
-	err := r.conn.authenticate(ctx, string(req.SASLAuthBytes))
+	answer, err := r.conn.saslStep(ctx, string(req.SASLAuthBytes))
+	resp.SASLAuthBytes = []byte(answer)
+	if errors.As(err, new(*auth.ThrottledError)) { // the password may be right, so the client must not give up
+		resp.ErrorCode, resp.ErrorMessage = kerr.ThrottlingQuotaExceeded.Code, new(err.Error())
+		return resp, lastWords{err}
+	}
 	if errors.Is(err, api.ErrNotAllowed) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, new(err.Error())
 		return resp, lastWords{err}
 	}
-	if at := r.conn.expires; !at.IsZero() {
+	if at := r.conn.expires; !at.IsZero() && r.conn.mechanism == "" {
 		resp.SessionLifetimeMillis = max(min(time.Until(at), lifetimeMax).Milliseconds(), 1) // 0 would mean for ever
 	}
 	// A client gives up after a refusal. If the node cannot tell, it only closes the connection.
@@ -118,10 +130,11 @@ func (c *conn) readBareToken(x *exchange, size int, deadline time.Time) error {
 	if err := c.fill(message, deadline); err != nil {
 		return err
 	}
-	if err := c.authenticate(c.waiting, string(message)); err != nil {
+	answer, err := c.saslStep(c.waiting, string(message))
+	if err != nil {
 		return err
 	}
-	return c.write(make([]byte, 4), false)
+	return c.write(append(make([]byte, 4), answer...), false)
 }
 
 func (c *conn) authenticate(ctx context.Context, message string) error {
@@ -131,7 +144,7 @@ func (c *conn) authenticate(ctx context.Context, message string) error {
 		c.server.cfg.Auth.Denied(loginAction, c.peer, err)
 		return err
 	}
-	c.cred.Authorization = "Bearer " + token
+	c.cred.Authorization, c.cred.Password = "Bearer "+token, nil
 	return c.login(ctx)
 }
 

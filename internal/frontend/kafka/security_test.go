@@ -41,7 +41,7 @@ func TestLogin(t *testing.T) {
 				requireClosed(t, anonymous)
 			}
 		}
-		require.ErrorIs(t, conn.Login("SCRAM-SHA-256", "x"), kerr.UnsupportedSaslMechanism)
+		require.ErrorIs(t, conn.Login("GSSAPI", "x"), kerr.UnsupportedSaslMechanism)
 		require.NoError(t, conn.Login("OAUTHBEARER", "n,,\x01auth=Bearer "+root+"\x01\x01"))
 		require.Equal(t, []string{"t"}, topicNames(conn))
 		for mechanism, message := range map[string]string{"PLAIN": "\x00root\x00wrong", "OAUTHBEARER": "n,,\x01\x01"} {

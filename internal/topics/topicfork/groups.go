@@ -37,7 +37,7 @@ func (c *call) checkGroups(ctx context.Context, fork string, r *logv1.ForkTopicR
 		if slices.ContainsFunc(r.GetGroups()[:i], func(other *logv1.GroupCopy) bool { return other.GetTo() == g.GetTo() }) {
 			return fmt.Errorf("%w: group %q would get offsets twice", api.ErrInvalid, g.GetTo())
 		}
-		if err := cmp.Or(caller.Allow(auth.Read, r.GetName()), caller.AllowGroup(g.GetFrom())); err != nil {
+		if err := cmp.Or(caller.Allow(auth.Read, r.GetName()), caller.AllowGroup(g.GetFrom()), caller.AllowGroup(g.GetTo())); err != nil {
 			return err
 		}
 		switch to, has, err := c.offsetsOf(ctx, g.GetTo(), fork); {

@@ -41,6 +41,7 @@ func (s *Service) Server() *Server {
 
 // AppendAtomic implements logv1.TransactionServiceServer.
 func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest) (*logv1.AppendAtomicResponse, error) {
+	changed := auth.From(ctx).Changed()
 	r, err := v.authorizeAppend(ctx, q)
 	if err != nil {
 		return nil, err
@@ -55,6 +56,9 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 	if err := auth.From(ctx).Charge(ctx, size); err != nil {
 		return nil, err
 	}
+	if err := allowAgain(ctx, changed, r); err != nil {
+		return nil, err
+	}
 	if !v.appending.TryAcquire(int64(size)) {
 		return nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
 	}
@@ -67,6 +71,7 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomicStreamServer) error {
 	ctx := stream.Context()
 	caller := auth.From(ctx)
+	changed := caller.Changed()
 	first, err := stream.Recv()
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -92,7 +97,7 @@ func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomic
 		return err
 	}
 	defer release()
-	if err := caller.Valid(); err != nil {
+	if err := allowAgain(ctx, changed, authorized); err != nil {
 		return err
 	}
 	r := rpc.AtomicFrom(q)
@@ -104,6 +109,25 @@ func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomic
 		return err
 	}
 	return stream.SendAndClose(&logv1.AppendAtomicStreamResponse{Appended: rpc.AtomicAcksTo(acks)})
+}
+
+// allowAgain repeats the checks of authorizeAppend after a wait, if the caller's token has changed.
+func allowAgain(ctx context.Context, changed <-chan struct{}, r api.AtomicRequest) error {
+	caller := auth.From(ctx)
+	select {
+	case <-changed:
+	default:
+		return caller.Valid()
+	}
+	for _, p := range r.Parts {
+		if err := caller.AllowID(ctx, auth.Append, p.Log); err != nil {
+			return err
+		}
+	}
+	if strings.HasPrefix(r.ID, txn.AnonymousPrefix) {
+		return nil
+	}
+	return caller.AllowTransaction(r.ID)
 }
 
 // authorizeAppend checks the permissions on the id and the logs, and returns the request with the ids of the logs that it names.

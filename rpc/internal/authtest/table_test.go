@@ -190,6 +190,7 @@ func TestEveryRPC(t *testing.T) {
 			{w.token("delete", never, "delete:o*"), "valid|any|delete"},
 			{w.token("owner", never, "admin:orders/*"), "valid|any|create|append|read|trim|delete|admin on the log"},
 			{w.token("group", never, "group:orders/*"), "valid|group"},
+			{w.token("describe", never, "describe:orders/*"), "valid|any|describe"},
 			{w.token("transaction", never, "transaction:orders/*"), "valid|transaction"},
 			{w.token("admin", never, "admin"), ""},
 		}

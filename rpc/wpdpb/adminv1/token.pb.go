@@ -25,7 +25,7 @@ type Token struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Allow []string               `protobuf:"bytes,2,rep,name=allow,proto3" json:"allow,omitempty"`
-	// It stands for the client certificates of its name, and has no secret.
+	// It stands for the client certificates of its name, or of the field certificate, and has no secret.
 	ClientCertificate bool `protobuf:"varint,3,opt,name=client_certificate,json=clientCertificate,proto3" json:"client_certificate,omitempty"`
 	// active, expired, suspended or revoked.
 	State         string `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
@@ -35,7 +35,11 @@ type Token struct {
 	AppendBytesPerSec uint64 `protobuf:"varint,7,opt,name=append_bytes_per_sec,json=appendBytesPerSec,proto3" json:"append_bytes_per_sec,omitempty"`
 	LogsMax           uint64 `protobuf:"varint,8,opt,name=logs_max,json=logsMax,proto3" json:"logs_max,omitempty"`
 	// How many existing logs count against logs_max.
-	Logs          uint64 `protobuf:"varint,9,opt,name=logs,proto3" json:"logs,omitempty"`
+	Logs        uint64 `protobuf:"varint,9,opt,name=logs,proto3" json:"logs,omitempty"`
+	Certificate string `protobuf:"bytes,210,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	User        string `protobuf:"bytes,211,opt,name=user,proto3" json:"user,omitempty"`
+	// It grows with each change.
+	Version       uint64 `protobuf:"varint,212,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,6 +133,27 @@ func (x *Token) GetLogsMax() uint64 {
 func (x *Token) GetLogs() uint64 {
 	if x != nil {
 		return x.Logs
+	}
+	return 0
+}
+
+func (x *Token) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
+func (x *Token) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Token) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
 	}
 	return 0
 }
@@ -525,11 +550,323 @@ func (*ResumeTokenResponse) Descriptor() ([]byte, []int) {
 	return file_wpd_admin_v1_token_proto_rawDescGZIP(), []int{8}
 }
 
+// It has either a certificate, or a user and a verifier.
+type CreateLoginRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Allow []string               `protobuf:"bytes,2,rep,name=allow,proto3" json:"allow,omitempty"`
+	// A common name, DNS name or URI of client certificates. It is compared exactly.
+	Certificate string `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// The name with which Kafka clients log in.
+	User string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	// The password is not sent. Its verifier has 209 bytes: the byte 1, a random salt of 16 bytes,
+	// and the StoredKey and ServerKey of RFC 5802 with 4096 iterations and without SASLprep, first
+	// for SHA-256 and then for SHA-512.
+	Verifier []byte `protobuf:"bytes,5,opt,name=verifier,proto3" json:"verifier,omitempty"`
+	// These are as in CreateTokenRequest.
+	LifetimeMicros    int64  `protobuf:"varint,6,opt,name=lifetime_micros,json=lifetimeMicros,proto3" json:"lifetime_micros,omitempty"`
+	AppendBytesPerSec uint64 `protobuf:"varint,7,opt,name=append_bytes_per_sec,json=appendBytesPerSec,proto3" json:"append_bytes_per_sec,omitempty"`
+	LogsMax           uint64 `protobuf:"varint,8,opt,name=logs_max,json=logsMax,proto3" json:"logs_max,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *CreateLoginRequest) Reset() {
+	*x = CreateLoginRequest{}
+	mi := &file_wpd_admin_v1_token_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateLoginRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateLoginRequest) ProtoMessage() {}
+
+func (x *CreateLoginRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_token_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateLoginRequest.ProtoReflect.Descriptor instead.
+func (*CreateLoginRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_token_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *CreateLoginRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CreateLoginRequest) GetAllow() []string {
+	if x != nil {
+		return x.Allow
+	}
+	return nil
+}
+
+func (x *CreateLoginRequest) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
+func (x *CreateLoginRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *CreateLoginRequest) GetVerifier() []byte {
+	if x != nil {
+		return x.Verifier
+	}
+	return nil
+}
+
+func (x *CreateLoginRequest) GetLifetimeMicros() int64 {
+	if x != nil {
+		return x.LifetimeMicros
+	}
+	return 0
+}
+
+func (x *CreateLoginRequest) GetAppendBytesPerSec() uint64 {
+	if x != nil {
+		return x.AppendBytesPerSec
+	}
+	return 0
+}
+
+func (x *CreateLoginRequest) GetLogsMax() uint64 {
+	if x != nil {
+		return x.LogsMax
+	}
+	return 0
+}
+
+type CreateLoginResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         *Token                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateLoginResponse) Reset() {
+	*x = CreateLoginResponse{}
+	mi := &file_wpd_admin_v1_token_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateLoginResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateLoginResponse) ProtoMessage() {}
+
+func (x *CreateLoginResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_token_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateLoginResponse.ProtoReflect.Descriptor instead.
+func (*CreateLoginResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_token_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *CreateLoginResponse) GetToken() *Token {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+// A field that is not set changes nothing.
+type SetTokenRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Grants to add to those that the token has then.
+	Add []string `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`
+	// Permissions to take from the grants with exactly that name or prefix.
+	Remove []string `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
+	// Replaces all grants. It needs if_version, and excludes add and remove.
+	Allow []string `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`
+	// The change is refused unless this is the token's version.
+	IfVersion uint64 `protobuf:"varint,5,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
+	// How long the token is valid from now on; 0: for ever.
+	LifetimeMicros *int64 `protobuf:"varint,6,opt,name=lifetime_micros,json=lifetimeMicros,proto3,oneof" json:"lifetime_micros,omitempty"`
+	// 0: no limit.
+	AppendBytesPerSec *uint64 `protobuf:"varint,7,opt,name=append_bytes_per_sec,json=appendBytesPerSec,proto3,oneof" json:"append_bytes_per_sec,omitempty"`
+	// 0: no limit.
+	LogsMax *uint64 `protobuf:"varint,8,opt,name=logs_max,json=logsMax,proto3,oneof" json:"logs_max,omitempty"`
+	// Of a new password, as in CreateLoginRequest.
+	Verifier      []byte `protobuf:"bytes,9,opt,name=verifier,proto3" json:"verifier,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTokenRequest) Reset() {
+	*x = SetTokenRequest{}
+	mi := &file_wpd_admin_v1_token_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTokenRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTokenRequest) ProtoMessage() {}
+
+func (x *SetTokenRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_token_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTokenRequest.ProtoReflect.Descriptor instead.
+func (*SetTokenRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_token_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SetTokenRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetTokenRequest) GetAdd() []string {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *SetTokenRequest) GetRemove() []string {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+func (x *SetTokenRequest) GetAllow() []string {
+	if x != nil {
+		return x.Allow
+	}
+	return nil
+}
+
+func (x *SetTokenRequest) GetIfVersion() uint64 {
+	if x != nil {
+		return x.IfVersion
+	}
+	return 0
+}
+
+func (x *SetTokenRequest) GetLifetimeMicros() int64 {
+	if x != nil && x.LifetimeMicros != nil {
+		return *x.LifetimeMicros
+	}
+	return 0
+}
+
+func (x *SetTokenRequest) GetAppendBytesPerSec() uint64 {
+	if x != nil && x.AppendBytesPerSec != nil {
+		return *x.AppendBytesPerSec
+	}
+	return 0
+}
+
+func (x *SetTokenRequest) GetLogsMax() uint64 {
+	if x != nil && x.LogsMax != nil {
+		return *x.LogsMax
+	}
+	return 0
+}
+
+func (x *SetTokenRequest) GetVerifier() []byte {
+	if x != nil {
+		return x.Verifier
+	}
+	return nil
+}
+
+type SetTokenResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         *Token                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTokenResponse) Reset() {
+	*x = SetTokenResponse{}
+	mi := &file_wpd_admin_v1_token_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTokenResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTokenResponse) ProtoMessage() {}
+
+func (x *SetTokenResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_token_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTokenResponse.ProtoReflect.Descriptor instead.
+func (*SetTokenResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_token_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SetTokenResponse) GetToken() *Token {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
 var File_wpd_admin_v1_token_proto protoreflect.FileDescriptor
 
 const file_wpd_admin_v1_token_proto_rawDesc = "" +
 	"\n" +
-	"\x18wpd/admin/v1/token.proto\x12\fwpd.admin.v1\"\xa4\x02\n" +
+	"\x18wpd/admin/v1/token.proto\x12\fwpd.admin.v1\"\xf7\x02\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12-\n" +
@@ -539,7 +876,10 @@ const file_wpd_admin_v1_token_proto_rawDesc = "" +
 	"\x0eexpires_micros\x18\x06 \x01(\x03R\rexpiresMicros\x12/\n" +
 	"\x14append_bytes_per_sec\x18\a \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
 	"\blogs_max\x18\b \x01(\x04R\alogsMax\x12\x12\n" +
-	"\x04logs\x18\t \x01(\x04R\x04logs\"\x83\x02\n" +
+	"\x04logs\x18\t \x01(\x04R\x04logs\x12!\n" +
+	"\vcertificate\x18\xd2\x01 \x01(\tR\vcertificate\x12\x13\n" +
+	"\x04user\x18\xd3\x01 \x01(\tR\x04user\x12\x19\n" +
+	"\aversion\x18\xd4\x01 \x01(\x04R\aversion\"\x83\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x1f\n" +
@@ -560,13 +900,42 @@ const file_wpd_admin_v1_token_proto_rawDesc = "" +
 	"\x13RevokeTokenResponse\"(\n" +
 	"\x12ResumeTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
-	"\x13ResumeTokenResponse2\xdb\x02\n" +
+	"\x13ResumeTokenResponse\"\x85\x02\n" +
+	"\x12CreateLoginRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05allow\x18\x02 \x03(\tR\x05allow\x12 \n" +
+	"\vcertificate\x18\x03 \x01(\tR\vcertificate\x12\x12\n" +
+	"\x04user\x18\x04 \x01(\tR\x04user\x12\x1a\n" +
+	"\bverifier\x18\x05 \x01(\fR\bverifier\x12'\n" +
+	"\x0flifetime_micros\x18\x06 \x01(\x03R\x0elifetimeMicros\x12/\n" +
+	"\x14append_bytes_per_sec\x18\a \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
+	"\blogs_max\x18\b \x01(\x04R\alogsMax\"@\n" +
+	"\x13CreateLoginResponse\x12)\n" +
+	"\x05token\x18\x01 \x01(\v2\x13.wpd.admin.v1.TokenR\x05token\"\xde\x02\n" +
+	"\x0fSetTokenRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03add\x18\x02 \x03(\tR\x03add\x12\x16\n" +
+	"\x06remove\x18\x03 \x03(\tR\x06remove\x12\x14\n" +
+	"\x05allow\x18\x04 \x03(\tR\x05allow\x12\x1d\n" +
+	"\n" +
+	"if_version\x18\x05 \x01(\x04R\tifVersion\x12,\n" +
+	"\x0flifetime_micros\x18\x06 \x01(\x03H\x00R\x0elifetimeMicros\x88\x01\x01\x124\n" +
+	"\x14append_bytes_per_sec\x18\a \x01(\x04H\x01R\x11appendBytesPerSec\x88\x01\x01\x12\x1e\n" +
+	"\blogs_max\x18\b \x01(\x04H\x02R\alogsMax\x88\x01\x01\x12\x1a\n" +
+	"\bverifier\x18\t \x01(\fR\bverifierB\x12\n" +
+	"\x10_lifetime_microsB\x17\n" +
+	"\x15_append_bytes_per_secB\v\n" +
+	"\t_logs_max\"=\n" +
+	"\x10SetTokenResponse\x12)\n" +
+	"\x05token\x18\x01 \x01(\v2\x13.wpd.admin.v1.TokenR\x05token2\xfa\x03\n" +
 	"\fTokenService\x12R\n" +
 	"\vCreateToken\x12 .wpd.admin.v1.CreateTokenRequest\x1a!.wpd.admin.v1.CreateTokenResponse\x12O\n" +
 	"\n" +
 	"ListTokens\x12\x1f.wpd.admin.v1.ListTokensRequest\x1a .wpd.admin.v1.ListTokensResponse\x12R\n" +
 	"\vRevokeToken\x12 .wpd.admin.v1.RevokeTokenRequest\x1a!.wpd.admin.v1.RevokeTokenResponse\x12R\n" +
-	"\vResumeToken\x12 .wpd.admin.v1.ResumeTokenRequest\x1a!.wpd.admin.v1.ResumeTokenResponseB1Z/github.com/wpd-io/wpd/rpc/wpdpb/adminv1;adminv1b\x06proto3"
+	"\vResumeToken\x12 .wpd.admin.v1.ResumeTokenRequest\x1a!.wpd.admin.v1.ResumeTokenResponse\x12R\n" +
+	"\vCreateLogin\x12 .wpd.admin.v1.CreateLoginRequest\x1a!.wpd.admin.v1.CreateLoginResponse\x12I\n" +
+	"\bSetToken\x12\x1d.wpd.admin.v1.SetTokenRequest\x1a\x1e.wpd.admin.v1.SetTokenResponseB1Z/github.com/wpd-io/wpd/rpc/wpdpb/adminv1;adminv1b\x06proto3"
 
 var (
 	file_wpd_admin_v1_token_proto_rawDescOnce sync.Once
@@ -580,7 +949,7 @@ func file_wpd_admin_v1_token_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_token_proto_rawDescData
 }
 
-var file_wpd_admin_v1_token_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_wpd_admin_v1_token_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_wpd_admin_v1_token_proto_goTypes = []any{
 	(*Token)(nil),               // 0: wpd.admin.v1.Token
 	(*CreateTokenRequest)(nil),  // 1: wpd.admin.v1.CreateTokenRequest
@@ -591,23 +960,33 @@ var file_wpd_admin_v1_token_proto_goTypes = []any{
 	(*RevokeTokenResponse)(nil), // 6: wpd.admin.v1.RevokeTokenResponse
 	(*ResumeTokenRequest)(nil),  // 7: wpd.admin.v1.ResumeTokenRequest
 	(*ResumeTokenResponse)(nil), // 8: wpd.admin.v1.ResumeTokenResponse
+	(*CreateLoginRequest)(nil),  // 9: wpd.admin.v1.CreateLoginRequest
+	(*CreateLoginResponse)(nil), // 10: wpd.admin.v1.CreateLoginResponse
+	(*SetTokenRequest)(nil),     // 11: wpd.admin.v1.SetTokenRequest
+	(*SetTokenResponse)(nil),    // 12: wpd.admin.v1.SetTokenResponse
 }
 var file_wpd_admin_v1_token_proto_depIdxs = []int32{
-	0, // 0: wpd.admin.v1.CreateTokenResponse.token:type_name -> wpd.admin.v1.Token
-	0, // 1: wpd.admin.v1.ListTokensResponse.tokens:type_name -> wpd.admin.v1.Token
-	1, // 2: wpd.admin.v1.TokenService.CreateToken:input_type -> wpd.admin.v1.CreateTokenRequest
-	3, // 3: wpd.admin.v1.TokenService.ListTokens:input_type -> wpd.admin.v1.ListTokensRequest
-	5, // 4: wpd.admin.v1.TokenService.RevokeToken:input_type -> wpd.admin.v1.RevokeTokenRequest
-	7, // 5: wpd.admin.v1.TokenService.ResumeToken:input_type -> wpd.admin.v1.ResumeTokenRequest
-	2, // 6: wpd.admin.v1.TokenService.CreateToken:output_type -> wpd.admin.v1.CreateTokenResponse
-	4, // 7: wpd.admin.v1.TokenService.ListTokens:output_type -> wpd.admin.v1.ListTokensResponse
-	6, // 8: wpd.admin.v1.TokenService.RevokeToken:output_type -> wpd.admin.v1.RevokeTokenResponse
-	8, // 9: wpd.admin.v1.TokenService.ResumeToken:output_type -> wpd.admin.v1.ResumeTokenResponse
-	6, // [6:10] is the sub-list for method output_type
-	2, // [2:6] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	0,  // 0: wpd.admin.v1.CreateTokenResponse.token:type_name -> wpd.admin.v1.Token
+	0,  // 1: wpd.admin.v1.ListTokensResponse.tokens:type_name -> wpd.admin.v1.Token
+	0,  // 2: wpd.admin.v1.CreateLoginResponse.token:type_name -> wpd.admin.v1.Token
+	0,  // 3: wpd.admin.v1.SetTokenResponse.token:type_name -> wpd.admin.v1.Token
+	1,  // 4: wpd.admin.v1.TokenService.CreateToken:input_type -> wpd.admin.v1.CreateTokenRequest
+	3,  // 5: wpd.admin.v1.TokenService.ListTokens:input_type -> wpd.admin.v1.ListTokensRequest
+	5,  // 6: wpd.admin.v1.TokenService.RevokeToken:input_type -> wpd.admin.v1.RevokeTokenRequest
+	7,  // 7: wpd.admin.v1.TokenService.ResumeToken:input_type -> wpd.admin.v1.ResumeTokenRequest
+	9,  // 8: wpd.admin.v1.TokenService.CreateLogin:input_type -> wpd.admin.v1.CreateLoginRequest
+	11, // 9: wpd.admin.v1.TokenService.SetToken:input_type -> wpd.admin.v1.SetTokenRequest
+	2,  // 10: wpd.admin.v1.TokenService.CreateToken:output_type -> wpd.admin.v1.CreateTokenResponse
+	4,  // 11: wpd.admin.v1.TokenService.ListTokens:output_type -> wpd.admin.v1.ListTokensResponse
+	6,  // 12: wpd.admin.v1.TokenService.RevokeToken:output_type -> wpd.admin.v1.RevokeTokenResponse
+	8,  // 13: wpd.admin.v1.TokenService.ResumeToken:output_type -> wpd.admin.v1.ResumeTokenResponse
+	10, // 14: wpd.admin.v1.TokenService.CreateLogin:output_type -> wpd.admin.v1.CreateLoginResponse
+	12, // 15: wpd.admin.v1.TokenService.SetToken:output_type -> wpd.admin.v1.SetTokenResponse
+	10, // [10:16] is the sub-list for method output_type
+	4,  // [4:10] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_token_proto_init() }
@@ -615,13 +994,14 @@ func file_wpd_admin_v1_token_proto_init() {
 	if File_wpd_admin_v1_token_proto != nil {
 		return
 	}
+	file_wpd_admin_v1_token_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_token_proto_rawDesc), len(file_wpd_admin_v1_token_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

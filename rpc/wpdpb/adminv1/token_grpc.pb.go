@@ -23,6 +23,8 @@ const (
 	TokenService_ListTokens_FullMethodName  = "/wpd.admin.v1.TokenService/ListTokens"
 	TokenService_RevokeToken_FullMethodName = "/wpd.admin.v1.TokenService/RevokeToken"
 	TokenService_ResumeToken_FullMethodName = "/wpd.admin.v1.TokenService/ResumeToken"
+	TokenService_CreateLogin_FullMethodName = "/wpd.admin.v1.TokenService/CreateLogin"
+	TokenService_SetToken_FullMethodName    = "/wpd.admin.v1.TokenService/SetToken"
 )
 
 // TokenServiceClient is the client API for TokenService service.
@@ -41,6 +43,11 @@ type TokenServiceClient interface {
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 	// ResumeToken makes a token valid again that a restore or a recovery suspended.
 	ResumeToken(ctx context.Context, in *ResumeTokenRequest, opts ...grpc.CallOption) (*ResumeTokenResponse, error)
+	// CreateLogin stores a token for existing certificates, or for a user with a password. It needs
+	// feature level 6.
+	CreateLogin(ctx context.Context, in *CreateLoginRequest, opts ...grpc.CallOption) (*CreateLoginResponse, error)
+	// SetToken changes a token, on all nodes and for its open calls within 5 s. It needs feature level 6.
+	SetToken(ctx context.Context, in *SetTokenRequest, opts ...grpc.CallOption) (*SetTokenResponse, error)
 }
 
 type tokenServiceClient struct {
@@ -91,6 +98,26 @@ func (c *tokenServiceClient) ResumeToken(ctx context.Context, in *ResumeTokenReq
 	return out, nil
 }
 
+func (c *tokenServiceClient) CreateLogin(ctx context.Context, in *CreateLoginRequest, opts ...grpc.CallOption) (*CreateLoginResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateLoginResponse)
+	err := c.cc.Invoke(ctx, TokenService_CreateLogin_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tokenServiceClient) SetToken(ctx context.Context, in *SetTokenRequest, opts ...grpc.CallOption) (*SetTokenResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetTokenResponse)
+	err := c.cc.Invoke(ctx, TokenService_SetToken_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TokenServiceServer is the server API for TokenService service.
 // All implementations must embed UnimplementedTokenServiceServer
 // for forward compatibility.
@@ -107,6 +134,11 @@ type TokenServiceServer interface {
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	// ResumeToken makes a token valid again that a restore or a recovery suspended.
 	ResumeToken(context.Context, *ResumeTokenRequest) (*ResumeTokenResponse, error)
+	// CreateLogin stores a token for existing certificates, or for a user with a password. It needs
+	// feature level 6.
+	CreateLogin(context.Context, *CreateLoginRequest) (*CreateLoginResponse, error)
+	// SetToken changes a token, on all nodes and for its open calls within 5 s. It needs feature level 6.
+	SetToken(context.Context, *SetTokenRequest) (*SetTokenResponse, error)
 	mustEmbedUnimplementedTokenServiceServer()
 }
 
@@ -128,6 +160,12 @@ func (UnimplementedTokenServiceServer) RevokeToken(context.Context, *RevokeToken
 }
 func (UnimplementedTokenServiceServer) ResumeToken(context.Context, *ResumeTokenRequest) (*ResumeTokenResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResumeToken not implemented")
+}
+func (UnimplementedTokenServiceServer) CreateLogin(context.Context, *CreateLoginRequest) (*CreateLoginResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateLogin not implemented")
+}
+func (UnimplementedTokenServiceServer) SetToken(context.Context, *SetTokenRequest) (*SetTokenResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetToken not implemented")
 }
 func (UnimplementedTokenServiceServer) mustEmbedUnimplementedTokenServiceServer() {}
 func (UnimplementedTokenServiceServer) testEmbeddedByValue()                      {}
@@ -222,6 +260,42 @@ func _TokenService_ResumeToken_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TokenService_CreateLogin_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateLoginRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TokenServiceServer).CreateLogin(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TokenService_CreateLogin_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TokenServiceServer).CreateLogin(ctx, req.(*CreateLoginRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TokenService_SetToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetTokenRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TokenServiceServer).SetToken(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TokenService_SetToken_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TokenServiceServer).SetToken(ctx, req.(*SetTokenRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // TokenService_ServiceDesc is the grpc.ServiceDesc for TokenService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -244,6 +318,14 @@ var TokenService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResumeToken",
 			Handler:    _TokenService_ResumeToken_Handler,
+		},
+		{
+			MethodName: "CreateLogin",
+			Handler:    _TokenService_CreateLogin_Handler,
+		},
+		{
+			MethodName: "SetToken",
+			Handler:    _TokenService_SetToken_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

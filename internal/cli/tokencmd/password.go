@@ -1,0 +1,78 @@
+package tokencmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/auth/secret"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+)
+
+// readPassword reads a file, or stdin for "-". Without a file it asks at the terminal. No flag takes
+// a password, because other users can see a process's arguments.
+func readPassword(cmd *cobra.Command, file string) (string, error) {
+	var content []byte
+	var err error
+	switch in := cmd.InOrStdin(); {
+	case file != "" && file != "-":
+		content, err = certs.ReadFile(file)
+	case output.IsTerminalInput(in):
+		content, err = askPassword(cmd, in.(*os.File))
+	case file == "-":
+		content, err = io.ReadAll(io.LimitReader(in, 2*secret.PasswordBytesMax))
+	default:
+		err = errors.New("there is no terminal to ask at; give --password-file FILE, or --password-file - for stdin")
+	}
+	password := strings.TrimRight(string(content), "\r\n")
+	if err == nil {
+		err = secret.CheckPassword(password)
+	}
+	if err != nil {
+		return "", exit.UsageError(cmd, fmt.Errorf("read the password: %w", err))
+	}
+	return password, nil
+}
+
+// askPassword asks twice, because the terminal does not show what is typed.
+func askPassword(cmd *cobra.Command, terminal *os.File) ([]byte, error) {
+	state, err := term.GetState(int(terminal.Fd()))
+	if err != nil {
+		return nil, err
+	}
+	type typed struct {
+		text []byte
+		err  error
+	}
+	var answers []string
+	for _, prompt := range []string{"Password: ", "Again: "} {
+		if _, err := fmt.Fprint(cmd.ErrOrStderr(), prompt); err != nil {
+			return nil, err
+		}
+		done := make(chan typed, 1)
+		go func() {
+			text, err := term.ReadPassword(int(terminal.Fd()))
+			done <- typed{text, err}
+		}()
+		select {
+		case answer := <-done:
+			if _, err := fmt.Fprintln(cmd.ErrOrStderr()); err != nil || answer.err != nil {
+				return nil, errors.Join(answer.err, err)
+			}
+			answers = append(answers, string(answer.text))
+		case <-cmd.Context().Done(): // an interrupt does not end the read, which has turned the echo off
+			return nil, errors.Join(cmd.Context().Err(), term.Restore(int(terminal.Fd()), state))
+		}
+	}
+	if answers[0] != answers[1] {
+		return nil, errors.New("the two passwords differ")
+	}
+	return []byte(answers[0]), nil
+}

@@ -1,0 +1,37 @@
+package api
+
+import (
+	"context"
+	"time"
+)
+
+// Logins is an optional part of a Service: tokens for existing certificates and passwords, and
+// changes of tokens. Its calls need feature level 6, or they return a *LevelError.
+//
+// A password is never passed on. It is replaced by its verifier, which token.proto describes.
+type Logins interface {
+	// CreateLogin stores a token that has either c.Certificate, or c.User and a verifier.
+	// c.Password must be empty. Errors: ErrExists, ErrInvalid, *LimitError.
+	CreateLogin(ctx context.Context, name string, verifier []byte, c TokenConfig) (Token, error)
+	// SetToken changes a token, and its password if there is a verifier. c.Password must be empty.
+	// Errors: ErrNotFound, ErrInvalid, *LimitError, *StaleError.
+	SetToken(ctx context.Context, name string, verifier []byte, c TokenChange) (Token, error)
+}
+
+// TokenChange says what to change in a token. A field that is nil or empty changes nothing.
+type TokenChange struct {
+	// Add gives further grants, and Remove takes permissions from the grants with exactly that
+	// name or prefix. Both apply to the token as it is then, so they keep concurrent changes.
+	Add, Remove []string
+	// Allow replaces all grants. It needs IfVersion, and excludes Add and Remove.
+	Allow []string
+	// IfVersion refuses the change with a *StaleError unless it is the token's Version.
+	IfVersion uint64
+	// Lifetime is how long the token is valid from now on. 0 means for ever.
+	Lifetime *time.Duration
+	// AppendBytesPerSec and LogsMax are the quotas of TokenConfig. 0 means no limit.
+	AppendBytesPerSec, LogsMax *uint64
+	// Password replaces the password of a token with a user. Connections that logged in with
+	// the old one end.
+	Password string
+}
