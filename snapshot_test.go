@@ -278,6 +278,8 @@ func TestOvertakenRestoreStartsAgain(t *testing.T) {
 		require.NoError(t, err)
 		defer s.Close()
 		require.NoError(t, d.client.Delete(d.ctx, "db"))
+		_, err = d.client.EmptyTrash(d.ctx) // like a fork, it would keep the snapshot readable
+		require.NoError(t, err)
 		_, err = io.ReadAll(s)
 		require.ErrorIs(t, err, wpd.ErrDeleted)
 		require.Empty(t, newDatabase(t, d.client, wpd.LogConfig{}).info().Snapshots)

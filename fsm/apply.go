@@ -132,6 +132,9 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return Result{}, s.setTrashWindow(k.SetTrashWindow)
 	case *fsmpb.Command_RestoreTrash:
 		return s.restoreTrash(k.RestoreTrash)
+	case *fsmpb.Command_FinishRestore:
+		s.finishRestore(k.FinishRestore)
+		return Result{}, nil
 	case *fsmpb.Command_PurgeTrash:
 		return s.purgeTrash(k.PurgeTrash), nil
 	case *fsmpb.Command_SetHold:

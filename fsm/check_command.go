@@ -11,7 +11,8 @@ func (s *State) CheckLogCommand(c *fsmpb.Command) error {
 		return err
 	}
 	if configure := c.GetConfigureLog(); configure != nil {
-		return s.checkConfigureLog(configure)
+		_, _, err := s.planConfigureLog(configure)
+		return err
 	}
 	if topic := c.GetDeleteTopic(); topic != nil {
 		return s.checkDeleteTopic(topic)
@@ -24,23 +25,6 @@ func (s *State) CheckLogCommand(c *fsmpb.Command) error {
 		return err
 	}
 	return l.checkNoHold()
-}
-
-func (s *State) checkConfigureLog(c *fsmpb.ConfigureLog) error {
-	if err := checkConfig(configOf(c.GetConfig())); err != nil {
-		return err
-	}
-	l, err := s.log(fragment.LogID(c.GetLog()))
-	if err != nil {
-		return err
-	}
-	if err := refusePartition(l, "set"); err != nil {
-		return err
-	}
-	if c.GetVersion() != l.ConfigVersion {
-		return &StaleError{What: "config version", Of: l.of(), Have: l.ConfigVersion, Want: c.GetVersion()}
-	}
-	return nil
 }
 
 func (s *State) checkDeleteTopic(c *fsmpb.DeleteLog) error {
@@ -70,4 +54,13 @@ func (s *State) TrashWouldKeep(owner string, logs int) bool {
 	}
 	_, fits := s.makeRoomInTrash(owner, logs)
 	return fits
+}
+
+// TrashWouldEvict returns the owner's items that would make room for its new one of so many logs.
+func (s *State) TrashWouldEvict(owner string, logs int) []*TrashItem {
+	if s.trashWindow == 0 {
+		return nil
+	}
+	evicted, _ := s.makeRoomInTrash(owner, logs)
+	return evicted
 }

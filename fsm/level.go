@@ -107,6 +107,7 @@ var levels = map[protoreflect.FullName]uint64{
 
 	"wpd.fsm.v1.Command.set_trash_window": LevelTrash,
 	"wpd.fsm.v1.Command.restore_trash":    LevelTrash,
+	"wpd.fsm.v1.Command.finish_restore":   LevelTrash,
 	"wpd.fsm.v1.Command.purge_trash":      LevelTrash,
 	"wpd.fsm.v1.DeleteLog.keep":           LevelTrash,
 	"wpd.fsm.v1.ConfigureLog.keep":        LevelTrash,

@@ -57,8 +57,8 @@ func (s *State) deleteLog(c *fsmpb.DeleteLog) (Result, error) {
 	if err := cmp.Or(refusePartition(l, "delete"), s.refuseUsedBase(l)); err != nil && !c.GetPartition() {
 		return Result{}, err
 	}
-	if h, held := l.LowestHold(); held {
-		return Result{}, &HeldError{Log: l.Name, Hold: h}
+	if err := l.checkNoHold(); err != nil {
+		return Result{}, err
 	}
 	kept := s.keepInTrash(c.GetKeep(), TrashDeleted, l)
 	s.dropLog(l)
@@ -70,32 +70,42 @@ func (s *State) deleteLog(c *fsmpb.DeleteLog) (Result, error) {
 }
 
 func (s *State) configureLog(c *fsmpb.ConfigureLog) (Result, error) {
-	config := configOf(c.GetConfig())
-	if err := checkConfig(config); err != nil {
-		return Result{}, err
-	}
-	old, err := s.log(fragment.LogID(c.GetLog()))
+	old, config, err := s.planConfigureLog(c)
 	if err != nil {
 		return Result{}, err
 	}
-	if !c.GetReplaceAttributes() {
-		config.Attributes = old.Config.Attributes
-	}
-	if err := refusePartition(old, "set"); err != nil {
-		return Result{}, err
-	}
-	config.Topic, config.Key = old.Config.Topic, old.Config.Key
-	if c.GetVersion() != old.ConfigVersion {
-		if c.GetVersion() == old.ConfigVersion-1 && config == old.Config {
-			return Result{Log: old}, nil
-		}
-		return Result{}, &StaleError{What: "config version", Of: old.of(), Have: old.ConfigVersion, Want: c.GetVersion()}
+	if c.GetVersion() != old.ConfigVersion { // a repeat
+		return Result{Log: old}, nil
 	}
 	next := *old
 	next.Config = config
 	next.ConfigVersion++
 	s.putLog(&next)
 	return Result{Log: &next, Trash: s.keepInTrash(c.GetKeep(), releaseReason(config, old), old)}, nil
+}
+
+// planConfigureLog returns a log and its next configuration. It accepts the repeat of the log's last change.
+func (s *State) planConfigureLog(c *fsmpb.ConfigureLog) (*Log, LogConfig, error) {
+	config := configOf(c.GetConfig())
+	if err := checkConfig(config); err != nil {
+		return nil, config, err
+	}
+	old, err := s.log(fragment.LogID(c.GetLog()))
+	if err != nil {
+		return nil, config, err
+	}
+	if !c.GetReplaceAttributes() {
+		config.Attributes = old.Config.Attributes
+	}
+	if err := refusePartition(old, "set"); err != nil {
+		return nil, config, err
+	}
+	config.Topic, config.Key = old.Config.Topic, old.Config.Key
+	repeated := c.GetVersion() == old.ConfigVersion-1 && config == old.Config
+	if c.GetVersion() != old.ConfigVersion && !repeated {
+		return nil, config, &StaleError{What: "config version", Of: old.of(), Have: old.ConfigVersion, Want: c.GetVersion()}
+	}
+	return old, config, nil
 }
 
 func (s *State) openExclusive(c *fsmpb.OpenExclusive, released bool) (Result, error) {

@@ -226,16 +226,10 @@ func (s *State) planPartitions(topic string, config LogConfig, created int64, cr
 }
 
 func (s *State) deleteTopic(c *fsmpb.DeleteLog) (Result, error) {
-	first, _, err := s.firstPartition(c.GetLog())
-	if err != nil {
+	if err := s.checkDeleteTopic(c); err != nil {
 		return Result{}, err
 	}
-	logs := s.partitionsOf(first.ID)
-	for _, l := range logs {
-		if h, held := l.LowestHold(); held {
-			return Result{}, &HeldError{Log: l.Name, Hold: h}
-		}
-	}
+	logs := s.partitionsOf(fragment.LogID(c.GetLog()))
 	kept := s.keepInTrash(c.GetKeep(), TrashDeleted, logs...)
 	for _, l := range logs {
 		s.dropLog(l)

@@ -23,7 +23,7 @@ const (
 	TrashDeleted    TrashReason = 1
 	TrashTrimmed    TrashReason = 2
 	TrashRetention  TrashReason = 3 // a limit was set or lowered
-	TrashCompaction TrashReason = 4 // compaction by key was turned on
+	TrashCompaction TrashReason = 4 // compaction by key was turned on, or its minimum lag or tombstone age was lowered
 )
 
 // TrashItem is a log, or all partitions of a topic, as they were before one command.

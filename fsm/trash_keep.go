@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -79,18 +80,32 @@ func (s *State) Releases(c *fsmpb.Command) []*Log {
 // releaseReason says how a new configuration releases entries of a topic's logs; 0 if it does not. Logs that were
 // never written have none, so a tool that creates a topic and then configures it leaves nothing in the trash.
 func releaseReason(next LogConfig, logs ...*Log) TrashReason {
-	written := func(l *Log) bool { return len(l.Extents) > 0 || l.Fork != nil }
-	if !slices.ContainsFunc(logs, written) {
+	if !slices.ContainsFunc(logs, (*Log).Written) {
 		return 0
 	}
-	old := logs[0].Config
+	return next.Releases(logs[0].Config)
+}
+
+// Written reports whether a log may have had entries: it was attached, or is a fork.
+func (l *Log) Written() bool { return len(l.Extents) > 0 || l.Fork != nil }
+
+// Releases says how a configuration releases entries that the old one kept; 0 if it does not.
+func (c LogConfig) Releases(old LogConfig) TrashReason {
+	cleansSooner := c.Compaction.MinLag < old.Compaction.MinLag || tombstoneAge(c) < tombstoneAge(old)
 	switch {
-	case tighter(next.RetentionAge, old.RetentionAge), tighter(next.RetentionBytes, old.RetentionBytes):
+	case tighter(c.RetentionAge, old.RetentionAge), tighter(c.RetentionBytes, old.RetentionBytes):
 		return TrashRetention
-	case next.Compaction.Enabled && !old.Compaction.Enabled:
+	case c.Compaction.Enabled && (!old.Compaction.Enabled || cleansSooner):
 		return TrashCompaction
 	}
 	return 0
+}
+
+// tombstoneAgeDefault is api.TombstoneAgeDefault. Here it is part of the replicated function; see limits.go.
+const tombstoneAgeDefault fragment.Micros = 24 * 60 * 60 * 1e6
+
+func tombstoneAge(c LogConfig) fragment.Micros {
+	return cmp.Or(c.Compaction.TombstoneAge, tombstoneAgeDefault)
 }
 
 // tighter compares limits, of which 0 is none.

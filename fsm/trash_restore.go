@@ -30,6 +30,22 @@ func (s *State) restoreTrash(c *fsmpb.RestoreTrash) (Result, error) {
 	return r, nil
 }
 
+// NewFinishRestore clears an item's Restored, so that it can be restored again. It is no change if the item is
+// gone, or another restore of it has begun.
+func NewFinishRestore(item *TrashItem) *fsmpb.Command {
+	return &fsmpb.Command{Command: &fsmpb.Command_FinishRestore{FinishRestore: &fsmpb.FinishRestore{Item: uint64(item.ID), Restored: uint64(item.Restored)}}}
+}
+
+func (s *State) finishRestore(c *fsmpb.FinishRestore) {
+	old, ok := s.TrashItem(fragment.LogID(c.GetItem()))
+	if !ok || uint64(old.Restored) != c.GetRestored() {
+		return
+	}
+	item := *old
+	item.Restored = 0
+	s.trash.ReplaceOrInsert(&item)
+}
+
 func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
 	item, ok := s.TrashItem(fragment.LogID(c.GetItem()))
 	if !ok {

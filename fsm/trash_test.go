@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // newTrashing is newSnapshotted with the trash on.
@@ -73,6 +75,12 @@ func TestTrashKeepsWhatADeletedLogNeeded(t *testing.T) {
 func TestTrashTakesOnlyChangesThatRelease(t *testing.T) {
 	age := func(a fragment.Micros) func(*fsm.LogConfig) { return func(c *fsm.LogConfig) { c.RetentionAge = a } }
 	size := func(n uint64) func(*fsm.LogConfig) { return func(c *fsm.LogConfig) { c.RetentionBytes = n } }
+	lag := func(l fragment.Micros) func(*fsm.LogConfig) {
+		return func(c *fsm.LogConfig) { c.Compaction.MinLag = l }
+	}
+	tombstones := func(d time.Duration) func(*fsm.LogConfig) {
+		return func(c *fsm.LogConfig) { c.Compaction.TombstoneAge = fragment.Micros(d.Microseconds()) }
+	}
 	compact := func(c *fsm.LogConfig) { c.Compaction.Enabled = true }
 	s := newTrashing(t)
 	for i, step := range []struct {
@@ -80,7 +88,8 @@ func TestTrashTakesOnlyChangesThatRelease(t *testing.T) {
 		want   fsm.TrashReason
 	}{
 		{size(5), 0}, {size(4), fsm.TrashRetention}, {size(0), 0}, {age(9), fsm.TrashRetention}, {age(9), 0}, {age(8), fsm.TrashRetention},
-		{compact, fsm.TrashCompaction}, {compact, 0},
+		{compact, fsm.TrashCompaction}, {compact, 0}, {lag(5), 0}, {lag(4), fsm.TrashCompaction},
+		{tombstones(api.TombstoneAgeDefault), 0}, {tombstones(0), 0}, {tombstones(api.TombstoneAgeDefault - time.Second), fsm.TrashCompaction},
 	} {
 		old, _ := s.Log(1)
 		config := old.Config
@@ -193,6 +202,7 @@ func TestTrashInASnapshot(t *testing.T) {
 	restored := s.do(restoreAt(s.keep(fsm.NewDeleteLog(1)), "l", 31))
 	require.Equal(t, []any{fragment.KeyID{7}, fragment.Generation(1), 1}, []any{restored.Config.Key, restored.Generation, len(restored.Snapshots)})
 	s.keep(fsm.NewDeleteLog(restored.ID))
+	s.do(s.NewRestartTrashWindow(50))
 
 	golden, err := os.ReadFile("testdata/trash.hex")
 	require.NoError(t, err)
@@ -206,7 +216,9 @@ func TestTrashInASnapshot(t *testing.T) {
 	require.NoError(t, packed.Snapshot(&again))
 	require.Equal(t, stored.Bytes(), again.Bytes())
 	require.Len(t, packed.Uses(1, 1), 3)
-	require.EqualValues(t, 100, packed.TrashWindow())
+	for item := range packed.Trash() {
+		require.EqualValues(t, 50+100, packed.TrashExpiry(item))
+	}
 }
 
 func TestTrashNeedsItsLevel(t *testing.T) {
@@ -216,7 +228,7 @@ func TestTrashNeedsItsLevel(t *testing.T) {
 	require.Error(t, s.try(init).Err)
 	s.do(fsm.NewInitCluster(fragment.ClusterID{1}, 5))
 	for _, c := range []*fsmpb.Command{
-		fsm.NewSetTrashWindow(1), fsm.NewPurgeTrash(nil), restoreAt(&fsm.TrashItem{}, "l"), kept(fsm.NewDeleteLog(1), ""), kept(fsm.NewDeleteTopic(1), ""),
+		fsm.NewSetTrashWindow(1), fsm.NewPurgeTrash(nil), fsm.NewFinishRestore(&fsm.TrashItem{}), restoreAt(&fsm.TrashItem{}, "l"), kept(fsm.NewDeleteLog(1), ""), kept(fsm.NewDeleteTopic(1), ""),
 		kept(fsm.NewTrim(1, 1, 1), ""), kept(fsm.NewConfigureLog(1, 1, fsm.LogConfig{}), ""), kept(fsm.NewConfigureTopic(1, 1, fsm.LogConfig{}, 1, ""), ""),
 	} {
 		require.Equal(t, &fsm.LevelError{Need: 6, Have: 5}, s.Proposable(c), c)

@@ -119,13 +119,15 @@ func TestUndoOfACleanedLogAndItsFork(t *testing.T) {
 	})
 }
 
-func TestUndoPausesRetentionThatWouldTakeAll(t *testing.T) {
+func TestUndoPausesRetentionOfExpiredEntries(t *testing.T) {
 	inCleaning(t, trashCycle, func(c *cleaning) {
 		t := c.T
 		l := c.create("a", api.LogConfig{RetentionAge: 2 * trashCycle})
 		l.fill(2)
+		time.Sleep(3 * trashCycle / 2)
+		l.put("k", "young enough")
 		require.NoError(t, c.node.Client().Delete(t.Context(), "a"))
-		time.Sleep(3 * trashCycle)
+		time.Sleep(trashCycle)
 		restored, err := node.Router(c.node).RestoreTrash(t.Context(), api.TrashRestore{Name: "a"})
 		require.NoError(t, err)
 		require.Contains(t, restored.Warnings[0], "retention is paused")

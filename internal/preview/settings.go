@@ -59,7 +59,7 @@ func (s *Service) settings(ctx context.Context, t target, before, after api.LogC
 		return end, err
 	})
 	answer.Tightening = tightening
-	if slices.ContainsFunc(t.logs, wasWritten) { // the trash takes no other for its settings
+	if slices.ContainsFunc(t.logs, (*fsm.Log).Written) { // the trash takes no other for its settings
 		answer.UndoMicros = s.undoMicros(ctx, t)
 	}
 	if tightening.Compaction {
@@ -70,8 +70,6 @@ func (s *Service) settings(ctx context.Context, t target, before, after api.LogC
 	}
 	return answer
 }
-
-func wasWritten(l *fsm.Log) bool { return len(l.Extents) > 0 || l.Fork != nil }
 
 // releasedBy returns the end of the entries that a log's new settings may remove now.
 func (s *Service) releasedBy(ctx context.Context, p *part, next *fsm.Log, cleans bool) (fragment.LSN, error) {

@@ -51,7 +51,7 @@ func (s *Router) betweenCommits(ctx context.Context, name string, f func() error
 			logs = partitionsOf(m, name)
 		}
 	})
-	if !slices.ContainsFunc(logs, wasWritten) {
+	if !slices.ContainsFunc(logs, (*fsm.Log).Written) {
 		return f()
 	}
 	waiting, cancel := context.WithTimeout(ctx, markersTimeout)
@@ -68,11 +68,6 @@ func (s *Router) betweenCommits(ctx context.Context, name string, f func() error
 		s.cfg.Logger.Warn("wait for the markers of transactions; the trash may lack the last of them, or a part of one", "name", name, "err", unsure)
 	}
 	return err
-}
-
-func wasWritten(l *fsm.Log) bool {
-	_, ok := l.Last()
-	return ok
 }
 
 // partitionsOf returns all logs of a topic, or the one log of that name.

@@ -53,6 +53,11 @@ func TestTrashOfTenants(t *testing.T) {
 		_, err = ann.PurgeTrash(w.ctx, "ann/a", bobs.ID)
 		require.ErrorIs(t, err, wpd.ErrNotFound)
 
+		reader := w.client(1, w.token("reader", wpd.TokenConfig{}, "read:*", "create:copy"))
+		_, err = reader.RestoreTrash(w.ctx, wpd.TrashRestore{Name: "ann/a", As: "copy"})
+		require.NoError(t, err)
+		require.Contains(t, w.trash(ann), "ann/a", "the reader may not purge it")
+
 		limited := w.client(1, w.token("limited", wpd.TokenConfig{LogsMax: 1}, "read:*", "create:*"))
 		_, err = limited.RestoreTrash(w.ctx, wpd.TrashRestore{Name: "ann/a"})
 		require.NoError(t, err)

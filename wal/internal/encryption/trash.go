@@ -13,11 +13,11 @@ import (
 )
 
 // ForRestore returns the id of a new key for logs that come back from the trash, or nil if they keep old.
-// They need one while another log has old, and if they were not encrypted but all new logs must be.
-func (k *Keys) ForRestore(ctx context.Context, old fragment.KeyID, name string) ([]byte, error) {
+// They need one while another log has old or the item stays, and if they were not encrypted but all new logs must be.
+func (k *Keys) ForRestore(ctx context.Context, old fragment.KeyID, name string, itemStays bool) ([]byte, error) {
 	needed := k.Default
 	if !old.IsZero() {
-		k.Meta.View(func(s *fsm.State) { needed = s.HasKey(old) })
+		k.Meta.View(func(s *fsm.State) { needed = itemStays || s.HasKey(old) })
 	}
 	if !needed {
 		return nil, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -32,7 +33,9 @@ const (
 // restore is one call of RestoreTrash.
 type restore struct {
 	*Service
-	item   *fsm.TrashItem
+	item *fsm.TrashItem
+	// copies says that the item stays. A caller that may not purge it must not take it from its owner by a restore.
+	copies bool
 	answer api.TrashRestored
 }
 
@@ -44,6 +47,7 @@ func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Tra
 	}
 	r := &restore{Service: s, item: items[len(items)-1], answer: api.TrashRestored{Name: cmp.Or(q.As, q.Name)}}
 	s.Meta.View(func(m *fsm.State) { r.answer.Item = s.describe(m, r.item, auth.From(ctx)) })
+	r.copies = r.answer.Name != q.Name && !r.answer.Item.MayPurge
 	if len(items) > 1 {
 		r.warn("This is the newest of %d states of %q in the trash. wpd trash list shows the others.", len(items), q.Name)
 	}
@@ -79,13 +83,12 @@ func (r *restore) create(ctx context.Context) error {
 		return err
 	}
 	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, points)
-	if command.GetRestoreTrash().KeyId, err = r.Keys.ForRestore(ctx, r.item.Logs[0].Config.Key, r.answer.Name); err != nil {
+	if command.GetRestoreTrash().KeyId, err = r.Keys.ForRestore(ctx, r.item.Logs[0].Config.Key, r.answer.Name, r.copies); err != nil {
 		return err
 	}
-	if age := r.item.Logs[0].Config.RetentionAge; age != 0 && now()-r.item.Time > age {
+	if mayHaveExpired(r.item.Logs[0].Log) {
 		command.GetRestoreTrash().Hold = api.RecoveryHold
-		r.warn("All entries are older than the retention age of %v, so retention is paused for %q. Raise that limit to keep them, and then run: wpd gc resume --retention",
-			duration(age), r.answer.Name)
+		r.warn("Entries of %q may have expired, so retention is paused for it. Read them or raise its limit, and then run: wpd gc resume --retention", r.answer.Name)
 	}
 	if r.Stateless && r.item.Logs[0].Config.Journal {
 		command.GetRestoreTrash().NoJournal = true
@@ -99,6 +102,18 @@ func (r *restore) create(ctx context.Context) error {
 	restored.Restored = done.Log.ID
 	r.item = &restored
 	return nil
+}
+
+// mayHaveExpired reports whether the next cycle could remove entries that nobody could read while the trash had
+// them. It reads no index, so it takes a log to be as old as its creation, and a fork or an import to be of any age.
+func mayHaveExpired(l *fsm.Log) bool {
+	if a, err := streams.ParseAttributes(l.Config.Attributes); err == nil && a.ExpiresAt != nil && *a.ExpiresAt <= now() {
+		return true
+	}
+	if l.Config.RetentionAge == 0 {
+		return false
+	}
+	return l.Fork != nil || l.Import != nil || now()-l.Created > l.Config.RetentionAge
 }
 
 func (r *restore) checkName(creator string) (err error) {
@@ -116,10 +131,13 @@ func (r *restore) checkName(creator string) (err error) {
 }
 
 // nameTaken is api.ErrExists with advice.
-type nameTaken string
+type nameTaken struct {
+	name string
+	item fragment.LogID
+}
 
 func (e nameTaken) Error() string {
-	return fmt.Sprintf("%q exists, and a restore never overwrites: restore under another name with --as, or delete it first", string(e))
+	return fmt.Sprintf("%q exists, and a restore never overwrites: restore under another name with --as, or delete it and then restore item %d with --id", e.name, e.item)
 }
 
 func (nameTaken) Unwrap() error { return api.ErrExists }
@@ -127,7 +145,7 @@ func (nameTaken) Unwrap() error { return api.ErrExists }
 func (r *restore) refusal(err error) error {
 	switch {
 	case errors.Is(err, fsm.ErrExists):
-		return nameTaken(r.answer.Name)
+		return nameTaken{r.answer.Name, r.item.ID}
 	case errors.Is(err, fsm.ErrNotFound):
 		return notInTrash(fmt.Sprintf("item %d of %q has just left the trash", r.item.ID, r.item.Name()))
 	}
@@ -244,7 +262,7 @@ func (r *restore) warnOfLostState(states []fragment.LogState) {
 	}
 }
 
-// finish writes a checkpoint, restores the positions and removes the item. It can be repeated.
+// finish writes a checkpoint, restores the positions and releases the item. It can be repeated.
 func (r *restore) finish(ctx context.Context) error {
 	for p := range r.item.Logs {
 		l, err := r.Meta.Log(r.item.Restored + fragment.LogID(p))
@@ -268,6 +286,10 @@ func (r *restore) finish(ctx context.Context) error {
 		r.answer.Cursors = positions.Cursors
 		r.answer.Warnings = append(r.answer.Warnings, positions.Warnings...)
 	}
-	_, err := r.Meta.Propose(ctx, fsm.NewPurgeTrash([]fragment.LogID{r.item.ID}))
+	command := fsm.NewPurgeTrash([]fragment.LogID{r.item.ID})
+	if r.copies {
+		command = fsm.NewFinishRestore(r.item)
+	}
+	_, err := r.Meta.Propose(ctx, command)
 	return err
 }

@@ -137,8 +137,7 @@ func missing(m *fsm.State, name string, id uint64) error {
 	case id != 0:
 		return notInTrash(fmt.Sprintf("the trash has no item %d of %.300q: wpd trash list shows what it has", id, name))
 	}
-	return notInTrash(fmt.Sprintf("the trash has no %.300q: it keeps an item for %v, unless that is purged; wpd trash list shows what it has",
-		name, duration(m.TrashWindow())))
+	return notInTrash(fmt.Sprintf("the trash has no %.300q: it may have expired or been purged; wpd trash list shows what the trash has", name))
 }
 
 // PurgeTrash implements api.Trash.
