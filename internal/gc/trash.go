@@ -9,17 +9,22 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/gc/retention"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/internal/trash/trashctx"
 )
 
 // EmptyTrash removes all items of the trash before a cycle that an operator asks for, and returns their number.
-// It removes none if Collect would refuse to begin, or if ctx is from trash.Spare.
+// It removes none if Collect would refuse to begin, and leaves those that ctx spares.
 func (s *Service) EmptyTrash(ctx context.Context) (uint64, error) {
-	if err := s.CanCollect(ctx); err != nil || trashctx.Spared(ctx) {
+	if err := s.CanCollect(ctx); err != nil {
 		return 0, err
 	}
-	return s.purgeTrash(ctx, s.trashItems(), "a cycle was asked for")
+	items := s.trashItems()
+	if trashctx.Spared(ctx) {
+		items = slices.DeleteFunc(items, func(item *fsm.TrashItem) bool { return uint64(item.ID) > trashctx.PurgesThrough(ctx) })
+	}
+	return s.purgeTrash(ctx, items, "a cycle was asked for", changelog.Caller(ctx)...)
 }
 
 // expireTrash removes the items that have outlived the window.
@@ -70,8 +75,9 @@ func (s *Service) trashItems() (items []*fsm.TrashItem) {
 	return items
 }
 
-func (s *Service) purgeTrash(ctx context.Context, items []*fsm.TrashItem, why string) (uint64, error) {
-	n, err := trash.Purge(ctx, s.cfg.Meta, s.cfg.Logger, items, why)
+// purgeTrash is given the attributes of a caller who has asked for it.
+func (s *Service) purgeTrash(ctx context.Context, items []*fsm.TrashItem, why string, caller ...any) (uint64, error) {
+	n, err := trash.Purge(ctx, s.cfg.Meta, s.cfg.Logger, items, why, caller...)
 	if err != nil {
 		return 0, fmt.Errorf("remove items from the trash: %w", err)
 	}

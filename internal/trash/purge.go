@@ -14,8 +14,9 @@ type Proposer interface {
 	Propose(context.Context, *fsmpb.Command) (fsm.Result, error)
 }
 
-// Purge removes items for good, and logs each with why. It returns how many of them the trash still had.
-func Purge(ctx context.Context, meta Proposer, logger *slog.Logger, items []*fsm.TrashItem, why string) (int, error) {
+// Purge removes items for good, and logs each with why and the caller's attributes.
+// It returns how many of them the trash still had.
+func Purge(ctx context.Context, meta Proposer, logger *slog.Logger, items []*fsm.TrashItem, why string, caller ...any) (int, error) {
 	if len(items) == 0 {
 		return 0, nil
 	}
@@ -28,7 +29,7 @@ func Purge(ctx context.Context, meta Proposer, logger *slog.Logger, items []*fsm
 		return 0, err
 	}
 	for _, item := range r.Trash.Removed {
-		logger.Info("removed an item from the trash", "name", item.Name(), "item", item.ID, "why", why)
+		logger.Info("removed an item from the trash", append([]any{"name", item.Name(), "item", item.ID, "why", why}, caller...)...)
 	}
 	return len(r.Trash.Removed), nil
 }

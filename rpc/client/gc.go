@@ -45,7 +45,8 @@ func (s *Service) SetGCPaused(ctx context.Context, paused bool) error {
 // RunGC implements api.Collector. It is not repeated once it was sent: a cycle may take
 // hours, and the caller would not learn what the first one did.
 func (s *Service) RunGC(ctx context.Context) (api.GCReport, error) {
-	m, err := ask(ctx, s.pool, nonIdempotent, &adminv1.RunGCRequest{KeepTrash: trashctx.Spared(ctx)}, gcOf, adminv1.GCServiceClient.RunGC)
+	request := &adminv1.RunGCRequest{KeepTrash: trashctx.Spared(ctx), PurgeThrough: trashctx.PurgesThrough(ctx)}
+	m, err := ask(ctx, s.pool, nonIdempotent, request, gcOf, adminv1.GCServiceClient.RunGC)
 	if err != nil {
 		return api.GCReport{}, err
 	}
@@ -58,7 +59,8 @@ func (s *Service) RunGC(ctx context.Context) (api.GCReport, error) {
 
 // StartGC implements api.Collector.
 func (s *Service) StartGC(ctx context.Context) error {
-	_, err := ask(ctx, s.pool, idempotent, &adminv1.StartGCRequest{KeepTrash: trashctx.Spared(ctx)}, gcOf, adminv1.GCServiceClient.StartGC)
+	request := &adminv1.StartGCRequest{KeepTrash: trashctx.Spared(ctx), PurgeThrough: trashctx.PurgesThrough(ctx)}
+	_, err := ask(ctx, s.pool, idempotent, request, gcOf, adminv1.GCServiceClient.StartGC)
 	return err
 }
 

@@ -55,7 +55,7 @@ func (g *gcService) SetGCPaused(ctx context.Context, r *adminv1.SetGCPausedReque
 func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv1.RunGCResponse, error) {
 	ctx, cancel := g.admin.untilDrain(ctx)
 	defer cancel()
-	r, err := g.gc.RunGC(trashctx.SpareIf(ctx, q.GetKeepTrash()))
+	r, err := g.gc.RunGC(sparing(ctx, q.GetKeepTrash(), q.GetPurgeThrough()))
 	if err = endOf(ctx, err); err != nil && r == (api.GCReport{}) {
 		return nil, err
 	}
@@ -67,7 +67,15 @@ func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv
 }
 
 func (g *gcService) StartGC(ctx context.Context, r *adminv1.StartGCRequest) (*adminv1.StartGCResponse, error) {
-	return &adminv1.StartGCResponse{}, g.gc.StartGC(trashctx.SpareIf(ctx, r.GetKeepTrash()))
+	return &adminv1.StartGCResponse{}, g.gc.StartGC(sparing(ctx, r.GetKeepTrash(), r.GetPurgeThrough()))
+}
+
+// sparing passes on what a request says about the trash.
+func sparing(ctx context.Context, keepTrash bool, purgeThrough uint64) context.Context {
+	if keepTrash {
+		return trashctx.SpareAfter(ctx, purgeThrough)
+	}
+	return ctx
 }
 
 func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreamingServer[adminv1.PlanGCResponse]) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/trash/trashctx"
 )
 
 func newGCRunCommand() *cobra.Command {
@@ -25,7 +26,8 @@ func newGCRunCommand() *cobra.Command {
 that answers does the work.
 
 The cycle first empties the trash, so deletions and trims can no longer be undone. A
-terminal asks before that. --keep-trash leaves the items that are within the window.
+terminal asks before that, and an item that arrives meanwhile stays. --keep-trash leaves
+the items that are within the window.
 
 Without flags, the command starts the cycle and returns; wpd gc status shows how it ends.
 With --wait, it returns when the space is free, and says what was freed. There is no time
@@ -48,7 +50,7 @@ during a pause. It does not foresee what cleaning frees.`,
 		var items uint64
 		if keepTrash {
 			ctx = wpd.KeepTrash(ctx)
-		} else if items, err = confirmPurge(ctx, cmd, c, dryRun); err != nil {
+		} else if ctx, items, err = confirmPurge(ctx, cmd, c, dryRun); err != nil {
 			return err
 		}
 		switch bucket, _ := cmd.Flags().GetString("bucket"); {
@@ -67,17 +69,31 @@ during a pause. It does not foresee what cleaning frees.`,
 	})
 }
 
-// confirmPurge returns the number of items in the trash. If they are about to go, it asks at a terminal.
-func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun bool) (items uint64, _ error) {
+// confirmPurge returns the context for a cycle that purges the trash, and the number of items that go.
+// At a terminal it asks, and the cycle then spares the items that have arrived since.
+func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun bool) (_ context.Context, items uint64, _ error) {
 	s, err := c.GCStatus(ctx)
 	switch {
 	case err != nil:
-		return 0, err
-	case s.TrashItems == 0, dryRun, s.Paused, !cmdline.Asks(cmd): // during a pause, the cycle is refused
-		return s.TrashItems, nil
+		return nil, 0, err
+	case dryRun, !cmdline.Attended(cmd):
+		return ctx, s.TrashItems, nil
+	case s.TrashItems == 0, s.Paused: // during a pause, the cycle is refused
+		return wpd.KeepTrash(ctx), 0, nil
 	}
-	what := fmt.Sprintf("This removes %s from the trash for good; --keep-trash would not", itemsText(s.TrashItems))
-	return s.TrashItems, cmdline.Confirm(ctx, cmd, what, "purge")
+	var newest uint64
+	for item, err := range c.Trash(ctx, "") {
+		if err != nil {
+			return nil, 0, err
+		}
+		newest = item.ID
+		items++
+	}
+	if items > 0 {
+		what := fmt.Sprintf("This removes %s from the trash for good; --keep-trash would not", itemsText(items))
+		err = cmdline.Confirm(ctx, cmd, what, "purge")
+	}
+	return trashctx.SpareAfter(ctx, newest), items, err
 }
 
 func itemsText(items uint64) string { return output.Plural(int(items), "item") }

@@ -1,4 +1,4 @@
-// Package changelog writes the node's log lines about deletions, changes of settings and operators' trims.
+// Package changelog writes the node's log lines about deletions, changes of settings, operators' trims and restores.
 // A line names the caller and has the old values, so that an operator can find and reverse a mistake.
 //
 // Each function takes the outcome of the call. A call that was refused or had no effect gets no line, and one
@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
@@ -27,8 +28,8 @@ func WithOrigin(ctx context.Context, frontEnd, peer string) context.Context {
 	return context.WithValue(ctx, originKey{}, origin{frontEnd, peer})
 }
 
-// callerOf returns the attributes that say who has made a call. They are named as in the audit log.
-func callerOf(ctx context.Context) []any {
+// Caller returns the attributes that say who has made a call. They are named as in the audit log.
+func Caller(ctx context.Context) []any {
 	from, remote := ctx.Value(originKey{}).(origin)
 	if !remote {
 		return []any{"via", "embedded"}
@@ -51,7 +52,7 @@ func write(ctx context.Context, logger *slog.Logger, message string, caller []an
 
 // Deleted logs the deletion of a log.
 func Deleted(ctx context.Context, logger *slog.Logger, log api.LogInfo, outcome error) {
-	deleted(ctx, logger, log, callerOf(ctx), outcome)
+	deleted(ctx, logger, log, Caller(ctx), outcome)
 }
 
 // Expired is Deleted for a stream whose time is over. The client whose request has noticed that is not the cause.
@@ -77,7 +78,7 @@ func Erased(ctx context.Context, logger *slog.Logger, log api.LogInfo, outcome e
 	if len(log.Keys) > 0 {
 		key = log.Keys[0].String()
 	}
-	write(ctx, logger, "key erased", callerOf(ctx), outcome, "log", log.Name, "log_id", uint64(log.ID), "key_id", key)
+	write(ctx, logger, "key erased", Caller(ctx), outcome, "log", log.Name, "log_id", uint64(log.ID), "key_id", key)
 }
 
 // Trimmed logs an operator's trim, after which the log begins at first.
@@ -85,7 +86,7 @@ func Trimmed(ctx context.Context, logger *slog.Logger, log api.LogInfo, first fr
 	if outcome == nil && first <= log.First {
 		return
 	}
-	write(ctx, logger, "log trimmed", callerOf(ctx), outcome, "log", log.Name, "log_id", uint64(log.ID),
+	write(ctx, logger, "log trimmed", Caller(ctx), outcome, "log", log.Name, "log_id", uint64(log.ID),
 		slog.Group("old", "first_lsn", text(uint64(log.First))), slog.Group("new", "first_lsn", text(uint64(first))))
 }
 
@@ -93,7 +94,7 @@ func Trimmed(ctx context.Context, logger *slog.Logger, log api.LogInfo, first fr
 func Configured(ctx context.Context, logger *slog.Logger, log api.LogInfo, after api.LogConfig, outcome error) {
 	old, next := differences(topics.Config{LogConfig: log.Config}, topics.Config{LogConfig: after})
 	if len(old) > 0 {
-		write(ctx, logger, "log settings changed", callerOf(ctx), outcome, "log", log.Name, "log_id", uint64(log.ID), old.group("old"), next.group("new"))
+		write(ctx, logger, "log settings changed", Caller(ctx), outcome, "log", log.Name, "log_id", uint64(log.ID), old.group("old"), next.group("new"))
 	}
 }
 
@@ -101,13 +102,13 @@ func Configured(ctx context.Context, logger *slog.Logger, log api.LogInfo, after
 func TopicConfigured(ctx context.Context, logger *slog.Logger, topic string, before, after topics.Config, outcome error) {
 	old, next := differences(before, after)
 	if len(old) > 0 {
-		write(ctx, logger, "topic settings changed", callerOf(ctx), outcome, "topic", topic, old.group("old"), next.group("new"))
+		write(ctx, logger, "topic settings changed", Caller(ctx), outcome, "topic", topic, old.group("old"), next.group("new"))
 	}
 }
 
 // TopicGrown logs that a topic got more partitions.
 func TopicGrown(ctx context.Context, logger *slog.Logger, t *topics.Topic, partitions int, outcome error) {
-	write(ctx, logger, "topic settings changed", callerOf(ctx), outcome, "topic", t.Name,
+	write(ctx, logger, "topic settings changed", Caller(ctx), outcome, "topic", t.Name,
 		slog.Group("old", "partitions", text(len(t.Partitions))), slog.Group("new", "partitions", text(partitions)))
 }
 
@@ -115,5 +116,15 @@ func TopicGrown(ctx context.Context, logger *slog.Logger, t *topics.Topic, parti
 func TopicDeleted(ctx context.Context, logger *slog.Logger, t *topics.Topic, outcome error) {
 	old := valuesOf(t.Config).given()
 	old["partitions"] = text(len(t.Partitions))
-	write(ctx, logger, "topic deleted", callerOf(ctx), outcome, "topic", t.Name, old.group("old"))
+	write(ctx, logger, "topic deleted", Caller(ctx), outcome, "topic", t.Name, old.group("old"))
+}
+
+// Restored logs that an item of the trash was restored under a name.
+func Restored(ctx context.Context, logger *slog.Logger, item api.TrashItem, as string, outcome error) {
+	write(ctx, logger, "restored an item of the trash", Caller(ctx), outcome, "name", item.Name, "item", item.ID, "as", as)
+}
+
+// TrashWindowSet logs a new window of the trash.
+func TrashWindowSet(ctx context.Context, logger *slog.Logger, old, next time.Duration, outcome error) {
+	write(ctx, logger, "set the window of the trash", Caller(ctx), outcome, slog.Group("old", "window", old.String()), slog.Group("new", "window", next.String()))
 }

@@ -427,7 +427,9 @@ func (*SetGCPausedResponse) Descriptor() ([]byte, []int) {
 type RunGCRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Leave the items of the trash that are within its window.
-	KeepTrash     bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
+	KeepTrash bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
+	// With keep_trash: purge the items up to this id all the same. An item has a higher id than all earlier ones.
+	PurgeThrough  uint64 `protobuf:"varint,191,opt,name=purge_through,json=purgeThrough,proto3" json:"purge_through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,6 +469,13 @@ func (x *RunGCRequest) GetKeepTrash() bool {
 		return x.KeepTrash
 	}
 	return false
+}
+
+func (x *RunGCRequest) GetPurgeThrough() uint64 {
+	if x != nil {
+		return x.PurgeThrough
+	}
+	return 0
 }
 
 // RunGCResponse says what a cycle did. The bucket shrank by about
@@ -603,7 +612,9 @@ func (x *RunGCResponse) GetPurgedItems() uint64 {
 type StartGCRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Leave the items of the trash that are within its window.
-	KeepTrash     bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
+	KeepTrash bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
+	// With keep_trash: purge the items up to this id all the same. An item has a higher id than all earlier ones.
+	PurgeThrough  uint64 `protobuf:"varint,191,opt,name=purge_through,json=purgeThrough,proto3" json:"purge_through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -643,6 +654,13 @@ func (x *StartGCRequest) GetKeepTrash() bool {
 		return x.KeepTrash
 	}
 	return false
+}
+
+func (x *StartGCRequest) GetPurgeThrough() uint64 {
+	if x != nil {
+		return x.PurgeThrough
+	}
+	return 0
 }
 
 type StartGCResponse struct {
@@ -1384,10 +1402,11 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\x01R\x06delete\",\n" +
 	"\x12SetGCPausedRequest\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\"\x15\n" +
-	"\x13SetGCPausedResponse\".\n" +
+	"\x13SetGCPausedResponse\"T\n" +
 	"\fRunGCRequest\x12\x1e\n" +
 	"\n" +
-	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\"\xa6\x03\n" +
+	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\x12$\n" +
+	"\rpurge_through\x18\xbf\x01 \x01(\x04R\fpurgeThrough\"\xa6\x03\n" +
 	"\rRunGCResponse\x12 \n" +
 	"\vcompactions\x18\x01 \x01(\x04R\vcompactions\x12\x1d\n" +
 	"\n" +
@@ -1401,10 +1420,11 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\fcleaned_logs\x18\t \x01(\x04R\vcleanedLogs\x12'\n" +
 	"\x0fremoved_entries\x18\n" +
 	" \x01(\x04R\x0eremovedEntries\x12\"\n" +
-	"\fpurged_items\x18\xbe\x01 \x01(\x04R\vpurgedItems\"0\n" +
+	"\fpurged_items\x18\xbe\x01 \x01(\x04R\vpurgedItems\"V\n" +
 	"\x0eStartGCRequest\x12\x1e\n" +
 	"\n" +
-	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\"\x11\n" +
+	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\x12$\n" +
+	"\rpurge_through\x18\xbf\x01 \x01(\x04R\fpurgeThrough\"\x11\n" +
 	"\x0fStartGCResponse\"P\n" +
 	"\rPlanGCRequest\x12\x1f\n" +
 	"\vtotals_only\x18\x01 \x01(\bR\n" +

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -59,9 +60,11 @@ func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Tra
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
 	if err := r.finish(ctx); err != nil { // not wrapped: a client would take most errors for "nothing was done"
-		return api.TrashRestored{}, fmt.Errorf("%w: %q is restored, but a later step failed; repeat the restore to finish it: %v", api.ErrUncertain, r.answer.Name, err)
+		err = fmt.Errorf("%w: %q is restored, but a later step failed; repeat the restore to finish it: %v", api.ErrUncertain, r.answer.Name, err)
+		changelog.Restored(ctx, s.Meta.Logger, r.answer.Item, r.answer.Name, err)
+		return api.TrashRestored{}, err
 	}
-	s.Meta.Logger.Info("restored an item of the trash", "name", q.Name, "item", r.item.ID, "as", r.answer.Name, "token", auth.From(ctx).Creator())
+	changelog.Restored(ctx, s.Meta.Logger, r.answer.Item, r.answer.Name, nil)
 	return r.answer, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
@@ -55,11 +56,10 @@ func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) erro
 	if err != nil {
 		return err
 	}
-	if _, err := s.Meta.ProposeAtLevel(ctx, fsm.NewSetTrashWindow(fragment.Micros(window.Microseconds()))); err != nil {
-		return metadata.Refusal(err)
-	}
-	s.Meta.Logger.Info("set the window of the trash", "old", old, "new", window, "token", auth.From(ctx).Creator())
-	return nil
+	_, err = s.Meta.ProposeAtLevel(ctx, fsm.NewSetTrashWindow(fragment.Micros(window.Microseconds())))
+	err = metadata.Refusal(err)
+	changelog.TrashWindowSet(ctx, s.Meta.Logger, old, window, err)
+	return err
 }
 
 // ListTrash implements api.Trash. It leaves out the items that the caller may not see.
@@ -163,6 +163,6 @@ func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
 }
 
 func (s *Service) purge(ctx context.Context, items []*fsm.TrashItem, why string) (int, error) {
-	n, err := trash.Purge(ctx, s.Meta, s.Meta.Logger.With("token", auth.From(ctx).Creator()), items, why)
+	n, err := trash.Purge(ctx, s.Meta, s.Meta.Logger, items, why, changelog.Caller(ctx)...)
 	return n, metadata.Refusal(err)
 }
