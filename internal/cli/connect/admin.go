@@ -26,11 +26,11 @@ func Admin(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func(
 	}()
 	closeNode := func() error { return nil }
 	if t.Bucket != "" {
-		n, err := t.open(ctx, node.Config{Listen: "127.0.0.1:0"})
+		n, closer, err := t.openFor(ctx, cmd, node.Config{Listen: "127.0.0.1:0"})
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		t.Addrs, closeNode = n.Addr().String(), n.Close
+		t.Addrs, closeNode = n.Addr().String(), closer
 	}
 	if a, err = t.DialAdmin(ctx); err != nil {
 		return nil, nil, nil, errors.Join(err, closeNode())

@@ -19,14 +19,14 @@ func ClientAndAdmin(cmd *cobra.Command) (context.Context, *wpd.Client, *client.A
 		return t.Dial(ctx)
 	}, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
 		listener := newInProcessListener()
-		n, err := t.open(ctx, node.Config{Listener: listener})
+		n, closer, err := t.openFor(ctx, cmd, node.Config{Listener: listener})
 		if err != nil {
 			return nil, nil, err
 		}
 		dialAdmin = func(ctx context.Context) (*client.Admin, error) {
 			return client.DialAdmin(ctx, client.Config{Addrs: []string{listener.Addr().String()}, Dialer: listener.dial})
 		}
-		return n, n.Close, nil
+		return n, closer, nil
 	})
 	if err != nil {
 		return nil, nil, nil, nil, err
