@@ -33,7 +33,10 @@ func (n *Node) serveGRPC() (err error) {
 		View: m.View, Logs: n.router, Topics: c.Topics, Forker: n.router.Topics(), Groups: c.Groups, Pause: n.txns.PauseCommits,
 		Checkpoint: n.checkpoint,
 	}
-	c.Previews = &preview.Service{Meta: m, Router: n.router, Topics: c.Topics, Cursors: n.cursors, Groups: n.groups.Admin(), ReadOnly: n.cfg.ReadOnly}
+	c.Previews = &preview.Service{
+		Meta: m, Router: n.router, Topics: c.Topics, Cursors: n.cursors, Groups: n.groups.Admin(), ReadOnly: n.cfg.ReadOnly,
+		DiskFull: func() bool { return n.gc.Full() != nil },
+	}
 	if n.peers != nil {
 		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.router.WriterAddr, true
 		h := &handlers{member: m, here: n.router.AwaitLocal}

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"os"
+	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,4 +28,44 @@ func TestTrashPurgesOnlyWhatWasConfirmed(t *testing.T) {
 	require.Equal(t, exit.Unexpected, answer("no"))
 	require.Equal(t, exit.Done, answer("yes", "late"))
 	require.Equal(t, []string{"late"}, trashed(w))
+}
+
+func TestGCRunPurgesOnlyWhatWasConfirmed(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	createAndDelete(w, "early")
+	for late, args := range map[string][]string{"started": {"gc", "run"}, "awaited": {"gc", "run", "--wait"}} {
+		terminal := clitest.StartTerminal(w, nil, args...)
+		terminal.WaitFor("This removes 1 item")
+		createAndDelete(w, late)
+		terminal.TypeIn("purge\n")
+		code, shown := terminal.End()
+		require.Equal(t, exit.Done, code, shown)
+		require.Regexp(t, `purged\S* +1 item`, shown)
+		require.Equal(t, []string{late}, trashed(w))
+	}
+}
+
+func TestATerminalWithoutStderrIsRefused(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	createAndDelete(w, "gone")
+	w.OK("append", "a", clitest.InputFile(t, "1\n"), "--create")
+	_, terminal := clitest.OpenTerminal(t)
+	run := func(args string) (code int, said string) {
+		cmd := exec.Command(os.Args[0], append(strings.Fields(args), w.Flags...)...)
+		cmd.Stdin = terminal
+		out, _ := cmd.CombinedOutput() // the exit code says it
+		return cmd.ProcessState.ExitCode(), string(out)
+	}
+	for _, args := range []string{"topic set a --compact", "log set a --retention-age 1us", "gc run"} {
+		code, said := run(args)
+		require.Equal(t, exit.Usage, code, said)
+		require.Contains(t, said, "add --yes")
+	}
+	require.Equal(t, []string{"gone"}, trashed(w))
+	for _, args := range []string{"log set a --retention-age 1d", "topic set a --compact --yes"} {
+		code, said := run(args)
+		require.Equal(t, exit.Done, code, said)
+	}
 }

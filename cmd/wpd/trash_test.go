@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"regexp"
 	"strconv"
 	"strings"
@@ -21,9 +22,19 @@ type trashItem struct {
 	Time, Expires    time.Time
 }
 
+// trashItems returns what wpd trash list prints: one object for each line.
+func trashItems(w *clitest.World, prefix ...string) (items []trashItem) {
+	for line := range strings.Lines(w.OK(append([]string{"trash", "list", "-o", "json"}, prefix...)...)) {
+		var item trashItem
+		require.NoError(w.T, json.Unmarshal([]byte(line), &item))
+		items = append(items, item)
+	}
+	return items
+}
+
 // trashed returns the names in the trash, the oldest first.
 func trashed(w *clitest.World, prefix ...string) (names []string) {
-	for _, item := range clitest.ObjectOf[[]trashItem](w, append([]string{"trash", "list"}, prefix...)...) {
+	for _, item := range trashItems(w, prefix...) {
 		names = append(names, item.Name)
 	}
 	return names
@@ -78,7 +89,7 @@ func TestTrashNames(t *testing.T) {
 	_, completed, _ := clitest.Run("__complete", "trash", "restore", w.Flags[0], w.Flags[1], "eu-")
 	require.Equal(t, "eu-west\n:4\n", completed)
 	require.Contains(t, w.Fails(exit.Usage, "trash", "purge", "eu..clicks", "--yes"), "ambiguous")
-	items := clitest.ObjectOf[[]trashItem](w, "trash", "list")
+	items := trashItems(w)
 	w.OK("trash", "purge", "eu..clicks", "--yes", "--id", strconv.Itoa(items[1].ID))
 
 	restored := clitest.ObjectOf[map[string]any](w, "trash", "restore", "eu..clicks", "--as", "us..clicks")
@@ -102,7 +113,7 @@ func TestTrashWindow(t *testing.T) {
 	require.Equal(t, "the trash keeps an item for 1 day\n", w.OK("trash", "window"))
 	createAndDelete(w, "a")
 	require.Contains(t, w.Said("trash", "window", "60m"), "from 1 day to 1 hour")
-	item := clitest.ObjectOf[[]trashItem](w, "trash", "list")[0]
+	item := trashItems(w)[0]
 	require.Equal(t, time.Hour, item.Expires.Sub(item.Time))
 	require.Eventually(t, func() bool {
 		_, plan, _ := w.Run("trash", "window", "1s", "--dry-run")

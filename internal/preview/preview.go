@@ -55,6 +55,8 @@ type Service struct {
 	Cursors  Cursors
 	Groups   Groups
 	ReadOnly bool // the node refuses all changes
+	// DiskFull reports whether the bucket's disk is full. It is called only once Router has its logs.
+	DiskFull func() bool
 }
 
 // target is the logs that a change is about: one, or all partitions of a topic.
@@ -190,7 +192,7 @@ func (s *Service) trim(ctx context.Context, t target, before fragment.LSN) (*log
 	answer := s.survey(ctx, t, func(context.Context, *part) (fragment.LSN, error) { return before, nil })
 	answer.FirstLsn = uint64(before)
 	if trashctx.KeepsTrim(ctx) {
-		answer.UndoMicros = s.undoMicros(ctx, t)
+		s.addKeeping(ctx, answer, t)
 	}
 	return answer, nil
 }
@@ -220,8 +222,10 @@ func (s *Service) deletion(ctx context.Context, t target, topic, erase bool) (*l
 	answer := s.survey(ctx, t, func(ctx context.Context, p *part) (fragment.LSN, error) {
 		return s.Router.Tail(ctx, p.log.ID, s.levelFor(p.log))
 	})
-	if !erase {
-		answer.UndoMicros = s.undoMicros(ctx, t)
+	if erase {
+		s.addErasure(ctx, answer, t)
+	} else {
+		s.addKeeping(ctx, answer, t)
 	}
 	return answer, nil
 }
@@ -234,14 +238,4 @@ func (s *Service) levelFor(l *fsm.Log) (level api.Level) {
 		level.Linearizable = attached && !mine
 	})
 	return level
-}
-
-// undoMicros returns how long the trash would keep the logs for the caller; 0 if it is off or full.
-func (s *Service) undoMicros(ctx context.Context, t target) (window uint64) {
-	s.Meta.View(func(m *fsm.State) {
-		if m.TrashWouldKeep(auth.From(ctx).Creator(), len(t.logs)) {
-			window = uint64(m.TrashWindow())
-		}
-	})
-	return window
 }

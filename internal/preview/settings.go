@@ -1,11 +1,13 @@
 package preview
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -17,23 +19,45 @@ import (
 )
 
 // Tightening returns the settings of after that keep less than before does; nil if there is none.
+// It tries each with the rule by which the trash keeps a change.
 func Tightening(before, after api.LogConfig) *logv1.Tightening {
-	t := &logv1.Tightening{Compaction: after.Compaction.Enabled && !before.Compaction.Enabled}
-	if lower(before.RetentionAge, after.RetentionAge) {
-		t.RetentionAgeMicros = max(after.RetentionAge.Microseconds(), 1)
-	}
-	if lower(before.RetentionBytes, after.RetentionBytes) {
-		t.RetentionBytes = after.RetentionBytes
-	}
-	if !t.Compaction && t.RetentionAgeMicros == 0 && t.RetentionBytes == 0 {
+	old, next := limitsOf(before), limitsOf(after)
+	if next.Releases(old) == 0 {
 		return nil
+	}
+	releases := func(change func(*fsm.LogConfig)) bool {
+		changed := old
+		change(&changed)
+		return changed.Releases(old) != 0
+	}
+	t := &logv1.Tightening{Compaction: releases(func(c *fsm.LogConfig) { c.Compaction = next.Compaction })}
+	if releases(func(c *fsm.LogConfig) { c.RetentionAge = next.RetentionAge }) {
+		t.RetentionAgeMicros = int64(next.RetentionAge)
+	}
+	if releases(func(c *fsm.LogConfig) { c.RetentionBytes = next.RetentionBytes }) {
+		t.RetentionBytes = next.RetentionBytes
+	}
+	if t.Compaction && releases(func(c *fsm.LogConfig) { c.Compaction.MinLag = next.Compaction.MinLag }) {
+		t.MinLagMicros = new(int64(next.Compaction.MinLag))
+	}
+	if t.Compaction && releases(func(c *fsm.LogConfig) { c.Compaction.TombstoneAge = next.Compaction.TombstoneAge }) {
+		t.TombstoneAgeMicros = new(int64(micros(cmp.Or(after.Compaction.TombstoneAge, api.TombstoneAgeDefault))))
 	}
 	return t
 }
 
-// lower compares two limits, of which 0 is none.
-func lower[T ~int64 | ~uint64](before, after T) bool {
-	return after > 0 && (before == 0 || after < before)
+// limitsOf returns the settings that release entries, as the metadata keep them.
+func limitsOf(c api.LogConfig) fsm.LogConfig {
+	compaction := fragment.Compaction{Enabled: c.Compaction.Enabled, MinLag: micros(c.Compaction.MinLag), TombstoneAge: micros(c.Compaction.TombstoneAge)}
+	return fsm.LogConfig{RetentionAge: micros(c.RetentionAge), RetentionBytes: c.RetentionBytes, Compaction: compaction}
+}
+
+// micros does not round a duration down to 0, which would mean that it is not set.
+func micros(d time.Duration) fragment.Micros {
+	if d <= 0 {
+		return 0
+	}
+	return fragment.Micros(max(d.Microseconds(), 1))
 }
 
 // settings previews a configuration that the logs would accept.
@@ -60,7 +84,7 @@ func (s *Service) settings(ctx context.Context, t target, before, after api.LogC
 	})
 	answer.Tightening = tightening
 	if slices.ContainsFunc(t.logs, (*fsm.Log).Written) { // the trash takes no other for its settings
-		answer.UndoMicros = s.undoMicros(ctx, t)
+		s.addKeeping(ctx, answer, t)
 	}
 	if tightening.Compaction {
 		answer.AtMost = true

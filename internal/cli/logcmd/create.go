@@ -45,8 +45,8 @@ every entry. -o json prints the log.`,
 		case err != nil:
 			return err
 		}
-		flags.EchoRetention(cmd, name)
-		logconfig.EchoCompaction(cmd, name, config)
+		flags.EchoRetention(cmd, name, false)
+		logconfig.EchoCompaction(cmd, name, config, false)
 		return tellLog(ctx, cmd, log, fmt.Sprintf("created log %s, id %d", log.Name(), log.ID()))
 	})
 	cmd.ValidArgsFunction = cobra.NoFileCompletions // a name that is there would be wrong

@@ -162,7 +162,8 @@ While the trash is on, it keeps the log: wpd trash restore LOG. Otherwise the de
 permanent, but the entries stay in the bucket until they are collected, and in backups.
 
 --erase also destroys the key of an encrypted log, so that no copy can be read any more.
-That cannot be undone. It is refused while a fork needs the key.`,
+That cannot be undone, and the trash loses all items that need the key, such as a deleted
+fork. It is refused while a fork needs the key.`,
 		Example: `  wpd log delete orders
   wpd log delete orders --dry-run
   wpd log delete orders --yes
@@ -214,8 +215,8 @@ That cannot be undone. It is refused while a fork needs the key.`,
 			return output.Object(cmd, jsonlines.LogOf(info))
 		}
 		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "removed log %s, id %d%s\n", name, info.ID, key)
-		if *erase && info.Fork.At != 0 && err == nil {
-			_, err = fmt.Fprintf(cmd.ErrOrStderr(), "the entries before LSN %d are those of log %d, which it was forked from, and are not erased\n", info.Fork.At, info.Fork.SourceID)
+		if *erase && info.Fork.At != 0 && !preview.Examined() && err == nil { // otherwise the warnings have said which stay
+			_, err = fmt.Fprintf(cmd.ErrOrStderr(), "the entries before LSN %d are those of log %d, and are not erased if that has another key or none\n", info.Fork.At, info.Fork.SourceID)
 		}
 		return err
 	})

@@ -24,9 +24,10 @@ func newLogSetCommand() *cobra.Command {
 keep the limits they were opened with. A retention limit takes effect with the next
 garbage collection cycle, and 0 removes it. -o json prints the changed log.
 
-If a new or lower limit or --compact releases entries, the command says how many, and which
-groups and cursors have not read them. A terminal asks first; a script goes on. While the
-trash is on, it keeps the log as it was: wpd trash restore LOG --as NEW.`,
+If a new or lower limit, --compact, or a lower minimum lag or tombstone age releases entries,
+the command says how many, and which groups and cursors have not read them. A terminal asks
+first; a script goes on. While the trash is on, it keeps the log as it was:
+wpd trash restore LOG --as NEW.`,
 		Example: `  wpd log set orders --entry-bytes-max 4MiB
   wpd log set orders --dedicated=false
   wpd log set orders --durability journal
@@ -64,8 +65,8 @@ trash is on, it keeps the log as it was: wpd trash restore LOG --as NEW.`,
 		if err != nil {
 			return err
 		}
-		flags.EchoRetention(cmd, name)
-		logconfig.EchoCompaction(cmd, name, changed)
+		flags.EchoRetention(cmd, name, preview.Undoable())
+		logconfig.EchoCompaction(cmd, name, changed, preview.Undoable())
 		defer preview.SayUndo()
 		return tellLog(ctx, cmd, log, "changed log "+log.Name())
 	})
@@ -74,7 +75,7 @@ trash is on, it keeps the log as it was: wpd trash restore LOG --as NEW.`,
 // previewSettings also returns what the change does, in words. It asks the node only if there is a reason to.
 func previewSettings(ctx context.Context, cmd *cobra.Command, a *client.Admin, log *wpd.Log, flags *logconfig.Flags) (_ *warn.Preview, what string, _ error) {
 	target := warn.Target{Name: log.Name()}
-	mayTighten := slices.ContainsFunc([]string{"retention-age", "retention-bytes", "compact"}, cmd.Flags().Changed)
+	mayTighten := slices.ContainsFunc([]string{"retention-age", "retention-bytes", "compact", "compact-min-lag", "tombstone-age"}, cmd.Flags().Changed)
 	if !mayTighten && !warn.DryRun(cmd) {
 		return warn.Nothing(cmd, target), "", nil
 	}

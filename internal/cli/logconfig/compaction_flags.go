@@ -53,12 +53,12 @@ func (f *compactionFlags) apply(cmd *cobra.Command, c *wpd.Compaction) {
 	}
 }
 
-// EchoCompaction spells out on stderr what the flags for compaction have led to.
-func EchoCompaction(cmd *cobra.Command, log string, c wpd.LogConfig) {
+// EchoCompaction spells out on stderr what the flags for compaction have led to. For undoable, see EchoRetention.
+func EchoCompaction(cmd *cobra.Command, log string, c wpd.LogConfig, undoable bool) {
 	switch w := cmd.ErrOrStderr(); {
 	case !compactionGiven(cmd):
 	case c.Compaction.Enabled:
-		fmt.Fprintf(w, "compaction: entries of %s that a later one with the same key replaces will be removed permanently\n", log)
+		fmt.Fprintf(w, "compaction: entries of %s that a later one with the same key replaces will be removed%s\n", log, permanently(undoable))
 		if c.RetentionAge != 0 || c.RetentionBytes != 0 {
 			fmt.Fprintln(w, "warning: the retention limit applies too, and trims even the last value of a key")
 		}

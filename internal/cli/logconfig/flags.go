@@ -104,15 +104,23 @@ func (f *Flags) Apply(cmd *cobra.Command, c *wpd.LogConfig) {
 	c.Encrypt = c.Encrypt || f.Encrypt
 }
 
-// EchoRetention spells out on stderr the limits that the flags have set. Trims are permanent, and
-// 10 is easily meant as gigabytes, or 6m as months.
-func (f *Flags) EchoRetention(cmd *cobra.Command, log string) {
+// EchoRetention spells out on stderr the limits that the flags have set. 10 is easily meant as gigabytes,
+// or 6m as months. undoable says that the trash has kept the log as it was.
+func (f *Flags) EchoRetention(cmd *cobra.Command, log string, undoable bool) {
 	if f.RetentionAge > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed permanently\n", log, DurationInWords(time.Duration(f.RetentionAge)))
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed%s\n", log, DurationInWords(time.Duration(f.RetentionAge)), permanently(undoable))
 	}
 	if f.RetentionBytes > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s beyond the newest %s will be trimmed permanently\n", log, SizeInWords(uint64(f.RetentionBytes)))
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s beyond the newest %s will be trimmed%s\n", log, SizeInWords(uint64(f.RetentionBytes)), permanently(undoable))
 	}
+}
+
+// permanently ends a sentence about entries that will go.
+func permanently(undoable bool) string {
+	if undoable {
+		return ""
+	}
+	return " permanently"
 }
 
 // SizeInWords is, for example, "10 bytes" or "2.00 KiB (2,048 bytes)".

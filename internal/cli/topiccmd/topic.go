@@ -169,6 +169,11 @@ func (f *topicFlags) config(cmd *cobra.Command, t *logv1.Topic) *logv1.LogConfig
 
 // tellTopic prints a topic that was made or changed, and spells out what that means for its records.
 func tellTopic(cmd *cobra.Command, before, t *logv1.Topic, said string) error {
+	return tellChangedTopic(cmd, before, t, said, false)
+}
+
+// tellChangedTopic is tellTopic for a change of which the trash may have kept the earlier state.
+func tellChangedTopic(cmd *cobra.Command, before, t *logv1.Topic, said string, undoable bool) error {
 	was, is := rpc.ConfigFrom(before.GetConfig()), rpc.ConfigFrom(t.GetConfig())
 	var limits logconfig.Flags
 	if is.RetentionAge != was.RetentionAge {
@@ -177,9 +182,9 @@ func tellTopic(cmd *cobra.Command, before, t *logv1.Topic, said string) error {
 	if is.RetentionBytes != was.RetentionBytes {
 		limits.RetentionBytes = cmdline.ByteSize(is.RetentionBytes)
 	}
-	limits.EchoRetention(cmd, "each partition of "+t.GetKafkaName())
+	limits.EchoRetention(cmd, "each partition of "+t.GetKafkaName(), undoable)
 	if before != t {
-		logconfig.EchoCompaction(cmd, t.GetKafkaName(), is)
+		logconfig.EchoCompaction(cmd, t.GetKafkaName(), is, undoable)
 	}
 	if v := logconfig.SettingsOf(t); strings.Contains(v[topics.CleanupPolicy], topics.Compact) && !maps.Equal(v, logconfig.SettingsOf(before)) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "cleanup policy:", logconfig.CleanupText(t.GetName(), v[topics.CleanupPolicy], is))
@@ -254,9 +259,10 @@ func newTopicSetCommand() *cobra.Command {
 flag stay as they are. A topic cannot lose partitions. After it has gained some, producers
 send a key to another partition than before. -o json prints the changed topic.
 
-If a new or lower limit or compaction releases records, the command says how many, and which
-groups and cursors have not read them. A terminal asks first; a script goes on. While the
-trash is on, it keeps the topic as it was: wpd trash restore TOPIC --as NEW.`,
+If a new or lower limit, compaction, or a lower minimum lag or tombstone age releases records,
+the command says how many, and which groups and cursors have not read them. A terminal asks
+first; a script goes on. While the trash is on, it keeps the topic as it was:
+wpd trash restore TOPIC --as NEW.`,
 		Example: `  wpd topic set clicks --partitions 12
   wpd topic set clicks --retention-age 30d --config message.timestamp.type=LogAppendTime
   wpd topic set clicks --config retention.ms=3600000 --dry-run
@@ -301,13 +307,13 @@ trash is on, it keeps the topic as it was: wpd trash restore TOPIC --as NEW.`,
 		if partitions > t.GetPartitions() {
 			grown, err := a.GrowTopic(ctx, name, partitions)
 			if err != nil && configures {
-				return errors.Join(exit.WithCode(exit.Unknown, fmt.Errorf("the settings were changed, but adding partitions failed: %w", err)), tellTopic(cmd, before, t, "changed "+topicText(t)))
+				return errors.Join(exit.WithCode(exit.Unknown, fmt.Errorf("the settings were changed, but adding partitions failed: %w", err)), tellChangedTopic(cmd, before, t, "changed "+topicText(t), preview.Undoable()))
 			} else if err != nil {
 				return err
 			}
 			t = grown
 		}
-		return tellTopic(cmd, before, t, "changed "+topicText(t))
+		return tellChangedTopic(cmd, before, t, "changed "+topicText(t), preview.Undoable())
 	})
 }
 

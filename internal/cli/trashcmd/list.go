@@ -52,8 +52,7 @@ func list(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix string)
 	if err != nil {
 		return err
 	}
-	err = output.Result(cmd, itemsJSON(items), func(w io.Writer, ink output.Ink) error { return printItems(w, ink, items) })
-	if err != nil {
+	if err := printList(cmd, items); err != nil {
 		return err
 	}
 	for _, item := range items {
@@ -63,6 +62,19 @@ func list(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix string)
 	}
 	if window == 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the trash", notice.TrashText(window))
+	}
+	return nil
+}
+
+// printList prints a table, or one object for each item.
+func printList(cmd *cobra.Command, items []wpd.TrashItem) error {
+	if !output.WantsObjects(cmd) {
+		return output.Result(cmd, nil, func(w io.Writer, ink output.Ink) error { return printItems(w, ink, items) })
+	}
+	for _, item := range items {
+		if err := output.Object(cmd, jsonOf(item)); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
@@ -26,6 +27,18 @@ type Report struct {
 	FirstLSN    uint64  `json:"first_lsn,omitzero"` // after a trim
 	Hold        *hold   `json:"hold,omitempty"`     // that keeps new settings from releasing more
 	UndoSeconds float64 `json:"undo_seconds"`       // 0: it cannot be undone
+
+	DiskFull          bool         `json:"disk_full,omitzero"` // which is why UndoSeconds is 0
+	Purged            []purgedItem `json:"purged"`
+	MorePurged        uint32       `json:"more_purged"`
+	UnerasedBeforeLSN uint64       `json:"unerased_before_lsn,omitzero"`
+}
+
+// purgedItem is an item that the trash loses.
+type purgedItem struct {
+	ID       uint64 `json:"id"`
+	Name     string `json:"name"`
+	NeedsKey bool   `json:"needs_key"` // false: it makes room
 }
 
 type unreadBy struct {
@@ -48,6 +61,10 @@ func (p *Preview) Report() Report {
 		DryRun: true, Name: p.target.Name, Entries: a.Entries, Bytes: a.Bytes, AtMost: a.GetAtMost(), Unknown: a.GetUnknown(),
 		Unread: []unreadBy{}, MoreUnread: a.GetMoreUnread(), HiddenGroups: a.GetHiddenGroups(), HiddenCursors: a.GetHiddenCursors(),
 		UnreadUnknown: a.GetUnreadUnknown(), FirstLSN: a.GetFirstLsn(), UndoSeconds: p.undoWindow().Seconds(),
+		DiskFull: a.GetDiskFull(), Purged: []purgedItem{}, MorePurged: a.GetMorePurged(), UnerasedBeforeLSN: a.GetUnerasedBeforeLsn(),
+	}
+	for _, item := range a.GetPurged() {
+		r.Purged = append(r.Purged, purgedItem{ID: item.GetId(), Name: item.GetName(), NeedsKey: item.GetNeedsKey()})
 	}
 	for _, u := range a.GetUnread() {
 		kind, name := consumerOf(u)
@@ -73,7 +90,7 @@ func (p *Preview) Print(what string) error {
 		for _, line := range slices.Concat([]string{p.headline(what)}, p.details(), p.undoOffer()) {
 			fmt.Fprintln(w, sentence(line))
 		}
-		_, err := fmt.Fprintln(w, "Dry run: nothing was changed")
+		_, err := fmt.Fprintln(w, connect.DryRunText(p.cmd))
 		return err
 	})
 }

@@ -3,6 +3,7 @@ package warn
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// namedMax is how many groups and cursors the text names. JSON has all that the node has sent.
+// namedMax is how many groups and cursors, and how many items of the trash, the text names. JSON has all that the node has sent.
 const namedMax = 10
 
 func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
@@ -77,9 +78,7 @@ func (p *Preview) Settings(before, after wpd.LogConfig) string {
 		}
 		causes = append(causes, limit)
 	}
-	if t.GetCompaction() {
-		causes = append(causes, "compaction by key")
-	}
+	causes = append(causes, compactionCauses(t)...)
 	what := fmt.Sprintf("this releases %s of %s", p.Amount(""), p.target)
 	if len(causes) == 0 {
 		return what
@@ -90,10 +89,29 @@ func (p *Preview) Settings(before, after wpd.LogConfig) string {
 	return "with " + strings.Join(causes, " and ") + ", " + what
 }
 
+func compactionCauses(t *logv1.Tightening) (causes []string) {
+	if !t.GetCompaction() {
+		return nil
+	}
+	words := func(micros int64) string { return logconfig.DurationInWords(time.Duration(micros) * time.Microsecond) }
+	if lag := t.GetMinLagMicros(); lag > 0 {
+		causes = append(causes, "a minimum compaction lag of "+words(lag))
+	} else if t.MinLagMicros != nil {
+		causes = append(causes, "no minimum compaction lag")
+	}
+	if t.TombstoneAgeMicros != nil {
+		causes = append(causes, "a tombstone age of "+words(t.GetTombstoneAgeMicros()))
+	}
+	if len(causes) == 0 {
+		return []string{"compaction by key"}
+	}
+	return causes
+}
+
 // headline adds to what the change does that it is final, if that is known.
 func (p *Preview) headline(what string) string {
-	examined := p.failure == nil && !p.refused()
-	final := p.erases() || p.olderNode() || examined && p.undoWindow() == 0
+	notKept := p.Examined() && !p.Undoable() && !p.answer.GetDiskFull()
+	final := p.erases() || p.olderNode() || notKept
 	if final && (p.releases() || p.deletes()) {
 		return what + ", for ever"
 	}
@@ -117,7 +135,32 @@ func (p *Preview) details() (lines []string) {
 	if hold := a.GetTightening().GetHold(); hold != nil {
 		lines = append(lines, holdText(hold, a.GetTightening().GetHoldLog()))
 	}
-	return append(lines, p.unreadLines()...)
+	if lsn := a.GetUnerasedBeforeLsn(); lsn != 0 && p.target.Topic {
+		lines = append(lines, "the records that the topic shares with the source of its fork have another key or none, and are not erased")
+	} else if lsn != 0 {
+		lines = append(lines, fmt.Sprintf("the entries before LSN %d are shared with the source of a fork, have another key or none, and are not erased", lsn))
+	}
+	return slices.Concat(lines, p.unreadLines(), p.trashLines())
+}
+
+// trashLines say what the trash would lose.
+func (p *Preview) trashLines() (lines []string) {
+	a := p.answer
+	named := a.GetPurged()[:min(len(a.GetPurged()), namedMax)]
+	for _, item := range named {
+		why := "this token's share of the trash is full"
+		if item.GetNeedsKey() {
+			why = "it needs the key"
+		}
+		lines = append(lines, fmt.Sprintf("the trash loses item %d of %s for ever: %s", item.GetId(), item.GetName(), why))
+	}
+	if more := len(a.GetPurged()) - len(named) + int(a.GetMorePurged()); more > 0 {
+		lines = append(lines, "further items that the trash loses for ever: "+output.Count(more))
+	}
+	if a.GetDiskFull() && (p.releases() || p.deletes()) {
+		lines = append(lines, "do not count on an undo: the bucket's disk is full, so the trash may lose this within seconds")
+	}
+	return lines
 }
 
 func holdText(hold *logv1.Hold, log string) string {

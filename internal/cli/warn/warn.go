@@ -125,7 +125,7 @@ func (p *Preview) Confirm(ctx context.Context, what, word string) error {
 	return cmdline.Confirm(ctx, p.cmd, sentence(p.headline(what)), word)
 }
 
-// ConfirmSettings warns of settings that release entries, and asks only at a terminal.
+// ConfirmSettings warns of settings that release entries, and wants a confirmation only if the input is a terminal.
 func (p *Preview) ConfirmSettings(ctx context.Context, what string) error {
 	asks := cmdline.Asks(p.cmd)
 	switch {
@@ -134,7 +134,7 @@ func (p *Preview) ConfirmSettings(ctx context.Context, what string) error {
 	case p.refused(): // the command itself reports that, as it always has
 	case !p.releases():
 		p.warn(p.details())
-	case asks:
+	case cmdline.Attended(p.cmd):
 		return p.Confirm(ctx, what, "yes")
 	default:
 		p.warn(append([]string{p.headline(what)}, p.details()...))
@@ -150,10 +150,16 @@ func (p *Preview) warn(lines []string) {
 
 // SayUndo says how to undo the change that was made, if it has released anything and the trash keeps that.
 func (p *Preview) SayUndo() {
-	if p.undoWindow() > 0 && (p.releases() || p.deletes()) && !output.WantsObjects(p.cmd) {
+	if p.Undoable() && (p.releases() || p.deletes()) && !output.WantsObjects(p.cmd) {
 		fmt.Fprintln(p.cmd.ErrOrStderr(), "undo:", p.undoText())
 	}
 }
+
+// Undoable reports whether the trash is known to keep the log or topic as it is.
+func (p *Preview) Undoable() bool { return p.undoWindow() > 0 }
+
+// Examined reports whether the node has said what the change does.
+func (p *Preview) Examined() bool { return p.failure == nil && !p.refused() }
 
 func (p *Preview) deletes() bool {
 	return p.request.GetDeleteLog() != nil || p.request.GetDeleteTopic() != nil

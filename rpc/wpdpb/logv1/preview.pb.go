@@ -191,7 +191,7 @@ type PreviewChangeResponse struct {
 	// would trim now. Both are absent if a part is lost or cannot be read.
 	Entries *uint64 `protobuf:"varint,2,opt,name=entries,proto3,oneof" json:"entries,omitempty"`
 	Bytes   *uint64 `protobuf:"varint,3,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
-	// They are upper bounds: compaction by key begins, or the range ends or begins within a cleaned part.
+	// They are upper bounds: they are those of compaction by key, or the range ends or begins within a cleaned part.
 	AtMost bool `protobuf:"varint,4,opt,name=at_most,json=atMost,proto3" json:"at_most,omitempty"`
 	// Why they are absent.
 	Unknown string `protobuf:"bytes,5,opt,name=unknown,proto3" json:"unknown,omitempty"`
@@ -209,9 +209,18 @@ type PreviewChangeResponse struct {
 	// Of a trim: the first LSN left.
 	FirstLsn uint64 `protobuf:"varint,12,opt,name=first_lsn,json=firstLsn,proto3" json:"first_lsn,omitempty"`
 	// How long the trash would keep the log or topic as it is now; 0: the change cannot be undone.
-	UndoMicros    uint64 `protobuf:"varint,13,opt,name=undo_micros,json=undoMicros,proto3" json:"undo_micros,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	UndoMicros uint64 `protobuf:"varint,13,opt,name=undo_micros,json=undoMicros,proto3" json:"undo_micros,omitempty"`
+	// The trash would keep it, but the bucket's disk is full, so it may lose it within seconds. undo_micros is 0 then.
+	DiskFull bool `protobuf:"varint,14,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	// The items that the trash would lose by the change, the oldest first; at most 100.
+	Purged []*PurgedItem `protobuf:"bytes,15,rep,name=purged,proto3" json:"purged,omitempty"`
+	// How many more there are, with those that the caller may not know of.
+	MorePurged uint32 `protobuf:"varint,16,opt,name=more_purged,json=morePurged,proto3" json:"more_purged,omitempty"`
+	// Of an erasure: a log got its entries before this LSN from a fork's source, and they have another key or none.
+	// Of a topic, it is the highest such LSN. 0: all entries are erased.
+	UnerasedBeforeLsn uint64 `protobuf:"varint,17,opt,name=unerased_before_lsn,json=unerasedBeforeLsn,proto3" json:"unerased_before_lsn,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PreviewChangeResponse) Reset() {
@@ -335,24 +344,117 @@ func (x *PreviewChangeResponse) GetUndoMicros() uint64 {
 	return 0
 }
 
+func (x *PreviewChangeResponse) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
+func (x *PreviewChangeResponse) GetPurged() []*PurgedItem {
+	if x != nil {
+		return x.Purged
+	}
+	return nil
+}
+
+func (x *PreviewChangeResponse) GetMorePurged() uint32 {
+	if x != nil {
+		return x.MorePurged
+	}
+	return 0
+}
+
+func (x *PreviewChangeResponse) GetUnerasedBeforeLsn() uint64 {
+	if x != nil {
+		return x.UnerasedBeforeLsn
+	}
+	return 0
+}
+
+// PurgedItem is an item of the trash that a change would remove.
+type PurgedItem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// It needs the key that is erased. Otherwise it makes room in the caller's share of the trash.
+	NeedsKey      bool `protobuf:"varint,3,opt,name=needs_key,json=needsKey,proto3" json:"needs_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgedItem) Reset() {
+	*x = PurgedItem{}
+	mi := &file_wpd_log_v1_preview_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgedItem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgedItem) ProtoMessage() {}
+
+func (x *PurgedItem) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_preview_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgedItem.ProtoReflect.Descriptor instead.
+func (*PurgedItem) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_preview_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PurgedItem) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *PurgedItem) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PurgedItem) GetNeedsKey() bool {
+	if x != nil {
+		return x.NeedsKey
+	}
+	return false
+}
+
 // Tightening has those new settings that keep less than the present ones.
 type Tightening struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 0: this limit is not new or lower.
 	RetentionAgeMicros int64  `protobuf:"varint,1,opt,name=retention_age_micros,json=retentionAgeMicros,proto3" json:"retention_age_micros,omitempty"`
 	RetentionBytes     uint64 `protobuf:"varint,2,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
-	// Compaction by key begins.
+	// Compaction by key begins, or removes entries sooner.
 	Compaction bool `protobuf:"varint,3,opt,name=compaction,proto3" json:"compaction,omitempty"`
 	// A hold or snapshot that keeps entries from going for now, and its log; absent: there is none.
-	Hold          *Hold  `protobuf:"bytes,4,opt,name=hold,proto3" json:"hold,omitempty"`
-	HoldLog       string `protobuf:"bytes,5,opt,name=hold_log,json=holdLog,proto3" json:"hold_log,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Hold    *Hold  `protobuf:"bytes,4,opt,name=hold,proto3" json:"hold,omitempty"`
+	HoldLog string `protobuf:"bytes,5,opt,name=hold_log,json=holdLog,proto3" json:"hold_log,omitempty"`
+	// The settings of a compacted log that are lower; absent: this one is not.
+	MinLagMicros       *int64 `protobuf:"varint,6,opt,name=min_lag_micros,json=minLagMicros,proto3,oneof" json:"min_lag_micros,omitempty"`
+	TombstoneAgeMicros *int64 `protobuf:"varint,7,opt,name=tombstone_age_micros,json=tombstoneAgeMicros,proto3,oneof" json:"tombstone_age_micros,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Tightening) Reset() {
 	*x = Tightening{}
-	mi := &file_wpd_log_v1_preview_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_preview_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -364,7 +466,7 @@ func (x *Tightening) String() string {
 func (*Tightening) ProtoMessage() {}
 
 func (x *Tightening) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_preview_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_preview_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -377,7 +479,7 @@ func (x *Tightening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tightening.ProtoReflect.Descriptor instead.
 func (*Tightening) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_preview_proto_rawDescGZIP(), []int{2}
+	return file_wpd_log_v1_preview_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Tightening) GetRetentionAgeMicros() int64 {
@@ -415,6 +517,20 @@ func (x *Tightening) GetHoldLog() string {
 	return ""
 }
 
+func (x *Tightening) GetMinLagMicros() int64 {
+	if x != nil && x.MinLagMicros != nil {
+		return *x.MinLagMicros
+	}
+	return 0
+}
+
+func (x *Tightening) GetTombstoneAgeMicros() int64 {
+	if x != nil && x.TombstoneAgeMicros != nil {
+		return *x.TombstoneAgeMicros
+	}
+	return 0
+}
+
 // UnreadBy is a consumer that has not read entries that would go.
 type UnreadBy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -432,7 +548,7 @@ type UnreadBy struct {
 
 func (x *UnreadBy) Reset() {
 	*x = UnreadBy{}
-	mi := &file_wpd_log_v1_preview_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_preview_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +560,7 @@ func (x *UnreadBy) String() string {
 func (*UnreadBy) ProtoMessage() {}
 
 func (x *UnreadBy) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_preview_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_preview_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +573,7 @@ func (x *UnreadBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreadBy.ProtoReflect.Descriptor instead.
 func (*UnreadBy) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_preview_proto_rawDescGZIP(), []int{3}
+	return file_wpd_log_v1_preview_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *UnreadBy) GetConsumer() isUnreadBy_Consumer {
@@ -533,7 +649,7 @@ const file_wpd_log_v1_preview_proto_rawDesc = "" +
 	"\n" +
 	"delete_log\x18\x06 \x01(\v2\x1c.wpd.log.v1.DeleteLogRequestH\x00R\tdeleteLog\x12C\n" +
 	"\fdelete_topic\x18\a \x01(\v2\x1e.wpd.log.v1.DeleteTopicRequestH\x00R\vdeleteTopicB\b\n" +
-	"\x06change\"\xff\x03\n" +
+	"\x06change\"\x9d\x05\n" +
 	"\x15PreviewChangeResponse\x12+\n" +
 	"\arefusal\x18\x01 \x01(\v2\x11.wpd.log.v1.ErrorR\arefusal\x12\x1d\n" +
 	"\aentries\x18\x02 \x01(\x04H\x00R\aentries\x88\x01\x01\x12\x19\n" +
@@ -552,10 +668,20 @@ const file_wpd_log_v1_preview_proto_rawDesc = "" +
 	"tightening\x12\x1b\n" +
 	"\tfirst_lsn\x18\f \x01(\x04R\bfirstLsn\x12\x1f\n" +
 	"\vundo_micros\x18\r \x01(\x04R\n" +
-	"undoMicrosB\n" +
+	"undoMicros\x12\x1b\n" +
+	"\tdisk_full\x18\x0e \x01(\bR\bdiskFull\x12.\n" +
+	"\x06purged\x18\x0f \x03(\v2\x16.wpd.log.v1.PurgedItemR\x06purged\x12\x1f\n" +
+	"\vmore_purged\x18\x10 \x01(\rR\n" +
+	"morePurged\x12.\n" +
+	"\x13unerased_before_lsn\x18\x11 \x01(\x04R\x11unerasedBeforeLsnB\n" +
 	"\n" +
 	"\b_entriesB\b\n" +
-	"\x06_bytes\"\xc8\x01\n" +
+	"\x06_bytes\"M\n" +
+	"\n" +
+	"PurgedItem\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
+	"\tneeds_key\x18\x03 \x01(\bR\bneedsKey\"\xd6\x02\n" +
 	"\n" +
 	"Tightening\x120\n" +
 	"\x14retention_age_micros\x18\x01 \x01(\x03R\x12retentionAgeMicros\x12'\n" +
@@ -564,7 +690,11 @@ const file_wpd_log_v1_preview_proto_rawDesc = "" +
 	"compaction\x18\x03 \x01(\bR\n" +
 	"compaction\x12$\n" +
 	"\x04hold\x18\x04 \x01(\v2\x10.wpd.log.v1.HoldR\x04hold\x12\x19\n" +
-	"\bhold_log\x18\x05 \x01(\tR\aholdLog\"\x8c\x01\n" +
+	"\bhold_log\x18\x05 \x01(\tR\aholdLog\x12)\n" +
+	"\x0emin_lag_micros\x18\x06 \x01(\x03H\x00R\fminLagMicros\x88\x01\x01\x125\n" +
+	"\x14tombstone_age_micros\x18\a \x01(\x03H\x01R\x12tombstoneAgeMicros\x88\x01\x01B\x11\n" +
+	"\x0f_min_lag_microsB\x17\n" +
+	"\x15_tombstone_age_micros\"\x8c\x01\n" +
 	"\bUnreadBy\x12\x16\n" +
 	"\x05group\x18\x01 \x01(\tH\x00R\x05group\x12\x18\n" +
 	"\x06cursor\x18\x02 \x01(\tH\x00R\x06cursor\x12\x1d\n" +
@@ -589,41 +719,43 @@ func file_wpd_log_v1_preview_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_preview_proto_rawDescData
 }
 
-var file_wpd_log_v1_preview_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_wpd_log_v1_preview_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_wpd_log_v1_preview_proto_goTypes = []any{
 	(*PreviewChangeRequest)(nil),  // 0: wpd.log.v1.PreviewChangeRequest
 	(*PreviewChangeResponse)(nil), // 1: wpd.log.v1.PreviewChangeResponse
-	(*Tightening)(nil),            // 2: wpd.log.v1.Tightening
-	(*UnreadBy)(nil),              // 3: wpd.log.v1.UnreadBy
-	(*ConfigureLogRequest)(nil),   // 4: wpd.log.v1.ConfigureLogRequest
-	(*ConfigureTopicRequest)(nil), // 5: wpd.log.v1.ConfigureTopicRequest
-	(*GrowTopicRequest)(nil),      // 6: wpd.log.v1.GrowTopicRequest
-	(*TrimLogRequest)(nil),        // 7: wpd.log.v1.TrimLogRequest
-	(*TrimLogByTimeRequest)(nil),  // 8: wpd.log.v1.TrimLogByTimeRequest
-	(*DeleteLogRequest)(nil),      // 9: wpd.log.v1.DeleteLogRequest
-	(*DeleteTopicRequest)(nil),    // 10: wpd.log.v1.DeleteTopicRequest
-	(*Error)(nil),                 // 11: wpd.log.v1.Error
-	(*Hold)(nil),                  // 12: wpd.log.v1.Hold
+	(*PurgedItem)(nil),            // 2: wpd.log.v1.PurgedItem
+	(*Tightening)(nil),            // 3: wpd.log.v1.Tightening
+	(*UnreadBy)(nil),              // 4: wpd.log.v1.UnreadBy
+	(*ConfigureLogRequest)(nil),   // 5: wpd.log.v1.ConfigureLogRequest
+	(*ConfigureTopicRequest)(nil), // 6: wpd.log.v1.ConfigureTopicRequest
+	(*GrowTopicRequest)(nil),      // 7: wpd.log.v1.GrowTopicRequest
+	(*TrimLogRequest)(nil),        // 8: wpd.log.v1.TrimLogRequest
+	(*TrimLogByTimeRequest)(nil),  // 9: wpd.log.v1.TrimLogByTimeRequest
+	(*DeleteLogRequest)(nil),      // 10: wpd.log.v1.DeleteLogRequest
+	(*DeleteTopicRequest)(nil),    // 11: wpd.log.v1.DeleteTopicRequest
+	(*Error)(nil),                 // 12: wpd.log.v1.Error
+	(*Hold)(nil),                  // 13: wpd.log.v1.Hold
 }
 var file_wpd_log_v1_preview_proto_depIdxs = []int32{
-	4,  // 0: wpd.log.v1.PreviewChangeRequest.configure_log:type_name -> wpd.log.v1.ConfigureLogRequest
-	5,  // 1: wpd.log.v1.PreviewChangeRequest.configure_topic:type_name -> wpd.log.v1.ConfigureTopicRequest
-	6,  // 2: wpd.log.v1.PreviewChangeRequest.grow_topic:type_name -> wpd.log.v1.GrowTopicRequest
-	7,  // 3: wpd.log.v1.PreviewChangeRequest.trim_log:type_name -> wpd.log.v1.TrimLogRequest
-	8,  // 4: wpd.log.v1.PreviewChangeRequest.trim_log_by_time:type_name -> wpd.log.v1.TrimLogByTimeRequest
-	9,  // 5: wpd.log.v1.PreviewChangeRequest.delete_log:type_name -> wpd.log.v1.DeleteLogRequest
-	10, // 6: wpd.log.v1.PreviewChangeRequest.delete_topic:type_name -> wpd.log.v1.DeleteTopicRequest
-	11, // 7: wpd.log.v1.PreviewChangeResponse.refusal:type_name -> wpd.log.v1.Error
-	3,  // 8: wpd.log.v1.PreviewChangeResponse.unread:type_name -> wpd.log.v1.UnreadBy
-	2,  // 9: wpd.log.v1.PreviewChangeResponse.tightening:type_name -> wpd.log.v1.Tightening
-	12, // 10: wpd.log.v1.Tightening.hold:type_name -> wpd.log.v1.Hold
-	0,  // 11: wpd.log.v1.PreviewService.PreviewChange:input_type -> wpd.log.v1.PreviewChangeRequest
-	1,  // 12: wpd.log.v1.PreviewService.PreviewChange:output_type -> wpd.log.v1.PreviewChangeResponse
-	12, // [12:13] is the sub-list for method output_type
-	11, // [11:12] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	5,  // 0: wpd.log.v1.PreviewChangeRequest.configure_log:type_name -> wpd.log.v1.ConfigureLogRequest
+	6,  // 1: wpd.log.v1.PreviewChangeRequest.configure_topic:type_name -> wpd.log.v1.ConfigureTopicRequest
+	7,  // 2: wpd.log.v1.PreviewChangeRequest.grow_topic:type_name -> wpd.log.v1.GrowTopicRequest
+	8,  // 3: wpd.log.v1.PreviewChangeRequest.trim_log:type_name -> wpd.log.v1.TrimLogRequest
+	9,  // 4: wpd.log.v1.PreviewChangeRequest.trim_log_by_time:type_name -> wpd.log.v1.TrimLogByTimeRequest
+	10, // 5: wpd.log.v1.PreviewChangeRequest.delete_log:type_name -> wpd.log.v1.DeleteLogRequest
+	11, // 6: wpd.log.v1.PreviewChangeRequest.delete_topic:type_name -> wpd.log.v1.DeleteTopicRequest
+	12, // 7: wpd.log.v1.PreviewChangeResponse.refusal:type_name -> wpd.log.v1.Error
+	4,  // 8: wpd.log.v1.PreviewChangeResponse.unread:type_name -> wpd.log.v1.UnreadBy
+	3,  // 9: wpd.log.v1.PreviewChangeResponse.tightening:type_name -> wpd.log.v1.Tightening
+	2,  // 10: wpd.log.v1.PreviewChangeResponse.purged:type_name -> wpd.log.v1.PurgedItem
+	13, // 11: wpd.log.v1.Tightening.hold:type_name -> wpd.log.v1.Hold
+	0,  // 12: wpd.log.v1.PreviewService.PreviewChange:input_type -> wpd.log.v1.PreviewChangeRequest
+	1,  // 13: wpd.log.v1.PreviewService.PreviewChange:output_type -> wpd.log.v1.PreviewChangeResponse
+	13, // [13:14] is the sub-list for method output_type
+	12, // [12:13] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_preview_proto_init() }
@@ -645,7 +777,8 @@ func file_wpd_log_v1_preview_proto_init() {
 		(*PreviewChangeRequest_DeleteTopic)(nil),
 	}
 	file_wpd_log_v1_preview_proto_msgTypes[1].OneofWrappers = []any{}
-	file_wpd_log_v1_preview_proto_msgTypes[3].OneofWrappers = []any{
+	file_wpd_log_v1_preview_proto_msgTypes[3].OneofWrappers = []any{}
+	file_wpd_log_v1_preview_proto_msgTypes[4].OneofWrappers = []any{
 		(*UnreadBy_Group)(nil),
 		(*UnreadBy_Cursor)(nil),
 	}
@@ -655,7 +788,7 @@ func file_wpd_log_v1_preview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_preview_proto_rawDesc), len(file_wpd_log_v1_preview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
