@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"syscall"
 	"time"
 
@@ -153,7 +154,7 @@ func (b *Bucket) bounded(ctx context.Context, op op, key string, do func(ctx con
 		case notSent(err) && last != nil:
 			return fmt.Errorf("%s %s: %w; last error: %w", op, key, context.Cause(ctx), last)
 		case notSent(err), final(err):
-			return fmt.Errorf("%s %s: %w", op, key, err)
+			return withKey(op, key, err)
 		case a.spent(ctx, err):
 			return fmt.Errorf("%s %s: %d attempts: %w", op, key, a.made, markUnavailable(err))
 		}
@@ -162,6 +163,15 @@ func (b *Bucket) bounded(ctx context.Context, op op, key string, do func(ctx con
 		}
 		last = err
 	}
+}
+
+// withKey puts the operation and the key before an error, unless the store has done so.
+func withKey(op op, key string, err error) error {
+	prefix := fmt.Sprintf("%s %s: ", op, key)
+	if strings.HasPrefix(err.Error(), prefix) {
+		return err
+	}
+	return fmt.Errorf("%s%w", prefix, err)
 }
 
 // markUnavailable adds [ErrUnavailable] to the error of a call's last attempt, if the failure may be temporary.

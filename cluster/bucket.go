@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // clusterObject is the content of cluster.json. Founders are the first voters. Each founder
@@ -73,7 +74,7 @@ func readJSON(ctx context.Context, o Objects, key string, v any) (found bool, er
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("read %s: %w", key, err)
+		return false, errs.Object("read", key, err)
 	case size > fragment.OwnBytesMax:
 		return true, &BucketError{Key: key, Reason: fmt.Sprintf("has %d bytes and is not one of wpd's", size)}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // peekBytes is the size of the first read of an object. It covers the head of any object, and all of most small ones.
@@ -104,7 +105,7 @@ func readLink(ctx context.Context, store Store, c Chain, n uint64) (link, error)
 	case errors.As(err, &version):
 		return link{}, fmt.Errorf("%s: %w", key, err)
 	case err != nil:
-		return link{}, fmt.Errorf("read %s: %w", key, err)
+		return link{}, errs.Object("read", key, err)
 	}
 	l := link{n: n, head: head, directory: d}
 	if head.Epoch != c.Epoch || head.N != n || head.Cluster != c.Cluster || isIndex(head.Kind) || head.Kind == fragment.KindPack {

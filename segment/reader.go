@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // Reader locates and reads the slices of chains. It is safe for concurrent use. Its results are shared and must not be
@@ -192,7 +193,7 @@ func lostRow(key string, row fragment.Row, err error) Slice {
 // result converts the outcome of a read to a Slice.
 func (r *Reader) result(v any, err error, key string, k Stay, row fragment.Row) (Slice, error) {
 	if errors.Is(err, fs.ErrNotExist) {
-		return lostRow(key, row, fmt.Errorf("read %s: %w", key, err)), nil
+		return lostRow(key, row, errs.Object("read", key, err)), nil
 	}
 	if err != nil {
 		return Slice{}, err // the store did not answer: that is no damage

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // Scanned is what a scan finds at one position of a chain.
@@ -162,7 +163,7 @@ func (l loader) load(ctx context.Context, n uint64) (*Scanned, error) {
 		case errors.Is(err, fragment.ErrCorrupt), errors.As(err, &version):
 			x.Damage, x.Head, x.Directory, x.Contents = fragment.At(err, x.Key, 0), fragment.Head{}, nil, nil
 		default:
-			return nil, fmt.Errorf("read %s: %w", x.Key, err)
+			return nil, errs.Object("read", x.Key, err)
 		}
 		if x.whole() {
 			break

@@ -2,9 +2,9 @@ package segment
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // Salvaged holds the batches that were found in an object whose directory can't be read.
@@ -24,7 +24,7 @@ func Salvage(ctx context.Context, store Store, e fragment.Epoch, n uint64, logOf
 	key := fragment.ChainKey(e, n)
 	b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
 	if err != nil {
-		return Salvaged{}, fmt.Errorf("read %s: %w", key, err)
+		return Salvaged{}, errs.Object("read", key, err)
 	}
 	s := Salvaged{Batches: make(map[fragment.Attachment][]fragment.Batch)}
 	end, known := bodyEnd(b)

@@ -103,7 +103,7 @@ func (b *Bucket) link(ctx context.Context, d *dir, name string, parts [][]byte) 
 // unless that is unchanged since its last fsync.
 func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
 	if offset < 0 || length < 0 {
-		return nil, 0, fmt.Errorf("read %q: negative range: offset %d, length %d", key, offset, length)
+		return nil, 0, fmt.Errorf("read %s: negative range: offset %d, length %d", key, offset, length)
 	}
 	f, info, err := b.openDurable(ctx, key)
 	if err != nil {
@@ -115,7 +115,7 @@ func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64
 	}
 	data = uncleared.Bytes(int(min(length, info.Size-offset)))
 	if n, err := arrival.ReadFull(ctx, io.NewSectionReader(f, offset, int64(len(data))), data); n < len(data) {
-		return nil, 0, fmt.Errorf("read %q: %d bytes of %d at %d: %w", key, n, len(data), offset, err)
+		return nil, 0, fmt.Errorf("read %s: %d bytes of %d at %d: %w", key, n, len(data), offset, err)
 	}
 	return data, info.Size, nil
 }
@@ -129,7 +129,7 @@ func (b *Bucket) openDurable(ctx context.Context, key string) (File, Info, error
 	}
 	if err := b.settle(key); err != nil {
 		_ = f.Close() // read only, so the error does not matter
-		return nil, Info{}, fmt.Errorf("read %q: not known to be durable: %w", key, err)
+		return nil, Info{}, fmt.Errorf("read %s: not known to be durable: %w", key, err)
 	}
 	b.known.add(info.ID)
 	return f, info, nil
@@ -142,17 +142,17 @@ func (b *Bucket) openFile(ctx context.Context, key string) (File, Info, error) {
 		return nil, Info{}, err
 	}
 	if ctx.Err() != nil {
-		return nil, Info{}, fmt.Errorf("read %q: %w", key, context.Cause(ctx))
+		return nil, Info{}, fmt.Errorf("read %s: %w", key, context.Cause(ctx))
 	}
 	if b.dirs.isClosed() {
-		return nil, Info{}, fmt.Errorf("read %q: %w", key, ErrClosed)
+		return nil, Info{}, fmt.Errorf("read %s: %w", key, ErrClosed)
 	}
 	f, err := b.dirs.fs.Open(b.dirs.path(key))
 	if err != nil {
 		if notDir(err) {
 			err = fs.ErrNotExist
 		}
-		return nil, Info{}, fmt.Errorf("read %q: %w", key, err)
+		return nil, Info{}, fmt.Errorf("read %s: %w", key, err)
 	}
 	info, err := f.Stat()
 	if err == nil && info.NotFile {
@@ -160,7 +160,7 @@ func (b *Bucket) openFile(ctx context.Context, key string) (File, Info, error) {
 	}
 	if err != nil {
 		_ = f.Close() // read only, so the error does not matter
-		return nil, Info{}, fmt.Errorf("read %q: %w", key, err)
+		return nil, Info{}, fmt.Errorf("read %s: %w", key, err)
 	}
 	return f, info, nil
 }

@@ -96,7 +96,7 @@ func Read(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
 func readManifest(ctx context.Context, store Reader, id ID) (m manifest, err error) {
 	b, _, err := store.ReadRange(ctx, id.Key(), 0, fragment.OwnBytesMax)
 	if err != nil {
-		return m, fmt.Errorf("read %s: %w", id.Key(), err)
+		return m, errs.Object("read", id.Key(), err)
 	}
 	known := int(fsm.SnapshotVersion(fsm.FeatureLevel))
 	switch err := json.Unmarshal(b, &m); {

@@ -3,10 +3,10 @@ package checkpoint
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"io"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // A snapshot passes through memory one part at a time.
@@ -74,7 +74,7 @@ func (r *partReader) Read(b []byte) (int, error) {
 func readPart(ctx context.Context, store Reader, key string, p part) ([]byte, error) {
 	b, size, err := store.ReadRange(ctx, key, 0, partBytes)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", key, err)
+		return nil, errs.Object("read", key, err)
 	}
 	if sum := fragment.Checksum(b); size != p.Size || sum != p.Checksum {
 		return nil, corrupt(key, "%d bytes with checksum %08x, its manifest says %d with %08x", size, sum, p.Size, p.Checksum)

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // ErrSuperseded means that another instance has taken the bucket over, or is about to.
@@ -170,7 +171,7 @@ func (o *Owner) Confirm(ctx context.Context) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read %s: %w", Key(next), err)
+		return errs.Object("read", Key(next), err)
 	}
 	head, err := DecodeHead(Key(next), b)
 	if err != nil {
@@ -190,7 +191,7 @@ func (o *Owner) CheckStopRequest(ctx context.Context) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("read %s: %w", o.stopKey, err)
+		return errs.Object("read", o.stopKey, err)
 	case string(b) != stopRequest:
 		return corrupt(o.stopKey, "it is not a stop request")
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // Prefix starts the keys of all records.
@@ -158,7 +159,7 @@ func Decode(key string, b []byte) (*Record, error) {
 func Read(ctx context.Context, store checkpoint.Reader, id checkpoint.ID) (*Record, error) {
 	b, _, err := store.ReadRange(ctx, Key(id), 0, fragment.ObjectBytesMax)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", Key(id), err)
+		return nil, errs.Object("read", Key(id), err)
 	}
 	return Decode(Key(id), b)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -258,7 +259,7 @@ func readJSON(ctx context.Context, store segment.Store, key string, v any) (size
 	data, size, err := store.ReadRange(ctx, key, 0, fragment.OwnBytesMax)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("read %s: %w", key, err)
+		return 0, errs.Object("read", key, err)
 	case size > fragment.OwnBytesMax:
 		return size, &jsonError{key, fmt.Sprintf("%d bytes, at most %d are ever written", size, fragment.OwnBytesMax)}
 	}
@@ -311,7 +312,7 @@ func contradicted(ctx context.Context, store segment.Store, id fragment.ClusterI
 		}
 		b, _, err := store.ReadRange(ctx, key, 0, 2*fragment.FootLen) // a header is shorter
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return other, fmt.Errorf("read %s: %w", key, err)
+			return other, errs.Object("read", key, err)
 		}
 		if h, err := fragment.DecodeHead(b); err == nil {
 			if h.Cluster == id {

@@ -247,7 +247,7 @@ type storedIndex struct {
 func readIndex(ctx context.Context, store segment.Store, c segment.Chain, k indexKey) (x storedIndex, size int64, err error) {
 	b, size, err := store.ReadRange(ctx, k.key, 0, fragment.ObjectBytesMax+1)
 	if err != nil {
-		return x, 0, fmt.Errorf("read %s: %w", k.key, err)
+		return x, 0, errs.Object("read", k.key, err)
 	}
 	f, err := fragment.Decode(b)
 	if err != nil {

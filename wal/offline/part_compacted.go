@@ -83,7 +83,7 @@ func (p CompactedPart) checkCopies(ctx context.Context, store segment.Store) (x 
 func (p CompactedPart) readCopy(ctx context.Context, store segment.Store, key string) (x indexstore.Index, err error) {
 	b, size, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
 	if err != nil {
-		return x, fmt.Errorf("read %s: %w", key, err)
+		return x, errs.Object("read", key, err)
 	}
 	if ref, sum := p.Cut.Index, fragment.Checksum(b); uint64(size) != ref.Size || sum != ref.Checksum {
 		return x, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf(

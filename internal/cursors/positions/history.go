@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -43,7 +44,7 @@ func ReadHistory(ctx context.Context, bucket Objects, incarnation uint64) (Histo
 		key := fragment.IncarnationKey(n)
 		data, _, err := bucket.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("read %s: %w", key, err)
+			return nil, errs.Object("read", key, err)
 		}
 		id := uint64(crc32.ChecksumIEEE(data))<<numberBits | n
 		if isConversion(data) {

@@ -90,7 +90,7 @@ func (j *job) readObject(ctx context.Context, o *object, from, to int64) (live u
 	}
 	b, _, err := j.cfg.Store.ReadRange(ctx, key, from, to-from)
 	if err != nil {
-		return 0, fmt.Errorf("read %s: %w", key, err)
+		return 0, errs.Object("read", key, err)
 	}
 	if int64(len(b)) != to-from {
 		return 0, &fragment.CorruptError{Object: key, Offset: from + int64(len(b)), Reason: "it ends before its slices do"}
