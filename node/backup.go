@@ -56,6 +56,8 @@ type (
 	//		// of the backups or a jump of the clock, up to HeldUntil.
 	//		HeldRuns  uint64    `json:"held_runs"`
 	//		HeldUntil time.Time `json:"held_until,omitzero"`
+	//		// LostRuns is how many earlier runs this one found lost. A record that is damaged or missing counts as one.
+	//		LostRuns uint64 `json:"lost_runs"`
 	//
 	//		Damaged      []BackupDamage `json:"damaged"` // at most 1,000
 	//		DamagedTotal uint64         `json:"damaged_total"`
@@ -172,8 +174,8 @@ type BackupConfig struct {
 // The calling process copies, with its own credentials. The node supplies only the metadata.
 //
 // The report is not nil if the backup was committed, which it can be with an error too.
-// Errors: *BackupDamageError; *BackupIncompleteError; api.ErrInvalid for a bucket that is
-// refused; *api.LevelError; *BucketError; those of the node.
+// Errors: *BackupDamageError; *BackupIncompleteError; offline.ErrBackupDamaged if the copy has lost earlier runs;
+// api.ErrInvalid for a bucket that is refused; *api.LevelError; *BucketError; those of the node.
 func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupReport, err error) {
 	defer func() {
 		if err != nil {

@@ -44,7 +44,7 @@ func (c *Config) admit(ctx context.Context, state *fsm.State) (*record, error) {
 	if err := c.checkSource(ctx, mine); err != nil {
 		return nil, err
 	}
-	last, err := newestRecord(ctx, c.Target)
+	last, err := usableRecord(ctx, c.Target)
 	switch {
 	case err != nil:
 		return nil, err

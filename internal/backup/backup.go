@@ -87,7 +87,8 @@ type Config struct {
 }
 
 // Run makes a backup. If objects of the source are damaged, it commits the rest and returns
-// the report with a *DamageError; if entries may be only in journals, with an *IncompleteError.
+// the report with a *DamageError; if entries may be only in journals, with an *IncompleteError;
+// if the copy has lost earlier runs, with an ErrDamaged.
 // A target that it refuses is unchanged, and the error is an api.ErrInvalid.
 func Run(ctx context.Context, c Config) (*Report, error) {
 	report := &Report{Began: c.now()}
@@ -139,9 +140,12 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if len(report.Incomplete) > 0 {
 		incomplete = &IncompleteError{Logs: report.Incomplete}
 	}
+	damage := p.lostRunsError()
 	if report.DamagedTotal > 0 {
-		// An earlier backup may hold the only intact copy of those entries, so nothing is deleted.
-		damage := &DamageError{Total: report.DamagedTotal, First: report.Damaged[0]}
+		damage = errors.Join(&DamageError{Total: report.DamagedTotal, First: report.Damaged[0]}, damage)
+	}
+	if damage != nil {
+		// An earlier backup may hold the only intact copy of some entries, so nothing is deleted.
 		return report, errors.Join(damage, incomplete, p.summarize(ctx, false, 0))
 	}
 	swept, err := p.sweep(ctx)
@@ -288,7 +292,7 @@ func (p *pass) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if p.pruning, err = p.prune(ctx, before, run.Run, p.damagedTotal > 0); err != nil {
+	if p.pruning, err = p.prune(ctx, before, run.Run, p.damagedTotal > 0 || p.lostRuns() > 0); err != nil {
 		return err
 	}
 	if p.pruning.keepsPrevious {

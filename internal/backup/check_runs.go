@@ -41,7 +41,7 @@ func (v *View) CheckOlderRuns(ctx context.Context, out RunCheck) (runs int, err 
 	if err != nil {
 		return 0, err
 	}
-	if n := newest.History.missing(len(keys)); n > 0 {
+	if n := newest.missingRuns(keys[0], len(keys)); n > 0 {
 		out.Damaged(runsPrefix, &MissingRunsError{n}, RunInfo{})
 	}
 	c := &runChecker{out: out, cuts: make(map[segment.Cut]bool), objects: make(map[objectGroup]uint64), parts: make(map[string]bool)}
@@ -97,7 +97,7 @@ func (c *runChecker) checkRun(ctx context.Context, store segment.Store, newest *
 		return c.report(ctx, k.String(), err)
 	}
 	c.view = pin(store, run)
-	s, err := c.view.Metadata(ctx)
+	s, err := c.view.readCheckpoint(ctx)
 	if err != nil {
 		return c.report(ctx, run.checkpoint().Key(), err)
 	}

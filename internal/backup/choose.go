@@ -43,6 +43,8 @@ type History struct {
 	HeldUntil time.Time
 	Runs      []RunInfo // in the order in which they were made; never empty
 	Missing   uint64    // how many more runs it should hold
+	// Damage says that the newest record is damaged or missing, so that a run after these may be lost. It is empty otherwise.
+	Damage string
 }
 
 // KeepsHistory reports whether a bucket is a backup copy that keeps more than its newest run.
@@ -84,12 +86,14 @@ func withRuns(ctx context.Context, store segment.Store, f func(*record, []runKey
 }
 
 func committedRecord(ctx context.Context, store segment.Store) (*record, error) {
-	r, err := newestRecord(ctx, store)
+	r, err := usableRecord(ctx, store)
 	switch {
 	case err != nil:
 		return nil, err
 	case !r.isCopy():
 		return nil, ErrNotCopy
+	case r.Backup == nil && r.lost != nil:
+		return nil, r.lostError()
 	case r.Backup == nil:
 		return nil, r.unfinished()
 	}
@@ -101,7 +105,10 @@ func ReadHistory(ctx context.Context, store segment.Store) (*History, error) {
 	var h *History
 	err := withRuns(ctx, store, func(r *record, keys []runKey) error {
 		h = &History{Keep: r.History.keep(), HeldUntil: r.History.heldUntil(), Runs: make([]RunInfo, len(keys))}
-		h.Missing = r.History.missing(len(keys))
+		h.Missing = r.missingRuns(keys[0], len(keys))
+		if r.lost != nil {
+			h.Damage = r.lost.String()
+		}
 		g, reading := errgroup.WithContext(ctx)
 		g.SetLimit(requestsAtOnce)
 		for i, k := range keys {
@@ -126,10 +133,13 @@ func ReadHistory(ctx context.Context, store segment.Store) (*History, error) {
 }
 
 // OpenAt returns a view that is pinned to the newest run at or before a time. The zero time chooses the last run.
-// Errors: ErrNotCopy, ErrUnfinished, ErrNoRun.
+// Errors: ErrNotCopy, ErrUnfinished, ErrNoRun; ErrDamaged if that run is lost, or may be.
 func OpenAt(ctx context.Context, store segment.Store, at time.Time) (*View, error) {
 	if at.IsZero() {
 		r, err := committedRecord(ctx, store)
+		if err == nil {
+			err = r.lostError()
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -138,17 +148,21 @@ func OpenAt(ctx context.Context, store segment.Store, at time.Time) (*View, erro
 	var run *record
 	err := withRuns(ctx, store, func(r *record, keys []runKey) (err error) {
 		// After a clock was wrong, the times are out of order.
-		var chosen runKey
-		for _, k := range keys {
-			if !k.time.After(at) && !k.time.Before(chosen.time) {
-				chosen = k
+		chosen := -1
+		for i, k := range keys {
+			oldEnough := !k.time.IsZero() && !k.time.After(at)
+			if oldEnough && (chosen < 0 || !k.time.Before(keys[chosen].time)) {
+				chosen = i
 			}
 		}
-		if chosen.time.IsZero() {
+		if err := r.checkNoneLost(ctx, store, keys, chosen, at); err != nil {
+			return err
+		}
+		if chosen < 0 {
 			return noRunError(at, keys)
 		}
-		run, err = r.readRun(ctx, store, chosen)
-		return err
+		run, err = r.readRun(ctx, store, keys[chosen])
+		return markDamage(err)
 	})
 	if err != nil {
 		return nil, err
@@ -176,7 +190,7 @@ func noRunError(at time.Time, keys []runKey) error {
 	return fmt.Errorf("%w at or before %s: %s", ErrNoRun, at.UTC().Format(TimeLayout), has)
 }
 
-// OpenRun returns a view that is pinned to the run with a RunInfo.ID. Errors: ErrNotCopy, ErrUnfinished, ErrRunGone.
+// OpenRun returns a view that is pinned to the run with a RunInfo.ID. Errors: ErrNotCopy, ErrUnfinished, ErrRunGone, ErrDamaged.
 func OpenRun(ctx context.Context, store segment.Store, id string) (*View, error) {
 	var run *record
 	err := withRuns(ctx, store, func(r *record, keys []runKey) (err error) {
@@ -185,8 +199,11 @@ func OpenRun(ctx context.Context, store segment.Store, id string) (*View, error)
 				continue
 			}
 			if run, err = r.readRun(ctx, store, k); err != nil || run.info().ID == id {
-				return err
+				return markDamage(err)
 			}
+		}
+		if r.lost != nil {
+			return r.lostError()
 		}
 		return fmt.Errorf("%w %.100s", ErrRunGone, id)
 	})
@@ -209,7 +226,7 @@ func (v *View) Run() RunInfo { return v.record.Load().info() }
 // commits the expiry of old runs before it deletes anything, and spares the run before it in any case.
 func (v *View) checkKept(ctx context.Context) error {
 	run := v.record.Load()
-	newest, err := newestRecord(ctx, v.Store)
+	newest, err := usableRecord(ctx, v.Store)
 	if err != nil {
 		return err
 	}
@@ -227,8 +244,13 @@ func (v *View) checkKept(ctx context.Context) error {
 	return err
 }
 
-// Metadata returns those of the view's run. Errors: ErrRunGone; those of checkpoint.Read.
+// Metadata returns those of the view's run. Errors: ErrRunGone, ErrDamaged; the others of checkpoint.Read.
 func (v *View) Metadata(ctx context.Context) (*fsm.State, error) {
+	s, err := v.readCheckpoint(ctx)
+	return s, markDamage(err)
+}
+
+func (v *View) readCheckpoint(ctx context.Context) (*fsm.State, error) {
 	s, err := checkpoint.Read(ctx, v, v.record.Load().checkpoint())
 	if errors.Is(err, fs.ErrNotExist) && v.pinned {
 		if err := v.checkKept(ctx); err != nil {

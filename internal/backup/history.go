@@ -35,6 +35,8 @@ type history struct {
 	Runs       uint64 `json:"runs"`   // how many are kept, with the record's own
 	GapMillis  int64  `json:"gap_ms"` // from the run before the last to the last; negative if the clock went back
 	Hold       *hold  `json:"hold,omitempty"`
+	// Lost is set from when a run begins after a lost record until one commits.
+	Lost *lostRecord `json:"lost,omitempty"`
 }
 
 // hold stops the ageing of runs after a pause of the backups. A clock that is ahead looks like a pause.
@@ -44,7 +46,7 @@ type hold struct {
 	Until time.Time `json:"until"`
 }
 
-// recordVersion returns the version of a record with the history. h may be nil, here and in the next three methods.
+// recordVersion returns the version of a record with the history. h may be nil, here and in the next two methods.
 func (h *history) recordVersion() int {
 	if h == nil {
 		return recordVersion
@@ -64,14 +66,6 @@ func (h *history) heldUntil() time.Time {
 		return time.Time{}
 	}
 	return h.Hold.Until
-}
-
-// missing returns how many runs are gone if a listing has found so many.
-func (h *history) missing(found int) uint64 {
-	if h == nil {
-		return 0
-	}
-	return h.Runs - min(h.Runs, uint64(found))
 }
 
 // Plan says what a run does to the history of its copy.
@@ -150,10 +144,10 @@ func (c *Config) lengthened(last *record) *record {
 	return &r
 }
 
-// plan returns what the run will do to the history if it finds no damage, or why it is refused.
+// plan returns what the run will do to the history if it finds no more damage, or why it is refused.
 func (c *Config) plan(ctx context.Context, last *record) (Plan, error) {
 	r := c.lengthened(last)
-	p, err := c.prune(ctx, r, &runFacts{Number: last.n + 1, Time: c.timeAfter(r.Backup)}, false)
+	p, err := c.prune(ctx, r, &runFacts{Number: last.n + 1, Time: c.timeAfter(r.Backup)}, last.lost != nil)
 	if err != nil {
 		return Plan{}, err
 	}
@@ -169,7 +163,7 @@ func Preview(ctx context.Context, c Config) (Plan, error) {
 	if err := c.checkKeep(); err != nil {
 		return Plan{}, err
 	}
-	last, err := newestRecord(ctx, c.Target)
+	last, err := usableRecord(ctx, c.Target)
 	switch {
 	case err != nil:
 		return Plan{}, err
@@ -203,7 +197,18 @@ func (c *Config) begin(ctx context.Context, last *record, state *fsm.State) (*re
 		}
 	}
 	r := c.lengthened(last)
-	return last.append(ctx, c.Target, stateCopying, r.Backup, r.History)
+	if last.lost != nil {
+		c.Logger.Warn("the run goes on from an earlier record of the copy, and deletes nothing", "reason", last.lost.String())
+	}
+	if r.History != nil {
+		r.History.Lost = last.lost
+	}
+	begun, err := last.append(ctx, c.Target, stateCopying, r.Backup, r.History)
+	if err != nil {
+		return nil, err
+	}
+	begun.lost = last.lost
+	return begun, nil
 }
 
 // prune decides which runs of r stay beside a new one. It lists little more than those that are too old.
@@ -282,22 +287,24 @@ func (h *history) nextHold(keep time.Duration, previous, now time.Time) *hold {
 }
 
 // recounted returns the run's first record, with as many runs as the copy really has if the run rechecks. Nothing
-// else takes a run out of the count whose object is lost.
+// else takes a run out of the count whose object is lost. It sets p.missingRuns.
 func (p *pass) recounted(ctx context.Context) (*record, error) {
 	if p.previous != nil || p.begun.History == nil {
 		return p.begun, nil
 	}
+	var first runKey
 	found := 0
-	for _, err := range p.begun.keptRuns(ctx, p.Target) {
+	for k, err := range p.begun.keptRuns(ctx, p.Target) {
 		if err != nil {
 			return nil, err
+		}
+		if found == 0 {
+			first = k
 		}
 		found++
 	}
 	r, h := *p.begun, *p.begun.History
-	if n := h.missing(found); n > 0 {
-		p.Logger.Warn("the history has lost runs, because their objects below "+runsPrefix+" are missing", "runs", n)
-	}
+	p.missingRuns = r.missingRuns(first, found)
 	h.Runs = uint64(found)
 	r.History = &h
 	return &r, nil
@@ -312,7 +319,8 @@ func (p *pass) facts() *runFacts {
 		}
 	}
 	return &runFacts{
-		Number: p.begun.n, Time: p.timeAfter(p.begun.Backup), Logs: uint64(len(p.ranges())), Bytes: size, CopiedBytes: p.report.CopiedBytes,
+		Number: p.begun.n, Previous: p.begun.previousRun(), Time: p.timeAfter(p.begun.Backup),
+		Logs: uint64(len(p.ranges())), Bytes: size, CopiedBytes: p.report.CopiedBytes,
 		OneMoment: p.oneMoment(), Damaged: p.damagedTotal, Incomplete: uint64(len(p.incompleteLogs(p.state))),
 	}
 }
@@ -329,7 +337,7 @@ func (p *pass) deleteExpiredRuns(ctx context.Context) error {
 	}
 	g, deleting := errgroup.WithContext(ctx)
 	g.SetLimit(requestsAtOnce)
-	err := eachKeyBetween(deleting, p.Target, runsPrefix, "", end, func(key string) {
+	err := eachKeyBetween(deleting, p.Target, runsPrefix, runsBefore(0), end, func(key string) {
 		g.Go(func() error { return p.Target.Delete(deleting, key) })
 	})
 	return errors.Join(g.Wait(), err)

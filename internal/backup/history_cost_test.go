@@ -72,7 +72,8 @@ func (s *countingStore) ReadRange(ctx context.Context, key string, offset, lengt
 func (s *countingStore) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for key, err := range s.Mem.List(ctx, prefix, after) {
-			if !slices.Contains([]string{"chains/", "index/", "packs/"}, prefix) {
+			sampled := slices.Contains([]string{"chains/", "index/", "packs/"}, prefix) || prefix == "backup/runs/" && after == ""
+			if !sampled {
 				s.count.Add(1)
 			}
 			if !yield(key, err) {

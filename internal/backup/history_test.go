@@ -435,7 +435,9 @@ func TestVerifyChecksEveryRun(t *testing.T) {
 				require.Contains(w, r.Problems[0].Detail, runs[1].Time.Format(backup.TimeLayout), name)
 			}
 			require.True(w, verify(runs[3].Time).OK(), name)
-			require.EqualValues(w, 5, w.runAfter(0, 0).Runs, name)
+			if name != "a lost run" {
+				require.EqualValues(w, 5, w.runAfter(0, 0).Runs, name)
+			}
 		}
 
 		w.target = whole
@@ -444,7 +446,7 @@ func TestVerifyChecksEveryRun(t *testing.T) {
 		recheck := w.keeping(0)
 		recheck.Recheck = true
 		_, err := backup.Run(w.Context(), recheck)
-		require.NoError(w, err)
+		require.ErrorIs(w, err, backup.ErrDamaged)
 		require.Len(w, w.times(), 4)
 	})
 }

@@ -2,13 +2,13 @@ package backup
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -125,7 +125,7 @@ func (v *inventory) indexKeys(cuts []segment.Cut) iter.Seq2[string, bool] {
 func eachKeyBetween(ctx context.Context, store segment.Store, prefix, after, before string, f func(key string)) error {
 	for key, err := range store.List(ctx, prefix, after) {
 		if err != nil {
-			return fmt.Errorf("list %s: %w", prefix, err)
+			return errs.Object("list", prefix, err)
 		}
 		if before != "" && key >= before {
 			break

@@ -56,7 +56,7 @@ type loaded struct {
 func read(ctx context.Context, store segment.Store, key string) ([]byte, error) {
 	b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", key, err)
+		return nil, errs.Object("read", key, err)
 	}
 	return b, nil
 }

@@ -37,6 +37,8 @@ type pass struct {
 	begun     *record
 	committed *record // nil until commit
 	pruning   pruning // what the commit did to the history
+	// missingRuns is how many objects of kept runs the commit found missing.
+	missingRuns uint64
 
 	workers *errgroup.Group
 	memory  *semaphore.Weighted

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/gc/collect"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -48,10 +49,11 @@ type record struct {
 	History     *history  `json:"history,omitempty"` // nil: the copy keeps only Backup
 	// From is set if the bucket is the target of a Transfer.
 	From *transferSource `json:"from,omitempty"`
-	// Nonce comes last, because a store tells its own object from another's by both ends.
+	// Nonce comes just before the checksum, because a store tells its own object from another's by both ends.
 	Nonce string `json:"nonce"`
 
-	n uint64
+	n    uint64
+	lost *lostRecord // a record after that of Backup; see usableRecord
 }
 
 // contents says what belongs to a committed backup.
@@ -72,7 +74,14 @@ func (c *contents) sealed(e fragment.Epoch) bool {
 // errOvertaken means that a record was written after ours.
 var errOvertaken = fmt.Errorf("another backup or a recovery has begun on the copy: %w", fs.ErrExist)
 
-func (r *record) key() string { return fmt.Sprintf("%s%016x", recordsPrefix, r.n) }
+func (r *record) key() string { return recordKey(r.n) }
+
+func recordKey(n uint64) string { return fmt.Sprintf("%s%016x", recordsPrefix, n) }
+
+func parseRecordKey(key string) (n uint64, ok bool) {
+	_, err := fmt.Sscanf(key, recordsPrefix+"%16x", &n)
+	return n, err == nil && recordKey(n) == key
+}
 
 // isCopy reports whether the bucket is a backup copy. r may be nil.
 func (r *record) isCopy() bool { return r != nil && r.State != stateRecovered }
@@ -84,31 +93,43 @@ func newestRecord(ctx context.Context, store segment.Store) (*record, error) {
 		if err := eachKey(ctx, store, recordsPrefix, func(k string) { key = k }); err != nil || key == "" {
 			return nil, err
 		}
-		b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
+		r, err := readRecord(ctx, store, key)
 		if errors.Is(err, fs.ErrNotExist) && key != gone {
 			gone = key // a run has replaced it since the listing
 			continue
 		}
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", key, err)
-		}
-		return decodeRecord(key, b)
+		return r, err
 	}
 }
 
+func readRecord(ctx context.Context, store segment.Store, key string) (*record, error) {
+	b, err := read(ctx, store, key)
+	if err != nil {
+		return nil, err
+	}
+	return decodeRecord(key, b)
+}
+
 func decodeRecord(key string, b []byte) (*record, error) {
-	r := &record{}
-	_, err := fmt.Sscanf(key, recordsPrefix+"%16x", &r.n)
-	if err == nil {
-		err = json.Unmarshal(b, r)
+	n, isRecordKey := parseRecordKey(key)
+	r := &record{n: n}
+	if err := json.Unmarshal(b, r); err != nil {
+		return nil, &fragment.CorruptError{Object: key, Reason: "it is not a backup record: " + err.Error()}
+	}
+	// Earlier releases write no checksum. The rest of a recovered record means nothing, and must not stop a node.
+	if checked := hasChecksum(b) || r.Version == recordVersionHistory; checked && r.isCopy() {
+		if err := verifyChecksum(key, b); err != nil {
+			return nil, err
+		}
 	}
 	switch {
-	case err != nil:
-		return nil, &fragment.CorruptError{Object: key, Reason: "it is not a backup record: " + err.Error()}
 	case r.Version > recordVersionHistory:
 		return nil, fragment.At(&fragment.VersionError{What: "backup record", Have: uint64(r.Version), Know: recordVersionHistory}, key, 0)
-	case r.Version != r.History.recordVersion() || r.key() != key || r.State != stateCopying && r.State != stateComplete && r.State != stateRecovered:
+	case r.Version != r.History.recordVersion() || !isRecordKey || r.State != stateCopying && r.State != stateComplete && r.State != stateRecovered:
 		return nil, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf("it is not a backup record: version %d, state %.32q", r.Version, r.State)}
+	}
+	if r.History != nil {
+		r.lost = r.History.Lost
 	}
 	return r, nil
 }
@@ -119,15 +140,15 @@ func (r *record) append(ctx context.Context, store segment.Store, state string, 
 		Version: h.recordVersion(), Cluster: r.Cluster, Incarnation: r.Incarnation,
 		State: state, Backup: backup, History: h, From: r.From, Nonce: rand.Text(), n: r.n + 1,
 	}
-	b, err := json.Marshal(next)
+	b, err := encodeChecked(next)
 	if err == nil {
-		err = store.Create(ctx, next.key(), append(b, '\n'))
+		err = store.Create(ctx, next.key(), b)
 	}
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return nil, errOvertaken
 	case err != nil:
-		return nil, fmt.Errorf("create %s: %w", next.key(), err)
+		return nil, errs.Object("create", next.key(), err)
 	}
 	// Old records are deleted, so the number may have been used before.
 	return next, next.checkNewest(ctx, store)
@@ -136,7 +157,7 @@ func (r *record) append(ctx context.Context, store segment.Store, state string, 
 func (r *record) checkNewest(ctx context.Context, store segment.Store) error {
 	for _, err := range store.List(ctx, recordsPrefix, r.key()) {
 		if err != nil {
-			return fmt.Errorf("list %s: %w", recordsPrefix, err)
+			return errs.Object("list", recordsPrefix, err)
 		}
 		return errOvertaken
 	}

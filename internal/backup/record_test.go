@@ -51,9 +51,9 @@ func TestGoldenSummary(t *testing.T) {
 	require.NoError(t, err)
 	s, err := decodeSummary(golden)
 	require.NoError(t, err)
-	again, err := json.Marshal(s)
+	again, err := encodeChecked(s)
 	require.NoError(t, err)
-	require.Equal(t, string(golden), string(again)+"\n")
+	require.Equal(t, string(golden), string(again))
 
 	_, err = decodeSummary(golden[:len(golden)/2])
 	require.ErrorIs(t, err, fragment.ErrCorrupt)

@@ -53,6 +53,8 @@ type Report struct {
 	// of the backups or a jump of the clock, up to HeldUntil.
 	HeldRuns  uint64    `json:"held_runs"`
 	HeldUntil time.Time `json:"held_until,omitzero"`
+	// LostRuns is how many earlier runs this one found lost. A record that is damaged or missing counts as one.
+	LostRuns uint64 `json:"lost_runs"`
 
 	Damaged      []Damage `json:"damaged"` // at most 1,000
 	DamagedTotal uint64   `json:"damaged_total"`
@@ -108,6 +110,7 @@ func (p *pass) fill(r *Report) {
 	if p.begun.History != nil {
 		r.ExpiredRuns = p.pruning.Expired
 	}
+	r.LostRuns = p.lostRuns()
 	r.HeldRuns = p.pruning.Held
 	r.HeldUntil = p.pruning.HeldUntil
 	r.Incomplete = p.incompleteLogs(p.state)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -59,8 +60,9 @@ func (r RunInfo) String() string {
 
 // runFacts is what a record says of the run that made its backup.
 type runFacts struct {
-	Number      uint64    `json:"number"` // of the record with which the run began
-	Time        time.Time `json:"time"`   // in whole milliseconds
+	Number      uint64    `json:"number"`             // of the record with which the run began
+	Previous    uint64    `json:"previous,omitempty"` // Number of the run before it, or that of a lost record
+	Time        time.Time `json:"time"`               // in whole milliseconds
 	Undated     bool      `json:"undated,omitempty"`
 	Logs        uint64    `json:"logs"`
 	Bytes       uint64    `json:"bytes"`
@@ -137,11 +139,10 @@ type runObject struct {
 // So every run object is that of a committed run. All that store it write the same bytes.
 func (r *record) archive(ctx context.Context, store Target) error {
 	key := r.Backup.key().String()
-	b, err := json.Marshal(runObject{Version: runVersion, Cluster: r.Cluster, Incarnation: r.Incarnation, Backup: r.Backup})
+	b, err := encodeChecked(runObject{Version: runVersion, Cluster: r.Cluster, Incarnation: r.Incarnation, Backup: r.Backup})
 	if err != nil {
 		return err
 	}
-	b = append(b, '\n')
 	err = store.Create(ctx, key, b)
 	if errors.Is(err, fs.ErrExist) { // an interrupted run has stored it, and it was damaged since
 		if err = store.Delete(ctx, key); err == nil {
@@ -149,7 +150,7 @@ func (r *record) archive(ctx context.Context, store Target) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("create %s: %w", key, err)
+		return errs.Object("create", key, err)
 	}
 	return nil
 }
@@ -164,7 +165,7 @@ func (r *record) keptRuns(ctx context.Context, store segment.Store) iter.Seq2[ru
 		if r.History != nil && r.History.Oldest < newest.number {
 			for key, err := range store.List(ctx, runsPrefix, runsBefore(r.History.Oldest)) {
 				if err != nil {
-					yield(runKey{}, fmt.Errorf("list %s: %w", runsPrefix, err))
+					yield(runKey{}, errs.Object("list", runsPrefix, err))
 					return
 				}
 				k, ok := parseRunKey(key)
@@ -195,6 +196,9 @@ func (r *record) readRun(ctx context.Context, store segment.Store, k runKey) (*r
 }
 
 func (r *record) decodeRun(key string, b []byte) (*contents, error) {
+	if err := verifyChecksum(key, b); err != nil {
+		return nil, err
+	}
 	var o runObject
 	switch err := json.Unmarshal(b, &o); {
 	case err != nil:

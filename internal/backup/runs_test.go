@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"encoding/json"
 	"os"
 	"strings"
 	"testing"
@@ -20,14 +19,18 @@ func TestGoldenHistory(t *testing.T) {
 	require.NoError(t, err)
 	r, err := decodeRecord("backup/records/000000000000000a", golden)
 	require.NoError(t, err)
-	again, err := json.Marshal(r)
+	again, err := encodeChecked(r)
 	require.NoError(t, err)
-	require.Equal(t, string(golden), string(again)+"\n")
+	require.Equal(t, string(golden), string(again))
 	require.Equal(t, 30*24*time.Hour, r.History.keep())
 	require.Equal(t, "0102030405060708090a0b0c0d0e0f10-2-40-97847b2c", r.info().ID)
 
 	// An earlier release would take this one, and delete the runs.
-	_, err = decodeRecord(r.key(), []byte(strings.Replace(string(golden), `"version":2`, `"version":1`, 1)))
+	older := *r
+	older.Version = 1
+	again, err = encodeChecked(older)
+	require.NoError(t, err)
+	_, err = decodeRecord(r.key(), again)
 	require.ErrorIs(t, err, fragment.ErrCorrupt)
 
 	golden, err = os.ReadFile("testdata/run.json")
@@ -40,7 +43,7 @@ func TestGoldenHistory(t *testing.T) {
 	run, err := r.decodeRun(runKey, golden)
 	require.NoError(t, err)
 	require.Equal(t, r.Backup, run)
-	_, err = r.decodeRun(runKey, []byte(strings.Replace(string(golden), `"index":40`, `"index":41`, 1)))
+	_, err = r.decodeRun(strings.TrimSuffix(runKey, "8")+"9", golden)
 	require.ErrorIs(t, err, fragment.ErrCorrupt)
 }
 
@@ -49,7 +52,7 @@ func TestGoldenSummaryWithSizes(t *testing.T) {
 	require.NoError(t, err)
 	s, err := decodeSummary(golden)
 	require.NoError(t, err)
-	again, err := json.Marshal(s)
+	again, err := encodeChecked(s)
 	require.NoError(t, err)
-	require.Equal(t, string(golden), string(again)+"\n")
+	require.Equal(t, string(golden), string(again))
 }

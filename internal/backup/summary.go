@@ -27,15 +27,16 @@ const (
 	sampleKeys = 1000
 )
 
-// summary is what a run leaves for the next, so that this opens only the cuts that are new. No
-// reader of the copy needs it, and without it a run rechecks everything.
+// summary is what a run leaves for the next, so that this opens only the cuts that are new. Without
+// it a run rechecks everything. A reader uses it only to notice that the newest record is missing.
 type summary struct {
 	Version   int       `json:"version"`
-	Record    string    `json:"record"`    // the nonce of the record that committed the run
-	Whole     bool      `json:"whole"`     // it found no damage, and has deleted its garbage
-	Rechecked time.Time `json:"rechecked"` // when the last run began that opened all cuts
-	Swept     uint64    `json:"swept"`     // raft index of the checkpoint whose garbage is deleted; 0: none
-	Sample    uint32    `json:"sample"`    // see sampleOf
+	Record    string    `json:"record"`           // the nonce of the record that committed the run
+	Number    uint64    `json:"number,omitempty"` // of that record
+	Whole     bool      `json:"whole"`            // it found no damage, and has deleted its garbage
+	Rechecked time.Time `json:"rechecked"`        // when the last run began that opened all cuts
+	Swept     uint64    `json:"swept"`            // raft index of the checkpoint whose garbage is deleted; 0: none
+	Sample    uint32    `json:"sample"`           // see sampleOf
 	// Ends has how far the cuts reach, for each extent whose end the metadata lack or whose chain is not sealed.
 	Ends map[uint64]uint64 `json:"ends"`
 	// Sizes has, by epoch, the bytes of the entries in each of cutsOf.
@@ -51,7 +52,7 @@ type previous struct {
 // loadPrevious returns the backup that last has committed, or nil if the run must recheck the whole copy.
 // copied are its metadata, and may be nil.
 func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.State) (*previous, error) {
-	if c.Recheck || last.State != stateComplete || copied == nil {
+	if c.Recheck || last.State != stateComplete || last.lost != nil || copied == nil {
 		return nil, nil
 	}
 	unusable := func(err error) (*previous, error) {
@@ -78,7 +79,7 @@ func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.Sta
 	if !describesLastRun || !p.Whole || recheckDue {
 		return nil, nil
 	}
-	sample, err := sampleOf(ctx, c.Target)
+	sample, err := last.sampleOf(ctx, c.Target)
 	if err != nil {
 		return nil, err
 	}
@@ -90,21 +91,28 @@ func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.Sta
 }
 
 func decodeSummary(b []byte) (s summary, err error) {
+	if err := verifyChecksum(summaryKey, b); err != nil {
+		return s, err
+	}
 	if err := json.Unmarshal(b, &s); err != nil {
 		return s, &fragment.CorruptError{Object: summaryKey, Reason: "it is not a backup summary: " + err.Error()}
 	}
 	return s, nil
 }
 
-// sampleOf returns a checksum of the first keys of the chains' directories. So a run notices any
-// object that was deleted from a small copy, at a cost that does not grow with a large one.
-func sampleOf(ctx context.Context, store segment.Store) (uint32, error) {
+// sampleOf returns a checksum of the first keys of the chains' directories, and of the kept runs. So a run
+// notices any object that was deleted from a small copy, at a cost that does not grow with a large one.
+func (r *record) sampleOf(ctx context.Context, store segment.Store) (uint32, error) {
 	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
-	for _, prefix := range []string{fragment.ChainsPrefix(), "index/", fragment.PacksPrefix()} {
+	prefixes := []string{fragment.ChainsPrefix(), "index/", fragment.PacksPrefix()}
+	if r.History != nil {
+		prefixes = append(prefixes, runsPrefix)
+	}
+	for _, prefix := range prefixes {
 		n := 0
 		for key, err := range store.List(ctx, prefix, "") {
 			if err != nil {
-				return 0, fmt.Errorf("list %s: %w", prefix, err)
+				return 0, errs.Object("list", prefix, err)
 			}
 			fmt.Fprintln(sum, key)
 			n++
@@ -176,17 +184,17 @@ func (p *pass) summarize(ctx context.Context, whole bool, swept uint64) error {
 	if p.state.Require(levelSummary) != nil {
 		return nil
 	}
-	s := summary{Version: summaryVersion, Record: p.committed.Nonce, Whole: whole, Rechecked: p.report.Began, Swept: swept, Ends: p.neededEnds()}
+	s := summary{Version: summaryVersion, Record: p.committed.Nonce, Number: p.committed.n, Whole: whole, Rechecked: p.report.Began, Swept: swept, Ends: p.neededEnds()}
 	s.Sizes = maps.Clone(p.sizes)
 	maps.DeleteFunc(s.Sizes, func(_ uint64, cuts []uint64) bool { return len(cuts) == 0 })
 	if p.previous != nil {
 		s.Rechecked = p.previous.Rechecked
 	}
 	var err error
-	if s.Sample, err = sampleOf(ctx, p.Target); err != nil {
+	if s.Sample, err = p.committed.sampleOf(ctx, p.Target); err != nil {
 		return err
 	}
-	b, err := json.Marshal(s)
+	b, err := encodeChecked(s)
 	if err != nil {
 		return err
 	}
@@ -196,7 +204,7 @@ func (p *pass) summarize(ctx context.Context, whole bool, swept uint64) error {
 	}
 	err = p.Target.Delete(ctx, summaryKey)
 	if err == nil {
-		err = p.Target.Create(ctx, summaryKey, append(b, '\n'))
+		err = p.Target.Create(ctx, summaryKey, b)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) { // that of a run that overlaps with this one
 		return fmt.Errorf("the backup is committed, but the next run must recheck it: replace %s: %w", summaryKey, err)

@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"slices"
 	"sync"
@@ -100,7 +99,7 @@ func reachOf(ctx context.Context, source segment.Store, c *fsm.Chain) (last, dur
 	prefix := fragment.ChainPrefix(c.Epoch)
 	for key, err := range source.List(ctx, prefix, fragment.ChainKey(c.Epoch, cutsEnd(c)-1)) {
 		if err != nil {
-			return 0, 0, fmt.Errorf("list %s: %w", prefix, err)
+			return 0, 0, errs.Object("list", prefix, err)
 		}
 		if _, n, err := fragment.ParseChainKey(key); err == nil {
 			last = n
@@ -111,7 +110,7 @@ func reachOf(ctx context.Context, source segment.Store, c *fsm.Chain) (last, dur
 		key := fragment.ChainKey(c.Epoch, last)
 		b, _, err := source.ReadRange(ctx, key, 0, fragment.HeadLen)
 		if err != nil && !errs.Damaged(err) {
-			return 0, 0, fmt.Errorf("read %s: %w", key, err)
+			return 0, 0, errs.Object("read", key, err)
 		}
 		switch h, err := fragment.DecodeHead(b); {
 		case err != nil: // it tells nothing, and is reported if the tail gets there

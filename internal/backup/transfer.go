@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -77,6 +78,11 @@ func OpenTransfer(ctx context.Context, c TransferConfig) (*Transfer, error) {
 	}
 	if t.copied() {
 		t.showTarget()
+		return t, nil
+	}
+	// A recovery would look at the run from an older checkpoint, and fail only when it copies.
+	if _, err := t.view.Metadata(ctx); err != nil {
+		return nil, fmt.Errorf("read the metadata of %s: %w", t.view.Run(), err)
 	}
 	return t, nil
 }
@@ -171,7 +177,7 @@ func (t *Transfer) checkUnused(ctx context.Context) error {
 func (t *Transfer) checkNoKey(ctx context.Context, prefix, after string) error {
 	for key, err := range t.Target.List(ctx, prefix, after) {
 		if err != nil {
-			return fmt.Errorf("list %s: %w", prefix, err)
+			return errs.Object("list", prefix, err)
 		}
 		return refuse("the new bucket was already recovered from %s, and a node has started on it (%s)"+intoEmpty, t.last.info(), key)
 	}

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"encoding/json"
 	"os"
 	"testing"
 
@@ -14,7 +13,7 @@ func TestGoldenRecordOfATransfer(t *testing.T) {
 	r, err := decodeRecord("backup/records/0000000000000001", golden)
 	require.NoError(t, err)
 	require.ErrorContains(t, r.unfinished(), "s3://our-wal-backup")
-	again, err := json.Marshal(r)
+	again, err := encodeChecked(r)
 	require.NoError(t, err)
-	require.Equal(t, string(golden), string(again)+"\n")
+	require.Equal(t, string(golden), string(again))
 }

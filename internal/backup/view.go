@@ -37,10 +37,8 @@ func NeedsRecovery(ctx context.Context, store segment.Store) (bool, error) {
 	if err != nil || r == nil || r.isCopy() {
 		return r.isCopy(), err
 	}
-	for _, err := range store.List(ctx, fragment.IncarnationsPrefix(), fragment.IncarnationKey(r.Incarnation)) {
-		return false, err
-	}
-	return true, nil
+	claimed, err := r.hasLaterIncarnation(ctx, store)
+	return err == nil && !claimed, err
 }
 
 // Origin names the recovery that made a cluster's bucket out of a backup copy; "" if none did.
@@ -52,14 +50,16 @@ func Origin(ctx context.Context, store segment.Store) (string, error) {
 	return r.Nonce, nil
 }
 
-// Open returns a *View of a backup copy, and any other bucket as it is. Errors: ErrUnfinished.
+// Open returns a *View of a backup copy, and any other bucket as it is. Errors: ErrUnfinished, ErrDamaged.
 func Open(ctx context.Context, store segment.Store) (segment.Store, error) {
-	r, err := newestRecord(ctx, store)
+	r, err := usableRecord(ctx, store)
 	switch {
 	case err != nil:
 		return nil, err
 	case !r.isCopy():
 		return store, nil
+	case r.lost != nil:
+		return nil, r.lostError()
 	case r.Backup == nil:
 		return nil, r.unfinished()
 	}

@@ -22,6 +22,9 @@ var (
 	ErrNoRun = backup.ErrNoRun
 	// ErrRunGone means that the run which Options.At chose has expired while it was read.
 	ErrRunGone = backup.ErrRunGone
+	// ErrBackupDamaged means that a backup has lost what describes a run, and that this may be the run which was asked
+	// for. Options.At with the exact time of another run still chooses that one.
+	ErrBackupDamaged = backup.ErrDamaged
 )
 
 // ReadBackupHistory lists the runs of a backup copy. It reads one small object for each. Errors: ErrNotBackup; the store's.

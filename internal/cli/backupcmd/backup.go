@@ -47,6 +47,7 @@ or --keep off, deletes old runs: a terminal asks first, and --dry-run says how m
 This process does the copying, so it needs access to both buckets. It checks every object
 before it stores it, and reads it back afterwards. The exit code is 7 if objects of the
 cluster's bucket are damaged or missing; the backup then holds everything else.
+It is also 7, once, if the copy has lost an earlier run; the new run is whole then.
 It is 6 if logs with durability journal may lack their newest entries, because no writer
 uploaded them; the backup then holds everything else, and the command names those logs.`,
 		Example: `  wpd backup --to s3://our-wal-backup
@@ -109,6 +110,9 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	}
 	if errs.Has[*node.BackupIncompleteError](err) {
 		err = exit.AdviseIncomplete(cmd, err)
+	}
+	if errors.Is(err, backup.ErrDamaged) {
+		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "find out what has changed the copy; wpd verify --bucket COPY checks the rest of it, and the next backup goes on as usual")
 	}
 	if errs.Has[*node.BackupDamageError](err) {
 		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "restore the objects in the cluster's bucket, or trim their entries and run wpd gc run; then back up again")

@@ -131,8 +131,11 @@ func historyText(r *node.BackupReport) string {
 	if r.ExpiredRuns > 0 {
 		text += "; deleted " + output.Plural(int(r.ExpiredRuns), "old run")
 	}
+	if r.LostRuns > 0 {
+		text += "; has lost " + output.Plural(int(r.LostRuns), "run")
+	}
 	switch {
-	case r.HeldRuns > 0 && r.DamagedTotal > 0:
+	case r.HeldRuns > 0 && r.DamagedTotal+r.LostRuns > 0:
 		text += "; spares " + output.Plural(int(r.HeldRuns), "old run") + " while there is damage"
 	case r.HeldRuns > 0:
 		text += "; spares " + output.Plural(int(r.HeldRuns), "old run") + " " + heldText(r.HeldUntil)

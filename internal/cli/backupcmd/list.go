@@ -48,6 +48,7 @@ type historyJSON struct {
 	HeldUntil   time.Time           `json:"held_until,omitzero"`
 	Runs        []offline.BackupRun `json:"runs"`
 	MissingRuns uint64              `json:"missing_runs"`
+	Damage      string              `json:"damage,omitempty"`
 }
 
 func runList(cmd *cobra.Command, bucket string) (err error) {
@@ -66,9 +67,13 @@ func runList(cmd *cobra.Command, bucket string) (err error) {
 	if err != nil {
 		return err
 	}
-	object := historyJSON{KeepSeconds: h.Keep.Seconds(), HeldUntil: h.HeldUntil, Runs: h.Runs, MissingRuns: h.Missing}
+	object := historyJSON{KeepSeconds: h.Keep.Seconds(), HeldUntil: h.HeldUntil, Runs: h.Runs, MissingRuns: h.Missing, Damage: h.Damage}
 	if err := output.Result(cmd, object, func(w io.Writer, ink output.Ink) error { return printHistory(w, ink, h, bucket) }); err != nil {
 		return err
+	}
+	if h.Damage != "" {
+		return exit.Advise(fmt.Errorf("%w: %s, so a run after these may be lost", backup.ErrDamaged, h.Damage),
+			"--at with the exact time of a listed run chooses it, and the next wpd backup goes on from these")
 	}
 	lost := int(h.Missing)
 	for _, run := range h.Runs {

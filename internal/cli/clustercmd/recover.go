@@ -314,7 +314,7 @@ func runAdvice(err error) error {
 	if errors.Is(err, backup.ErrRunGone) {
 		return exit.Advise(exit.WithCode(exit.NotFound, err), "run it again for a run that wpd backup list shows: it keeps what the two share. Pause wpd backup meanwhile, or raise its --keep")
 	}
-	if errs.Has[*node.BucketError](err) || errors.Is(err, wpd.ErrInvalid) { // it has not begun
+	if errs.Has[*node.BucketError](err) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, backup.ErrDamaged) { // it has not begun
 		return err
 	}
 	return exit.Advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")

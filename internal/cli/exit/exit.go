@@ -27,6 +27,7 @@ import (
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // The exit codes; scripts rely on them.
@@ -114,6 +115,7 @@ var kinds = []kind{
 	{anyOf(node.ErrSuperseded), Superseded, "do not start this instance again while that one runs: it would take the bucket back"},
 	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
 	{errs.Has[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
+	{anyOf(offline.ErrBackupDamaged), DataLoss, "take another run: wpd backup list --bucket COPY shows them, and --at with the exact time of one chooses it"},
 	{isDamagedRecord, DataLoss, "put the object back from a copy; without one, wpd cluster recover --bucket URL --stateless goes on from the records before it and the chains"},
 	{isLostClusterObject, DataLoss, "put cluster.json back from a backup or an earlier version of the object; it never changes, so a copy of any age fits"},
 	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
