@@ -45,6 +45,7 @@ type group struct {
 	arrivals  int               // counts the members that were ever added
 	joined    int               // members whose join waits
 	bytes     int
+	followed  followed
 
 	deadline timer // of the phase
 	delay    timer // runs while the first members gather
@@ -103,10 +104,14 @@ func (c *coordinator) activate(name, token string, from *Generation) *group {
 		c: c, name: name, state: Empty, generation: from.Number, protocolType: from.ProtocolType, protocol: from.Protocol, leader: from.Leader,
 		members: map[string]*member{}, instances: map[string]*member{}, invited: map[string]*timer{}, supported: map[string]int{},
 		token: token, incremental: from.Incremental, owners: map[fragment.LogID]*member{},
+		followed: followed{topics: map[string]sighting{}},
 	}
 	c.active[name] = g
 	c.accounts.add(token, usage{members: groupBytes + len(name)})
 	for _, stored := range from.Members {
+		if g.protocolType == ConsumerType {
+			g.followStored(&stored)
+		}
 		m := g.add(stored)
 		g.state = Stable
 		m.synced = true

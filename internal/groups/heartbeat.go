@@ -194,6 +194,7 @@ func (g *group) heartbeat(b *beat) beatAnswer {
 			g.upgrade()
 			as = g.applied(m, b)
 		}
+		g.follow(&as)
 		var subscribed bool
 		m, subscribed = g.enroll(m, as)
 		changed = changed || subscribed

@@ -125,7 +125,7 @@ func (c *coordinator) enter(name string, fresh bool, caller Caller, refuse func(
 		f(g)
 		g.release()
 	}
-	if g := c.active[name]; g != nil {
+	if g := c.checked(name); g != nil {
 		in(g)
 		return
 	}
@@ -143,7 +143,7 @@ func (c *coordinator) enter(name string, fresh bool, caller Caller, refuse func(
 		owner, err = c.service.admit(t, name, caller.Creator(), usage{})
 		return err
 	}, func(err error) {
-		switch g := c.active[name]; {
+		switch g := c.checked(name); {
 		case g != nil:
 			in(g)
 		case err != nil:
@@ -170,6 +170,9 @@ func (g *group) join(r JoinRequest, answer chan joinAnswer) (invitation string, 
 		return "", err
 	} else if err := g.roomFor(as, old, r.Caller.Creator()); err != nil {
 		return "", err
+	}
+	if r.ProtocolType == ConsumerType {
+		g.follow(&as)
 	}
 	switch {
 	case old == nil && fresh && r.TwoSteps && as.Instance == "":

@@ -76,7 +76,7 @@ func (s *Service) inGroup(ctx context.Context, name string, f func(c *coordinato
 		return err
 	}
 	defer c.mu.Unlock()
-	return f(c, c.active[name])
+	return f(c, c.checked(name))
 }
 
 // Heartbeat keeps a member in its group. ErrRebalancing tells it to join again.

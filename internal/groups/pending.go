@@ -142,7 +142,7 @@ func (s *Service) Stage(ctx context.Context, who Identity, token string, produce
 		return err
 	}
 	if who.Generation >= 0 || who.Member != "" {
-		if err := c.active[who.Group].mayCommit(who); err != nil && err != ErrRebalancing {
+		if err := c.checked(who.Group).mayCommit(who); err != nil && err != ErrRebalancing {
 			c.mu.Unlock()
 			return err
 		}

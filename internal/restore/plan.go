@@ -53,6 +53,20 @@ func (r *restore) plan(ctx context.Context, run backup.RunInfo, existing *wpd.Lo
 		return err
 	}
 	r.noteDifferences()
+	return importing.Retry(ctx, func() error { return r.noteDeleted(ctx) })
+}
+
+// noteDeleted warns if the trash shows that clients may have positions in other records under the name.
+func (r *restore) noteDeleted(ctx context.Context) error {
+	for item, err := range r.Client.Trash(ctx, r.As) {
+		if err != nil {
+			return fmt.Errorf("look for %s in the trash: %w", r.As, err)
+		}
+		if item.Name == r.As && item.Reason == wpd.TrashDeleted {
+			r.note("%s had other records before this restore: restart its Kafka consumers outside groups, or they go on at their offsets in those records", r.As)
+			break
+		}
+	}
 	return nil
 }
 
