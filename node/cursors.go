@@ -34,7 +34,7 @@ func (n *Node) openCursors() {
 		Checkpoint: n.checkpoint, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.router.SetTransactions(n.txns.Settle)
-	n.router.SetTrash(trash.Node{Checkpoint: n.checkpoint, Positions: n.positions}, n.txns.PauseCommits)
+	n.router.SetTrash(trash.Node{Checkpoint: n.checkpoint, Positions: n.positions, AbortDeleted: n.txns.AbortDeleted}, n.txns.PauseCommits)
 	n.closers = append(n.closers, func(context.Context) error {
 		n.txns.Close()
 		n.cursors.Close()

@@ -22,6 +22,15 @@ type Node struct {
 	// Checkpoint writes the metadata to the bucket.
 	Checkpoint func(context.Context) error
 	Positions  Positions // nil: the node has no groups and cursors
+	// AbortDeleted aborts a transaction that is open in a deleted log, unless it is decided. nil: the node has no transactions.
+	AbortDeleted func(context.Context, fragment.LogID, fragment.OpenTxn) (EndedTxn, error)
+}
+
+// EndedTxn is the outcome of Node.AbortDeleted.
+type EndedTxn struct {
+	ID      string // the transactional id; empty: it is not known any more
+	Aborted bool   // false: it has committed, or its outcome is not known any more
+	Forced  bool   // the call has ended it
 }
 
 // Positions carries the offsets of groups and the positions of cursors through the trash.

@@ -29,7 +29,8 @@ its earlier settings, and the offsets of its groups and cursors. No entry is cop
 item leaves the trash. If the name has several items, the newest is restored, or the one of --id.
 
 A restore never overwrites. After a trim or a change of settings the name is still in use,
-so give another with --as. The same goes for a name that was created again.
+so give another with --as. The same goes for a name that was created again. To get that name
+back, stop its producers and consumers, delete the new topic, and restore with --id.
 
 The result is a fork with a new id. It needs the permissions read on the old name and create
 on the new one. After exit code 6, the same command finishes the restore.`,

@@ -149,6 +149,9 @@ func (c *coordinator) serve(ctx context.Context, req *peerv1.TransactRequest, p 
 	case *peerv1.TransactRequest_Resolve:
 		d, err := c.resolve(ctx, p.ID, call.Resolve.GetSerial(), fragment.LogID(call.Resolve.GetParticipant()))
 		resp.Decision = decisionTo(d)
+		if c.service.shards.Deleted(fragment.LogID(call.Resolve.GetParticipant())) {
+			c.addLastDecided(resp, p.ID)
+		}
 		return err
 	case *peerv1.TransactRequest_CheckEpoch:
 		return c.checkEpoch(p)

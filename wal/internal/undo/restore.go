@@ -81,11 +81,18 @@ func (r *restore) create(ctx context.Context) error {
 	if err := r.awaitUploaded(ctx); err != nil {
 		return err
 	}
-	points, err := r.forkPoints(ctx)
+	states, err := r.lastStates(ctx)
 	if err != nil {
 		return err
 	}
-	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, points)
+	if err := r.endTransactions(ctx, states); err != nil {
+		return err
+	}
+	if r.item.Reason == fsm.TrashDeleted {
+		r.warnOfLostState(states)
+	}
+	r.warnOfOtherTopic()
+	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, r.forkPoints(states))
 	if command.GetRestoreTrash().KeyId, err = r.Keys.ForRestore(ctx, r.item.Logs[0].Config.Key, r.answer.Name, r.copies); err != nil {
 		return err
 	}
@@ -140,7 +147,7 @@ type nameTaken struct {
 }
 
 func (e nameTaken) Error() string {
-	return fmt.Sprintf("%q exists, and a restore never overwrites: restore under another name with --as, or delete it and then restore item %d with --id", e.name, e.item)
+	return fmt.Sprintf("%q exists, and a restore never overwrites: restore under another name with --as, or stop its producers and consumers, delete it and then restore item %d with --id", e.name, e.item)
 }
 
 func (nameTaken) Unwrap() error { return api.ErrExists }
@@ -195,8 +202,8 @@ func (r *restore) lateChain(request uint64) (late *fsm.Chain) {
 	return late
 }
 
-// forkPoints finds where each log of the item ends.
-func (r *restore) forkPoints(ctx context.Context) ([]*fsmpb.ForkLog, error) {
+// lastStates reads the state of each log of the item.
+func (r *restore) lastStates(ctx context.Context) ([]fragment.LogState, error) {
 	states := make([]fragment.LogState, len(r.item.Logs))
 	g, each := errgroup.WithContext(ctx)
 	g.SetLimit(endsAtOnce)
@@ -209,6 +216,11 @@ func (r *restore) forkPoints(ctx context.Context) ([]*fsmpb.ForkLog, error) {
 	if err := r.reload(ctx, g.Wait()); err != nil {
 		return nil, err
 	}
+	return states, nil
+}
+
+// forkPoints returns where each log of the item ends.
+func (r *restore) forkPoints(states []fragment.LogState) []*fsmpb.ForkLog {
 	points := make([]*fsmpb.ForkLog, len(states))
 	for p, l := range r.item.Logs {
 		last := states[p].Time
@@ -220,10 +232,7 @@ func (r *restore) forkPoints(ctx context.Context) ([]*fsmpb.ForkLog, error) {
 		}
 		points[p] = &fsmpb.ForkLog{At: uint64(endOf(l, states[p])), TimeMicros: int64(last)}
 	}
-	if r.item.Reason == fsm.TrashDeleted {
-		r.warnOfLostState(states)
-	}
-	return points, nil
+	return points
 }
 
 // reload gets the item again after the states were read, and returns their error unless the item is gone. If a log
@@ -253,15 +262,28 @@ func (r *restore) warnOfLostState(states []fragment.LogState) {
 	if slices.ContainsFunc(states, closed) {
 		r.warn("%q was closed, and is open again.", r.answer.Name)
 	}
-	inTransaction := func(s fragment.LogState) bool { return len(s.Txns.AllOpen()) > 0 }
-	if slices.ContainsFunc(states, inTransaction) {
-		r.warn("Transactions that were open at the deletion count as aborted in %q.", r.answer.Name)
-	}
 	hasNamed := func(s fragment.LogState) bool {
 		return slices.ContainsFunc(s.Producers, func(p fragment.ProducerState) bool { return p.Name != "" })
 	}
 	if slices.ContainsFunc(states, hasNamed) {
 		r.warn("Named producers start anew in %q, so it does not recognize a batch that they send again.", r.answer.Name)
+	}
+}
+
+// warnOfOtherTopic warns if clients may have positions in other records under the new name.
+func (r *restore) warnOfOtherTopic() {
+	ownName := r.answer.Name == r.item.Name()
+	wasOther := ownName && r.item.Reason != fsm.TrashDeleted
+	r.Meta.View(func(m *fsm.State) {
+		for other := range m.Trash() {
+			deleted := other.Reason == fsm.TrashDeleted && other.Name() == r.answer.Name
+			if deleted && (!ownName || other.ID > r.item.ID) {
+				wasOther = true
+			}
+		}
+	})
+	if wasOther {
+		r.warn("%q had other records before this restore. Restart its Kafka consumers outside groups, or they go on at their offsets in those records.", r.answer.Name)
 	}
 }
 
