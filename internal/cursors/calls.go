@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/shardlog"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -233,6 +235,15 @@ func (s *Service) DeleteCursor(ctx context.Context, log fragment.LogID, name str
 			},
 		})
 	})
+	if !rpc.Forwarded(ctx) {
+		var logName string
+		s.cfg.Meta.View(func(m *fsm.State) {
+			if l, ok := m.Log(log); ok {
+				logName = l.Name
+			}
+		})
+		changelog.CursorDeleted(ctx, s.cfg.Logger, logName, log, name, err)
+	}
 	return err
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/shardlog"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -228,7 +229,11 @@ func (a *Admin) DeleteGroup(ctx context.Context, r *logv1.DeleteGroupRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	return atCoordinator(ctx, a.s, log, false, r, Remote.DeleteGroup, func(ctx context.Context, r *logv1.DeleteGroupRequest) (*logv1.DeleteGroupResponse, error) {
-		return &logv1.DeleteGroupResponse{}, a.s.Delete(ctx, r.GetName())
+	answer, err := atCoordinator(ctx, a.s, log, false, r, Remote.DeleteGroup, func(ctx context.Context, r *logv1.DeleteGroupRequest) (*logv1.DeleteGroupResponse, error) {
+		return &logv1.DeleteGroupResponse{}, a.s.remove(ctx, r.GetName())
 	})
+	if !rpc.Forwarded(ctx) {
+		changelog.GroupDeleted(ctx, a.s.cfg.Logger, r.GetName(), err)
+	}
+	return answer, err
 }

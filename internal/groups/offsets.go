@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -264,6 +265,13 @@ func (s *Service) whileEmpty(ctx context.Context, name string, f func(*table) er
 
 // Delete removes a group with its offsets. Errors: ErrActive, api.ErrNotFound.
 func (s *Service) Delete(ctx context.Context, name string) error {
+	err := s.remove(ctx, name)
+	changelog.GroupDeleted(ctx, s.cfg.Logger, name, err)
+	return err
+}
+
+// remove is Delete without the line in the node's log.
+func (s *Service) remove(ctx context.Context, name string) error {
 	return s.whileEmpty(ctx, name, func(t *table) error {
 		if t.groups[name] == nil {
 			return notFound(name)

@@ -82,8 +82,18 @@ func TestChangesAreLoggedFromEveryFrontEnd(t *testing.T) {
 	partition, err := n.Client().Log(t.Context(), "t~0")
 	require.NoError(t, err)
 	require.NoError(t, partition.Trim(t.Context(), 3)) // a program's trim gets no line
+	_, err = partition.SetCursor(t.Context(), "c", wpd.Earliest)
+	require.NoError(t, err)
+	require.NoError(t, partition.DeleteCursor(t.Context(), "c"))
+	require.Error(t, partition.DeleteCursor(t.Context(), "c")) // a refusal gets no line
 
 	kafka := w.Kafka()
+	for _, group := range []string{"g", "h"} {
+		w.OK("group", "reset", group, "--topic", "t", "--to", "earliest")
+	}
+	w.OK("group", "delete", "g")
+	_, err = (&kmsg.DeleteGroupsRequest{Groups: []string{"h"}}).RequestWith(t.Context(), kafka)
+	require.NoError(t, err)
 	alter := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	alter.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t",
@@ -110,6 +120,9 @@ func TestChangesAreLoggedFromEveryFrontEnd(t *testing.T) {
 	want := []string{
 		`"topic settings changed" topic=t old.partitions=2 new.partitions=3 via=grpc` + client,
 		`"log trimmed" log=t~0 log_id=\d+ old.first_lsn=1 new.first_lsn=2 via=grpc` + client,
+		`"cursor deleted" log=t~0 log_id=\d+ cursor=c via=embedded$`,
+		`"group deleted" group=g via=grpc` + client,
+		`"group deleted" group=h via=kafka` + client,
 		`"topic settings changed" topic=t old.retention_age=168h0m0s new.retention_age=6m0s via=kafka` + client,
 		`"topic deleted" topic=t .*old.partitions=3 old.retention_age=6m0s via=kafka` + client,
 		`"log deleted" log=embedded .* via=embedded$`,

@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/groups"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -141,7 +142,7 @@ func (h *groupHandler) deleteGroups(ctx context.Context, r *request, req *kmsg.D
 			if err := call.AllowGroup(name); err != nil {
 				return err
 			}
-			return h.groups.Delete(ctx, name)
+			return h.groups.Delete(auth.With(changelog.WithOrigin(ctx, "kafka", r.conn.peer), call), name)
 		})
 		return kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: r.groupCode(err)}
 	})}, nil

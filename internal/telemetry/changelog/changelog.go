@@ -3,7 +3,7 @@
 //
 // Each function takes the outcome of the call. A call that was refused or had no effect gets no line, and one
 // whose outcome is unknown gets a line that says so. No limit on messages applies: each line stands for a
-// command of the metadata, which costs more than the line.
+// command of the metadata or an entry of a shard, which costs more than the line.
 package changelog
 
 import (
@@ -70,6 +70,16 @@ func deleted(ctx context.Context, logger *slog.Logger, log api.LogInfo, caller [
 		old["expires_at"] = log.ExpiresAt.UTC().String()
 	}
 	write(ctx, logger, "log deleted", caller, outcome, "log", log.Name, "log_id", uint64(log.ID), old.group("old"))
+}
+
+// GroupDeleted logs the deletion of a consumer group with its offsets.
+func GroupDeleted(ctx context.Context, logger *slog.Logger, group string, outcome error) {
+	write(ctx, logger, "group deleted", Caller(ctx), outcome, "group", group)
+}
+
+// CursorDeleted logs the deletion of a cursor.
+func CursorDeleted(ctx context.Context, logger *slog.Logger, log string, id fragment.LogID, cursor string, outcome error) {
+	write(ctx, logger, "cursor deleted", Caller(ctx), outcome, "log", log, "log_id", uint64(id), "cursor", cursor)
 }
 
 // Erased logs that the key of a log, or of that log's topic, was destroyed. The deletion has a line of its own.
