@@ -46,7 +46,8 @@ func TestGCRunPurgesOnlyWhatWasConfirmed(t *testing.T) {
 	}
 }
 
-func TestATerminalWithoutStderrIsRefused(t *testing.T) {
+// A script that is started from a terminal inherits that as its input.
+func TestAScriptWithALogFileGoesOn(t *testing.T) {
 	t.Parallel()
 	w := clitest.ServerWorld(t)
 	createAndDelete(w, "gone")
@@ -58,14 +59,12 @@ func TestATerminalWithoutStderrIsRefused(t *testing.T) {
 		out, _ := cmd.CombinedOutput() // the exit code says it
 		return cmd.ProcessState.ExitCode(), string(out)
 	}
-	for _, args := range []string{"topic set a --compact", "log set a --retention-age 1us", "gc run"} {
-		code, said := run(args)
-		require.Equal(t, exit.Usage, code, said)
-		require.Contains(t, said, "add --yes")
-	}
-	require.Equal(t, []string{"gone"}, trashed(w))
-	for _, args := range []string{"log set a --retention-age 1d", "topic set a --compact --yes"} {
+	for _, args := range []string{"topic set a --compact", "log set a --retention-age 1us"} {
 		code, said := run(args)
 		require.Equal(t, exit.Done, code, said)
+		require.Contains(t, said, "warning")
 	}
+	code, said := run("gc run --wait")
+	require.Equal(t, exit.Done, code, said)
+	require.Empty(t, trashed(w))
 }

@@ -20,13 +20,9 @@ func AddYesFlag(cmd *cobra.Command) {
 }
 
 // Asks reports whether Confirm would put a question.
-func Asks(cmd *cobra.Command) bool { return Attended(cmd) && output.IsTerminal(cmd.ErrOrStderr()) }
-
-// Attended reports whether the command reads from a terminal, and has no --yes. A command that lets scripts go on
-// without --yes calls Confirm then, so that a user who has redirected stderr is refused rather than never asked.
-func Attended(cmd *cobra.Command) bool {
+func Asks(cmd *cobra.Command) bool {
 	yes, _ := cmd.Flags().GetBool("yes")
-	return !yes && output.IsTerminalInput(cmd.InOrStdin())
+	return !yes && output.IsTerminalInput(cmd.InOrStdin()) && output.IsTerminal(cmd.ErrOrStderr())
 }
 
 // Confirm asks before something is destroyed, and wants word typed. --yes skips

@@ -76,7 +76,7 @@ func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun
 	switch {
 	case err != nil:
 		return nil, 0, err
-	case dryRun, !cmdline.Attended(cmd):
+	case dryRun, !cmdline.Asks(cmd):
 		return ctx, s.TrashItems, nil
 	case s.TrashItems == 0, s.Paused: // during a pause, the cycle is refused
 		return wpd.KeepTrash(ctx), 0, nil

@@ -125,7 +125,7 @@ func (p *Preview) Confirm(ctx context.Context, what, word string) error {
 	return cmdline.Confirm(ctx, p.cmd, sentence(p.headline(what)), word)
 }
 
-// ConfirmSettings warns of settings that release entries, and wants a confirmation only if the input is a terminal.
+// ConfirmSettings warns of settings that release entries, and wants a confirmation only if it can ask.
 func (p *Preview) ConfirmSettings(ctx context.Context, what string) error {
 	asks := cmdline.Asks(p.cmd)
 	switch {
@@ -134,7 +134,7 @@ func (p *Preview) ConfirmSettings(ctx context.Context, what string) error {
 	case p.refused(): // the command itself reports that, as it always has
 	case !p.releases():
 		p.warn(p.details())
-	case cmdline.Attended(p.cmd):
+	case asks:
 		return p.Confirm(ctx, what, "yes")
 	default:
 		p.warn(append([]string{p.headline(what)}, p.details()...))

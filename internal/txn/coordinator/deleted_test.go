@@ -50,6 +50,8 @@ func TestRecreatedTopicDoesNotWaitForADroppedBatch(t *testing.T) {
 
 func TestRevivedTopicHasItsPartOfACommit(t *testing.T) {
 	inWorld(t, 1, nil, func(w *world) {
+		w.ok(w.Client().SetTrashWindow(w.Context(), 0)) // a deletion into the trash has an interim checkpoint at once
+		time.Sleep(time.Minute)                         // and so has this change
 		p := w.producer("x", 2)
 		w.ok(p.write(1))
 		held := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: checkpoint.Prefix, Hang: true})
