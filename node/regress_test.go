@@ -16,11 +16,12 @@ import (
 func TestLostNote(t *testing.T) {
 	inScenes(t, func(s *scene) {
 		o := s.producer(api.OpenRequest{Name: "p"})
+		_, afterNote := s.chain() // the attach record may have had a fragment of its own
 		s.fill(o, 1, "a", "b")
 		e, n := s.chain()
-		require.EqualValues(s, 4, n, "a note, and a fragment for each entry")
+		require.Equal(s, afterNote+2, n, "a fragment for each entry")
 		crash(s, s.w, s.p)
-		require.True(s, s.mem.Lose(fragment.ChainKey(e, 1)))
+		require.True(s, s.mem.Lose(fragment.ChainKey(e, afterNote-1)))
 		s.open()
 		again := s.producer(api.OpenRequest{Name: "p"})
 		require.Equal(s, o.ID, again.ID)
