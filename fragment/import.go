@@ -22,6 +22,10 @@ const (
 	importSourceBytesMax = 512
 	absentMin            = 2
 	importMin            = 4
+
+	// The flags of an import in a directory.
+	importPromoted = 1 << 0
+	importCleaned  = 1 << 1
 )
 
 // Import says that a log was created to be appended to at given LSNs. It is not changed once it is shared.
@@ -30,6 +34,48 @@ type Import struct {
 	First  LSN    // at which the log began
 	// Promoted says that the import has ended, and the log takes ordinary appends.
 	Promoted bool
+	// Cleaned is the source's cleaned part. The log has it in ordinary slices, until it is cleaned itself.
+	Cleaned CleanedPart
+}
+
+// CleanedPart is the beginning of a log that compaction by key has passed. Its fields are those of Base. It is zero
+// if there is none.
+type CleanedPart struct {
+	To, Dropped    LSN
+	Entries        uint64
+	Appended, Time Micros
+}
+
+// Valid reports whether the part's LSNs are in order.
+func (p CleanedPart) Valid() bool {
+	return p == CleanedPart{} || p.Dropped < p.To && p.To <= math.MaxInt64
+}
+
+// Before returns what a log that ends at an LSN has of the part.
+func (p CleanedPart) Before(end LSN) CleanedPart {
+	if end < p.To {
+		p.To = end
+		p.Dropped = min(p.Dropped, max(end, 1)-1)
+	}
+	return p
+}
+
+// CleanedWith returns the whole cleaned part of a log that begins at start and has the base b. i and b may be nil.
+func (i *Import) CleanedWith(b *Base, start LSN) (p CleanedPart) {
+	if i != nil && start < i.Cleaned.To {
+		p = i.Cleaned
+	}
+	if b == nil {
+		return p
+	}
+	if b.To >= p.To {
+		p.To = b.To
+		p.Entries = b.Entries
+		p.Appended = b.Appended
+	}
+	p.Dropped = max(p.Dropped, b.Dropped)
+	p.Time = max(p.Time, b.Time)
+	return p
 }
 
 // Active reports whether the log takes only imported batches. i may be nil.
@@ -40,7 +86,11 @@ func (i *Import) EncodedMax() int {
 	if i == nil {
 		return 0
 	}
-	return 24 + len(i.Source)
+	most := 24 + len(i.Source)
+	if i.Cleaned.To != 0 {
+		most += 50
+	}
+	return most
 }
 
 // FirstTime is when the first entry of a batch in a slice was appended. Only in a sparse batch can it differ from Time.
@@ -250,11 +300,19 @@ func (d *Directory) hasImports() bool {
 func (d *Directory) appendImports(dst []byte) []byte {
 	dst = appendSparse(dst, d.Slices, hasAbsent, func(dst []byte, s Slice) []byte { return appendUvarint(dst, s.Absent) })
 	return appendSparse(dst, d.Attached, hasImport, func(dst []byte, a Attached) []byte {
-		var promoted uint64
+		var flags uint64
 		if a.Import.Promoted {
-			promoted = 1
+			flags |= importPromoted
 		}
-		return appendUvarint(appendUvarint(appendBytes(dst, a.Import.Source), uint64(a.Import.First)), promoted)
+		dst = appendUvarint(appendBytes(dst, a.Import.Source), uint64(a.Import.First))
+		p := a.Import.Cleaned
+		if p.To == 0 {
+			return appendUvarint(dst, flags)
+		}
+		for _, n := range []uint64{flags | importCleaned, uint64(p.To), uint64(p.Dropped), p.Entries} {
+			dst = appendUvarint(dst, n)
+		}
+		return appendMicros(appendMicros(dst, p.Appended), p.Time)
 	})
 }
 
@@ -271,7 +329,16 @@ func (d *Directory) decodeImports(c *cursor) {
 		}
 	}
 	decodeSparse(c, d.Attached, importMin, func(a *Attached) {
-		a.Import = &Import{Source: c.string(importSourceBytesMax), First: LSN(c.bounded(math.MaxInt64)), Promoted: c.bounded(1) == 1}
+		a.Import = &Import{Source: c.string(importSourceBytesMax), First: LSN(c.bounded(math.MaxInt64))}
+		flags := c.bounded(importPromoted | importCleaned)
+		a.Import.Promoted = flags&importPromoted != 0
+		if flags&importCleaned != 0 {
+			p := CleanedPart{To: LSN(c.uvarint()), Dropped: LSN(c.uvarint()), Entries: c.uvarint(), Appended: c.micros(), Time: c.micros()}
+			if p.To == 0 || !p.Valid() {
+				c.fail("imports: the cleaned part of log %d is out of range", a.Log)
+			}
+			a.Import.Cleaned = p
+		}
 		if a.Import.First == 0 {
 			c.fail("imports: log %d begins at LSN 0", a.Log)
 		}

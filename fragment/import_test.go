@@ -40,6 +40,9 @@ func goldenImports(t testing.TB) Frozen {
 	d := &Directory{Attached: []Attached{
 		{Log: 1, Attachment: 11, Name: "restored", First: 10, Trim: 10, Import: &Import{Source: "a backup", First: 10}},
 		{Log: 2, Attachment: 12, Name: "promoted", First: 90, Trim: 1, Import: &Import{Source: "a mirror", First: 1, Promoted: true}},
+		{Log: 3, Attachment: 13, Name: "cleaned", First: 1, Trim: 1, Import: &Import{
+			Source: "a table", First: 1, Cleaned: CleanedPart{To: 300, Dropped: 200, Entries: 7, Appended: 4000, Time: 5000},
+		}},
 	}}
 	b.Layout(d)
 	return b.Freeze(goldenHead(KindFragment, 6), d)

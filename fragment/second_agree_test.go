@@ -66,6 +66,8 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 		}
 		if x := a.Import; x != nil {
 			last.Import = second.Import{Source: x.Source, First: uint64(x.First), Promoted: x.Promoted}
+			p := x.Cleaned
+			last.Import.Cleaned = second.CleanedPart{To: uint64(p.To), Dropped: uint64(p.Dropped), Entries: p.Entries, Appended: int64(p.Appended), Time: int64(p.Time)}
 		}
 		if x := a.Topic; x != nil {
 			last.Topic = second.Topic{ID: uint64(x.ID), Partitions: uint64(x.Partitions), Settings: x.Settings}

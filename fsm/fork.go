@@ -45,7 +45,7 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 	l := *r.Log
 	l.First = source.First
 	l.Fork = f
-	l.Import = source.forkedImport()
+	l.Import = source.forkedImport(f.At)
 	l.Base = source.Base
 	l.Snapshots = source.snapshotsBetween(0, f.At)
 	l.recoveredEnds = source.recoveredEndsUpTo(f.At)

@@ -53,7 +53,7 @@ func (s *State) planTopicFork(c *fsmpb.ForkTopic) ([]*Log, error) {
 			return nil, err
 		}
 		l.First, l.Base = source.First, source.Base
-		l.Import = source.forkedImport()
+		l.Import = source.forkedImport(l.Fork.At)
 		l.Snapshots = source.snapshotsBetween(0, l.Fork.At)
 		l.recoveredEnds = source.recoveredEndsUpTo(l.Fork.At)
 		shared += len(l.Fork.Shared)

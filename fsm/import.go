@@ -20,11 +20,14 @@ const importSourceBytesMax = 512
 
 // NewCreateImport creates a log as importing, or all partitions of a topic if create's configuration counts any.
 // first has the first LSN of each. Unless hold is empty, each gets a hold of that name at its first LSN.
-// Result.Log is the log, or partition 0. Refused as NewCreateLog is.
-func NewCreateImport(create *fsmpb.CreateLog, source string, first []fragment.LSN, hold string) *fsmpb.Command {
+// cleaned is empty, or has the cleaned part of each. Result.Log is the log, or partition 0. Refused as NewCreateLog is.
+func NewCreateImport(create *fsmpb.CreateLog, source string, first []fragment.LSN, hold string, cleaned ...fragment.CleanedPart) *fsmpb.Command {
 	c := &fsmpb.CreateImport{Create: create, Source: source, Hold: hold}
 	for _, lsn := range first {
 		c.First = append(c.First, uint64(lsn))
+	}
+	for _, p := range cleaned {
+		c.Cleaned = append(c.Cleaned, cleanedProto(p))
 	}
 	return &fsmpb.Command{Command: &fsmpb.Command_CreateImport{CreateImport: c}}
 }
@@ -52,6 +55,10 @@ func (l *Log) Origin() fragment.LSN {
 	return max(l.Fork.Start(), l.Import.First)
 }
 
+// CleanedPart returns what compaction by key has passed, in this log or in the source of its import. It reaches beyond
+// the tail of an import that has not got that far.
+func (l *Log) CleanedPart() fragment.CleanedPart { return l.Import.CleanedWith(l.Base, l.Start()) }
+
 // Journaled reports whether the log belongs on a journal chain. An importing log does not: the metadata must not
 // call an import complete while some of its entries are only in journals.
 func (l *Log) Journaled() bool { return l.Config.Journal && !l.Import.Active() }
@@ -67,12 +74,12 @@ func (l *Log) RefuseImporting() error {
 		l.Name, l.Import.Source, topic)}
 }
 
-// forkedImport returns the Import of a fork of l. The fork is an ordinary log, but shares sparse batches.
-func (l *Log) forkedImport() *fragment.Import {
+// forkedImport returns the Import of a fork of l at an LSN. The fork is an ordinary log, but shares sparse batches.
+func (l *Log) forkedImport(at fragment.LSN) *fragment.Import {
 	if l.Import == nil {
 		return nil
 	}
-	return &fragment.Import{First: l.Import.First, Promoted: true}
+	return &fragment.Import{First: l.Import.First, Promoted: true, Cleaned: l.Import.Cleaned.Before(at)}
 }
 
 // addedImport returns the Import of a partition that is added to a topic, which imports if the topic does.
@@ -94,10 +101,15 @@ func (s *State) planImport(c *fsmpb.CreateImport) ([]*Log, error) {
 		return nil, &InvalidError{Field: "source", Reason: "is empty"}
 	case len(c.GetFirst()) != len(logs):
 		return nil, &InvalidError{Field: "first LSNs", Reason: fmt.Sprintf("there are %d for %d logs", len(c.GetFirst()), len(logs))}
+	case len(c.GetCleaned()) != 0 && len(c.GetCleaned()) != len(logs):
+		return nil, &InvalidError{Field: "cleaned parts", Reason: fmt.Sprintf("there are %d for %d logs", len(c.GetCleaned()), len(logs))}
 	}
 	for p, l := range logs {
 		l.First = fragment.LSN(c.GetFirst()[p])
 		l.Import = &fragment.Import{Source: c.GetSource(), First: l.First}
+		if len(c.GetCleaned()) != 0 {
+			l.Import.Cleaned = cleanedOf(c.GetCleaned()[p])
+		}
 		if c.GetHold() != "" {
 			l.Holds = []Hold{{Name: c.GetHold(), From: l.First}}
 		}
@@ -161,7 +173,8 @@ func (s *State) promoteImport(c *fsmpb.PromoteImport) (Result, error) {
 			continue
 		}
 		next := *old
-		next.Import = &fragment.Import{Source: old.Import.Source, First: old.Import.First, Promoted: true}
+		next.Import = new(*old.Import)
+		next.Import.Promoted = true
 		next.Importer = 0
 		next.ConfigVersion++ // nodes keep what they derive from a log by its version
 		s.putLog(&next)
@@ -173,6 +186,9 @@ func (s *State) promoteImport(c *fsmpb.PromoteImport) (Result, error) {
 func checkImport(i *fragment.Import) error {
 	if i.First == 0 || i.First > lsnMax {
 		return &InvalidError{Field: "first LSN", Reason: fmt.Sprintf("%d is outside of [1, %d]", i.First, uint64(lsnMax))}
+	}
+	if !i.Cleaned.Valid() {
+		return &InvalidError{Field: "cleaned part", Reason: fmt.Sprintf("it ends at LSN %d, and its last dropped tombstone is at LSN %d", i.Cleaned.To, i.Cleaned.Dropped)}
 	}
 	return checkText("source", i.Source, importSourceBytesMax, ' ')
 }
@@ -193,12 +209,27 @@ func importProto(i *fragment.Import) *fsmpb.Import {
 	if i == nil {
 		return nil
 	}
-	return &fsmpb.Import{Source: i.Source, First: uint64(i.First), Promoted: i.Promoted}
+	p := &fsmpb.Import{Source: i.Source, First: uint64(i.First), Promoted: i.Promoted}
+	if i.Cleaned.To != 0 {
+		p.Cleaned = cleanedProto(i.Cleaned)
+	}
+	return p
 }
 
 func importOf(p *fsmpb.Import) *fragment.Import {
 	if p == nil {
 		return nil
 	}
-	return &fragment.Import{Source: p.GetSource(), First: fragment.LSN(p.GetFirst()), Promoted: p.GetPromoted()}
+	return &fragment.Import{Source: p.GetSource(), First: fragment.LSN(p.GetFirst()), Promoted: p.GetPromoted(), Cleaned: cleanedOf(p.GetCleaned())}
+}
+
+func cleanedProto(p fragment.CleanedPart) *fsmpb.CleanedPart {
+	return &fsmpb.CleanedPart{To: uint64(p.To), Dropped: uint64(p.Dropped), Entries: p.Entries, AppendedMicros: int64(p.Appended), TimeMicros: int64(p.Time)}
+}
+
+func cleanedOf(p *fsmpb.CleanedPart) fragment.CleanedPart {
+	return fragment.CleanedPart{
+		To: fragment.LSN(p.GetTo()), Dropped: fragment.LSN(p.GetDropped()), Entries: p.GetEntries(),
+		Appended: fragment.Micros(p.GetAppendedMicros()), Time: fragment.Micros(p.GetTimeMicros()),
+	}
 }

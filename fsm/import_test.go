@@ -35,7 +35,8 @@ func TestImport(t *testing.T) {
 		stored = append(stored, hex.EncodeToString(encoded))
 	}
 	config := fsm.LogConfig{EntryBytesMax: 100, Topic: fragment.Topic{Partitions: 2}}
-	create := fsm.NewCreateImport(fsm.NewCreateTopic("t", config, 2, "").GetCreateTopic(), "a backup", []fragment.LSN{1, 500}, "restore")
+	create := fsm.NewCreateImport(fsm.NewCreateTopic("t", config, 2, "").GetCreateTopic(), "a backup", []fragment.LSN{1, 500}, "restore",
+		fragment.CleanedPart{To: 90, Dropped: 40, Entries: 7, Appended: 8, Time: 9}, fragment.CleanedPart{})
 	require.NoError(t, apply(fsm.NewInitCluster(fragment.ClusterID{1}, 5)))
 	require.Equal(t, &fsm.LevelError{Need: 6, Have: 5}, s.Proposable(create))
 	require.NoError(t, apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: 6})))
@@ -46,6 +47,8 @@ func TestImport(t *testing.T) {
 		"the limit is 512": func(c *fsmpb.CreateImport) { c.Source = strings.Repeat("x", 513) },
 		"1 for 2 logs":     func(c *fsmpb.CreateImport) { c.First = c.First[:1] },
 		"0 is outside":     func(c *fsmpb.CreateImport) { c.First[1] = 0 },
+		"cleaned parts":    func(c *fsmpb.CreateImport) { c.Cleaned = c.Cleaned[:1] },
+		"is at LSN 90":     func(c *fsmpb.CreateImport) { c.Cleaned[0].Dropped = 90 },
 		"hold name":        func(c *fsmpb.CreateImport) { c.Hold = "a b" },
 	} {
 		c := proto.CloneOf(create)
@@ -79,6 +82,7 @@ func TestImport(t *testing.T) {
 	store(fsm.NewPromoteImport(2))
 	require.NoError(t, apply(fsm.NewPromoteImport(1)))
 	require.True(t, importOf("t~0").Promoted && importOf("t~2").Promoted)
+	require.Equal(t, fragment.CleanedPart{To: 90, Dropped: 40, Entries: 7, Appended: 8, Time: 9}, importOf("t~0").Cleaned)
 	require.ErrorContains(t, apply(fsm.NewOpenImport(2, 1, 0, 90)), "is not importing")
 
 	golden, err := os.ReadFile("testdata/import.hex")

@@ -87,10 +87,7 @@ func (l *Log) newestSnapshot() LogSnapshot {
 // lowestBoundary returns the lowest Next of a snapshot that a program can read on from. An earlier one
 // lacks entries that are trimmed, or may have keys whose tombstones cleaning has removed.
 func (l *Log) lowestBoundary() fragment.LSN {
-	if l.Base == nil {
-		return l.Start()
-	}
-	return max(l.Start(), l.Base.Dropped+1)
+	return max(l.Start(), l.CleanedPart().Dropped+1)
 }
 
 // snapshotsBetween returns the snapshots that need no entry before from, and include none from to on.

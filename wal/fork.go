@@ -74,8 +74,7 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 			return s.fork(ctx, r, encrypt, edit)
 		}
 		if m, err := s.meta.Log(source.ID); err == nil && m.Base.Holds(at) {
-			return api.LogInfo{}, fmt.Errorf("%w: log %q is compacted by key, and no longer has its state as of LSN %d: fork it at LSN %d or later",
-				api.ErrInvalid, m.Name, at, m.First)
+			return api.LogInfo{}, errForkInCleanedPart(m, at, m.First)
 		}
 		return api.LogInfo{}, &api.TrimmedError{LSN: at, First: fragment.LSN(outside.From)}
 	}
@@ -100,7 +99,7 @@ func (s *Service) planFork(ctx context.Context, id fragment.LogID, at fragment.L
 	}
 	at, last, err := s.forkPoint(ctx, l, at)
 	if err == nil {
-		err = cmp.Or(checkForkDepth(source, at), s.checkForkOfCleaned(ctx, l, source, at))
+		err = cmp.Or(checkForkDepth(source, at), checkForkOfImport(l, source, at), s.checkForkOfCleaned(ctx, l, source, at))
 	}
 	if err != nil {
 		return nil, nil, err
@@ -110,6 +109,25 @@ func (s *Service) planFork(ctx context.Context, id fragment.LogID, at fragment.L
 		point.Base = new(uint64(source.Base.ID()))
 	}
 	return source, point, nil
+}
+
+func errForkInCleanedPart(m *fsm.Log, at, cleanedTo fragment.LSN) error {
+	return fmt.Errorf("%w: log %q is compacted by key, and no longer has its state as of LSN %d: fork it at LSN %d or later",
+		api.ErrInvalid, m.Name, at, cleanedTo)
+}
+
+// checkForkOfImport refuses a fork point inside the part that was cleaned in the source of an import. The metadata
+// cannot: an import that is still inside that part may be forked at its tail, which they do not know.
+func checkForkOfImport(l *log, m *fsm.Log, at fragment.LSN) error {
+	cleanedTo := m.CleanedPart().To
+	if m.Import == nil || at < m.Start() || at >= cleanedTo {
+		return nil
+	}
+	tail, err := l.read.Tail()
+	if err != nil || at >= tail {
+		return err
+	}
+	return errForkInCleanedPart(m, at, min(cleanedTo, tail))
 }
 
 // forkPoint returns the LSN to fork at, once all entries before it are in the bucket, and an upper bound of their times.

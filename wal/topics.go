@@ -25,7 +25,8 @@ type localTopics struct {
 }
 
 func newLocalTopics(s *Service) *localTopics {
-	return &localTopics{Catalog: &catalog.Catalog{Meta: s.meta, Keys: s.keys, ConfigOf: s.configOf, InfoOf: infoOf, Propose: s.undo.Propose}, s: s}
+	c := &catalog.Catalog{Meta: s.meta, Keys: s.keys, ConfigOf: s.configOf, InfoOf: infoOf, Propose: s.undo.Propose, Stateless: s.cfg.Stateless}
+	return &localTopics{Catalog: c, s: s}
 }
 
 // Topics returns the service's side of the Kafka protocol. It is for the router.

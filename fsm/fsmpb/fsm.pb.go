@@ -6892,6 +6892,7 @@ type CreateImport struct {
 	Source        string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	First         []uint64               `protobuf:"varint,3,rep,packed,name=first,proto3" json:"first,omitempty"` // LSN, by partition
 	Hold          string                 `protobuf:"bytes,4,opt,name=hold,proto3" json:"hold,omitempty"`           // empty: none
+	Cleaned       []*CleanedPart         `protobuf:"bytes,5,rep,name=cleaned,proto3" json:"cleaned,omitempty"`     // by partition; empty: none has one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6954,6 +6955,90 @@ func (x *CreateImport) GetHold() string {
 	return ""
 }
 
+func (x *CreateImport) GetCleaned() []*CleanedPart {
+	if x != nil {
+		return x.Cleaned
+	}
+	return nil
+}
+
+// CleanedPart is what compaction by key had passed in the source of an import.
+type CleanedPart struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	To             uint64                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`           // LSN; 0: nothing
+	Dropped        uint64                 `protobuf:"varint,2,opt,name=dropped,proto3" json:"dropped,omitempty"` // LSN
+	Entries        uint64                 `protobuf:"varint,3,opt,name=entries,proto3" json:"entries,omitempty"`
+	AppendedMicros int64                  `protobuf:"varint,4,opt,name=appended_micros,json=appendedMicros,proto3" json:"appended_micros,omitempty"`
+	TimeMicros     int64                  `protobuf:"varint,5,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *CleanedPart) Reset() {
+	*x = CleanedPart{}
+	mi := &file_fsm_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CleanedPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CleanedPart) ProtoMessage() {}
+
+func (x *CleanedPart) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
+func (*CleanedPart) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *CleanedPart) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *CleanedPart) GetDropped() uint64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
+}
+
+func (x *CleanedPart) GetEntries() uint64 {
+	if x != nil {
+		return x.Entries
+	}
+	return 0
+}
+
+func (x *CleanedPart) GetAppendedMicros() int64 {
+	if x != nil {
+		return x.AppendedMicros
+	}
+	return 0
+}
+
+func (x *CleanedPart) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
 // OpenImport fences the importer of a log.
 type OpenImport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6967,7 +7052,7 @@ type OpenImport struct {
 
 func (x *OpenImport) Reset() {
 	*x = OpenImport{}
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6979,7 +7064,7 @@ func (x *OpenImport) String() string {
 func (*OpenImport) ProtoMessage() {}
 
 func (x *OpenImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6992,7 +7077,7 @@ func (x *OpenImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImport.ProtoReflect.Descriptor instead.
 func (*OpenImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{79}
+	return file_fsm_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *OpenImport) GetLog() uint64 {
@@ -7033,7 +7118,7 @@ type PromoteImport struct {
 
 func (x *PromoteImport) Reset() {
 	*x = PromoteImport{}
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7045,7 +7130,7 @@ func (x *PromoteImport) String() string {
 func (*PromoteImport) ProtoMessage() {}
 
 func (x *PromoteImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7058,7 +7143,7 @@ func (x *PromoteImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImport.ProtoReflect.Descriptor instead.
 func (*PromoteImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{80}
+	return file_fsm_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *PromoteImport) GetLog() uint64 {
@@ -7074,13 +7159,14 @@ type Import struct {
 	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
 	First         uint64                 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"` // LSN
 	Promoted      bool                   `protobuf:"varint,3,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	Cleaned       *CleanedPart           `protobuf:"bytes,4,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7092,7 +7178,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7105,7 +7191,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{81}
+	return file_fsm_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Import) GetSource() string {
@@ -7127,6 +7213,13 @@ func (x *Import) GetPromoted() bool {
 		return x.Promoted
 	}
 	return false
+}
+
+func (x *Import) GetCleaned() *CleanedPart {
+	if x != nil {
+		return x.Cleaned
+	}
+	return nil
 }
 
 var File_fsm_proto protoreflect.FileDescriptor
@@ -7718,12 +7811,20 @@ const file_fsm_proto_rawDesc = "" +
 	"\x05first\x18\x04 \x01(\x04R\x05first\x12\x10\n" +
 	"\x03end\x18\x05 \x01(\x04R\x03end\"\x1f\n" +
 	"\x03End\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x04R\arecords\"\x7f\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\"\xb2\x01\n" +
 	"\fCreateImport\x12-\n" +
 	"\x06create\x18\x01 \x01(\v2\x15.wpd.fsm.v1.CreateLogR\x06create\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x14\n" +
 	"\x05first\x18\x03 \x03(\x04R\x05first\x12\x12\n" +
-	"\x04hold\x18\x04 \x01(\tR\x04hold\"v\n" +
+	"\x04hold\x18\x04 \x01(\tR\x04hold\x121\n" +
+	"\acleaned\x18\x05 \x03(\v2\x17.wpd.fsm.v1.CleanedPartR\acleaned\"\x9b\x01\n" +
+	"\vCleanedPart\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x18\n" +
+	"\adropped\x18\x02 \x01(\x04R\adropped\x12\x18\n" +
+	"\aentries\x18\x03 \x01(\x04R\aentries\x12'\n" +
+	"\x0fappended_micros\x18\x04 \x01(\x03R\x0eappendedMicros\x12\x1f\n" +
+	"\vtime_micros\x18\x05 \x01(\x03R\n" +
+	"timeMicros\"v\n" +
 	"\n" +
 	"OpenImport\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1e\n" +
@@ -7733,11 +7834,12 @@ const file_fsm_proto_rawDesc = "" +
 	"\bprevious\x18\x03 \x01(\x04R\bprevious\x12\x1a\n" +
 	"\bimporter\x18\x04 \x01(\x04R\bimporter\"!\n" +
 	"\rPromoteImport\x12\x10\n" +
-	"\x03log\x18\x01 \x01(\x04R\x03log\"R\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\"\x85\x01\n" +
 	"\x06Import\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x1a\n" +
-	"\bpromoted\x18\x03 \x01(\bR\bpromotedB!Z\x1fgithub.com/wpd-io/wpd/fsm/fsmpbb\x06proto3"
+	"\bpromoted\x18\x03 \x01(\bR\bpromoted\x121\n" +
+	"\acleaned\x18\x04 \x01(\v2\x17.wpd.fsm.v1.CleanedPartR\acleanedB!Z\x1fgithub.com/wpd-io/wpd/fsm/fsmpbb\x06proto3"
 
 var (
 	file_fsm_proto_rawDescOnce sync.Once
@@ -7751,7 +7853,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -7832,9 +7934,10 @@ var file_fsm_proto_goTypes = []any{
 	(*Extent)(nil),            // 76: wpd.fsm.v1.Extent
 	(*End)(nil),               // 77: wpd.fsm.v1.End
 	(*CreateImport)(nil),      // 78: wpd.fsm.v1.CreateImport
-	(*OpenImport)(nil),        // 79: wpd.fsm.v1.OpenImport
-	(*PromoteImport)(nil),     // 80: wpd.fsm.v1.PromoteImport
-	(*Import)(nil),            // 81: wpd.fsm.v1.Import
+	(*CleanedPart)(nil),       // 79: wpd.fsm.v1.CleanedPart
+	(*OpenImport)(nil),        // 80: wpd.fsm.v1.OpenImport
+	(*PromoteImport)(nil),     // 81: wpd.fsm.v1.PromoteImport
+	(*Import)(nil),            // 82: wpd.fsm.v1.Import
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,   // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -7882,8 +7985,8 @@ var file_fsm_proto_depIdxs = []int32{
 	15,  // 42: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
 	25,  // 43: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
 	78,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
-	79,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
-	80,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
+	80,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
+	81,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
 	17,  // 47: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
 	18,  // 48: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
 	19,  // 49: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
@@ -7917,7 +8020,7 @@ var file_fsm_proto_depIdxs = []int32{
 	72,  // 77: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
 	73,  // 78: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
 	74,  // 79: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	81,  // 80: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
+	82,  // 80: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
 	14,  // 81: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
 	16,  // 82: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
 	76,  // 83: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
@@ -7948,16 +8051,18 @@ var file_fsm_proto_depIdxs = []int32{
 	46,  // 108: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
 	11,  // 109: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
 	12,  // 110: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	81,  // 111: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	82,  // 111: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
 	72,  // 112: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
 	14,  // 113: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
 	71,  // 114: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
 	23,  // 115: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
-	116, // [116:116] is the sub-list for method output_type
-	116, // [116:116] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	79,  // 116: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	79,  // 117: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	118, // [118:118] is the sub-list for method output_type
+	118, // [118:118] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -8047,7 +8152,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   82,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

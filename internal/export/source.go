@@ -134,10 +134,11 @@ func (s *bucketSource) Incarnation(ctx context.Context) (uint64, error) {
 }
 
 func (s *bucketSource) Cleaned(context.Context) (wpd.CleaningInfo, error) {
-	if s.log.Base == nil || s.met.To >= s.log.Base.To {
+	part := s.log.Import.CleanedWith(s.log.Base, s.log.First).Before(s.log.End)
+	if s.met.To >= part.To {
 		return s.met, nil
 	}
-	return wpd.CleaningInfo{To: s.log.Base.To, DroppedTombstone: s.log.Base.Dropped}, nil
+	return wpd.CleaningInfo{To: part.To, DroppedTombstone: part.Dropped}, nil
 }
 
 func (s *bucketSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {

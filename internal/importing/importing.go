@@ -24,9 +24,13 @@ import (
 // Each is safe to repeat, also after api.ErrUncertain. Safe for concurrent use.
 type Service interface {
 	// Create makes a log, or all partitions of a topic, in one step. If the name belongs to an import from the same
-	// source, it changes nothing and describes that. Errors: api.ErrExists (any other log or topic has the name),
+	// source, it describes that, and only sets Spec.Hold again unless the import has ended. A stateless node gives the
+	// durability bucket in place of journal. Errors: api.ErrExists (any other log or topic has the name),
 	// api.ErrInvalid, api.ErrKey, *api.LimitError, *api.LevelError.
 	Create(ctx context.Context, s Spec) (Created, error)
+	// Importing reports whether a log is importing, as far as one node knows. It needs what a lookup of the name
+	// needs, and no leader, store or feature level.
+	Importing(ctx context.Context, name string) (bool, error)
 	// Open fences the log's importer, and says where the next one goes on. Errors: api.ErrInvalid (the log is not
 	// importing), api.ErrDeleted.
 	Open(ctx context.Context, log fragment.LogID) (Opened, error)
@@ -64,6 +68,9 @@ type Spec struct {
 	Config api.LogConfig
 	// First has the first LSN of each partition, or that of the one log.
 	First []fragment.LSN
+	// Cleaned is empty, or has for each log what compaction by key has passed in the source. Forks, snapshots and
+	// readers treat those LSNs as if the log had been cleaned itself.
+	Cleaned []fragment.CleanedPart
 	// Topic creates a topic. Otherwise First has one element, and Settings is empty.
 	Topic bool
 	// Settings are those of topics.Config. They may have the short keys of fragment.Topic.Settings, which is their JSON.
@@ -77,6 +84,7 @@ type Spec struct {
 // Created is the result of Create.
 type Created struct {
 	Logs     []fragment.LogID // by partition; an existing topic may have another number than the Spec
+	First    []fragment.LSN   // by partition, where the logs begin now; above Spec.First after a trim
 	Existed  bool             // an earlier call created them
 	Promoted bool             // that import has ended
 }

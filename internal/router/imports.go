@@ -39,6 +39,12 @@ func (i imports) Create(ctx context.Context, spec importing.Spec) (importing.Cre
 	return locally(ctx, i.router, func(l *wal.Service) (importing.Created, error) { return l.Imports().Create(ctx, spec) })
 }
 
+// Importing implements importing.Service.
+func (i imports) Importing(ctx context.Context, name string) (bool, error) {
+	log, err := i.router.Lookup(ctx, name)
+	return err == nil && i.router.MayBeImporting(log), err
+}
+
 // Open implements importing.Service.
 func (i imports) Open(ctx context.Context, log fragment.LogID) (opened importing.Opened, err error) {
 	err = i.atWriter(ctx, log, func(ctx context.Context, writer importing.Local) (err error) {

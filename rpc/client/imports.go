@@ -40,18 +40,31 @@ func (i imports) Create(ctx context.Context, spec importing.Spec) (importing.Cre
 	for _, lsn := range spec.First {
 		q.FirstLsns = append(q.FirstLsns, uint64(lsn))
 	}
+	for _, p := range spec.Cleaned {
+		q.Cleaned = append(q.Cleaned, &logv1.ImportedCleaning{
+			ToLsn: uint64(p.To), DroppedTombstoneLsn: uint64(p.Dropped), Entries: p.Entries, AppendedMicros: int64(p.Appended), TimeMicros: int64(p.Time),
+		})
+	}
 	a, err := ask(ctx, i.s.pool, idempotent, q, importsOf, logv1.ImportServiceClient.CreateImport)
 	if err != nil {
 		return importing.Created{}, err
 	}
-	if len(a.GetLogIds()) == 0 {
-		return importing.Created{}, protocolErrorf("an import without logs")
+	if len(a.GetLogIds()) == 0 || len(a.GetLogIds()) != len(a.GetFirstLsns()) {
+		return importing.Created{}, protocolErrorf("an import with %d logs and %d first LSNs", len(a.GetLogIds()), len(a.GetFirstLsns()))
 	}
 	created := importing.Created{Existed: a.GetExisted(), Promoted: a.GetPromoted()}
-	for _, id := range a.GetLogIds() {
+	for p, id := range a.GetLogIds() {
 		created.Logs = append(created.Logs, fragment.LogID(id))
+		created.First = append(created.First, fragment.LSN(a.GetFirstLsns()[p]))
 	}
 	return created, nil
+}
+
+// Importing implements importing.Service.
+func (i imports) Importing(ctx context.Context, name string) (bool, error) {
+	q := &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Name{Name: name}, IdOnly: true}
+	a, err := askLog(ctx, i.s.pool, idempotent, q, logv1.LogServiceClient.GetLog)
+	return a.GetLog().GetImporting(), err
 }
 
 // Open implements importing.Service.

@@ -37,10 +37,17 @@ func (s *importService) CreateImport(ctx context.Context, r *logv1.CreateImportR
 	for _, lsn := range r.GetFirstLsns() {
 		spec.First = append(spec.First, fragment.LSN(lsn))
 	}
+	for _, p := range r.GetCleaned() {
+		spec.Cleaned = append(spec.Cleaned, fragment.CleanedPart{
+			To: fragment.LSN(p.GetToLsn()), Dropped: fragment.LSN(p.GetDroppedTombstoneLsn()), Entries: p.GetEntries(),
+			Appended: fragment.Micros(p.GetAppendedMicros()), Time: fragment.Micros(p.GetTimeMicros()),
+		})
+	}
 	created, err := s.imports.Create(ctx, spec)
 	answer := &logv1.CreateImportResponse{Existed: created.Existed, Promoted: created.Promoted}
-	for _, id := range created.Logs {
+	for p, id := range created.Logs {
 		answer.LogIds = append(answer.LogIds, uint64(id))
+		answer.FirstLsns = append(answer.FirstLsns, uint64(created.First[p]))
 	}
 	return answer, err
 }

@@ -85,7 +85,8 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 			return nil, err
 		}
 		if r.GetIdOnly() {
-			return &logv1.GetLogResponse{Log: &logv1.Log{Name: by.Name, Id: uint64(id), WriterAddr: l.s.writer(id)}}, nil
+			importing := l.s.logs.imports != nil && l.s.logs.imports.MayBeImporting(id)
+			return &logv1.GetLogResponse{Log: &logv1.Log{Name: by.Name, Id: uint64(id), WriterAddr: l.s.writer(id), Importing: importing}}, nil
 		}
 		info, err = l.logs().Info(ctx, id)
 	case *logv1.GetLogRequest_Id:

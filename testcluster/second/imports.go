@@ -5,6 +5,13 @@ type Import struct {
 	Source   string
 	First    uint64
 	Promoted bool
+	Cleaned  CleanedPart
+}
+
+// CleanedPart is what was cleaned in the source of an import. To 0: nothing.
+type CleanedPart struct {
+	To, Dropped, Entries uint64
+	Appended, Time       int64
 }
 
 // imports reads the section that adds to slices and attach records. From here on, a slice's Count is that of its LSNs.
@@ -15,7 +22,14 @@ func (o *Object) imports(c *cursor) {
 		s.Count += absent
 	})
 	sparse(c, o.Attached, func(a *Attached) {
-		a.Import = Import{c.text(), c.uvarint(), c.uvarint() == 1}
+		a.Import = Import{Source: c.text(), First: c.uvarint()}
+		flags := c.uvarint()
+		must(flags < 4, "an import with the flags %d", flags)
+		a.Import.Promoted = flags&1 != 0
+		if flags&2 != 0 {
+			a.Import.Cleaned = CleanedPart{c.uvarint(), c.uvarint(), c.uvarint(), c.zigzag(), c.zigzag()}
+			must(a.Import.Cleaned.Dropped < a.Import.Cleaned.To, "a dropped tombstone beyond the cleaned part")
+		}
 		must(a.Import.First > 0, "an import from LSN 0")
 	})
 }

@@ -55,11 +55,14 @@ func (p pieces) Close() error {
 // cleaned continues the read through the log's base.
 func (r *reading) cleaned(o ReadOptions) error {
 	l := r.log
-	if !l.Base.Holds(r.next) || r.over() && r.last == 0 {
+	if r.over() && r.last == 0 {
 		return nil
 	}
-	if o.Cleaning != nil {
-		*o.Cleaning = api.CleaningInfo{To: l.Base.To, DroppedTombstone: l.Base.Dropped}
+	if part := l.Import.CleanedWith(l.Base, l.First).Before(l.End); o.Cleaning != nil && r.next < part.To {
+		*o.Cleaning = api.CleaningInfo{To: part.To, DroppedTombstone: part.Dropped}
+	}
+	if !l.Base.Holds(r.next) {
+		return nil
 	}
 	b := r.bucket.baseOf(l)
 	if dense := uint64(l.End - b.To); r.last > dense {

@@ -45,6 +45,7 @@ func InfoInBucket(l *offline.Log) wpd.LogInfo {
 	}
 	info.Config.EntryBytesMax, info.Config.Encrypt = l.EntryBytesMax, !l.Key.IsZero()
 	base.Describe(l.Compaction, l.Base, &info)
+	base.DescribeImported(l.Import, l.Base, &info)
 	info.Keys = (&fsm.Log{First: l.First, Fork: l.Fork, Base: l.Base, Config: fsm.LogConfig{Key: l.Key}}).Keys()
 	return info
 }

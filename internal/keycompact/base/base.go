@@ -225,3 +225,16 @@ func Describe(c fragment.Compaction, b *fragment.Base, info *api.LogInfo) {
 		info.Cleaning = api.CleaningInfo{To: b.To, Entries: b.Entries, Bytes: b.Bytes, Time: time.UnixMicro(int64(b.Time)), DroppedTombstone: b.Dropped}
 	}
 }
+
+// DescribeImported adds the part that was cleaned in the source of an import, as far as the log has it. It follows
+// Describe, and info must have the log's range. i and b may be nil.
+func DescribeImported(i *fragment.Import, b *fragment.Base, info *api.LogInfo) {
+	p := i.CleanedWith(b, info.First).Before(info.Tail)
+	if i == nil || p.To <= info.First {
+		return
+	}
+	info.Cleaning.To = p.To
+	info.Cleaning.Entries = p.Entries
+	info.Cleaning.Time = time.UnixMicro(int64(p.Time))
+	info.Cleaning.DroppedTombstone = p.Dropped
+}

@@ -121,6 +121,9 @@ func (c *call) create(ctx context.Context, name string, at *int64) (*topics.Topi
 			return nil, err
 		}
 	}
+	if logs[0].Import.Active() {
+		c.warn("%s is still being imported, so its fork may be incomplete", c.source.Name)
+	}
 	if slices.ContainsFunc(logs, retention.Paused) {
 		c.warn("retention is paused for %s, but not for its fork: lift the limits of %s with wpd topic set to keep its records", c.source.Name, name)
 	}

@@ -92,9 +92,9 @@ func (c *call) checkExisting(ctx context.Context, fork *topics.Topic, t fragment
 		return err
 	}
 	for _, p := range c.partitions {
-		base := p.log.Base
-		laterInBase := base != nil && base.To <= p.at && base.Appended >= t
-		if p.asked < p.at || laterInBase {
+		cleaned := p.log.CleanedPart()
+		laterInCleaned := cleaned.To != 0 && cleaned.To <= p.at && cleaned.Appended >= t
+		if p.asked < p.at || laterInCleaned {
 			return fmt.Errorf("the fork %q shares records from %s or later: %w", fork.Name, timeText(t), api.ErrExists)
 		}
 	}
@@ -185,9 +185,9 @@ func (c *call) checkRemoved(t fragment.Micros, out leftOut) error {
 	var cleaned fragment.Micros
 	tooEarly := false
 	for n, p := range c.partitions {
-		if base := logs[n].Base; base != nil {
-			cleaned = max(cleaned, base.Appended)
-			tooEarly = tooEarly || t <= base.Appended || out.mayBeCleaned(p, base)
+		if part := logs[n].CleanedPart(); part.To != 0 {
+			cleaned = max(cleaned, part.Appended)
+			tooEarly = tooEarly || t <= part.Appended || out.mayBeCleaned(p, part)
 		} else if p.asked > 1 && p.asked == logs[n].First {
 			trimmed = append(trimmed, uint32(n))
 		}
@@ -217,9 +217,9 @@ func (c *call) checkRemoved(t fragment.Micros, out leftOut) error {
 }
 
 // mayBeCleaned reports whether the marker of a transaction that is left out may have been in a partition's cleaned part.
-func (out leftOut) mayBeCleaned(p *partition, base *fragment.Base) bool {
+func (out leftOut) mayBeCleaned(p *partition, cleaned fragment.CleanedPart) bool {
 	for id, since := range out {
-		if since <= base.Appended && !slices.ContainsFunc(p.commits, func(m commit) bool { return m.ID == id }) {
+		if since <= cleaned.Appended && !slices.ContainsFunc(p.commits, func(m commit) bool { return m.ID == id }) {
 			return true
 		}
 	}

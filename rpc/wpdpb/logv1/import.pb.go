@@ -36,7 +36,9 @@ type CreateImportRequest struct {
 	// What a log was created with over HTTP, in the stored form. If empty, config.content_type counts.
 	Attributes string `protobuf:"bytes,7,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	// Unless empty, each log gets a hold of this name at its first LSN.
-	Hold          string `protobuf:"bytes,8,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold string `protobuf:"bytes,8,opt,name=hold,proto3" json:"hold,omitempty"`
+	// By partition; empty if compaction by key has cleaned none. Forks and reads treat these parts as cleaned.
+	Cleaned       []*ImportedCleaning `protobuf:"bytes,9,rep,name=cleaned,proto3" json:"cleaned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -127,6 +129,94 @@ func (x *CreateImportRequest) GetHold() string {
 	return ""
 }
 
+func (x *CreateImportRequest) GetCleaned() []*ImportedCleaning {
+	if x != nil {
+		return x.Cleaned
+	}
+	return nil
+}
+
+// ImportedCleaning describes the cleaned part that a log has in the source.
+type ImportedCleaning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its end; 0: there is none.
+	ToLsn uint64 `protobuf:"varint,1,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
+	// The highest LSN of a tombstone that was removed for its age; 0: none.
+	DroppedTombstoneLsn uint64 `protobuf:"varint,2,opt,name=dropped_tombstone_lsn,json=droppedTombstoneLsn,proto3" json:"dropped_tombstone_lsn,omitempty"`
+	Entries             uint64 `protobuf:"varint,3,opt,name=entries,proto3" json:"entries,omitempty"`
+	// The append time of its last entry.
+	AppendedMicros int64 `protobuf:"varint,4,opt,name=appended_micros,json=appendedMicros,proto3" json:"appended_micros,omitempty"`
+	// When the last cleaning ended.
+	TimeMicros    int64 `protobuf:"varint,5,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportedCleaning) Reset() {
+	*x = ImportedCleaning{}
+	mi := &file_wpd_log_v1_import_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportedCleaning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportedCleaning) ProtoMessage() {}
+
+func (x *ImportedCleaning) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_import_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportedCleaning.ProtoReflect.Descriptor instead.
+func (*ImportedCleaning) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ImportedCleaning) GetToLsn() uint64 {
+	if x != nil {
+		return x.ToLsn
+	}
+	return 0
+}
+
+func (x *ImportedCleaning) GetDroppedTombstoneLsn() uint64 {
+	if x != nil {
+		return x.DroppedTombstoneLsn
+	}
+	return 0
+}
+
+func (x *ImportedCleaning) GetEntries() uint64 {
+	if x != nil {
+		return x.Entries
+	}
+	return 0
+}
+
+func (x *ImportedCleaning) GetAppendedMicros() int64 {
+	if x != nil {
+		return x.AppendedMicros
+	}
+	return 0
+}
+
+func (x *ImportedCleaning) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
 type CreateImportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// By partition.
@@ -134,14 +224,16 @@ type CreateImportResponse struct {
 	// An earlier call created them.
 	Existed bool `protobuf:"varint,2,opt,name=existed,proto3" json:"existed,omitempty"`
 	// That import has ended.
-	Promoted      bool `protobuf:"varint,3,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	Promoted bool `protobuf:"varint,3,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	// By partition, where the logs begin now.
+	FirstLsns     []uint64 `protobuf:"varint,4,rep,packed,name=first_lsns,json=firstLsns,proto3" json:"first_lsns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateImportResponse) Reset() {
 	*x = CreateImportResponse{}
-	mi := &file_wpd_log_v1_import_proto_msgTypes[1]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -153,7 +245,7 @@ func (x *CreateImportResponse) String() string {
 func (*CreateImportResponse) ProtoMessage() {}
 
 func (x *CreateImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_import_proto_msgTypes[1]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -166,7 +258,7 @@ func (x *CreateImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateImportResponse.ProtoReflect.Descriptor instead.
 func (*CreateImportResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{1}
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CreateImportResponse) GetLogIds() []uint64 {
@@ -190,6 +282,13 @@ func (x *CreateImportResponse) GetPromoted() bool {
 	return false
 }
 
+func (x *CreateImportResponse) GetFirstLsns() []uint64 {
+	if x != nil {
+		return x.FirstLsns
+	}
+	return nil
+}
+
 type OpenImportRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
@@ -199,7 +298,7 @@ type OpenImportRequest struct {
 
 func (x *OpenImportRequest) Reset() {
 	*x = OpenImportRequest{}
-	mi := &file_wpd_log_v1_import_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -211,7 +310,7 @@ func (x *OpenImportRequest) String() string {
 func (*OpenImportRequest) ProtoMessage() {}
 
 func (x *OpenImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_import_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -224,7 +323,7 @@ func (x *OpenImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImportRequest.ProtoReflect.Descriptor instead.
 func (*OpenImportRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{2}
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *OpenImportRequest) GetLogId() uint64 {
@@ -250,7 +349,7 @@ type OpenImportResponse struct {
 
 func (x *OpenImportResponse) Reset() {
 	*x = OpenImportResponse{}
-	mi := &file_wpd_log_v1_import_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -262,7 +361,7 @@ func (x *OpenImportResponse) String() string {
 func (*OpenImportResponse) ProtoMessage() {}
 
 func (x *OpenImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_import_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -275,7 +374,7 @@ func (x *OpenImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImportResponse.ProtoReflect.Descriptor instead.
 func (*OpenImportResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{3}
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *OpenImportResponse) GetImporter() uint64 {
@@ -316,7 +415,7 @@ type PromoteImportRequest struct {
 
 func (x *PromoteImportRequest) Reset() {
 	*x = PromoteImportRequest{}
-	mi := &file_wpd_log_v1_import_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -328,7 +427,7 @@ func (x *PromoteImportRequest) String() string {
 func (*PromoteImportRequest) ProtoMessage() {}
 
 func (x *PromoteImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_import_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -341,7 +440,7 @@ func (x *PromoteImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImportRequest.ProtoReflect.Descriptor instead.
 func (*PromoteImportRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{4}
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PromoteImportRequest) GetLogId() uint64 {
@@ -359,7 +458,7 @@ type PromoteImportResponse struct {
 
 func (x *PromoteImportResponse) Reset() {
 	*x = PromoteImportResponse{}
-	mi := &file_wpd_log_v1_import_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -371,7 +470,7 @@ func (x *PromoteImportResponse) String() string {
 func (*PromoteImportResponse) ProtoMessage() {}
 
 func (x *PromoteImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_import_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -384,7 +483,7 @@ func (x *PromoteImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImportResponse.ProtoReflect.Descriptor instead.
 func (*PromoteImportResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{5}
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{6}
 }
 
 var File_wpd_log_v1_import_proto protoreflect.FileDescriptor
@@ -392,7 +491,7 @@ var File_wpd_log_v1_import_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_import_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/import.proto\x12\n" +
-	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\xe1\x02\n" +
+	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\x99\x03\n" +
 	"\x13CreateImportRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12-\n" +
@@ -404,14 +503,24 @@ const file_wpd_log_v1_import_proto_rawDesc = "" +
 	"\n" +
 	"attributes\x18\a \x01(\tR\n" +
 	"attributes\x12\x12\n" +
-	"\x04hold\x18\b \x01(\tR\x04hold\x1a;\n" +
+	"\x04hold\x18\b \x01(\tR\x04hold\x126\n" +
+	"\acleaned\x18\t \x03(\v2\x1c.wpd.log.v1.ImportedCleaningR\acleaned\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"e\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x01\n" +
+	"\x10ImportedCleaning\x12\x15\n" +
+	"\x06to_lsn\x18\x01 \x01(\x04R\x05toLsn\x122\n" +
+	"\x15dropped_tombstone_lsn\x18\x02 \x01(\x04R\x13droppedTombstoneLsn\x12\x18\n" +
+	"\aentries\x18\x03 \x01(\x04R\aentries\x12'\n" +
+	"\x0fappended_micros\x18\x04 \x01(\x03R\x0eappendedMicros\x12\x1f\n" +
+	"\vtime_micros\x18\x05 \x01(\x03R\n" +
+	"timeMicros\"\x84\x01\n" +
 	"\x14CreateImportResponse\x12\x17\n" +
 	"\alog_ids\x18\x01 \x03(\x04R\x06logIds\x12\x18\n" +
 	"\aexisted\x18\x02 \x01(\bR\aexisted\x12\x1a\n" +
-	"\bpromoted\x18\x03 \x01(\bR\bpromoted\"*\n" +
+	"\bpromoted\x18\x03 \x01(\bR\bpromoted\x12\x1d\n" +
+	"\n" +
+	"first_lsns\x18\x04 \x03(\x04R\tfirstLsns\"*\n" +
 	"\x11OpenImportRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"\x8d\x01\n" +
 	"\x12OpenImportResponse\x12\x1a\n" +
@@ -442,31 +551,33 @@ func file_wpd_log_v1_import_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_import_proto_rawDescData
 }
 
-var file_wpd_log_v1_import_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_wpd_log_v1_import_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_wpd_log_v1_import_proto_goTypes = []any{
 	(*CreateImportRequest)(nil),   // 0: wpd.log.v1.CreateImportRequest
-	(*CreateImportResponse)(nil),  // 1: wpd.log.v1.CreateImportResponse
-	(*OpenImportRequest)(nil),     // 2: wpd.log.v1.OpenImportRequest
-	(*OpenImportResponse)(nil),    // 3: wpd.log.v1.OpenImportResponse
-	(*PromoteImportRequest)(nil),  // 4: wpd.log.v1.PromoteImportRequest
-	(*PromoteImportResponse)(nil), // 5: wpd.log.v1.PromoteImportResponse
-	nil,                           // 6: wpd.log.v1.CreateImportRequest.SettingsEntry
-	(*LogConfig)(nil),             // 7: wpd.log.v1.LogConfig
+	(*ImportedCleaning)(nil),      // 1: wpd.log.v1.ImportedCleaning
+	(*CreateImportResponse)(nil),  // 2: wpd.log.v1.CreateImportResponse
+	(*OpenImportRequest)(nil),     // 3: wpd.log.v1.OpenImportRequest
+	(*OpenImportResponse)(nil),    // 4: wpd.log.v1.OpenImportResponse
+	(*PromoteImportRequest)(nil),  // 5: wpd.log.v1.PromoteImportRequest
+	(*PromoteImportResponse)(nil), // 6: wpd.log.v1.PromoteImportResponse
+	nil,                           // 7: wpd.log.v1.CreateImportRequest.SettingsEntry
+	(*LogConfig)(nil),             // 8: wpd.log.v1.LogConfig
 }
 var file_wpd_log_v1_import_proto_depIdxs = []int32{
-	7, // 0: wpd.log.v1.CreateImportRequest.config:type_name -> wpd.log.v1.LogConfig
-	6, // 1: wpd.log.v1.CreateImportRequest.settings:type_name -> wpd.log.v1.CreateImportRequest.SettingsEntry
-	0, // 2: wpd.log.v1.ImportService.CreateImport:input_type -> wpd.log.v1.CreateImportRequest
-	2, // 3: wpd.log.v1.ImportService.OpenImport:input_type -> wpd.log.v1.OpenImportRequest
-	4, // 4: wpd.log.v1.ImportService.PromoteImport:input_type -> wpd.log.v1.PromoteImportRequest
-	1, // 5: wpd.log.v1.ImportService.CreateImport:output_type -> wpd.log.v1.CreateImportResponse
-	3, // 6: wpd.log.v1.ImportService.OpenImport:output_type -> wpd.log.v1.OpenImportResponse
-	5, // 7: wpd.log.v1.ImportService.PromoteImport:output_type -> wpd.log.v1.PromoteImportResponse
-	5, // [5:8] is the sub-list for method output_type
-	2, // [2:5] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	8, // 0: wpd.log.v1.CreateImportRequest.config:type_name -> wpd.log.v1.LogConfig
+	7, // 1: wpd.log.v1.CreateImportRequest.settings:type_name -> wpd.log.v1.CreateImportRequest.SettingsEntry
+	1, // 2: wpd.log.v1.CreateImportRequest.cleaned:type_name -> wpd.log.v1.ImportedCleaning
+	0, // 3: wpd.log.v1.ImportService.CreateImport:input_type -> wpd.log.v1.CreateImportRequest
+	3, // 4: wpd.log.v1.ImportService.OpenImport:input_type -> wpd.log.v1.OpenImportRequest
+	5, // 5: wpd.log.v1.ImportService.PromoteImport:input_type -> wpd.log.v1.PromoteImportRequest
+	2, // 6: wpd.log.v1.ImportService.CreateImport:output_type -> wpd.log.v1.CreateImportResponse
+	4, // 7: wpd.log.v1.ImportService.OpenImport:output_type -> wpd.log.v1.OpenImportResponse
+	6, // 8: wpd.log.v1.ImportService.PromoteImport:output_type -> wpd.log.v1.PromoteImportResponse
+	6, // [6:9] is the sub-list for method output_type
+	3, // [3:6] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_import_proto_init() }
@@ -481,7 +592,7 @@ func file_wpd_log_v1_import_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_import_proto_rawDesc), len(file_wpd_log_v1_import_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,7 +38,8 @@ const (
 // all other appends. It is read, trimmed, held, cleaned, forked and deleted like any other log.
 type ImportServiceClient interface {
 	// CreateImport creates a log, or all partitions of a topic, as importing. If the name belongs to an import
-	// from the same source, it changes nothing and describes that. Any other log of the name is an error.
+	// from the same source, it describes that, and only sets the hold again unless the import has ended. Any other
+	// log of the name is an error. A stateless node gives the durability bucket in place of journal.
 	CreateImport(ctx context.Context, in *CreateImportRequest, opts ...grpc.CallOption) (*CreateImportResponse, error)
 	// OpenImport fences the log's importer, and says where the next one goes on.
 	OpenImport(ctx context.Context, in *OpenImportRequest, opts ...grpc.CallOption) (*OpenImportResponse, error)
@@ -98,7 +99,8 @@ func (c *importServiceClient) PromoteImport(ctx context.Context, in *PromoteImpo
 // all other appends. It is read, trimmed, held, cleaned, forked and deleted like any other log.
 type ImportServiceServer interface {
 	// CreateImport creates a log, or all partitions of a topic, as importing. If the name belongs to an import
-	// from the same source, it changes nothing and describes that. Any other log of the name is an error.
+	// from the same source, it describes that, and only sets the hold again unless the import has ended. Any other
+	// log of the name is an error. A stateless node gives the durability bucket in place of journal.
 	CreateImport(context.Context, *CreateImportRequest) (*CreateImportResponse, error)
 	// OpenImport fences the log's importer, and says where the next one goes on.
 	OpenImport(context.Context, *OpenImportRequest) (*OpenImportResponse, error)

@@ -34,6 +34,8 @@ type Catalog struct {
 	InfoOf   func(*fsm.Log) api.LogInfo
 	// Propose is Meta.ProposeAtLevel, but has the trash keep what a command releases.
 	Propose func(context.Context, *fsmpb.Command) (fsm.Result, error)
+	// Stateless says that the node has no journals.
+	Stateless bool
 
 	advertising atomic.Pointer[chan struct{}] // from Advertise until its success, which closes it
 

@@ -5,7 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/importing"
@@ -26,15 +30,21 @@ func (c *Catalog) CreateImport(ctx context.Context, spec importing.Spec) (import
 	if err := c.require(fsm.LevelImports); err != nil {
 		return importing.Created{}, err
 	}
-	if found, err := c.findImport(spec); err != nil || found.Existed {
+	switch found, err := c.findImport(spec); {
+	case err != nil:
 		return found, err
+	case found.Existed:
+		return found, c.holdAgain(ctx, found.Logs, spec.Hold)
+	}
+	if c.Stateless && spec.Config.Durability == api.DurabilityJournal {
+		spec.Config.Durability = api.DurabilityBucket
 	}
 	config, err := c.importedConfig(spec)
 	if err != nil {
 		return importing.Created{}, err
 	}
 	create := fsm.NewCreateTopic(spec.Name, config, now(), auth.From(ctx).Creator()).GetCreateTopic()
-	command := fsm.NewCreateImport(create, spec.Source, spec.First, spec.Hold)
+	command := fsm.NewCreateImport(create, spec.Source, spec.First, spec.Hold, spec.Cleaned...)
 	if _, err = c.Keys.Assign(ctx, command, spec.Config.Encrypt, false); err == nil {
 		_, err = c.Meta.Propose(ctx, command)
 		err = metadata.Refusal(err)
@@ -49,6 +59,29 @@ func (c *Catalog) CreateImport(ctx context.Context, spec importing.Spec) (import
 	}
 	found.Existed = existed
 	return found, err
+}
+
+// holdsAtOnce lets the holds of many partitions share their writes of the metadata.
+const holdsAtOnce = 64
+
+// holdAgain sets a hold on those logs that lack it and are still importing.
+func (c *Catalog) holdAgain(ctx context.Context, logs []fragment.LogID, hold string) error {
+	if hold == "" {
+		return nil
+	}
+	var g errgroup.Group
+	g.SetLimit(holdsAtOnce)
+	for _, id := range logs {
+		g.Go(func() error {
+			l, err := c.Meta.Log(id)
+			if err != nil || !l.Import.Active() || slices.ContainsFunc(l.Holds, func(h fsm.Hold) bool { return h.Name == hold }) {
+				return err
+			}
+			_, err = c.Meta.Propose(ctx, fsm.NewSetHold(id, hold, 0))
+			return metadata.Refusal(err)
+		})
+	}
+	return g.Wait()
 }
 
 // findImport describes the import that has a name. The result is zero if the name is free.
@@ -66,6 +99,7 @@ func (c *Catalog) findImport(spec importing.Spec) (found importing.Created, err 
 			for p := range first.Partitions() {
 				if l, ok := s.Partition(spec.Name, p); ok {
 					found.Logs = append(found.Logs, l.ID)
+					found.First = append(found.First, l.Start())
 				}
 			}
 		}

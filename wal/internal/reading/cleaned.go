@@ -187,8 +187,12 @@ func (st *stream) fromBase(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 	}
 	st.next = b.To()
 	st.left -= uint64(b.Count())
-	part := api.CleanedPart{To: m.Base.To, DroppedTombstone: m.Base.Dropped}
-	return api.Chunk{Batches: []fragment.Batch{b}, From: b.From(), To: b.To(), Age: st.s.age(st.l), Tail: st.l.tailBy(m), Cleaned: part}, nil
+	return api.Chunk{Batches: []fragment.Batch{b}, From: b.From(), To: b.To(), Age: st.s.age(st.l), Tail: st.l.tailBy(m), Cleaned: cleanedPartOf(m)}, nil
+}
+
+func cleanedPartOf(m *fsm.Log) api.CleanedPart {
+	part := m.CleanedPart()
+	return api.CleanedPart{To: part.To, DroppedTombstone: part.Dropped}
 }
 
 // planBase is Plan for a stream whose next LSN is cleaned.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/keycompact/base"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -64,6 +65,7 @@ func (s *Service) Describe(ctx context.Context, l *Log, infoOf func(*fsm.Log) ap
 	case !m.Config.Compaction.Enabled:
 		info.Cleaning = api.CleaningInfo{}
 	}
+	base.DescribeImported(m.Import, m.Base, &info) // last, because its bytes count as uncleaned
 	return info, nil
 }
 

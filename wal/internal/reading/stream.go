@@ -159,6 +159,9 @@ func (st *stream) read(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 		return api.Chunk{}, st.awaitMarker(ctx, st.next)
 	}
 	chunk, err := st.from(ctx, m, tail, age)
+	if part := cleanedPartOf(m); len(chunk.Batches) > 0 && chunk.From < part.To { // it was cleaned before its import
+		chunk.Cleaned = part
+	}
 	st.count(chunk.Batches)
 	return chunk, err
 }
