@@ -53,7 +53,15 @@ func (r *restore) copyEntries(ctx context.Context) error {
 	if err := r.run.Read(ctx, reads...); err != nil {
 		return err
 	}
-	return r.eachPartition(ctx, func(ctx context.Context, p int) error { return c.inPartition(p, c.writers[p].Flush(ctx)) })
+	// All last batches are sent before the first wait, so that they share fragments.
+	for _, finish := range []func(*importing.Writer, context.Context) error{(*importing.Writer).Push, (*importing.Writer).Flush} {
+		for p, w := range c.writers {
+			if err := finish(w, ctx); err != nil {
+				return c.inPartition(p, err)
+			}
+		}
+	}
+	return nil
 }
 
 // take passes a part of a partition on to its writer.

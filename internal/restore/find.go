@@ -113,10 +113,18 @@ type NotInRunError struct {
 	Name  string
 	Run   backup.RunInfo
 	Other *backup.RunInfo // a run that has the name; nil if none was found
-	Has   string          // some of the names in Run
+	// InTrash says that Run has the name in its trash, from which a restore cannot read.
+	InTrash bool
+	Has     string // some of the names in Run
 }
 
 func (e *NotInRunError) Error() string {
+	if e.InTrash && e.Other != nil {
+		return fmt.Sprintf("%s has %s only in its trash, but %s has it as a log", e.Run, e.Name, e.Other)
+	}
+	if e.InTrash {
+		return fmt.Sprintf("%s has %s only in its trash", e.Run, e.Name)
+	}
 	if e.Other != nil {
 		return fmt.Sprintf("%s has no log or topic %s, but %s has it", e.Run, e.Name, e.Other)
 	}
@@ -146,7 +154,20 @@ func (r *restore) notInRun(ctx context.Context, run backup.RunInfo) error {
 	if len(names) > namesShown {
 		names[namesShown] = "and more"
 	}
-	return &NotInRunError{Name: r.Name, Run: run, Other: r.searchRuns(ctx, run), Has: cmp.Or(strings.Join(names, ", "), "none at all")}
+	return &NotInRunError{
+		Name: r.Name, Run: run, Other: r.searchRuns(ctx, run), InTrash: inTrash(r.run.Metadata(), r.Name), Has: cmp.Or(strings.Join(names, ", "), "none at all"),
+	}
+}
+
+func inTrash(meta *fsm.State, name string) bool {
+	topic, _ := fsm.SplitPartition(name)
+	names := append(spellings(topic), name)
+	for item := range meta.Trash() {
+		if slices.Contains(names, item.Name()) {
+			return true
+		}
+	}
+	return false
 }
 
 // searchRuns returns another run that has the name: the last before chosen, or else the newest. Each look costs a run's

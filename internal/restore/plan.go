@@ -76,6 +76,7 @@ func (r *restore) spec() (importing.Spec, error) {
 	spec := importing.Spec{Name: r.As, Source: r.origin.String(), Config: configOf(config), Topic: r.isTopic, Attributes: config.Attributes}
 	for _, l := range r.logs {
 		spec.First = append(spec.First, l.Start())
+		spec.Cleaned = append(spec.Cleaned, l.CleanedPart().Before(l.End))
 	}
 	if r.needsHold() {
 		spec.Hold = api.RecoveryHold
@@ -133,15 +134,13 @@ func (r *restore) noteDifferences() {
 		}
 	}
 	note(func(l *source.Log) bool { return l.Import.Active() },
-		"%s was itself still being imported when the backup was made, and may be incomplete")
+		"the backup was made during an import into %s, so entries may be missing")
 	note(func(l *source.Log) bool { return l.Closed },
-		"%s was closed over HTTP, and is restored as an open stream: close it again")
+		"the close of %s over HTTP is not restored: close again what must take no appends")
 	note(func(l *source.Log) bool { return l.NamedProducers > 0 },
 		"the named producers of %s are not restored: one that resumes begins at sequence 1, and may append its entries a second time")
 	note(func(l *source.Log) bool { return l.Generation != 0 && !l.Released },
 		"%s had an exclusive writer; the restored log takes any writer and any term until the next exclusive one opens it")
-	note(func(l *source.Log) bool { return l.Base != nil && l.Base.Dropped != 0 },
-		"cleaning had removed tombstones of %s, and the restored log cannot warn of that: a reader that was behind must begin at the start")
 	note(func(l *source.Log) bool { return l.Config.Attributes != first.Config.Attributes },
 		"%s had another content type than partition 0, whose type all partitions get")
 	if len(r.logs) > 1 && !isPartitionName(first.Name) {

@@ -37,6 +37,8 @@ type Report struct {
 	// Lost has up to lossesMax of the ranges and snapshots that this call has skipped, and LostTotal counts all.
 	Lost      []Loss `json:"lost"`
 	LostTotal int    `json:"lost_total"`
+	// Missing has the ranges of the run that a log lacks in whole or in part, if another call has completed it.
+	Missing []Missing `json:"missing"`
 	// Notes are sentences on what the restored logs lack, or have in another form.
 	Notes []string `json:"notes"`
 }
@@ -46,6 +48,16 @@ type Range struct {
 	Log   string       `json:"log"` // in the cluster
 	First fragment.LSN `json:"first"`
 	End   fragment.LSN `json:"end"`
+}
+
+// Missing is a range of the run whose entries a restored log no longer has, or never got.
+type Missing struct {
+	Range
+	Reason string `json:"reason"`
+}
+
+func (m Missing) String() string {
+	return fmt.Sprintf("LSNs %d to %d of %s: %s", m.First, m.End-1, m.Log, m.Reason)
 }
 
 // LeftOut is a consumer that did not get its position from the backup.
@@ -82,7 +94,7 @@ func (r *restore) newReport(run backup.RunInfo) *Report {
 	report := &Report{
 		Name: r.origin.name, As: r.As, Run: run, DryRun: r.DryRun,
 		Encrypted: !r.logs[0].Config.Key.IsZero(), RetentionPaused: r.needsHold() && !r.NoPause,
-		Holds: []string{}, Groups: []string{}, LeftOut: []LeftOut{}, Lost: []Loss{}, Notes: []string{},
+		Holds: []string{}, Groups: []string{}, LeftOut: []LeftOut{}, Lost: []Loss{}, Missing: []Missing{}, Notes: []string{},
 	}
 	for p, l := range r.logs {
 		report.Logs = append(report.Logs, Range{Log: r.targetName(p), First: l.Start(), End: l.End})

@@ -76,8 +76,8 @@ type restore struct {
 // Run restores a log or topic, or completes an earlier call's restore of it. It never changes any other log. After an error
 // the log may exist, and then takes no appends until a later call has completed it.
 //
-// The report is nil after an error. It may list lost entries and consumers that were left out, which are no errors.
-// Errors: api.ErrExists; *NotInRunError; *api.DataLossError; backup.ErrNoRun, ErrRunGone and ErrNotCopy; those of
+// The report is nil after an error. It may list lost and missing entries and consumers that were left out, which are no errors.
+// Errors: api.ErrExists; *NotInRunError; ErrTrimmed; *api.DataLossError; backup.ErrNoRun, ErrRunGone and ErrNotCopy; those of
 // package keys, of the store and of the cluster.
 func Run(ctx context.Context, c Config) (*Report, error) {
 	if c.Logger == nil {
@@ -123,31 +123,37 @@ func (r *restore) preview(ctx context.Context, existing *wpd.LogInfo) error {
 	if existing != nil {
 		r.report.Resumed = existing.Importing
 		r.report.Existed = !existing.Importing
-		r.report.RetentionPaused = isPaused(*existing) && (r.report.Existed || !r.NoPause)
 		if err := r.findTargets(ctx, nil); err != nil {
 			return err
 		}
 	}
 	if r.report.Existed {
-		if err := r.checkComplete(ctx); err != nil {
-			return err
-		}
+		r.report.RetentionPaused = isPaused(*existing)
+		return r.revisit(ctx)
 	}
 	return r.bringPositions(ctx)
 }
 
-func (r *restore) carryOut(ctx context.Context) error {
+// create makes the importing logs, or describes them and sets their hold again.
+func (r *restore) create(ctx context.Context) (created importing.Created, _ error) {
 	spec, err := r.spec()
 	if err != nil {
-		return err
+		return created, err
 	}
-	var created importing.Created
 	err = importing.Retry(ctx, func() (err error) {
 		created, err = r.imports.Create(ctx, spec)
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("create %s: %w", r.As, err)
+		return created, fmt.Errorf("create %s: %w", r.As, err)
+	}
+	return created, nil
+}
+
+func (r *restore) carryOut(ctx context.Context) error {
+	created, err := r.create(ctx)
+	if err != nil {
+		return err
 	}
 	if err := r.findTargets(ctx, created.Logs); err != nil {
 		return err
@@ -155,21 +161,27 @@ func (r *restore) carryOut(ctx context.Context) error {
 	r.report.Resumed = created.Existed && !created.Promoted
 	r.report.Existed = created.Promoted
 	if !created.Promoted {
+		if err := r.checkUntrimmed(created); err != nil {
+			return &UnfinishedError{Name: r.As, Err: err}
+		}
 		if r.report.Existed, err = r.completeOrYield(ctx); err != nil {
 			return &UnfinishedError{Name: r.As, Err: err}
 		}
 	}
 	if r.report.Existed {
-		if err := r.checkComplete(ctx); err != nil {
-			return err
-		}
-		if err := r.bringPositions(ctx); err != nil {
+		if err := r.revisit(ctx); err != nil {
 			return err
 		}
 	}
 	info, err := infoOf(ctx, r.targets[0])
+	if err != nil {
+		return err
+	}
 	r.report.RetentionPaused = isPaused(info)
-	return err
+	if !r.report.Existed && r.logs[0].Config.Journal && info.Config.Durability != api.DurabilityJournal {
+		r.note("%s had durability journal, and has durability bucket now, because the node is stateless", r.As)
+	}
+	return nil
 }
 
 // UnfinishedError ends a restore whose log exists, and is not complete.
@@ -227,7 +239,8 @@ func (r *restore) awaitPromotion(ctx context.Context, wait time.Duration) (promo
 
 // complete does all that is left to do. Each step can be repeated.
 func (r *restore) complete(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{r.bringHolds, r.copyEntries, r.bringSnapshots, r.bringPositions, r.endPause} {
+	steps := []func(context.Context) error{r.bringHolds, r.copyEntries, r.bringSnapshots, r.bringPositions, r.checkAgain, r.endPause}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}

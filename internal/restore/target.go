@@ -45,32 +45,42 @@ func (r *restore) findTargets(ctx context.Context, ids []fragment.LogID) error {
 			return err
 		}
 		if ids != nil && (p >= len(ids) || ids[p] != r.targets[p].ID()) {
-			return fmt.Errorf("%s was replaced during its restore: %w", r.targetName(p), api.ErrDeleted)
+			return r.replaced(p)
 		}
 		return nil
 	})
 }
 
-// checkComplete refuses a promoted log that does not end where the backup does. It may have been promoted by hand before it
-// was complete. If it has grown, that cannot be told any more, so only its consumers' positions may still be asked for.
-func (r *restore) checkComplete(ctx context.Context) error {
-	wantsPositions := r.Groups != nil || r.Cursors
-	return r.eachPartition(ctx, func(ctx context.Context, p int) error {
-		var tail fragment.LSN
-		err := importing.Retry(ctx, func() (err error) {
-			tail, err = r.targets[p].Tail(ctx, wpd.Linearizable())
-			return err
-		})
-		switch end := r.logs[p].End; {
-		case err != nil:
-			return err
-		case tail < end:
-			return fmt.Errorf("%w: %s was promoted at LSN %d, before its restore had reached LSN %d", api.ErrExists, r.targetName(p), tail, end)
-		case tail > end && !wantsPositions:
-			return fmt.Errorf("%w: %s was restored from this run, and has been appended to since", api.ErrExists, r.targetName(p))
+func (r *restore) replaced(p int) error {
+	return fmt.Errorf("%s was replaced during its restore: %w", r.targetName(p), api.ErrDeleted)
+}
+
+// ErrTrimmed ends a restore whose log has lost its beginning. The log cannot take those entries again.
+var ErrTrimmed = errors.New("a trim or retention has removed restored entries")
+
+// checkUntrimmed refuses logs that no longer begin where they do in the backup.
+func (r *restore) checkUntrimmed(created importing.Created) error {
+	for p, l := range r.logs {
+		switch {
+		case p >= len(created.Logs) || created.Logs[p] != r.targets[p].ID():
+			return r.replaced(p)
+		case created.First[p] > l.Start():
+			return fmt.Errorf("%w: %s begins at LSN %d, and at LSN %d in the backup", ErrTrimmed, r.targetName(p), created.First[p], l.Start())
 		}
-		return nil
-	})
+	}
+	return nil
+}
+
+// checkAgain precedes the promotion, because an operator may have released the hold or trimmed a log during the copy.
+func (r *restore) checkAgain(ctx context.Context) error {
+	if _, err := r.lookUp(ctx, r.As, 0); err != nil { // create would make a deleted log again
+		return err
+	}
+	created, err := r.create(ctx)
+	if err != nil || created.Promoted {
+		return err
+	}
+	return r.checkUntrimmed(created)
 }
 
 // ownHolds returns the holds that a user has put on a log. Cursors bring their own.

@@ -58,10 +58,14 @@ func fields(ink output.Ink, r *restore.Report) (all [][2]string) {
 		add(true, "lost", ink.Red(l.String()))
 	}
 	add(r.LostTotal > len(r.Lost), "lost", ink.Red(output.Plural(r.LostTotal-len(r.Lost), "more range")))
+	for _, m := range r.Missing[:min(len(r.Missing), logsShown)] {
+		add(true, "missing", ink.Red(m.String()))
+	}
+	add(len(r.Missing) > logsShown, "missing", ink.Red(output.Plural(len(r.Missing)-logsShown, "more range")))
 	for _, note := range r.Notes {
 		add(true, "note", note)
 	}
-	add(r.RetentionPaused, "retention", "paused by the hold "+wpd.RecoveryHold+"; check the limits, and then run wpd gc resume --retention")
+	add(r.RetentionPaused, "retention", "paused by the hold "+wpd.RecoveryHold+"; check the limits, and then run wpd gc resume --retention "+r.As)
 	return all
 }
 

@@ -46,10 +46,11 @@ and so are those of transactions that are open in the backup.
 
 A restore never overwrites a log: if the name is taken, choose another with --as. The new log
 refuses producers until it is complete. After an interruption, run the same command again.
-It goes on where it stopped, from the same run of the backup.
+It goes on where it stopped, from the same run of the backup. On a complete log it compares
+the log with the run, and exits with 4 if entries are missing.
 
 A log with a retention limit, an expiry or compaction by key gets the hold ` + wpd.RecoveryHold + `,
-so that it does not lose what was just restored. wpd gc resume --retention releases it.
+so that it does not lose what was just restored. wpd gc resume --retention NAME releases it.
 
 --groups and --cursors bring the consumers' positions too. A group that has members, and a
 consumer that has a position in the new log already, are left out; the exit code is then 6.
@@ -163,12 +164,18 @@ func explain(err error) error {
 	case errs.Has[*wpd.DataLossError](err):
 		return exit.Advise(err, "put the object back into the backup and run this again, or give these entries up with --skip-lost")
 	case isUnfinished && errors.Is(err, backup.ErrRunGone):
-		return exit.Advise(exit.WithCode(exit.NotFound, err), fmt.Sprintf("restore another run with --as NEW, or first delete %s; "+
-			"wpd log show lists the holds that prevent that, and wpd log release ends one", unfinished.Name))
+		return exit.Advise(exit.WithCode(exit.NotFound, err), "restore another run with --as NEW, or "+startAgain(unfinished.Name))
+	case isUnfinished && errors.Is(err, restore.ErrTrimmed):
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "restore it with --as NEW, or "+startAgain(unfinished.Name))
+	case code == exit.DataLoss && !isUnfinished:
+		return exit.Advise(err, "put the object back into the backup, or choose another run with --at: wpd backup list --bucket COPY shows the runs")
 	case isUnfinished && code == exit.Unavailable, isUnfinished && code == exit.Unknown:
 		return exit.Advise(exit.WithCode(exit.Unknown, err), "run the same command again: it goes on where it stopped")
 	case isNotInRun && notInRun.Other != nil && !notInRun.Other.Time.IsZero():
 		return exit.Advise(err, "--at "+notInRun.Other.Time.Format(backup.TimeLayout))
+	case isNotInRun && notInRun.InTrash:
+		return exit.Advise(err, fmt.Sprintf("wpd trash restore %s, if the cluster's trash still has it; otherwise run that in a copy of the cluster: "+
+			"wpd cluster recover --from COPY --bucket NEW --data-dir DIR", notInRun.Name))
 	case errors.Is(err, keys.ErrNoStore):
 		return exit.Advise(err, "give --key-store and --master-key-file or --master-key-url of the cluster that was backed up")
 	case errors.Is(err, wpd.ErrExists) && try == "":
@@ -179,12 +186,20 @@ func explain(err error) error {
 	return connect.RunError(err)
 }
 
+// startAgain says how to remove an unfinished restore.
+func startAgain(name string) string {
+	return fmt.Sprintf("start again after wpd gc resume --retention %s and wpd topic delete %[1]s", name)
+}
+
 // shortfall returns an error if a restore has ended without something that it was asked for.
 func shortfall(r *restore.Report) error {
 	switch {
 	case r.LostTotal > 0:
 		return exit.WithCode(exit.DataLoss, exit.Advise(fmt.Errorf("%s lacks what the backup has lost: %s", r.As, output.Plural(r.LostTotal, "range")),
 			"another run of the backup may have them: wpd backup list shows the runs"))
+	case len(r.Missing) > 0:
+		return exit.WithCode(exit.Conflict, exit.Advise(fmt.Errorf("%s was restored before, and lacks entries of the run", r.As),
+			"a restore never overwrites a log: restore the run again under another name with --as NEW"))
 	case len(r.LeftOut) > 0 && !r.DryRun:
 		return exit.WithCode(exit.Unknown, exit.Advise(fmt.Errorf("%s is restored, but without the positions of %s", r.As, output.Plural(len(r.LeftOut), "consumer")),
 			"once the reasons are gone, restore it again from the same run: that only adds the positions"))
