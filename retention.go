@@ -52,7 +52,8 @@ const RecoveryHold = api.RecoveryHold
 const releasesAtOnce = 32
 
 // ResumeRetention releases RecoveryHold on all logs, and returns their number. The next cycle removes what has
-// expired. It needs the permission metrics, and trim on those logs. With an error, the number is of the logs
+// expired. It leaves out the logs that are still importing, because retention would remove what a restore has yet to
+// complete. It needs the permission metrics, and trim on those logs. With an error, the number is of the logs
 // that are known to be resumed, and the call can be repeated. Errors: ErrNotAllowed, *LevelError.
 func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
 	r, err := serviceAs[api.Retention](c)
@@ -79,14 +80,20 @@ func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
 	return int(resumed.Load()), err
 }
 
-// pausedLogs returns the names of the logs that have RecoveryHold. It fails unless the caller may list them all.
+// pausedLogs returns the names of the logs that have RecoveryHold and are not importing. It fails unless the caller
+// may list all that have the hold.
 func (c *Client) pausedLogs(ctx context.Context) (map[LogID]string, error) {
 	paused := make(map[LogID]string)
+	var listed uint64
 	for info, err := range c.Logs(ctx, "") {
 		if err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(info.Holds, func(h Hold) bool { return h.Name == RecoveryHold }) {
+		if !slices.ContainsFunc(info.Holds, func(h Hold) bool { return h.Name == RecoveryHold }) {
+			continue
+		}
+		listed++
+		if !info.Importing {
 			paused[info.ID] = info.Name
 		}
 	}
@@ -94,8 +101,8 @@ func (c *Client) pausedLogs(ctx context.Context) (map[LogID]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("count the logs whose retention is paused: %w", err)
 	}
-	if status.RetentionPaused > uint64(len(paused)) {
-		return nil, fmt.Errorf("%w: retention is paused for %d logs, of which the caller may list %d", ErrNotAllowed, status.RetentionPaused, len(paused))
+	if status.RetentionPaused > listed {
+		return nil, fmt.Errorf("%w: retention is paused for %d logs, of which the caller may list %d", ErrNotAllowed, status.RetentionPaused, listed)
 	}
 	return paused, nil
 }

@@ -6,8 +6,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/importing"
 	"github.com/wpd-io/wpd/internal/restore"
 )
 
@@ -31,16 +33,56 @@ func TestRestoreCommand(t *testing.T) {
 	require.Contains(t, names, "orders\n")
 
 	require.Contains(t, w.OK("restore", "orders", "--from", copied, "--dry-run"), "would restore")
-	require.Regexp(t, `(?s)orders +1 +5\n.*wpd gc resume --retention`, w.OK("restore", "orders", "--from", copied))
+	require.Regexp(t, `(?s)orders +1 +5\n.*wpd gc resume --retention orders`, w.OK("restore", "orders", "--from", copied))
 	w.RequireNumbers("orders", 5)
 	w.OK("cursor", "set", "orders", "billing", "5")
 	code, stdout, _ := w.Run("restore", "orders", "--from", copied, "--cursors")
 	require.Equal(t, exit.Unknown, code)
 	require.Contains(t, stdout, `cursor "billing" of orders: it exists already`)
 
+	require.Contains(t, w.Fails(exit.Conflict, "log", "delete", "orders", "--yes"), "wpd gc resume --retention orders")
+	w.OK("gc", "resume", "--retention", "orders")
+	w.OK("log", "trim", "orders", "--before", "3", "--yes")
+	code, stdout, stderr := w.Run("restore", "orders", "--from", copied)
+	require.Equal(t, exit.Conflict, code)
+	require.Regexp(t, `(?s)orders +3 +5\n.*LSNs 1 to 2 of orders`, stdout)
+	require.Contains(t, stderr, "--as NEW")
+
 	require.Contains(t, original.Fails(exit.Conflict, "restore", "orders", "--from", copied), "--as NEW")
 	r := clitest.ObjectOf[restore.Report](original, "restore", "orders", "--from", copied, "--as", "again", "--groups", "--cursors", "-o", "json")
 	require.Equal(t, []restore.Range{{Log: "again", First: 1, End: 6}}, r.Logs)
 	require.Equal(t, 1, r.Cursors)
 	original.RequireNumbers("again", 5)
+}
+
+func TestAnUnfinishedRestoreIsSeenAndCanBeDeleted(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	c, err := wpd.Dial(t.Context(), w.Flags[1])
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	imports, err := importing.ServiceOf(c)
+	require.NoError(t, err)
+	for _, name := range []string{"t", "t2"} {
+		_, err = imports.Create(t.Context(), importing.Spec{Name: name, Source: "a backup", First: []wpd.LSN{1, 1}, Topic: true, Hold: wpd.RecoveryHold})
+		require.NoError(t, err)
+	}
+
+	require.Regexp(t, `t~1 .*importing`, w.OK("log", "list"))
+	require.Regexp(t, `t2 .*importing`, w.OK("topic", "list"))
+	for _, args := range [][]string{
+		{"read", "t~1"}, {"topic", "read", "t"}, {"log", "fork", "t~0", "a"}, {"topic", "fork", "t", "b"},
+		{"export", "t~0", "--to", filepath.Join(t.TempDir(), "files")},
+	} {
+		require.Contains(t, w.Said(args...), "may be incomplete", args)
+	}
+	require.NotContains(t, w.Said("read", "a"), "incomplete")
+
+	require.Contains(t, w.Said("gc", "resume", "--retention"), "stays paused for t2")
+	require.Contains(t, w.Fails(exit.Conflict, "topic", "delete", "t", "--yes"), "wpd gc resume --retention t)")
+	w.Fails(exit.Usage, "gc", "resume", "t")
+	w.Fails(exit.NotFound, "gc", "resume", "--retention", "u")
+	require.Contains(t, w.Said("gc", "resume", "--retention", "t"), "has not finished")
+	w.OK("topic", "delete", "t", "--yes")
+	w.Fails(exit.Conflict, "topic", "delete", "t2", "--yes")
 }

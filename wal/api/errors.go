@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -236,6 +237,10 @@ type HeldError struct {
 func (e *HeldError) Error() string {
 	if e.Hold.Name == SnapshotHold {
 		return fmt.Sprintf("the newest snapshot of log %q needs the entries from LSN %d on: save a newer one, or delete it (wpd log snapshot delete %[1]s)", e.Log, e.Hold.From)
+	}
+	if e.Hold.Name == RecoveryHold {
+		topic, _, _ := strings.Cut(e.Log, "~") // all partitions have this hold
+		return fmt.Sprintf("hold %q keeps log %q from LSN %d on: release it first (wpd gc resume --retention %s)", e.Hold.Name, e.Log, e.Hold.From, topic)
 	}
 	return fmt.Sprintf("hold %q keeps log %q from LSN %d on: release it first (wpd log release %[2]s %[1]s)", e.Hold.Name, e.Log, e.Hold.From)
 }

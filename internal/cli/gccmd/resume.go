@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -15,7 +16,7 @@ import (
 
 func newGCResumeCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "resume",
+		Use:   "resume [--retention [NAME]]",
 		Short: "Let compaction and deletion, or retention, go on",
 		Long: `End a pause. The next background cycle, or wpd gc run, frees what has accumulated.
 
@@ -23,14 +24,25 @@ A recovery that finds expired entries pauses retention, with the hold ` + wpd.Re
 each log that has a limit, and so does wpd restore. --retention releases these holds instead.
 The expired entries are then removed for good, so first raise the limits of the logs that
 you want to keep.
-An expired HTTP stream is deleted unless it has a hold of your own.`,
+An expired HTTP stream is deleted unless it has a hold of your own.
+
+With NAME, --retention resumes only that log, or all partitions of that topic. Without it,
+it resumes all logs, except those of a restore that has not finished.`,
 		Example: `  wpd gc resume
+  wpd gc resume --retention orders
   wpd gc resume --retention`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if retention, _ := cmd.Flags().GetBool("retention"); !retention { // the flag is there
+				return cobra.NoArgs(cmd, args)
+			}
+			return cobra.MaximumNArgs(1)(cmd, args)
+		},
+		ValidArgsFunction: complete.Topics,
 	}
-	retention := cmd.Flags().Bool("retention", false, "resume the retention that a recovery has paused")
-	return onCluster(cmd, new(false), func(ctx context.Context, c *wpd.Client, _ []string) error {
+	retention := cmd.Flags().Bool("retention", false, "resume the retention that a recovery or a restore has paused")
+	return onCluster(cmd, new(false), func(ctx context.Context, c *wpd.Client, args []string) error {
 		if *retention {
-			return resumeRetention(ctx, cmd, c)
+			return resumeRetention(ctx, cmd, c, args)
 		}
 		if err := setGCPaused(ctx, cmd, c, false); err != nil {
 			return err
@@ -40,8 +52,14 @@ An expired HTTP stream is deleted unless it has a hold of your own.`,
 	})
 }
 
-func resumeRetention(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
-	logs, err := c.ResumeRetention(ctx)
+func resumeRetention(ctx context.Context, cmd *cobra.Command, c *wpd.Client, names []string) error {
+	var logs int
+	var err error
+	if len(names) > 0 {
+		logs, err = resumeNamed(ctx, cmd, c, names[0])
+	} else if logs, err = c.ResumeRetention(ctx); err == nil {
+		warnOfUnfinishedImports(ctx, cmd, c)
+	}
 	if err != nil && logs > 0 {
 		return exit.WithCode(exit.Unknown, fmt.Errorf("resumed the retention of %s, but not of all: %w", output.Plural(logs, "log"), err))
 	}

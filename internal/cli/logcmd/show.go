@@ -75,7 +75,7 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 func logRow(info wpd.LogInfo, size string) []string {
 	return []string{
 		info.Name, strconv.FormatUint(uint64(info.ID), 10), lsnText(info.First), lsnText(info.Tail),
-		output.Count(jsonlines.EntryCount(info)), size, output.Moment(info.Created),
+		output.Count(jsonlines.EntryCount(info)), size, logconfig.MarkImporting(output.Moment(info.Created), info.Importing),
 	}
 }
 
@@ -152,7 +152,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		writer = fmt.Sprintf("%s, chain epoch %d", info.Writer, uint64(info.Epoch))
 	}
 	entries := output.Count(jsonlines.EntryCount(info))
-	if info.ImportSource != "" && info.Tail > max(info.First, info.Cleaning.To) {
+	if info.Importing || info.ImportSource != "" && info.Tail > max(info.First, info.Cleaning.To) {
 		entries = "at most " + entries // an import may have skipped LSNs
 	}
 	fields := [][2]string{

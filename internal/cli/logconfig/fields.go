@@ -35,7 +35,11 @@ func CompactionFields(info wpd.LogInfo) [][2]string {
 			{"uncleaned", output.Share(done.UncleanedShare()) + ", " + output.Size(int64(done.UncleanedBytes))},
 		}
 	}
-	if done.To != 0 {
+	switch {
+	case done.To == 0:
+	case done.Bytes == 0:
+		fields = append(fields, [2]string{"last cleaning", fmt.Sprintf("%s, in the source of the import, before LSN %d", output.Moment(done.Time), done.To)})
+	default:
 		fields = append(fields, [2]string{"last cleaning", fmt.Sprintf("%s, kept %s (%s) before LSN %d",
 			output.Moment(done.Time), output.Entries(done.Entries), output.Size(int64(done.Bytes)), done.To)})
 	}
@@ -56,16 +60,16 @@ func RetentionFields(info wpd.LogInfo) [][2]string {
 		fields = append(fields, [2]string{"last expiry", output.Moment(info.Expired)})
 	}
 	for _, h := range info.Holds {
-		fields = append(fields, HoldField(h.Name, fmt.Sprintf("from LSN %d", h.From)))
+		fields = append(fields, HoldField(info.Name, h.Name, fmt.Sprintf("from LSN %d", h.From)))
 	}
 	return fields
 }
 
-// HoldField is the line about a hold. where says what the hold keeps.
-func HoldField(name, where string) [2]string {
+// HoldField is the line about a hold of a log or topic. where says what the hold keeps.
+func HoldField(of, name, where string) [2]string {
 	text := name + ", " + where
 	if name == wpd.RecoveryHold {
-		text += ": retention is paused until wpd gc resume --retention"
+		text += ": retention is paused until wpd gc resume --retention " + of
 	}
 	return [2]string{"hold", text}
 }

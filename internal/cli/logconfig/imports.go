@@ -10,3 +10,11 @@ func ImportFields(importing bool, source string) [][2]string {
 	}
 	return nil
 }
+
+// MarkImporting returns the last cell of a listing's row, with a mark if the log or topic is importing.
+func MarkImporting(cell string, importing bool) string {
+	if importing {
+		return cell + "  (importing, may be incomplete)"
+	}
+	return cell
+}

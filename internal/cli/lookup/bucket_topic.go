@@ -61,5 +61,8 @@ func TopicInBucket(cmd *cobra.Command, b *offline.Bucket, name string) ([]*offli
 		}
 		partitions[p] = l
 	}
+	if first.Import.Active() {
+		warnOfImport(cmd, name)
+	}
 	return partitions, nil
 }

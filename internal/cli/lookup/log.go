@@ -29,13 +29,20 @@ const partitionCheckWait = time.Second
 
 // Partition is Log for a command that covers one partition. A topic that began with one
 // partition has the same name as its partition 0, so it warns if the user may mean all of them.
+// It also warns of an unfinished import.
 func Partition(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string) (*wpd.Log, error) {
 	log, err := Log(ctx, c, name)
-	if err != nil || fsm.CheckName(name) != nil { // a name such as clicks~0 is clear
-		return log, err
+	if err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, partitionCheckWait)
 	defer cancel()
+	if isImporting(ctx, c, name) {
+		warnOfImport(cmd, name)
+	}
+	if fsm.CheckName(name) != nil { // a name such as clicks~0 is clear
+		return log, nil
+	}
 	if _, err := c.Log(ctx, fsm.PartitionName(name, 1)); err == nil {
 		warnOfPartitions(cmd, name)
 	}
@@ -45,6 +52,9 @@ func Partition(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name stri
 // PartitionInBucket is Partition without a node.
 func PartitionInBucket(cmd *cobra.Command, b *offline.Bucket, ref string) (*offline.Log, error) {
 	log, err := b.Find(ref)
+	if err == nil && log.Import.Active() {
+		warnOfImport(cmd, ref)
+	}
 	if err != nil || fsm.CheckName(ref) != nil {
 		return log, err
 	}

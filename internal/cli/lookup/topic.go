@@ -37,6 +37,9 @@ func Topic(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string) 
 	if errors.Is(err, wpd.ErrNotFound) {
 		err = AdviseMissing(ctx, c, err, LogName(name), "wpd topic list shows what is there")
 	}
+	if err == nil && t.Info.Importing {
+		warnOfImport(cmd, name)
+	}
 	return t, err
 }
 

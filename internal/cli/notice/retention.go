@@ -24,5 +24,5 @@ func LateHold(ctx context.Context, cmd *cobra.Command, log *wpd.Log, from wpd.LS
 
 // RetentionPausedText says that a recovery has paused the retention of some logs, and how to resume it.
 func RetentionPausedText(logs uint64) string {
-	return "paused for " + output.Plural(int(logs), "log") + " by a recovery or a restore: check the limits, then run wpd gc resume --retention"
+	return "paused for " + output.Plural(int(logs), "log") + " by a recovery or a restore: check the limits, then run wpd gc resume --retention NAME, or without a name for all"
 }

@@ -131,7 +131,8 @@ func listTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, prefix
 			}
 		}
 		limits := logconfig.RetentionFields(wpd.LogInfo{Config: config})
-		rows = append(rows, []string{j.Name, output.Count(uint64(j.Partitions)), config.Durability.String(), limits[0][1], limits[1][1], output.Moment(j.Created)})
+		created := logconfig.MarkImporting(output.Moment(j.Created), j.Importing)
+		rows = append(rows, []string{j.Name, output.Count(uint64(j.Partitions)), config.Durability.String(), limits[0][1], limits[1][1], created})
 	}
 	if output.WantsObjects(cmd) {
 		return nil
@@ -196,7 +197,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		{"durability", config.Durability.String()},
 		{"encrypted", map[bool]string{false: "no", true: "yes"}[config.Encrypt]},
 		{"cleanup policy", policy},
-	}, logconfig.ImportFields(t.Importing, t.ImportSource), logconfig.CompactionFields(all), logconfig.RetentionFields(all), holdFields(t.Logs))
+	}, logconfig.ImportFields(t.Importing, t.ImportSource), logconfig.CompactionFields(all), logconfig.RetentionFields(all), holdFields(t.Name, t.Logs))
 	columns := []output.Column{
 		{Title: "partition"}, {Title: "log", Left: true}, {Title: "first"}, {Title: "end"}, {Title: "bytes"}, {Title: "writer", Left: true},
 	}
@@ -224,7 +225,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 }
 
 // holdFields has a line for each hold that is the lowest of some partition.
-func holdFields(partitions []partitionJSON) (fields [][2]string) {
+func holdFields(topic string, partitions []partitionJSON) (fields [][2]string) {
 	counts := make(map[string]int)
 	for _, p := range partitions {
 		if p.Hold != "" {
@@ -232,7 +233,7 @@ func holdFields(partitions []partitionJSON) (fields [][2]string) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		fields = append(fields, logconfig.HoldField(name, "on "+output.Plural(counts[name], "partition")))
+		fields = append(fields, logconfig.HoldField(topic, name, "on "+output.Plural(counts[name], "partition")))
 	}
 	return fields
 }

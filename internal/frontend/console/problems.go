@@ -60,7 +60,7 @@ func clusterProblems(s Survey) (all []problem) {
 		paused = max(paused, m.Status.GetRetentionPausedLogs())
 	}
 	if paused > 0 {
-		add(warning, "A recovery has paused retention and cleaning for %d of the logs. Check their limits, then run wpd gc resume --retention.", paused)
+		add(warning, "A recovery or a restore has paused retention and cleaning for %d of the logs. Check their limits, then run wpd gc resume --retention NAME, or without a name for all.", paused)
 	}
 	// Every node lists the chains that are being sealed, but only a chain's sealer knows its problem.
 	for _, m := range s.Members {

@@ -98,7 +98,7 @@ func (r *restore) create(ctx context.Context) error {
 	}
 	if mayHaveExpired(r.item.Logs[0].Log) {
 		command.GetRestoreTrash().Hold = api.RecoveryHold
-		r.warn("Entries of %q may have expired, so retention is paused for it. Read them or raise its limit, and then run: wpd gc resume --retention", r.answer.Name)
+		r.warn("Entries of %q may have expired, so retention is paused for it. Read them or raise its limit, and then run: wpd gc resume --retention %[1]s", r.answer.Name)
 	}
 	if r.Stateless && r.item.Logs[0].Config.Journal {
 		command.GetRestoreTrash().NoJournal = true
