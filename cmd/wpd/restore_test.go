@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -53,6 +54,14 @@ func TestRestoreCommand(t *testing.T) {
 	require.Equal(t, []restore.Range{{Log: "again", First: 1, End: 6}}, r.Logs)
 	require.Equal(t, 1, r.Cursors)
 	original.RequireNumbers("again", 5)
+
+	parts, err := filepath.Glob(filepath.Join(copied, "checkpoint-parts", "*"))
+	require.NoError(t, err)
+	require.NotEmpty(t, parts)
+	for _, part := range parts {
+		require.NoError(t, os.RemoveAll(part))
+	}
+	require.Contains(t, w.Fails(exit.DataLoss, "restore", "orders", "--from", copied, "--as", "third"), "another run with --at")
 }
 
 func TestAnUnfinishedRestoreIsSeenAndCanBeDeleted(t *testing.T) {
