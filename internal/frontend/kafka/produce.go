@@ -175,7 +175,7 @@ func (p *production) writable(asked producedTopic, version int16) (t *topics.Top
 // succeed later is never refused here, or the producer's next batch could overtake it.
 func (h *produceHandler) produceBatch(in *incoming, p *production, result *outcome, log fragment.LogID, size int, o records.Options) error {
 	c := in.x.conn
-	if err := p.r.call.Pace(c.waiting, size, log); err != nil {
+	if err := p.r.call.PaceFor(c.waiting, size, log); err != nil {
 		return err
 	}
 	defer in.x.frame.Release()
