@@ -76,11 +76,11 @@ func Urgent(s *fsm.State, c *fsmpb.Command) bool {
 	case *fsmpb.Command_CommitSnapshot, *fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash, *fsmpb.Command_CreateImport:
 		return true
 	case *fsmpb.Command_Trim: // attach records tell of the trim, but not of the trash
-		return c.Trim.GetKeep() != nil
+		return c.Trim.GetKeep() != nil && s.TrashWindow() != 0
 	case *fsmpb.Command_DeleteLog: // a recovery drops the log if a newer one has its name
-		return c.DeleteLog.GetKeep() != nil
+		return c.DeleteLog.GetKeep() != nil && s.TrashWindow() != 0
 	case *fsmpb.Command_DeleteTopic:
-		return c.DeleteTopic.GetKeep() != nil
+		return c.DeleteTopic.GetKeep() != nil && s.TrashWindow() != 0
 	case *fsmpb.Command_PauseCollection:
 		return c.PauseCollection.GetPaused()
 	case *fsmpb.Command_SetHold:

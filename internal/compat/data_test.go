@@ -117,6 +117,7 @@ func requireTokens(t *testing.T, client *wpd.Client, tokens []compat.Token) {
 	t.Helper()
 	var want []wpd.Token
 	for _, token := range tokens {
+		token.Version = 1 // the releases had no versions, and no change of a token
 		want = append(want, token.Token)
 	}
 	got, err := client.Tokens(t.Context())
