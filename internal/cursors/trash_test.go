@@ -136,8 +136,8 @@ func TestAnInterruptedRestoreHasItsCursors(t *testing.T) {
 			assert.Error(w, err)
 		})
 		w.Await("the restored log", func() bool {
-			_, err := w.Node(1).Client().Log(w.ctx, "orders")
-			return err == nil
+			l, err := w.Node(1).Client().Log(w.ctx, "orders")
+			return err == nil && l.ID() != w.log.ID() // the node may not know of the deletion yet
 		})
 		w.Kill(0)
 		restoring.Wait()
