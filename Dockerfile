@@ -5,7 +5,7 @@
 #     serve --bucket file:///var/lib/wpd/objects --listen 0.0.0.0:7070 --insecure
 #
 # --insecure says that whoever reaches the port may do everything, so publish it
-# to a loopback or private address only. docs/security.md sets up TLS instead.
+# to a loopback or private address only. docs/operations/security.md sets up TLS instead.
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./

@@ -7,7 +7,7 @@ build:
 dist:
 	deploy/package/build
 
-# The quick tests. docs/testing.md describes the other levels.
+# The quick tests. docs/internals/testing.md describes the other levels.
 test:
 	go test ./...
 
@@ -20,7 +20,7 @@ test-full:
 test-stores:
 	.ci/stores
 
-# The random tests in full, and whether they have tried enough: docs/testing.md.
+# The random tests in full, and whether they have tried enough: docs/internals/testing.md.
 proof:
 	.ci/proof
 
@@ -39,7 +39,7 @@ soak:
 ci:
 	.ci/run
 
-# Generated files that are kept in git: protobuf code, docs/configuration.md.
+# Generated files that are kept in git: protobuf code, docs/reference/configuration.md.
 generate:
 	go generate ./...
 

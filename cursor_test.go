@@ -84,7 +84,7 @@ func TestCommitStopsAtALoss(t *testing.T) {
 
 // malformSecondEntry makes the length of LSN 5 too large, under checksums that are right.
 func malformSecondEntry(w *world) {
-	const prefixLen, offPayloadSum, offCount, entryLen = 16, 16, 56, 2 // as docs/format.md has them
+	const prefixLen, offPayloadSum, offCount, entryLen = 16, 16, 56, 2 // as docs/internals/format.md has them
 	batch := w.logs[1].batches[1]
 	b := batch.Bytes()
 	headerLen := len(b) - batch.RawLen()

@@ -36,7 +36,7 @@
 // Client, Log and Writer are safe for concurrent use. A Reader is not. A context
 // bounds only the call that it is passed to.
 //
-// The stored format is specified in docs/format.md.
+// The stored format is specified in docs/internals/format.md.
 package wpd
 
 //go:generate go run ./internal/aliasdoc

@@ -22,7 +22,7 @@ const (
 	DurabilityBucket = api.DurabilityBucket
 	// DurabilityJournal acknowledges an entry once it is synced on the disks of two of three
 	// nodes, or of a single node that is configured so. The entry reaches the bucket about a
-	// second later. See docs/guarantees.md for what each level survives.
+	// second later. See docs/use/guarantees.md for what each level survives.
 	DurabilityJournal = api.DurabilityJournal
 )
 

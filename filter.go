@@ -31,7 +31,7 @@ type FilterCounts = api.FilterCounts
 //
 // The service evaluates it, so only matches travel. An entry that lacks a field or is not JSON
 // does not match, and Reader.Counts counts it. Limit counts matches, and Last counts all entries.
-// The empty expression means no filter. docs/query.md has the details.
+// The empty expression means no filter. docs/use/query.md has the details.
 //
 // Opening the reader gives ErrInvalid if the expression is wrong, or the node is too old to filter.
 // Reading gives ErrInvalid if the expression costs too much for the entry at Reader.Position.

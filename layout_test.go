@@ -180,7 +180,7 @@ var bans = map[string]map[string]string{
 		"gocloud.dev/":              "gocloud is known in blobstore only",
 	},
 	"testcluster/second": {
-		module + "/": "the second decoder is written from docs/format.md, and shares nothing with the first",
+		module + "/": "the second decoder is written from docs/internals/format.md, and shares nothing with the first",
 	},
 	".": {
 		module + "/wal":             "a program that only dials links no engine",

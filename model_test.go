@@ -18,7 +18,7 @@ import (
 )
 
 // model is a log service as naive as can be: everything in memory under one
-// lock, every rule of docs/guarantees.md written down once. Attempts are
+// lock, every rule of docs/use/guarantees.md written down once. Attempts are
 // decided when they come; answers leave in order, by one goroutine, after
 // delay. Fault says what goes wrong with an attempt.
 type model struct {

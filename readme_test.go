@@ -41,7 +41,7 @@ func TestReadmeDial(t *testing.T) {
 	require.EqualValues(t, 2, tail, "the entry is at this node")
 }
 
-// TestGoGuide compiles the code of docs/go.md and docs/snapshots.md. Each block has whole declarations.
+// TestGoGuide compiles the code of docs/use/go.md and docs/use/snapshots.md. Each block has whole declarations.
 func TestGoGuide(t *testing.T) {
 	goOnSource(t, "build", `package guide
 
@@ -58,7 +58,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-`+strings.Join(slices.Concat(goBlocks(t, "docs/go.md"), goBlocks(t, "docs/snapshots.md"), goBlocks(t, "docs/stateless.md")), "\n"))
+`+strings.Join(slices.Concat(goBlocks(t, "docs/use/go.md"), goBlocks(t, "docs/use/snapshots.md"), goBlocks(t, "docs/operations/stateless.md")), "\n"))
 }
 
 // goBlocks returns the Go code blocks of a Markdown file.

@@ -10,7 +10,7 @@ errcheck_exclude=$PWD/.ci/errcheck-exclude.txt
 protoc_gen_go_grpc_version=v1.6.2
 
 # With -trimpath, clones in different folders share Go's build cache. The tag adds the longer
-# variants of tests to every go command: see docs/testing.md.
+# variants of tests to every go command: see docs/internals/testing.md.
 export GOFLAGS='-trimpath -tags=slow'
 
 # By default the race detector maps new shadow memory for each allocation over 64 KiB,

@@ -6,7 +6,7 @@ import "github.com/hashicorp/raft"
 //
 // By default Raft 1.7.3 handles heartbeats on another goroutine, which changes the term, role
 // and leader while the main loop is using them. A deposed leader can then write entries with
-// its successor's term, and those are never replaced. See docs/decisions/011.
+// its successor's term, and those are never replaced. See docs/internals/decisions/011.
 type inbox struct {
 	raftTransport
 	m          *Member

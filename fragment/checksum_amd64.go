@@ -38,7 +38,7 @@ func checksumAdd(sum uint32, p []byte) uint32 {
 	return crc32.Update(sum, castagnoli, p)
 }
 
-// checksumFold takes blocks >= 1 at p into the register of a CRC32C; docs/decisions/010.
+// checksumFold takes blocks >= 1 at p into the register of a CRC32C; docs/internals/decisions/010.
 //
 //go:noescape
 func checksumFold(register uint32, p *byte, blocks int, keys *[2]uint64) uint32

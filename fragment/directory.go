@@ -19,7 +19,7 @@ type Directory struct {
 	// Journals is how many nodes keep a journal of the chain. Only the opening of a journal chain
 	// has it, from feature level 6 on; otherwise it is 0.
 	Journals int
-	// Root is all that an index root holds: the list of its blocks, as docs/format.md describes it.
+	// Root is all that an index root holds: the list of its blocks, as docs/internals/format.md describes it.
 	Root []byte
 }
 

@@ -13,5 +13,5 @@
 // format is a *VersionError. No input causes a panic. Decode verifies checksums that
 // cover every byte of an object, and a batch fetched alone has two of its own.
 //
-// The byte tables are in docs/format.md.
+// The byte tables are in docs/internals/format.md.
 package fragment

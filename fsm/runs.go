@@ -11,7 +11,7 @@ import (
 )
 
 // A run holds consecutive extents of a log, or cuts of a chain, without what follows from the one
-// before. docs/format.md specifies the bytes.
+// before. docs/internals/format.md specifies the bytes.
 
 // levelRuns is the feature level from which snapshots have runs.
 const levelRuns uint64 = 6

@@ -49,7 +49,7 @@ func hundredPerSecond(t *testing.T, lasts time.Duration, call func(i int) error)
 	return times
 }
 
-// TestSteadyAppendsOnCloud bounds the requests that hedging adds. It also logs the figures of docs/benchmarks.md,
+// TestSteadyAppendsOnCloud bounds the requests that hedging adds. It also logs the figures of docs/reference/benchmarks.md,
 // since a benchmark cannot run on fake time.
 func TestSteadyAppendsOnCloud(t *testing.T) {
 	lasts := testlevel.Pick(30*time.Second, 20*time.Minute)

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// These tests bound requests. They also log the figures of docs/benchmarks.md, since a benchmark cannot run on fake time.
+// These tests bound requests. They also log the figures of docs/reference/benchmarks.md, since a benchmark cannot run on fake time.
 
 func percentiles(times []time.Duration) string {
 	slices.Sort(times)

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// These tests bound requests. They also log the figures of docs/benchmarks.md, since a benchmark cannot run on fake time.
+// These tests bound requests. They also log the figures of docs/reference/benchmarks.md, since a benchmark cannot run on fake time.
 
 // startAndAppend starts an instance as a database does, and returns the time until its first entry is acknowledged.
 func (b *statelessBucket) startAndAppend() (*instance, time.Duration) {

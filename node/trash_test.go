@@ -236,7 +236,7 @@ func TestErasureTakesTheTrashWithIt(t *testing.T) {
 	})
 }
 
-// It logs the figure of docs/benchmarks.md, since a benchmark cannot run on fake time.
+// It logs the figure of docs/reference/benchmarks.md, since a benchmark cannot run on fake time.
 func TestUndoOfAThousandPartitionsCopiesNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()

@@ -28,7 +28,7 @@ const kcatWithoutKcat = `kcat() {
 }
 `
 
-// TestReadmeThenKafka types README's commands and then those of docs/kafka.md at one wpd dev.
+// TestReadmeThenKafka types README's commands and then those of docs/kafka/README.md at one wpd dev.
 func TestReadmeThenKafka(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("README's commands need curl")
@@ -39,7 +39,7 @@ func TestReadmeThenKafka(t *testing.T) {
 		t.Log("kcat is not installed: wpd's own commands stand in for it")
 		script += kcatWithoutKcat
 	}
-	for _, line := range append(commandsOf(t, "../../README.md"), commandsOf(t, "../../docs/kafka.md")...) {
+	for _, line := range append(commandsOf(t, "../../README.md"), commandsOf(t, "../../docs/kafka/README.md")...) {
 		switch {
 		case strings.HasPrefix(line, "go "), strings.HasPrefix(line, "wpd pg "), strings.Contains(line, "s3://"): // they need more than wpd dev
 		case strings.HasPrefix(line, "curl -N "): // it follows until it is interrupted

@@ -8,6 +8,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 )
 
-//go:generate go run . config docs --write ../../docs/configuration.md
+//go:generate go run . config docs --write ../../docs/reference/configuration.md
 
 func main() { os.Exit(rootcmd.Run(os.Args[1:], os.Stdout, os.Stderr)) }

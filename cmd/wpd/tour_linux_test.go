@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
-// TestTourNode runs the single node of docs/tour.md as it is written.
+// TestTourNode runs the single node of docs/start/tour.md as it is written.
 func TestTourNode(t *testing.T) {
 	t.Parallel()
 	out := runTourScript(t, "## Run it",
@@ -50,10 +50,10 @@ func TestTourSecured(t *testing.T) {
 	require.Contains(t, out, "exit code 9")
 }
 
-// runTourScript runs the script below a title of docs/tour.md, which must have some words,
+// runTourScript runs the script below a title of docs/start/tour.md, which must have some words,
 // and returns what it said.
 func runTourScript(t *testing.T, title string, must ...string) string {
-	page, err := os.ReadFile("../../docs/tour.md")
+	page, err := os.ReadFile("../../docs/start/tour.md")
 	require.NoError(t, err)
 	_, tour, found := strings.Cut(string(page), title+"\n")
 	require.True(t, found)

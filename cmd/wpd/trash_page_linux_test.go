@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 )
 
-// trashPage is docs/trash.md at a server. The page has only the cures, so that nobody pastes a mistake.
+// trashPage is docs/use/trash.md at a server. The page has only the cures, so that nobody pastes a mistake.
 type trashPage struct {
 	clitest.TopicWorld
 	unrun  map[string][]string // the commands by the title of their section
@@ -21,7 +21,7 @@ type trashPage struct {
 
 func newTrashPage(t *testing.T) *trashPage {
 	p := &trashPage{TopicWorld: clitest.NewTopicWorld(t, "1"), unrun: map[string][]string{}, backup: t.TempDir()}
-	page, err := os.ReadFile("../../docs/trash.md")
+	page, err := os.ReadFile("../../docs/use/trash.md")
 	require.NoError(t, err)
 	for section := range strings.SplitSeq(strings.TrimPrefix(string(page), "# "), "\n## ") {
 		title, _, _ := strings.Cut(section, "\n")
@@ -66,7 +66,7 @@ func (p *trashPage) consume(topic string) *kgo.Record {
 	return fetches.Records()[0]
 }
 
-// TestTrashPage makes each mistake of docs/trash.md, and then runs the page's commands.
+// TestTrashPage makes each mistake of docs/use/trash.md, and then runs the page's commands.
 func TestTrashPage(t *testing.T) {
 	p := newTrashPage(t)
 	p.wpd("topic create orders --partitions 3")

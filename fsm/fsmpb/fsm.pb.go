@@ -5572,7 +5572,7 @@ func (*Record_LogSnapshot) isRecord_Record() {}
 
 func (*Record_TrashItem) isRecord_Record() {}
 
-// Run is 1 to 64 consecutive extents or cuts. docs/format.md specifies the bytes.
+// Run is 1 to 64 consecutive extents or cuts. docs/internals/format.md specifies the bytes.
 type Run struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Items         []byte                 `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`

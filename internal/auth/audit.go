@@ -23,7 +23,7 @@ const (
 	auditListMax = 64
 )
 
-// auditLine is a line of the audit log. docs/tokens.md describes it.
+// auditLine is a line of the audit log. docs/operations/tokens.md describes it.
 type auditLine struct {
 	Time       time.Time      `json:"time"`
 	Who        string         `json:"who"`

@@ -7,7 +7,7 @@
 //
 // Readers of a bucket look beyond its checkpoint, so a checkpoint alone cannot commit a
 // backup. A record in the copy does: it names the checkpoint and the end of each tail, and a
-// [View] hides everything beyond them. docs/format.md specifies the records.
+// [View] hides everything beyond them. docs/internals/format.md specifies the records.
 //
 // A copy may keep a history of its runs. [ReadHistory] lists them, and [OpenAt] shows the copy as one has left it.
 package backup

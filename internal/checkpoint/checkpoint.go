@@ -5,7 +5,7 @@
 // that are dead in it, so a recovery can start from either of the two newest.
 //
 // A node that finds an object missing calls [CheckFresh] before it concludes anything.
-// docs/format.md specifies the objects.
+// docs/internals/format.md specifies the objects.
 package checkpoint
 
 import (

@@ -1,6 +1,6 @@
 // Package compat gives tests the released versions of wpd: data that they stored, and their
 // binaries. The package's own tests check that the current code is compatible with them.
-// docs/compatibility.md states the promises.
+// docs/reference/compatibility.md states the promises.
 package compat
 
 import (

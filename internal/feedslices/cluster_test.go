@@ -189,7 +189,7 @@ func TestFollowerSubscribesAgain(t *testing.T) {
 	})
 }
 
-// It gives figures of docs/benchmarks.md, in fake time.
+// It gives figures of docs/reference/benchmarks.md, in fake time.
 func TestFollowerLatency(t *testing.T) {
 	testlevel.FullOnly(t, "it only measures")
 	const entries = 6000

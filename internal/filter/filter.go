@@ -1,4 +1,4 @@
-// Package filter selects entries by a CEL expression. docs/query.md describes the expressions
+// Package filter selects entries by a CEL expression. docs/use/query.md describes the expressions
 // for users. Filter judges one entry, and Scan applies one to a log.
 //
 // Programs that only dial must not link this package: the node evaluates their expressions.

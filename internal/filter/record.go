@@ -18,7 +18,7 @@ func ForRecords(expression string) string {
 	return expression + recordDirective
 }
 
-// appendRecordHeaders leaves out the headers that hold a record's other fields; see docs/kafka.md.
+// appendRecordHeaders leaves out the headers that hold a record's other fields; see docs/kafka/README.md.
 func appendRecordHeaders(dst, stored []fragment.Header) []fragment.Header {
 	for _, h := range stored {
 		if h.Key == "kafka.key" || h.Key == "kafka.time" || h.Key == "kafka.null" {

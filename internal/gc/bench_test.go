@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// These benchmarks give the figures of docs/benchmarks.md. Each builds its own state in a
+// These benchmarks give the figures of docs/reference/benchmarks.md. Each builds its own state in a
 // temporary directory, and is meant to run once: -benchtime 1x.
 
 // 50,000 appends of 100 bytes to 20 logs, one at a time, so that each is a fragment.

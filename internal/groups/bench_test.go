@@ -27,7 +27,7 @@ import (
 	"github.com/wpd-io/wpd/internal/groups"
 )
 
-// These benchmarks give the figures of docs/benchmarks.md. Each runs once: use -benchtime 1x.
+// These benchmarks give the figures of docs/reference/benchmarks.md. Each runs once: use -benchtime 1x.
 
 // daemons is three wpd processes on the loopback, with a bucket on the local disk.
 type daemons struct {

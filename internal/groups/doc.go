@@ -2,7 +2,7 @@
 // one member assigns the partitions. In an incremental one (KIP-848, which Kafka calls the
 // consumer protocol), the coordinator does.
 //
-// A group belongs to one of the shards of package shardlog, by a hash of its name (docs/format.md).
+// A group belongs to one of the shards of package shardlog, by a hash of its name (docs/internals/format.md).
 // The shard's table has each group's offsets and its last completed rebalance, or for an
 // incremental group each step of its members.
 //

@@ -224,7 +224,7 @@ func TestBusyGroupsDoNotTakeTurns(t *testing.T) {
 	}
 }
 
-// It gives figures of docs/benchmarks.md.
+// It gives figures of docs/reference/benchmarks.md.
 func TestBusyGroupsOnProfile(t *testing.T) {
 	testlevel.FullOnly(t, "it only measures")
 	const commits = 500

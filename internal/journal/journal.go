@@ -10,7 +10,7 @@
 // records that are not uploaded. Recover needs intact answers from enough members to meet
 // every majority. A member that is silent, or whose journal is missing or damaged, never counts.
 //
-// docs/model/journal.pml checks the protocol, and docs/format.md describes the file.
+// docs/internals/model/journal.pml checks the protocol, and docs/internals/format.md describes the file.
 package journal
 
 import (

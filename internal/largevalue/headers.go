@@ -1,6 +1,6 @@
 // Package largevalue is the convention by which a value that is larger than an entry is stored in a
 // log: its chunks, in order but perhaps with other entries between them, and then its final entry.
-// The value exists once that entry does, and has its LSN. docs/format.md specifies the headers.
+// The value exists once that entry does, and has its LSN. docs/internals/format.md specifies the headers.
 //
 // Nodes store and serve these entries like all others. The clients and the filter give them meaning.
 package largevalue

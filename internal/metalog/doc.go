@@ -13,5 +13,5 @@
 // after its create, and begins again. The stray fence stays, so a reader makes the same check
 // before it believes a fence.
 //
-// docs/format.md specifies the objects, and docs/model/metalog.pml models the protocol.
+// docs/internals/format.md specifies the objects, and docs/internals/model/metalog.pml models the protocol.
 package metalog

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/errs"
 )
 
-// formatVersion is that of the logs of a database, as docs/format.md describes them.
+// formatVersion is that of the logs of a database, as docs/internals/format.md describes them.
 const formatVersion = 1
 
 // record is an entry of the control log. One field is set.

@@ -1,7 +1,7 @@
 // Package postgres keeps the WAL and the base backups of an unmodified PostgreSQL in logs,
 // and restores a data directory from them. It is a client of wpd like any other.
 //
-// A database NAME has four kinds of logs, which docs/format.md describes:
+// A database NAME has four kinds of logs, which docs/internals/format.md describes:
 //
 //	NAME/control        the catalog: system identifier, timelines, gaps, backups, failovers
 //	NAME/wal/TIMELINE   the WAL of one timeline; each entry carries its position

@@ -112,7 +112,7 @@ const (
 	chaos      = "./testcluster/chaos TestChaos"
 )
 
-// All returns the figures of docs/testing.md, in its order.
+// All returns the figures of docs/internals/testing.md, in its order.
 func All() []Figure {
 	return []Figure{
 		Seeds, Minutes, SimFaults, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,

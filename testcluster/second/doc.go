@@ -1,6 +1,6 @@
 // Package second is an independent decoder that reads logs from a bucket.
 //
-// It is written from docs/format.md alone and imports nothing from wpd. It shows that wpd stores
+// It is written from docs/internals/format.md alone and imports nothing from wpd. It shows that wpd stores
 // what the document says, and that the document is enough to write a reader. If the document lacks
 // something, fix the document first; do not copy from wpd's code.
 //

@@ -7,7 +7,7 @@ import (
 )
 
 // ErrDamaged is what every error about bytes is.
-var ErrDamaged = errors.New("not as docs/format.md says")
+var ErrDamaged = errors.New("not as docs/internals/format.md says")
 
 // The kinds of objects.
 const (

@@ -13,7 +13,7 @@ import (
 type bug struct {
 	Name   string   `json:"name"`   // of the patch, without .patch
 	What   string   `json:"what"`   // it does
-	Breaks string   `json:"breaks"` // the promises, as in docs/guarantees.md
+	Breaks string   `json:"breaks"` // the promises, as in docs/use/guarantees.md
 	Checks []string `json:"-"`      // that are to catch it, each of them; see [split]
 	patch  []byte
 }

@@ -18,7 +18,7 @@ type Filters interface {
 // Time are skipped with any From, so that a read from a future time can resume at an LSN.
 type FilterRequest struct {
 	ReadRequest
-	Where     string // a CEL expression, as docs/query.md describes; empty: every entry matches
+	Where     string // a CEL expression, as docs/use/query.md describes; empty: every entry matches
 	CountOnly bool   // count the matches, and return no entries
 }
 

@@ -11,7 +11,7 @@ import (
 // snapshot's last entry. Those entries must be discarded (Ongaro and Ousterhout, "In Search of
 // an Understandable Consensus Algorithm", figure 13). The Raft library keeps them when it
 // installs the snapshot, although some may never have been committed, and would later send
-// them to other members. See docs/decisions/012.
+// them to other members. See docs/internals/decisions/012.
 func superseded(logs raft.LogStore, index, term uint64) (bool, error) {
 	first, err := logs.FirstIndex()
 	if err != nil || first == 0 || first > index {

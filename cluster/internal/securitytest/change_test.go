@@ -18,7 +18,7 @@ import (
 )
 
 // TestRotationUnderLoad replaces the authority, every certificate and the gossip key
-// as docs/security.md says, without a restart.
+// as docs/operations/security.md says, without a restart.
 func TestRotationUnderLoad(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		keyFile := func(i int) string { return []string{"g1", "g2", "g3"}[i] }
@@ -73,7 +73,7 @@ func TestRotationUnderLoad(t *testing.T) {
 }
 
 // TestRollingMove takes a running plain cluster to TLS, gossip keys and tokens as
-// docs/security.md says.
+// docs/operations/security.md says.
 func TestRollingMove(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const all = "n1:7070,n2:7070,n3:7070"

@@ -32,7 +32,7 @@ insecure: false
 kafka:
   enabled: false
 
-# Encrypted logs; see docs/encryption.md. "config: {encrypt_new_logs: true}" encrypts all new ones.
+# Encrypted logs; see docs/operations/encryption.md. "config: {encrypt_new_logs: true}" encrypts all new ones.
 encryption:
   # A bucket, or a prefix, outside the bucket above. The URL must hold no secret.
   keyStore: ""
@@ -40,7 +40,7 @@ encryption:
   masterKeySecret: ""
   masterKeyURL: ""
 
-# Further settings from docs/configuration.md, for example "cache: 512MiB". The chart itself
+# Further settings from docs/reference/configuration.md, for example "cache: 512MiB". The chart itself
 # sets the node's name, directories, addresses, TLS files and how it joins, and refuses those keys.
 config:
   log_format: json

@@ -47,7 +47,7 @@ func newBenchAllCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "all",
 		Short: "Run all cases that have goals, and report which are met",
-		Long: `Run the cases of docs/benchmarks.md and compare the results with their goals. Each
+		Long: `Run the cases of docs/reference/benchmarks.md and compare the results with their goals. Each
 case has its own process and temporary directory. A missed goal is not an error.
 
 --daemon runs the client-server cases. Each starts its own server in another process,

@@ -151,7 +151,7 @@ func (s caseSizes) args(name string) []string {
 	}[name]
 }
 
-// benchCases are those of docs/benchmarks.md for a node in the same process.
+// benchCases are those of docs/reference/benchmarks.md for a node in the same process.
 func benchCases(scale float64) []benchCase {
 	s := caseSizes(scale)
 	of := func(name, goal string, found verdict) benchCase {
@@ -174,7 +174,7 @@ func benchCases(scale float64) []benchCase {
 	}
 }
 
-// serverCases are those of docs/benchmarks.md for a client and a server on one
+// serverCases are those of docs/reference/benchmarks.md for a client and a server on one
 // machine.
 func serverCases(scale float64) []benchCase {
 	s := caseSizes(scale)

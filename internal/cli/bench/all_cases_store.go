@@ -12,7 +12,7 @@ import (
 // entries.
 const allocGoal = 1 << 20
 
-// storeCases are those of docs/benchmarks.md for a bucket that the user names: with
+// storeCases are those of docs/reference/benchmarks.md for a bucket that the user names: with
 // a node in the same process, and with a client and a server on one machine. The
 // raw limit is the store at its best.
 func storeCases(scale float64) []benchCase {

@@ -31,7 +31,7 @@ type rawLimit struct {
 
 const (
 	// smallBytes is a fragment that holds one entry of 1 KiB, as
-	// docs/format.md lays it out.
+	// docs/internals/format.md lays it out.
 	smallBytes = 1344
 	// Small creates are measured for at most this long a round, if they are
 	// not what counts, and for so many.

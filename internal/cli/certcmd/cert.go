@@ -33,7 +33,7 @@ func NewCommand() *cobra.Command {
 		Short: "Make certificates and gossip keys",
 		Long: `Make an authority, certificates for nodes and clients, and gossip keys. Private keys
 get the mode 0600, and no file is overwritten. Certificates of another authority work
-too: docs/security.md says what they must contain.`,
+too: docs/operations/security.md says what they must contain.`,
 		Example: `  wpd cert ca --dir certs
   wpd cert node n1 --dir certs --host n1.example.com --host 10.0.0.1
   wpd cert client billing --dir certs

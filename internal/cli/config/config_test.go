@@ -270,13 +270,13 @@ func TestSizesAreLeftToTheNode(t *testing.T) {
 	}
 }
 
-// TestConfigDocs: docs/configuration.md is what the settings say.
+// TestConfigDocs: docs/reference/configuration.md is what the settings say.
 func TestConfigDocs(t *testing.T) {
 	want, err := Docs()
 	require.NoError(t, err)
-	have, err := os.ReadFile("../../../docs/configuration.md")
+	have, err := os.ReadFile("../../../docs/reference/configuration.md")
 	require.NoError(t, err)
-	require.True(t, bytes.Equal(want, have), "docs/configuration.md is not current: go generate ./cmd/wpd")
+	require.True(t, bytes.Equal(want, have), "docs/reference/configuration.md is not current: go generate ./cmd/wpd")
 
 	// The file in it is one that works, and changes nothing.
 	_, file, _ := strings.Cut(string(want), "```yaml\n")

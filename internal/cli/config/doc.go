@@ -3,6 +3,6 @@
 //
 // Each setting is declared once, in settings.go or cluster.go. Its flag,
 // variable, key, range check, line in wpd config show and row in
-// docs/configuration.md follow from that declaration. After a change, run go
+// docs/reference/configuration.md follow from that declaration. After a change, run go
 // generate ./cmd/wpd.
 package config

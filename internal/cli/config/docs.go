@@ -8,7 +8,7 @@ import (
 	"text/template"
 )
 
-// configDocs is docs/configuration.md, but for the settings.
+// configDocs is docs/reference/configuration.md, but for the settings.
 //
 //go:embed docs.md
 var configDocs string

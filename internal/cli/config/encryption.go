@@ -25,7 +25,7 @@ func (v dirOrURL) Set(s string) error {
 
 func (s *Settings) encryptionGroup() group {
 	e := &s.Node.Encryption
-	return group{"Encryption", "Encrypted logs need a key store and one master key, the same at all nodes: see [encryption.md](encryption.md).", []*setting{
+	return group{"Encryption", "Encrypted logs need a key store and one master key, the same at all nodes: see [encryption.md](../operations/encryption.md).", []*setting{
 		{key: "key_store", value: dirOrURL{text(&e.KeyStore, "URL", "a directory, file:///abs/path, s3://NAME, gs://NAME, azblob://NAME")}, unset: "none", show: blobstore.Redact,
 			help: "Directory or URL of the place that holds the keys of encrypted logs. It must lie outside the bucket, and should keep no deleted objects. Losing it loses those logs."},
 		{key: "master_key_file", value: text(&e.MasterKeyFile, "file", "a file with 32 bytes in base64"), unset: "none", show: keystore.ShowFile,

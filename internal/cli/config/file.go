@@ -37,7 +37,7 @@ func readConfig(path string) (configFile, error) {
 	file, err := parseConfig(b)
 	if err != nil {
 		return nil, exit.Advise(exit.WithCode(exit.Usage, fmt.Errorf("%s is no file of settings in YAML: %w", path, err)),
-			"write each setting once, on a line of its own, as key: value; docs/configuration.md has all of them")
+			"write each setting once, on a line of its own, as key: value; docs/reference/configuration.md has all of them")
 	}
 	return file, nil
 }

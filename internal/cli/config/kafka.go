@@ -14,7 +14,7 @@ func (s *Settings) kafkaGroup() group {
 	k.Listen, k.Partitions, k.Connections = None, 1, kafka.ConnectionsDefault
 	k.GroupRetention, k.GroupTokenPercent = groups.RetentionDefault, groups.TokenPercentDefault
 	k.GroupSession, k.GroupHeartbeat = groups.SessionDefault, groups.HeartbeatDefault
-	return group{"Kafka clients", "See [kafka.md](kafka.md).", []*setting{
+	return group{"Kafka clients", "See [kafka/README.md](../kafka/README.md).", []*setting{
 		{key: "kafka_listen", value: address(&k.Listen, true), help: "Address of the listener for Kafka clients. `wpd dev` takes 127.0.0.1:9092 if that is free."},
 		{key: "advertise_kafka_listen", value: advertised(&k.Advertise), unset: "the listen address", help: "Address at which Kafka clients reach this node. They connect to it after their first request."},
 		{key: "kafka_auto_create", value: boolValue{&k.AutoCreate}, help: "Create a topic when a Kafka client first asks for it. `wpd dev` has it on."},
@@ -24,7 +24,7 @@ func (s *Settings) kafkaGroup() group {
 		{key: "kafka_group_session_timeout", value: duration(&k.GroupSession, time.Second, 30*time.Minute), help: "Remove a member with `group.protocol=consumer` from its group after this long without a heartbeat."},
 		{key: "kafka_group_heartbeat_interval", value: duration(&k.GroupHeartbeat, 10*time.Millisecond, time.Minute), help: "Time between the heartbeats of a member with `group.protocol=consumer`. A partition moves within two of them."},
 		{key: "kafka_group_token_percent", value: count(&k.GroupTokenPercent, 1, 100), help: "Quota of one token's consumer groups, in percent of the room that all other groups leave. 100: no quota."},
-		{key: "transaction_retention", value: durationOrZero(&k.TransactionRetention, coordinator.RetentionMin, 36500*24*time.Hour), help: "How long an unused transactional id is kept, also that of atomic appends. A full shard then refuses new ids. 0: 7 days, but a full shard [forgets idle ids early](transactions.md#limits). Set it alike at all nodes."},
+		{key: "transaction_retention", value: durationOrZero(&k.TransactionRetention, coordinator.RetentionMin, 36500*24*time.Hour), help: "How long an unused transactional id is kept, also that of atomic appends. A full shard then refuses new ids. 0: 7 days, but a full shard [forgets idle ids early](../use/transactions.md#limits). Set it alike at all nodes."},
 		{key: "kafka_connections", value: count(&k.Connections, 1, 1_000_000), help: "Maximum number of connections of Kafka clients. Further ones are closed at once."},
 	}}
 }

@@ -76,7 +76,7 @@ func (s *Settings) Load(cmd *cobra.Command, environ []string) error {
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return exit.Advise(exit.WithCode(exit.Usage, err), "correct or remove it; docs/configuration.md has every setting and its values")
+		return exit.Advise(exit.WithCode(exit.Usage, err), "correct or remove it; docs/reference/configuration.md has every setting and its values")
 	}
 	s.warnUnusedCluster()
 	return nil

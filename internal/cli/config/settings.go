@@ -17,7 +17,7 @@ import (
 )
 
 // Settings are all that a server can be told. Flags, environment, files, their
-// checks, wpd config show and docs/configuration.md are made from groups.
+// checks, wpd config show and docs/reference/configuration.md are made from groups.
 type Settings struct {
 	Node      node.Config
 	LogLevel  string
@@ -89,9 +89,9 @@ func (s *Settings) nodeGroup() group {
 	return group{"The node", "The node's identity, storage and timeouts.", []*setting{
 		{key: "node_id", value: nodeName(&n.Name), unset: "the name in the data directory, or n1 for a new one", help: "Name of the node. A data directory keeps the name it was created with and refuses any other."},
 		{key: "data_dir", value: text(&n.DataDir, "dir", "a directory; it is made if it is not there"), help: "Directory for the node's own state, required unless the node is `stateless` or `read_only`, or the bucket is `mem://`. It holds a few MB of metadata, by default the journals and, during a compaction, a temporary file. It belongs to one node and one bucket; never copy it."},
-		{key: "stateless", value: boolValue{&n.Stateless}, help: "Keep the node's own state in the bucket, so that it needs no data directory. The last instance to start takes the bucket over, and the one before it exits; see [stateless.md](stateless.md)."},
-		{key: "read_only", value: boolValue{&n.ReadOnly}, help: "Read and follow the logs of a stateless node through its bucket, and change nothing there. It needs no data directory; see [stateless.md](stateless.md#read-only-instances)."},
-		{key: "memory_limit", value: sizeOrDefault(&n.MemoryLimit, 1<<20, 1024*1024*giB), unset: "the container's", help: "Memory that the node may use in all. It lowers `cache`, `prefetch_total` and the budgets of its listeners to fit; see [http.md](http.md#memory-and-open-files). Above 1GiB it [raises](#throughput) the defaults of `window`, `buffer`, `prefetch` and `prefetch_total`. 0: the limit of its control group, if any."},
+		{key: "stateless", value: boolValue{&n.Stateless}, help: "Keep the node's own state in the bucket, so that it needs no data directory. The last instance to start takes the bucket over, and the one before it exits; see [stateless.md](../operations/stateless.md)."},
+		{key: "read_only", value: boolValue{&n.ReadOnly}, help: "Read and follow the logs of a stateless node through its bucket, and change nothing there. It needs no data directory; see [stateless.md](../operations/stateless.md#read-only-instances)."},
+		{key: "memory_limit", value: sizeOrDefault(&n.MemoryLimit, 1<<20, 1024*1024*giB), unset: "the container's", help: "Memory that the node may use in all. It lowers `cache`, `prefetch_total` and the budgets of its listeners to fit; see [http.md](../use/http.md#memory-and-open-files). Above 1GiB it [raises](#throughput) the defaults of `window`, `buffer`, `prefetch` and `prefetch_total`. 0: the limit of its control group, if any."},
 		{key: "min_free", value: sizeOrDefault(&n.MinFree, 1, 1024*giB), unset: "256MiB", help: "Free space required on the disk of the data directory. Below it, the node refuses appends, takes no new logs, hands over its logs and its leadership, and reports this until there is space again. 0: the default."},
 		{key: "bucket", value: text(&n.Bucket, "URL", "file:///abs/path, s3://NAME, gs://NAME, azblob://NAME, mem://"), show: blobstore.Redact,
 			help: "URL of the bucket that stores the entries (required). `?prefix=a/b/` puts all objects below a prefix; other parameters are those of gocloud.dev/blob. If the URL holds secrets, set it in the environment or the file, because other users can see flags."},
@@ -109,10 +109,10 @@ func (s *Settings) listenGroup() group {
 	return group{"Listeners", "Without TLS, anyone who can reach a listener can read and write everything.", []*setting{
 		{key: "listen", value: address(&n.Listen, false), help: "Address of the gRPC listener, used by `wpd.Dial` and by `--addr`."},
 		{key: "http_listen", value: address(&n.HTTPListen, true), help: "Address of the HTTP listener: `/metrics`, `/healthz`, `/readyz`, `/loglevel`, `/debug/pprof/`."},
-		{key: "http_api", value: boolValue{&n.HTTPAPI.Enabled}, help: "Serve the logs at the HTTP listener, below `/v1/`. See [http.md](http.md). `wpd dev` has it on."},
+		{key: "http_api", value: boolValue{&n.HTTPAPI.Enabled}, help: "Serve the logs at the HTTP listener, below `/v1/`. See [http.md](../use/http.md). `wpd dev` has it on."},
 		{key: "http_cors_origin", value: text(&n.HTTPAPI.CORSOrigins, "origins", "origins such as https://app.example.com, separated by commas"), unset: "none", help: "Origins whose web pages may call the HTTP API. Requests from any other page are refused. `*` allows all, and needs tokens."},
 		{key: "http_requests", value: count(&n.HTTPAPI.Requests, 1, 1_000_000), help: "Maximum number of requests in progress at the HTTP API, open event streams included. Further ones get status 503. It is lowered to fit `memory_limit` and the limit of open files."},
-		{key: "log_metrics", value: count(&n.LogMetrics, 0, logmetrics.LimitMax), help: "Number of logs for which `/metrics` has series of their own. They are the busiest of those that this node writes; see [monitor.md](operations/monitor.md#metrics-of-single-logs). 0: none."},
+		{key: "log_metrics", value: count(&n.LogMetrics, 0, logmetrics.LimitMax), help: "Number of logs for which `/metrics` has series of their own. They are the busiest of those that this node writes; see [monitor.md](../operations/monitor.md#metrics-of-single-logs). 0: none."},
 		{key: "insecure", value: boolValue{&n.Insecure}, help: "Allow listening on addresses other than the loopback although TLS is not required. Without this setting the node refuses them; with it, every start logs a warning."},
 	}}
 }
@@ -131,7 +131,7 @@ func (s *Settings) writeGroup() group {
 			help: "Number of fragments in flight at once (W). Throughput is at most window × fragment_size ÷ the time of one create. Unless it is set, only 8 of them may be partly filled; see [Throughput](#throughput)."},
 		{key: "fragment_size", value: size(&w.FragmentBytes, 64<<10, fragment.FragmentBytes), help: "Size at which a fragment is full and is sent."},
 		{key: "flush_interval", value: duration(&w.FlushInterval, 0, 10*time.Minute), help: "Minimum time since the last fragment before a partly filled one is sent. Longer means fewer requests and later acknowledgements. 0: the node decides, for low latency."},
-		{key: "request_budget", value: dollars(&s.Node.RequestBudget, requestcost.BudgetMin, requestcost.BudgetMax), help: "US dollars a month that this node may spend on requests for partly filled fragments. Occasional appends are stored at once, a steady trickle is batched just enough, and full fragments never wait; see [cost.md](operations/cost.md#a-request-budget). 0: no limit."},
+		{key: "request_budget", value: dollars(&s.Node.RequestBudget, requestcost.BudgetMin, requestcost.BudgetMax), help: "US dollars a month that this node may spend on requests for partly filled fragments. Occasional appends are stored at once, a steady trickle is batched just enough, and full fragments never wait; see [cost.md](../operations/cost.md#a-request-budget). 0: no limit."},
 		{key: "buffer", value: sizeOrDefault(&w.BufferBytes, 3*fragment.FragmentBytes, 64*giB), unset: "window × fragment_size, at least 24MiB", show: func(string) string { return sizeText(w.WithDefaults().BufferBytes) },
 			help: "Maximum bytes accepted but not yet durable; further appends wait. 0: derived from window and fragment_size, with 4 fragments more if window is set."},
 		{key: "cut_size", value: size(&w.CutBytes, 1<<20, 1024*giB), help: "Cut a segment after this many bytes. A cut stores the segment's index as a separate object."},

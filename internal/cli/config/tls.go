@@ -5,7 +5,7 @@ import "github.com/wpd-io/wpd/node"
 func (s *Settings) tlsGroup() group {
 	t := &s.Node.TLS
 	t.Mode = node.TLSRequire
-	return group{"TLS", "TLS 1.3 for gRPC, HTTP and Raft, and encrypted gossip: see [security.md](security.md). The node reads the files again when they change.", []*setting{
+	return group{"TLS", "TLS 1.3 for gRPC, HTTP and Raft, and encrypted gossip: see [security.md](../operations/security.md). The node reads the files again when they change.", []*setting{
 		{key: "tls_cert", value: text(&t.CertFile, "file", "a PEM file"), unset: "no TLS", help: "The node's certificate, which turns on TLS. Intermediate certificates follow it in the same file."},
 		{key: "tls_key", value: text(&t.KeyFile, "file", "a PEM file"), unset: "none", help: "Private key of the node's certificate."},
 		{key: "tls_ca", value: text(&t.CAFile, "file", "a PEM file"), unset: "none", help: "Authorities that issue the certificates of nodes and clients. Required with TLS in a cluster."},

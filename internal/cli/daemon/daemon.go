@@ -180,7 +180,7 @@ func OpenAdvice(err error) error {
 		if e.Listener != "grpc" {
 			flag = "--" + e.Listener + "-listen"
 		}
-		return exit.Advise(exit.WithCode(exit.Usage, err), flag+" 127.0.0.1:PORT; or TLS, as in docs/security.md; or --insecure, in a network where everybody may do everything")
+		return exit.Advise(exit.WithCode(exit.Usage, err), flag+" 127.0.0.1:PORT; or TLS, as in docs/operations/security.md; or --insecure, in a network where everybody may do everything")
 	}
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):

@@ -79,7 +79,7 @@ func TestDoctorUnsafe(t *testing.T) {
 			requireReported(t, name, stdout)
 			require.Contains(t, stdout, "broken   of several creates of one key at the same time, one succeeds\n         wrong in ")
 			require.Regexp(t, `(?m)^verdict  UNSAFE: breaks \d promises of 11; `, stdout)
-			require.Regexp(t, `^wpd doctor: unsafe bucket\n  why: s3://wpd.* breaks \d of the 11 promises .*\n  try: use another store; docs/stores.md .*\n$`, stderr)
+			require.Regexp(t, `^wpd doctor: unsafe bucket\n  why: s3://wpd.* breaks \d of the 11 promises .*\n  try: use another store; docs/operations/stores.md .*\n$`, stderr)
 			require.NotContains(t, stdout+stderr, "hunter2")
 			require.Positive(t, server.Broken())
 		})

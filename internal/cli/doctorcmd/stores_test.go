@@ -26,7 +26,7 @@ const reportsEnv = "WPD_TEST_UPDATE"
 // reportPath returns the file that holds the named report, between marks.
 func reportPath(name string) string {
 	if name == "s3" {
-		return "../../../docs/stores.md"
+		return "../../../docs/operations/stores.md"
 	}
 	return "testdata/doctor-reports.md"
 }

@@ -76,7 +76,7 @@ The row (trash) has what only the trash keeps, which counts for no log. A second
 divides it among the items. Entries that several items keep count for the newest.
 
 The total also has indexes, checkpoints, deleted logs and objects that wait for deletion.
-The figures of a log are estimates; docs/retention.md says how they are made.
+The figures of a log are estimates; docs/use/retention.md says how they are made.
 
 The command lists the bucket, reads every index, and makes one small read of each object
 that a cycle would delete.`,

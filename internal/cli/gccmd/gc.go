@@ -25,7 +25,7 @@ limits, rewrite small and mostly dead objects (compaction), and delete the objec
 nothing needs any more (collection). These commands watch and control that.
 
 Any node answers for the whole cluster. With --bucket and --data-dir, the commands work
-on a single node that is stopped. docs/retention.md has the rules.`,
+on a single node that is stopped. docs/use/retention.md has the rules.`,
 		Example: `  wpd gc status
   wpd gc run --dry-run
   wpd gc run --wait`,

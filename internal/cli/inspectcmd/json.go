@@ -12,7 +12,7 @@ import (
 )
 
 // inspectionJSON is an inspection as JSON. Names of fields are those of
-// docs/format.md, with underscores.
+// docs/internals/format.md, with underscores.
 type inspectionJSON struct {
 	Object    string         `json:"object"`
 	Size      int64          `json:"size"`

@@ -12,10 +12,10 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
-// TestEncryptionPage runs the commands of docs/encryption.md in order, with directories for its buckets.
+// TestEncryptionPage runs the commands of docs/operations/encryption.md in order, with directories for its buckets.
 func TestEncryptionPage(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/encryption.md")
+	page, err := os.ReadFile("../../../docs/operations/encryption.md")
 	require.NoError(t, err)
 	var script string
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {

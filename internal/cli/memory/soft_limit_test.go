@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/wal"
 )
 
-// TestLimitsOfTheDocs has the figures of docs/configuration.md, in MiB.
+// TestLimitsOfTheDocs has the figures of docs/reference/configuration.md, in MiB.
 func TestLimitsOfTheDocs(t *testing.T) {
 	b := bounds{floor: Limit(wal.Config{}), ceiling: 4<<30 - outsideHeap}
 	for inUse, want := range map[int64]int64{0: 344, 306: 344, 307: 346, 1000: 1732, 3000: 4016, 5000: 4016} {

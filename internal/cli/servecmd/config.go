@@ -53,7 +53,7 @@ func newConfigDocsCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:    "docs",
-		Short:  "Write docs/configuration.md",
+		Short:  "Write docs/reference/configuration.md",
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

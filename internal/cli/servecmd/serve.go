@@ -17,7 +17,7 @@ it is part of a cluster, whose nodes take over from each other.
 
 Each setting comes from the first of these that has it: a flag (--data-dir), a
 variable (WPD_DATA_DIR), the file named by --config (data_dir), the default.
-wpd config show prints the result, and docs/configuration.md explains every setting.
+wpd config show prints the result, and docs/reference/configuration.md explains every setting.
 
 The server logs to stderr, and prints "ready" there once it serves. SIGTERM or an
 interrupt shuts it down within --close-timeout, with exit code 0: it refuses new

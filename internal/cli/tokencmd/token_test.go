@@ -20,7 +20,7 @@ import (
 	"github.com/wpd-io/wpd/node"
 )
 
-// TestTokens uses tokens as docs/tokens.md says, and then looks for the secrets in all output.
+// TestTokens uses tokens as docs/operations/tokens.md says, and then looks for the secrets in all output.
 func TestTokens(t *testing.T) {
 	const root, payload = "planted-root-token-1234", "planted-payload"
 	wrong := secret.New()

@@ -38,7 +38,7 @@ func TestPlanFitsTheLimits(t *testing.T) {
 	}
 }
 
-// TestPlansOfTheDocs has the figures of docs/http.md.
+// TestPlansOfTheDocs has the figures of docs/use/http.md.
 func TestPlansOfTheDocs(t *testing.T) {
 	type row struct{ cache, prefetch, bodies, requests int64 }
 	for memory, want := range map[int64]row{0: {96, 64, 32, 10_000}, 512: {48, 16, 32, 1365}, 1024: {96, 64, 64, 8192}} {
@@ -53,7 +53,7 @@ func TestPlansOfTheDocs(t *testing.T) {
 	require.Equal(t, [2]int{288, 240}, [2]int{p.HTTPRequests, p.GRPCClients})
 }
 
-// TestSpareOfTheDocs has the figures behind "Throughput" in docs/configuration.md.
+// TestSpareOfTheDocs has the figures behind "Throughput" in docs/reference/configuration.md.
 func TestSpareOfTheDocs(t *testing.T) {
 	w := defaults
 	w.Memory, w.KafkaConnections = 2<<30, 4096

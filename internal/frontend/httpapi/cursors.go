@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// cursorJSON is a cursor in a response. docs/clients.md describes the routes.
+// cursorJSON is a cursor in a response. docs/use/clients.md describes the routes.
 type cursorJSON struct {
 	Name    string    `json:"name"`
 	Offset  string    `json:"offset"`

@@ -1,4 +1,4 @@
-// Package httpapi serves logs over HTTP, by the Durable Streams protocol. docs/http.md
+// Package httpapi serves logs over HTTP, by the Durable Streams protocol. docs/use/http.md
 // describes it for users. The rules that the log's writer applies are in package streams.
 package httpapi
 
@@ -23,7 +23,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// The limits that docs/http.md states.
+// The limits that docs/use/http.md states.
 const (
 	// RequestsDefault is the default of Config.Requests.
 	RequestsDefault = 10_000

@@ -28,7 +28,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-// These benchmarks give the figures of docs/benchmarks.md. Each runs once: use -benchtime 1x.
+// These benchmarks give the figures of docs/reference/benchmarks.md. Each runs once: use -benchtime 1x.
 
 const rounds = 5
 

@@ -1,5 +1,5 @@
 // Package kafka serves logs to unmodified Kafka clients. It decodes, authorizes and encodes;
-// the router decides where a call runs. docs/kafka.md describes it for users.
+// the router decides where a call runs. docs/kafka/README.md describes it for users.
 //
 // Server accepts connections. A conn reads requests, and looks each up in the table of APIs, which
 // leads to a method of one of these types:

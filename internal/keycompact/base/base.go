@@ -3,7 +3,7 @@
 // A base is an internal log. Its entries are pieces: of blocks, and then of their directory. A block
 // is a sparse batch, and the blocks leave no LSN of the cleaned part out. So a reader tells a lost
 // block from removed entries without the directory, which only speeds up searches.
-// docs/format.md has the bytes.
+// docs/internals/format.md has the bytes.
 package base
 
 import (

@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/keys"
 )
 
-// The objects of a key store. docs/format.md specifies them.
+// The objects of a key store. docs/internals/format.md specifies them.
 const (
 	version = 1
 	// versionLater marks a wrapping or a log's key that needs a later cluster key (feature level 5).

@@ -26,7 +26,7 @@ var update = flag.Bool("update", false, "write the golden files anew")
 
 const goldenDir = "testdata/store"
 
-// TestGolden reads a stored key store with Open and as docs/format.md says, and checks that
+// TestGolden reads a stored key store with Open and as docs/internals/format.md says, and checks that
 // today's code encodes the same bytes.
 func TestGolden(t *testing.T) {
 	if *update {

@@ -22,7 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/storeprofile"
 )
 
-// These tests print the figures of docs/benchmarks.md. They assert no speed.
+// These tests print the figures of docs/reference/benchmarks.md. They assert no speed.
 
 var (
 	mib    = flag.Int("mib", 1024, "size of the table, and of the WAL, in the figures")

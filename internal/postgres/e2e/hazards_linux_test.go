@@ -478,7 +478,7 @@ func TestStandbyTakesOver(t *testing.T) {
 // The manual's first example runs as it is printed, but with its sockets in the test's directory.
 func TestManual(t *testing.T) {
 	w := newWorld(t).startNodes(1)
-	manual, err := os.ReadFile("../../../docs/postgres.md")
+	manual, err := os.ReadFile("../../../docs/postgres/README.md")
 	require.NoError(t, err)
 	_, script, _ := strings.Cut(string(manual), "```sh\n")
 	script, _, _ = strings.Cut(script, "```")

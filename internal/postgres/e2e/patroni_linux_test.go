@@ -89,7 +89,7 @@ func TestPatroniSwitchover(t *testing.T) {
 	receiver.shows("wpd_pg_streaming", 1)
 	receiver.shows("wpd_pg_synchronous", 0)
 
-	manual, err := os.ReadFile("../../../docs/postgres.md")
+	manual, err := os.ReadFile("../../../docs/postgres/README.md")
 	require.NoError(t, err)
 	_, recipe, _ := strings.Cut(string(manual), "## Patroni")
 	_, recipe, _ = strings.Cut(recipe, "```sh\n")

@@ -22,7 +22,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-// These tests give figures of docs/benchmarks.md. Their time is fake, so the machine does not matter.
+// These tests give figures of docs/reference/benchmarks.md. Their time is fake, so the machine does not matter.
 
 func TestCostInRoundTrips(t *testing.T) {
 	const trip = 25 * time.Millisecond

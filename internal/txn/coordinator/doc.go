@@ -11,7 +11,7 @@
 //
 // The end of step 3 is not stored, and the beginning of a transaction only under version 1 of KIP-890.
 // A new coordinator repeats step 3, and probes the participants: it asks them what is open.
-// docs/model/transaction.pml checks the protocol.
+// docs/internals/model/transaction.pml checks the protocol.
 //
 // Start with state.go, which has Kafka's states and the transitions between them. Kafka's requests go here:
 //

@@ -278,7 +278,7 @@ func TestTopicForkOfEncryptedTopic(t *testing.T) {
 	}, testcluster.WithEncryption())
 }
 
-// It gives figures of docs/benchmarks.md, in fake time.
+// It gives figures of docs/reference/benchmarks.md, in fake time.
 func TestTopicForkCost(t *testing.T) {
 	testlevel.FullOnly(t, "it has 5,000 logs")
 	near := testcluster.Link{Delay: 50 * time.Microsecond}

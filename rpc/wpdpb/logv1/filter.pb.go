@@ -42,7 +42,7 @@ type FilterEntriesRequest struct {
 	Follow bool   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level  *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
 	// A CEL expression over variables such as key, headers and json, of at most 4 KiB: see
-	// docs/query.md. Empty: every entry matches.
+	// docs/use/query.md. Empty: every entry matches.
 	Where string `protobuf:"bytes,11,opt,name=where,proto3" json:"where,omitempty"`
 	// Count the matches, and send no entries.
 	CountOnly     bool `protobuf:"varint,12,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`

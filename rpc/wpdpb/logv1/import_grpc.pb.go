@@ -32,7 +32,7 @@ const (
 // call, and each is safe to repeat. Metadata and errors are those of LogService. It needs feature level 6,
 // and the permissions create and append on the name.
 //
-// The batches travel through LogService.Append, in the form that docs/format.md gives under "Imports". Each
+// The batches travel through LogService.Append, in the form that docs/internals/format.md gives under "Imports". Each
 // names its first LSN, its time and its importer. It must begin at the log's tail, and may not be earlier
 // than the batch before. One that ends at or before the tail is acknowledged again. An importing log refuses
 // all other appends. It is read, trimmed, held, cleaned, forked and deleted like any other log.
@@ -93,7 +93,7 @@ func (c *importServiceClient) PromoteImport(ctx context.Context, in *PromoteImpo
 // call, and each is safe to repeat. Metadata and errors are those of LogService. It needs feature level 6,
 // and the permissions create and append on the name.
 //
-// The batches travel through LogService.Append, in the form that docs/format.md gives under "Imports". Each
+// The batches travel through LogService.Append, in the form that docs/internals/format.md gives under "Imports". Each
 // names its first LSN, its time and its importer. It must begin at the log's tail, and may not be earlier
 // than the batch before. One that ends at or before the tail is acknowledged again. An importing log refuses
 // all other appends. It is read, trimmed, held, cleaned, forked and deleted like any other log.

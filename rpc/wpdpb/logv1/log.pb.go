@@ -464,7 +464,7 @@ func (x *LogConfig) GetProducerExpiryMicros() int64 {
 	return 0
 }
 
-// Compaction has the settings of compaction by key: see docs/compaction.md.
+// Compaction has the settings of compaction by key: see docs/use/compaction.md.
 type Compaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Remove each entry that is followed by one with the same key.
@@ -2995,7 +2995,7 @@ func (x *AppendRequest) GetParts() []*AppendPart {
 
 // AppendPart is a batch, or a piece of one. The parts of a batch follow each
 // other; only the first has anything but data. A batch has the format of
-// docs/format.md, not stamped.
+// docs/internals/format.md, not stamped.
 type AppendPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Numbers the batches of this stream, ascending; names it in the answer.
@@ -3013,7 +3013,7 @@ type AppendPart struct {
 	// The span that sends the batch, as in a W3C traceparent: the first and the last
 	// eight bytes of the trace id, the span id, all read as big-endian numbers, and the
 	// flags. All 0: none. Nodes of the first release ignore these fields if they are
-	// encoded before data, and end the stream otherwise; see docs/tracing.md.
+	// encoded before data, and end the stream otherwise; see docs/operations/tracing.md.
 	TraceIdHigh   uint64 `protobuf:"varint,7,opt,name=trace_id_high,json=traceIdHigh,proto3" json:"trace_id_high,omitempty"`
 	TraceIdLow    uint64 `protobuf:"varint,8,opt,name=trace_id_low,json=traceIdLow,proto3" json:"trace_id_low,omitempty"`
 	SpanId        uint64 `protobuf:"varint,9,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
@@ -3342,7 +3342,7 @@ type ReadRequest struct {
 	Follow bool   `protobuf:"varint,8,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level  *Level `protobuf:"bytes,9,opt,name=level,proto3" json:"level,omitempty"`
 	// The client decodes batches of version 2, which hold Kafka record batches. Otherwise the
-	// node turns them into batches of version 1: see docs/kafka.md.
+	// node turns them into batches of version 1: see docs/kafka/README.md.
 	KafkaBatches bool `protobuf:"varint,10,opt,name=kafka_batches,json=kafkaBatches,proto3" json:"kafka_batches,omitempty"`
 	// The client decodes sparse batches (version 3). Otherwise a read in the cleaned part of a log
 	// fails with ERROR_REASON_INVALID, whose what is "compacted".

@@ -30,7 +30,7 @@ const (
 // JournalService keeps the records of another node's chain until they are in the bucket.
 // Calls carry the same metadata as those of PeerService.
 //
-// Both calls send records as one sequence of bytes, in the encoding of docs/format.md,
+// Both calls send records as one sequence of bytes, in the encoding of docs/internals/format.md,
 // "Journals". A message may end within a record.
 type JournalServiceClient interface {
 	// Replicate stores records. The first request names the journal, and the first response
@@ -87,7 +87,7 @@ type JournalService_FenceClient = grpc.ServerStreamingClient[FenceResponse]
 // JournalService keeps the records of another node's chain until they are in the bucket.
 // Calls carry the same metadata as those of PeerService.
 //
-// Both calls send records as one sequence of bytes, in the encoding of docs/format.md,
+// Both calls send records as one sequence of bytes, in the encoding of docs/internals/format.md,
 // "Journals". A message may end within a record.
 type JournalServiceServer interface {
 	// Replicate stores records. The first request names the journal, and the first response

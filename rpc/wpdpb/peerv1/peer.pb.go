@@ -1200,7 +1200,7 @@ func (x *FollowRequest) GetChainEpoch() uint64 {
 
 type FollowResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A message of the feed, at most 1 MiB; docs/format.md.
+	// A message of the feed, at most 1 MiB; docs/internals/format.md.
 	Message       []byte `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

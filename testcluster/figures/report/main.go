@@ -3,7 +3,7 @@
 // <!-- figures --> and <!-- end -->.
 //
 //	WPD_FIGURES=/tmp/figures go test ./...
-//	go run ./testcluster/figures/report [-write docs/testing.md] /tmp/figures
+//	go run ./testcluster/figures/report [-write docs/internals/testing.md] /tmp/figures
 //
 // With -tests it says which tests that takes: a package and their names on each line.
 package main

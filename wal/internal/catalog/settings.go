@@ -18,7 +18,7 @@ import (
 // levelShortKeys is the feature level from which all nodes read them.
 const levelShortKeys = fsm.LevelKafkaBatches
 
-// shortKeys and longKeys map a setting's name to its short key and back; docs/format.md defines it.
+// shortKeys and longKeys map a setting's name to its short key and back; docs/internals/format.md defines it.
 var shortKeys, longKeys = func() (short, long map[string]string) {
 	short, long = make(map[string]string), make(map[string]string)
 	for _, s := range topics.Settings {

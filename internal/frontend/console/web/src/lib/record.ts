@@ -1,4 +1,4 @@
-// An entry as a Kafka record. Headers whose keys begin with "kafka." hold the record's other fields; see docs/kafka.md.
+// An entry as a Kafka record. Headers whose keys begin with "kafka." hold the record's other fields; see docs/kafka/README.md.
 
 import type { Entry, Header } from "../api/entries";
 import { byteLength, decode, encodeText, isBinary, toText } from "./bytes";
