@@ -1,12 +1,14 @@
 package wpd_test
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"net/url"
 	"os"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -21,6 +23,9 @@ var (
 	markdownHeading = regexp.MustCompile(`(?m)^#+ +(.*)$`)
 	markdownID      = regexp.MustCompile(`<a id="([^"]+)"`)
 	notInAnchor     = regexp.MustCompile(`\]\([^)]*\)|[^\pL\pN_ -]`)
+	absoluteURL     = regexp.MustCompile(`https?://\S+`)
+	// docsMention matches a path, and then an anchor or a section's title in quotes.
+	docsMention = regexp.MustCompile(`\b(docs/[\w./-]*\w)(?:#([\w-]+)|(?:,| under) "([^"]+)")?`)
 )
 
 // TestLinks checks that every relative link in the Markdown files leads to a file and an anchor.
@@ -34,49 +39,177 @@ func TestLinks(t *testing.T) {
 	}))
 }
 
-func brokenLinks(t *testing.T, root fs.FS) (broken []string) {
-	prose := func(name string) string {
-		text, err := fs.ReadFile(root, name)
-		require.NoError(t, err)
-		return markdownFence.ReplaceAllString(string(text), "")
-	}
-	require.NoError(t, fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
+// TestMentionsOfDocs checks the pages, anchors and sections that any file names by their path from the
+// root: in help, errors, comments, alerts, the chart and the console's source.
+func TestMentionsOfDocs(t *testing.T) {
+	require.Empty(t, brokenMentions(t, os.DirFS(".")), "these name no page of the manual, or no section of it")
+
+	require.Equal(t, []string{"a.go: docs/gone.md", "a.go: docs/b.md#two", `a.go: docs/b.md, "Two"`, "a.go: docs/old/002", "a.yaml: docs/b"},
+		brokenMentions(t, fstest.MapFS{
+			"docs/b.md":           {Data: []byte("# One step\n")},
+			"docs/old/001-why.md": {},
+			"a.go": {Data: []byte(`docs/b.md. ../docs/b.md#one-step docs/b.md, "One step" docs/old/001 docs/old/ https://example.com/docs/x
+				"see docs/gone.md" docs/b.md#two docs/b.md, "Two" docs/old/002`)},
+			"a.yaml": {Data: []byte("runbook: docs/b")},
+		}))
+}
+
+// TestEveryPageIsNearTheIndex checks that at most two links lead from docs/README.md to each page.
+func TestEveryPageIsNearTheIndex(t *testing.T) {
+	require.Empty(t, farPages(t, os.DirFS(".")), "link these from docs/README.md, or from a page that it links")
+
+	require.Equal(t, []string{"docs/alone.md", "docs/three.md"}, farPages(t, fstest.MapFS{
+		"docs/README.md":   {Data: []byte("[a](one.md#x) [a](folder/)")},
+		"docs/one.md":      {Data: []byte("[a](two.md)")},
+		"docs/two.md":      {Data: []byte("[a](three.md)")},
+		"docs/three.md":    {},
+		"docs/alone.md":    {},
+		"docs/folder/a.md": {},
+	}))
+}
+
+// repository reads the files and the links of a tree.
+type repository struct {
+	t       *testing.T
+	root    fs.FS
+	anchors map[string]map[string]bool // of the pages that were asked for
+}
+
+// link is a relative link. Its file is relative to the root.
+type link struct{ text, file, anchor string }
+
+func newRepository(t *testing.T, root fs.FS) *repository {
+	return &repository{t: t, root: root, anchors: make(map[string]map[string]bool)}
+}
+
+// files returns the files below dir whose names end with suffix.
+func (r *repository) files(dir, suffix string) (names []string) {
+	require.NoError(r.t, fs.WalkDir(r.root, dir, func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (d.Name() == ".git" || d.Name() == "node_modules" || name == "dist"): // not ours, or built
+		case d.IsDir() && (name == "bin" || slices.Contains([]string{".git", "node_modules", "dist"}, d.Name())): // not ours, or built
 			return fs.SkipDir
-		case path.Ext(name) != ".md":
-			return nil
-		}
-		for _, m := range markdownLink.FindAllStringSubmatch(markdownCode.ReplaceAllString(prose(name), ""), -1) {
-			link := m[1] + m[2] + m[3]
-			u, err := url.Parse(link)
-			require.NoError(t, err, name)
-			if u.IsAbs() {
-				continue
-			}
-			target := name
-			if u.Path != "" {
-				target = path.Join(path.Dir(name), u.Path)
-			}
-			if _, err := fs.Stat(root, target); err != nil || u.Fragment != "" && !anchors(prose(target))[u.Fragment] {
-				broken = append(broken, name+": "+link)
-			}
+		case d.Type().IsRegular() && strings.HasSuffix(name, suffix):
+			names = append(names, name)
 		}
 		return nil
 	}))
+	return names
+}
+
+func (r *repository) read(name string) string {
+	text, err := fs.ReadFile(r.root, name)
+	require.NoError(r.t, err)
+	return string(text)
+}
+
+func (r *repository) prose(page string) string {
+	return markdownFence.ReplaceAllString(r.read(page), "")
+}
+
+func (r *repository) links(page string) (all []link) {
+	for _, m := range markdownLink.FindAllStringSubmatch(markdownCode.ReplaceAllString(r.prose(page), ""), -1) {
+		text := m[1] + m[2] + m[3]
+		u, err := url.Parse(text)
+		require.NoError(r.t, err, page)
+		if u.IsAbs() {
+			continue
+		}
+		file := page
+		if u.Path != "" {
+			file = path.Join(path.Dir(page), u.Path)
+		}
+		all = append(all, link{text, file, u.Fragment})
+	}
+	return all
+}
+
+// has reports whether a file exists, and has the anchor if that is not empty.
+func (r *repository) has(file, anchor string) bool {
+	if _, err := fs.Stat(r.root, file); err != nil {
+		return false
+	}
+	if anchor == "" {
+		return true
+	}
+	if r.anchors[file] == nil {
+		r.anchors[file] = anchors(r.prose(file))
+	}
+	return r.anchors[file][anchor]
+}
+
+func (r *repository) glob(pattern string) []string {
+	names, err := fs.Glob(r.root, pattern)
+	require.NoError(r.t, err)
+	return names
+}
+
+func brokenLinks(t *testing.T, root fs.FS) (broken []string) {
+	r := newRepository(t, root)
+	for _, page := range r.files(".", ".md") {
+		for _, l := range r.links(page) {
+			if !r.has(l.file, l.anchor) {
+				broken = append(broken, page+": "+l.text)
+			}
+		}
+	}
 	return broken
+}
+
+func brokenMentions(t *testing.T, root fs.FS) (broken []string) {
+	r := newRepository(t, root)
+	for _, name := range r.files(".", "") {
+		text := r.read(name)
+		binary := strings.Contains(text, "\x00")
+		if binary || name == "links_test.go" { // this file's examples are broken on purpose
+			continue
+		}
+		for line := range strings.Lines(text) {
+			if !strings.Contains(line, "docs/") {
+				continue
+			}
+			for _, m := range docsMention.FindAllStringSubmatch(absoluteURL.ReplaceAllString(line, ""), -1) {
+				file, anchor := m[1], cmp.Or(m[2], slug(m[3]))
+				byNumber := len(r.glob(file+"-*.md")) == 1 // as comments name a decision
+				if !r.has(file, anchor) && !byNumber {
+					broken = append(broken, name+": "+m[0])
+				}
+			}
+		}
+	}
+	return broken
+}
+
+func farPages(t *testing.T, root fs.FS) []string {
+	r := newRepository(t, root)
+	near := []string{"docs/README.md"}
+	for range 2 {
+		for _, file := range slices.Clone(near) {
+			if path.Ext(file) != ".md" {
+				near = append(near, r.glob(file+"/*.md")...) // a browser lists a folder's pages
+				continue
+			}
+			for _, l := range r.links(file) {
+				near = append(near, l.file)
+			}
+		}
+	}
+	return slices.DeleteFunc(r.files("docs", ".md"), func(page string) bool { return slices.Contains(near, page) })
+}
+
+// slug returns the id of the first heading with this text.
+func slug(heading string) string {
+	return strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
 }
 
 // anchors returns the ids that GitHub gives to a page's headings, and the explicit ones.
 func anchors(page string) map[string]bool {
 	ids := map[string]bool{}
 	for _, m := range markdownHeading.FindAllStringSubmatch(page, -1) {
-		slug := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")
-		id := slug
+		id := slug(m[1])
 		for n := 1; ids[id]; n++ {
-			id = fmt.Sprintf("%s-%d", slug, n)
+			id = fmt.Sprintf("%s-%d", slug(m[1]), n)
 		}
 		ids[id] = true
 	}
