@@ -39,7 +39,7 @@ soak:
 ci:
 	.ci/run
 
-# Generated files that are kept in git: protobuf code, docs/reference/configuration.md.
+# Generated files that are kept in git: protobuf code, and the commands, settings and metrics in docs/reference.
 generate:
 	go generate ./...
 

@@ -9,5 +9,7 @@ import (
 )
 
 //go:generate go run . config docs --write ../../docs/reference/configuration.md
+//go:generate go run . command-docs ../../docs/reference/commands
+//go:generate go run ../../internal/metricdoc ../..
 
 func main() { os.Exit(rootcmd.Run(os.Args[1:], os.Stdout, os.Stderr)) }

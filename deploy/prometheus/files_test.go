@@ -134,6 +134,7 @@ func TestNodesExportWhatIsNamed(t *testing.T) {
 	c := startCluster(t)
 	c.load(t, 0)
 	exported := c.exported(t)
+	c.checkReference(t, exported)
 	exported["up"] = nil // Prometheus adds it
 	receiver := metrics.NewRegistry()
 	postgres.NewMetrics(receiver, "shop")

@@ -131,6 +131,7 @@ Exit codes:
 	root.AddCommand(
 		versioncmd.NewCommand(),
 		newManCommand(),
+		newReferenceCommand(),
 		demo.NewIngestCommand(),
 		doctorcmd.NewRacerCommand(),
 	)

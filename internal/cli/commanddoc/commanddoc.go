@@ -1,0 +1,173 @@
+// Package commanddoc makes the pages of docs/reference/commands from the commands' help:
+// an index, and a page for each top-level command with its subcommands.
+package commanddoc
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+const (
+	indexPage = "README.md"
+	generated = `<!-- Generated from the help by "go generate ./cmd/wpd". Do not edit. -->`
+)
+
+// SharedFlags are flags that many commands take. The pages describe them once.
+type SharedFlags struct {
+	Title string // as it stands in a sentence, for example "connection flags"
+	Flags *pflag.FlagSet
+	// Page describes the flags, and is relative to the pages. If it is empty, the index describes them.
+	Page string
+}
+
+// Pages returns the text of each page by its file name.
+func Pages(root *cobra.Command, shared []SharedFlags) map[string]string {
+	pages := map[string]string{indexPage: index(root, shared)}
+	for _, cmd := range documented(root) {
+		var b strings.Builder
+		fmt.Fprintf(&b, "# %s\n\n%s\n", cmd.CommandPath(), generated)
+		describe(&b, cmd, shared)
+		fmt.Fprintf(&b, "\nThe [list of commands](%s) has the exit codes and the flags that every command takes.\n", indexPage)
+		pages[pageOf(cmd)] = b.String()
+	}
+	return pages
+}
+
+// documented returns the subcommands that help shows, except the one whose text is cobra's.
+func documented(parent *cobra.Command) []*cobra.Command {
+	return slices.DeleteFunc(slices.Clone(parent.Commands()), func(cmd *cobra.Command) bool {
+		return !cmd.IsAvailableCommand() || cmd.Name() == "completion"
+	})
+}
+
+func pageOf(topLevel *cobra.Command) string { return topLevel.Name() + ".md" }
+
+func anchor(heading string) string {
+	return "#" + strings.ReplaceAll(strings.ToLower(heading), " ", "-")
+}
+
+func index(root *cobra.Command, shared []SharedFlags) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "# Commands\n\n%s\n\n", generated)
+	b.WriteString("These pages have the text of `wpd COMMAND --help`. [Configuration](../configuration.md) has the syntax of sizes, durations and times.\n" +
+		"`wpd completion SHELL` prints a script that completes commands in bash, zsh, fish or PowerShell.\n")
+	for _, group := range slices.Concat(root.Groups(), []*cobra.Group{{Title: "Other commands"}}) {
+		fmt.Fprintf(&b, "\n## %s\n\n| command | purpose | subcommands |\n|---|---|---|\n", strings.TrimSuffix(group.Title, ":"))
+		for _, cmd := range documented(root) {
+			if cmd.GroupID != group.ID {
+				continue
+			}
+			var links []string
+			for _, sub := range documented(cmd) {
+				links = append(links, fmt.Sprintf("[%s](%s%s)", sub.Name(), pageOf(cmd), anchor(sub.CommandPath())))
+			}
+			fmt.Fprintf(&b, "| [`%s`](%s) | %s | %s |\n", cmd.CommandPath(), pageOf(cmd), cell(cmd.Short), strings.Join(links, ", "))
+		}
+	}
+	fmt.Fprintf(&b, "\n## Output and exit codes\n\n%s", paragraphs(root.Long))
+	b.WriteString("\n## Flags of every command\n")
+	writeFlags(&b, visible(root.PersistentFlags()))
+	for _, s := range shared {
+		if s.Page == "" {
+			fmt.Fprintf(&b, "\n## %s%s\n", strings.ToUpper(s.Title[:1]), s.Title[1:])
+			writeFlags(&b, visible(s.Flags))
+		}
+	}
+	return b.String()
+}
+
+// describe writes the help of a command, and then a section for each of its subcommands.
+func describe(b *strings.Builder, cmd *cobra.Command, shared []SharedFlags) {
+	fmt.Fprintf(b, "\n%s.\n", prose(cmd.Short))
+	subcommands := documented(cmd)
+	b.WriteString("\n" + codeBlock(usage(cmd)))
+	if len(cmd.Aliases) > 0 {
+		fmt.Fprintf(b, "\nAlso named `%s`.\n", strings.Join(cmd.Aliases, "`, `"))
+	}
+	if cmd.Long != "" {
+		b.WriteString("\n" + paragraphs(cmd.Long))
+	}
+	if cmd.HasExample() {
+		b.WriteString("\nExamples:\n\n" + codeBlock(strings.Split(cmd.Example, "\n")))
+	}
+	describeFlags(b, cmd, shared)
+	if len(subcommands) > 0 {
+		b.WriteString("\n| command | purpose |\n|---|---|\n")
+	}
+	for _, sub := range subcommands {
+		fmt.Fprintf(b, "| [`%s`](%s) | %s |\n", sub.CommandPath(), anchor(sub.CommandPath()), cell(sub.Short))
+	}
+	for _, sub := range subcommands {
+		fmt.Fprintf(b, "\n## %s\n", sub.CommandPath())
+		describe(b, sub, shared)
+	}
+}
+
+// usage returns the forms of a command. One that has subcommands and no flags of its own only prints its help.
+func usage(cmd *cobra.Command) (lines []string) {
+	if !cmd.HasAvailableSubCommands() || cmd.LocalNonPersistentFlags().HasAvailableFlags() {
+		lines = append(lines, cmd.UseLine())
+	}
+	if cmd.HasAvailableSubCommands() {
+		lines = append(lines, cmd.CommandPath()+" COMMAND")
+	}
+	return lines
+}
+
+// describeFlags lists a command's flags. It refers to a set of shared flags if the command has all of them, with the same help.
+func describeFlags(b *strings.Builder, cmd *cobra.Command, shared []SharedFlags) {
+	ofEveryCommand := visible(cmd.Root().PersistentFlags())
+	own := without(slices.Concat(visible(cmd.LocalFlags()), visible(cmd.InheritedFlags())), ofEveryCommand)
+	var links []string
+	for _, s := range shared {
+		set := visible(s.Flags)
+		rest := without(own, set)
+		if len(own)-len(rest) < len(set) {
+			continue
+		}
+		own = rest
+		target := s.Page
+		if target == "" {
+			target = indexPage + anchor(s.Title)
+		}
+		links = append(links, fmt.Sprintf("the [%s](%s)", s.Title, target))
+	}
+	writeFlags(b, own)
+	if len(links) > 0 {
+		fmt.Fprintf(b, "\nIt takes %s.\n", strings.Join(links, " and "))
+	}
+}
+
+// flagHelp is the two columns of a flag in help.
+type flagHelp struct{ syntax, meaning string }
+
+// visible returns the flags that help shows, in its words. Only pflag knows which defaults it leaves out.
+func visible(flags *pflag.FlagSet) (all []flagHelp) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Hidden {
+			return
+		}
+		one := pflag.NewFlagSet("", pflag.ContinueOnError)
+		one.AddFlag(f)
+		syntax, meaning, _ := strings.Cut(strings.TrimSpace(one.FlagUsages()), "  ")
+		all = append(all, flagHelp{syntax, strings.Join(strings.Fields(meaning), " ")})
+	})
+	return all
+}
+
+func without(flags, others []flagHelp) []flagHelp {
+	return slices.DeleteFunc(slices.Clone(flags), func(f flagHelp) bool { return slices.Contains(others, f) })
+}
+
+func writeFlags(b *strings.Builder, flags []flagHelp) {
+	if len(flags) > 0 {
+		b.WriteString("\n| flag | meaning |\n|---|---|\n")
+	}
+	for _, f := range flags {
+		fmt.Fprintf(b, "| `%s` | %s |\n", strings.ReplaceAll(f.syntax, "|", `\|`), cell(f.meaning))
+	}
+}
