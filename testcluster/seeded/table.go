@@ -80,7 +80,7 @@ func (all results) document(dir string) error {
 	return figures.Put(path, table)
 }
 
-// named is the test that was to catch a bug, as docs/use/guarantees.md writes it.
+// named is the test that was to catch a bug, as docs/internals/guarantee-tests.md writes it.
 func named(t trial) string {
 	pkg, test, _ := split(t.Test)
 	if pkg = strings.TrimPrefix(pkg, "./"); pkg == "." {
