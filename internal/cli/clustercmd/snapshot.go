@@ -42,8 +42,8 @@ relate. The file has no entries; those are in the bucket. An earlier snapshot of
 same cluster is replaced atomically, once the new one is complete and durable. Any other
 file is refused with exit code 4.
 
-From feature level 2 on, the writers first record how far their chains reach, so that a
-restore notices a bucket that holds less. If you also copy the bucket, save the file first.
+The writers first record how far their chains reach, so that a restore notices a bucket
+that holds less. If you also copy the bucket, save the file first.
 The exit code is 6 if logs with durability journal may have acknowledged entries that no
 writer uploaded. The file is saved all the same, and the command names those logs.`,
 		Example: "  wpd cluster snapshot save wpd-metadata.snap",

@@ -50,8 +50,8 @@ key store that works: run the same command again.
 
 The old master key and an old copy of the key store still read all entries, also later
 ones. If the master key has leaked, add --new-data-keys. The cluster and all its logs then
-get new keys for what is appended from now on. That needs feature level 5 and a server,
-and this command must reach every node. Back up the keys afterwards.
+get new keys for what is appended from now on. That needs a server, and this command
+must reach every node. Back up the keys afterwards.
 
 The command is refused if the server is of a copy of the cluster that owns the key store.
 If no server of the owner answers, it warns, and at a terminal it asks first.`,

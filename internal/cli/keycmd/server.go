@@ -105,8 +105,8 @@ keys. A cluster that was recovered from a backup reads and writes its encrypted 
 once, but is not the owner, because the original may still need the same keys.
 
 Run this after a real disaster, and never in a drill. The former owner can then no longer
-create or erase keys, and this cluster can erase keys that the former owner needs. It needs
-feature level 5. The command asks for confirmation. Without a terminal it requires --yes.`,
+create or erase keys, and this cluster can erase keys that the former owner needs.
+The command asks for confirmation. Without a terminal it requires --yes.`,
 		Example: `  wpd key adopt --addr 10.0.0.5:7070`,
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return adoptKeyStore(cmd) },

@@ -39,7 +39,7 @@ func PartitionFields(info wpd.LogInfo) (fields [][2]string) {
 func CleanupText(topic, policy string, c wpd.LogConfig) string {
 	switch {
 	case KeepsEverything(policy, c):
-		return policy + ", but no older value of a key is removed; at feature level 5, this turns cleaning on: " + StartCleaningCommand(topic)
+		return policy + ", but no older value of a key is removed; to turn cleaning on: " + StartCleaningCommand(topic)
 	case !c.Compaction.Enabled:
 		return "delete"
 	case c.RetentionAge != 0 || c.RetentionBytes != 0:

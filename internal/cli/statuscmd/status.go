@@ -105,7 +105,7 @@ The command also lists the objects that the node's scrub found damaged, missing 
 written by wpd, each with the entries lost with it. It says why the node's last cycle
 of garbage collection or its last checkpoint failed, if one did, and why a cut keeps failing.
 During an outage of the bucket it gives the cause, and how long the outage has lasted.
-From feature level 6 on, it gives the age of the cluster's last good backup.`,
+It also gives the age of the cluster's last good backup.`,
 		Example: `  wpd status
   wpd status --addr 10.0.0.5:7070 -o json | jq .now`,
 		Args: cobra.NoArgs,

@@ -26,7 +26,7 @@ func newWindowCommand() *cobra.Command {
 		Short: "Show or set how long the trash keeps an item",
 		Long: `Show how long the trash keeps an item, or set it for the whole cluster: from 1s to 365d.
 The units are s, m (minutes), h, d and w. 0 or off turns the trash off. Setting it needs
-the permission admin and feature level 6.
+the permission admin.
 
 The window also applies to the items that the trash has. If a shorter one expires any,
 the command asks for confirmation. Without a terminal it then requires --yes.`,
