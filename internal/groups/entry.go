@@ -54,7 +54,7 @@ type Offset struct {
 	Log       fragment.LogID
 	Next      int64 // as the client has committed it: the LSN - 1
 	Metadata  string
-	Epoch     uint32          // the leader epoch that the client has committed, plus 1; 0: none
+	Epoch     uint32          // the leader epoch that the client has committed, plus 1; 0: none; or epochMirrored
 	Time      fragment.Micros // of the commit; 0 in a request: now
 	Retention time.Duration   // that the client has asked for; 0: none
 }

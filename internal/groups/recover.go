@@ -34,7 +34,10 @@ func (t *table) SetBack(limit shardlog.Limit) error {
 				return err
 			}
 			if lsn < o.LSN() {
-				o.Next, o.Epoch = int64(lsn)-1, 0
+				o.Next = int64(lsn) - 1
+				if o.Epoch != epochMirrored {
+					o.Epoch = 0
+				}
 			}
 			o.Time = g.used
 			t.setOffset(name, log, o)

@@ -107,6 +107,9 @@ func previewedTopics(r *logv1.ResetGroupRequest) (all []*logv1.TopicPartitions, 
 }
 
 func startOf(r *logv1.ResetGroupRequest) (api.ReadRequest, error) {
+	if r.GetMirrored() && r.GetGiven() == nil {
+		return api.ReadRequest{}, fmt.Errorf("%w: a mirror's reset needs given offsets", api.ErrInvalid)
+	}
 	switch to := r.GetTo().(type) {
 	case *logv1.ResetGroupRequest_Earliest:
 		return api.ReadRequest{From: api.FromEarliest}, nil
@@ -184,6 +187,9 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 					return fmt.Errorf("%w: the offset for partition %d is negative", api.ErrInvalid, c.Partition)
 				}
 				offsets[i] = Offset{Log: log, Next: c.To, Metadata: string(o.GetMetadata())}
+				if r.GetMirrored() {
+					offsets[i].Epoch = epochMirrored
+				}
 				return CheckMetadata(offsets[i].Metadata)
 			}
 			if c.To, err = s.seek(ctx, log, start); err != nil {
@@ -222,6 +228,9 @@ func (s *Service) resetHere(ctx context.Context, r *logv1.ResetGroupRequest) (*l
 		return nil, err
 	}
 	err = s.whileEmpty(ctx, r.GetName(), func(t *table) error {
+		if err := s.checkMirrored(t, r, offsets); err != nil {
+			return err
+		}
 		for i, c := range changes {
 			if c.From = nil; t.groups[r.GetName()] == nil {
 				continue

@@ -769,9 +769,14 @@ type ResetGroupRequest struct {
 	// Do all checks, but change nothing.
 	DryRun bool `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The caller's token, for its quota. A node sets it when it forwards the call, and ignores a client's.
-	Token         string `protobuf:"bytes,8,opt,name=token,proto3" json:"token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Token string `protobuf:"bytes,8,opt,name=token,proto3" json:"token,omitempty"`
+	// The given offsets are a mirror's, for a topic that an import has created. They replace only offsets of a mirror:
+	// the call is FORBIDDEN if the group has any other in the topic, or has had members since it got them.
+	Mirrored bool `protobuf:"varint,240,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
+	// With mirrored: the call is also FORBIDDEN once the topic is promoted.
+	WhileImporting bool `protobuf:"varint,241,opt,name=while_importing,json=whileImporting,proto3" json:"while_importing,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ResetGroupRequest) Reset() {
@@ -891,6 +896,20 @@ func (x *ResetGroupRequest) GetToken() string {
 		return x.Token
 	}
 	return ""
+}
+
+func (x *ResetGroupRequest) GetMirrored() bool {
+	if x != nil {
+		return x.Mirrored
+	}
+	return false
+}
+
+func (x *ResetGroupRequest) GetWhileImporting() bool {
+	if x != nil {
+		return x.WhileImporting
+	}
+	return false
 }
 
 type isResetGroupRequest_To interface {
@@ -1371,7 +1390,7 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\ahistory\x18\x02 \x01(\bR\ahistory\";\n" +
 	"\x10GetGroupResponse\x12'\n" +
-	"\x05group\x18\x01 \x01(\v2\x11.wpd.log.v1.GroupR\x05group\"\xf8\x02\n" +
+	"\x05group\x18\x01 \x01(\v2\x11.wpd.log.v1.GroupR\x05group\"\xbf\x03\n" +
 	"\x11ResetGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\x06topics\x18\x02 \x03(\v2\x1b.wpd.log.v1.TopicPartitionsR\x06topics\x12\x1c\n" +
@@ -1384,7 +1403,9 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	" \x01(\v2\x1e.wpd.log.v1.ResetGroupResponseH\x00R\tpreviewed\x120\n" +
 	"\x05given\x18\t \x01(\v2\x18.wpd.log.v1.GivenOffsetsH\x00R\x05given\x12\x17\n" +
 	"\adry_run\x18\a \x01(\bR\x06dryRun\x12\x14\n" +
-	"\x05token\x18\b \x01(\tR\x05tokenB\x04\n" +
+	"\x05token\x18\b \x01(\tR\x05token\x12\x1b\n" +
+	"\bmirrored\x18\xf0\x01 \x01(\bR\bmirrored\x12(\n" +
+	"\x0fwhile_importing\x18\xf1\x01 \x01(\bR\x0ewhileImportingB\x04\n" +
 	"\x02to\"\xb0\x01\n" +
 	"\fGivenOffsets\x12H\n" +
 	"\n" +
