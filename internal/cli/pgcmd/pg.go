@@ -5,13 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
@@ -20,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
+	"github.com/wpd-io/wpd/internal/cli/metricsserver"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/postgres"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -150,7 +147,7 @@ and 9 for a missing privilege.`,
 		cfg.Logger = pgLogger(cmd)
 		cfg.Metrics = postgres.NewMetrics(registry, args[0])
 		if *listen != "" {
-			stop, err := servePGMetrics(*listen, registry, cfg.Logger)
+			stop, err := metricsserver.Serve(*listen, cfg.Logger, registry)
 			if err != nil {
 				return exit.UsageError(cmd, fmt.Errorf("--metrics-listen: %w", err))
 			}
@@ -163,22 +160,4 @@ and 9 for a missing privilege.`,
 			return ctx.Err() // --timeout
 		})
 	})
-}
-
-func servePGMetrics(addr string, registry *prometheus.Registry, logger *slog.Logger) (stop func(), err error) {
-	listener, err := net.Listen("tcp", addr)
-	if err != nil {
-		return nil, err
-	}
-	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	server := &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second}
-	logger.Info("serving metrics", "url", "http://"+listener.Addr().String()+"/metrics")
-	go func() {
-		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			logger.Error("metrics are no longer served", "error", err)
-		}
-	}()
-	return func() { _ = server.Close() }, nil // the process is ending
 }
