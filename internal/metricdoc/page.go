@@ -43,6 +43,7 @@ var sections = []section{
 	{"Cursors and consumer groups", []string{"wpd_cursor_", "wpd_group_"}, "See [cursors](../use/clients.md) and [consumer groups](../kafka/groups.md)."},
 	{"Transactions", []string{"wpd_transaction_"}, "See [Transactions](../use/transactions.md)."},
 	{"PostgreSQL", []string{"wpd_pg_"}, "[`wpd pg receive`](commands/pg.md#wpd-pg-receive) serves these at the address of `--metrics-listen`."},
+	{"Mirror", []string{"wpd_mirror_"}, "[`wpd mirror`](commands/mirror.md#wpd-mirror) serves these at the address of `--metrics-listen`."},
 }
 
 var escaper = strings.NewReplacer("|", `\|`, "<", `\<`, "*", `\*`, "\n", " ")

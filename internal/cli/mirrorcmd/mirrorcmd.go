@@ -14,11 +14,26 @@ import (
 // NewCommand returns wpd mirror.
 func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "mirror",
+		Use:   "mirror --from BROKERS --topic PATTERN",
 		Short: "Copy topics from Kafka, with their offsets",
-		Args:  cmdline.KnownCommand,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Long: `Copy topics from a Kafka cluster, or from another wpd cluster, with their settings and their
+groups' offsets. Each committed record keeps its offset, key, value, headers and timestamp.
+Consumers can read a copy at once. Producers are refused until wpd mirror promote.
+
+The command ends when it has what the source had at its start. With --follow it goes on,
+until a signal or until every topic is promoted or stopped. It keeps no files: after any
+interruption, run it again, and it goes on without a duplicate.
+
+A topic stops, and the others go on, if wpd has another topic of that name, or the source's
+was truncated or created again (exit code 4), or has dropped records that were not copied
+yet (7). A group that has run in wpd keeps its own offsets.`,
+		Example: `  wpd mirror --from kafka:9092 --topic orders
+  wpd mirror --from-config client.properties --topic 'shop.*' --follow --metrics-listen :7076
+  wpd mirror promote --from kafka:9092 --topic orders`,
+		Args: cmdline.KnownCommand,
 	}
+	addRun(cmd)
+	cmd.AddCommand(newPromoteCommand())
 	return cmd
 }
 

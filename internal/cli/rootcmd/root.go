@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/inspectcmd"
 	"github.com/wpd-io/wpd/internal/cli/keycmd"
 	"github.com/wpd-io/wpd/internal/cli/logcmd"
+	"github.com/wpd-io/wpd/internal/cli/mirrorcmd"
 	"github.com/wpd-io/wpd/internal/cli/pgcmd"
 	"github.com/wpd-io/wpd/internal/cli/readcmd"
 	"github.com/wpd-io/wpd/internal/cli/restorecmd"
@@ -111,6 +112,7 @@ Exit codes:
 		clustercmd.NewCommand(),
 		backupcmd.NewCommand(),
 		restorecmd.NewCommand(),
+		mirrorcmd.NewCommand(),
 	)
 	addGroup(root, "Databases",
 		pgcmd.NewCommand(),

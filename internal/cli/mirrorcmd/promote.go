@@ -1,0 +1,93 @@
+package mirrorcmd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/mirror"
+	"github.com/wpd-io/wpd/internal/mirror/source"
+	"github.com/wpd-io/wpd/rpc/client"
+)
+
+func newPromoteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "promote --from BROKERS --topic PATTERN",
+		Short: "Complete mirrored topics, and make them writable",
+		Long: `Copy the last records and the groups' last offsets, and let the topics take producers, for good.
+Stop the source's producers and consumers first. A wpd mirror --follow may keep running.
+
+The command promotes nothing, and exits with 4, if a selected topic still grows at the
+source, has an open transaction there, or no longer matches its copy. After an
+interruption, run it again.
+
+If the source is lost, --without-source promotes the copies as they are.`,
+		Example: `  wpd mirror promote --from kafka:9092 --topic 'orders*'
+  wpd mirror promote --without-source --topic '*'`,
+		Args: cobra.NoArgs,
+	}
+	flags := addCopyFlags(cmd)
+	quiet := cmd.Flags().Duration("quiet-for", mirror.QuietDefault, "how long the source's topics must stand still")
+	withoutSource := cmd.Flags().Bool("without-source", false, "do not ask the source; records that were not copied yet are given up")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		switch {
+		case *quiet < 0:
+			return exit.Usagef(cmd, "--quiet-for is %s; want 0 or more", *quiet)
+		case *withoutSource:
+			return promoteWithoutSource(cmd, flags.source)
+		}
+		return flags.withMirror(cmd, func(ctx context.Context, m *mirror.Mirror) error { return promote(ctx, cmd, m, *quiet) })
+	}
+	return cmd
+}
+
+func promote(ctx context.Context, cmd *cobra.Command, m *mirror.Mirror, quiet time.Duration) error {
+	stop := showProgress(cmd, m, false)
+	err := m.Promote(ctx, quiet)
+	stop()
+	if err != nil {
+		return explainPromotion(err)
+	}
+	s := m.Status()
+	for _, group := range s.Groups.Running {
+		output.Warnings(cmd.ErrOrStderr()).Warn("a group still has members at the source, and what they commit from now on is not copied", "group", group)
+	}
+	return output.Result(cmd, s, func(w io.Writer, ink output.Ink) error { return printStatus(w, ink, s) })
+}
+
+func explainPromotion(err error) error {
+	switch {
+	case !errs.Has[*mirror.PartlyError](err):
+		return explain(err)
+	case errors.Is(err, mirror.ErrInUse):
+		return exit.WithCode(exit.Unknown, exit.Advise(err, "stop the producer that still writes to the source, and send its last records to wpd again"))
+	case errors.Is(err, context.Canceled):
+		return err
+	}
+	return exit.WithCode(exit.Unknown, exit.Advise(err, "run the same command again, and compare the groups' offsets with wpd mirror verify"))
+}
+
+func promoteWithoutSource(cmd *cobra.Command, flags *sourceFlags) error {
+	if len(flags.brokers) > 0 || flags.config != "" {
+		return exit.Usagef(cmd, "--without-source asks no source; leave out --from and --from-config")
+	}
+	patterns, err := source.ParsePatterns(flags.topics)
+	if err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	return connect.WithClientAndAdmin(cmd, func(ctx context.Context, c *wpd.Client, admin *client.Admin) error {
+		s, err := mirror.PromoteWithoutSource(ctx, c, admin, patterns)
+		if err != nil {
+			return explainPromotion(err)
+		}
+		return output.Result(cmd, s, func(w io.Writer, ink output.Ink) error { return printStatus(w, ink, s) })
+	})
+}

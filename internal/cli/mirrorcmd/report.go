@@ -1,0 +1,120 @@
+package mirrorcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/mirror"
+	"github.com/wpd-io/wpd/internal/topics"
+)
+
+func printStatus(w io.Writer, ink output.Ink, s mirror.Status) error {
+	columns := []output.Column{{Title: "TOPIC", Left: true}, {Title: "STATE", Left: true}, {Title: "PARTITIONS"}, {Title: "COPIED"}, {Title: "SIZE"}, {Title: "LAG"}}
+	var rows [][]string
+	var notes []string
+	for _, t := range s.Topics {
+		state := strings.ReplaceAll(string(t.State), "_", " ")
+		rows = append(rows, []string{t.Name, state, output.Count(t.Partitions), output.Count(t.Records), output.Size(t.Bytes), output.Count(t.Lag)})
+		if t.Err != nil {
+			notes = append(notes, ink.Red(t.Name+": "+t.Error))
+		}
+	}
+	if !s.Groups.Time.IsZero() {
+		notes = append(notes, "copied the offsets of "+output.Plural(len(s.Groups.Copied), "group"))
+	}
+	for _, g := range s.Groups.Kept {
+		notes = append(notes, fmt.Sprintf("group %q runs or has run in wpd, and did not get the source's offsets in %s", g.Group, g.Topic))
+	}
+	for _, g := range s.Groups.Failed {
+		notes = append(notes, ink.Red(fmt.Sprintf("group %q did not get its offsets: %s", g.Group, g.Reason)))
+	}
+	if err := output.Table(w, ink, columns, rows); err != nil {
+		return err
+	}
+	for _, note := range notes {
+		if _, err := fmt.Fprintln(w, note); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// shortfall returns an error if a mirror has ended without something that it was asked for.
+func shortfall(s mirror.Status, follow bool) error {
+	for _, t := range s.Topics {
+		if t.Err == nil {
+			continue
+		}
+		what := "topic " + t.Name + " has stopped"
+		if others := totalsOf(s).troubled - 1; others > 0 {
+			what = fmt.Sprintf("%s and %s have stopped; the first", t.Name, output.Plural(others, "other topic"))
+		}
+		return explainPartial(fmt.Errorf("%s: %w", what, t.Err))
+	}
+	if err := s.Groups.Err(); err != nil && !follow {
+		return exit.WithCode(exit.Unknown, exit.Advise(err, tryGroups))
+	}
+	return nil
+}
+
+const (
+	tryCopyAgain = "to copy it anew, delete the topic in wpd; to keep what it has, run wpd mirror promote --without-source"
+	tryGroups    = "remove the cause and run the command again, or leave all groups out with --groups=false"
+	tryResume    = "run the same command again: it goes on where it stopped"
+)
+
+// explain adds the exit code and advice to an error of package mirror.
+func explain(err error) error {
+	with := func(code int, try string) error { return exit.WithCode(code, exit.Advise(err, try)) }
+	switch {
+	case errors.Is(err, context.Canceled):
+		return err
+	case errors.Is(err, mirror.ErrDiverged):
+		return with(exit.Conflict, tryCopyAgain)
+	case errors.Is(err, mirror.ErrMissed):
+		return with(exit.DataLoss, tryCopyAgain)
+	case errors.Is(err, mirror.ErrInUse), errors.Is(err, kerr.UnstableOffsetCommit):
+		return with(exit.Conflict, "stop the source's producers, let their transactions end, and run the command again")
+	case errors.Is(err, mirror.ErrGroups):
+		return exit.Advise(err, tryGroups)
+	case refusedBySource(err):
+		return with(exit.NotAllowed, "check the login in --from-config; docs/kafka/mirror.md lists the permissions that it needs")
+	case errs.Has[*mirror.SourceError](err):
+		return with(exit.Unavailable, "check that the source is running, and that --from and --from-config fit its listener")
+	case errs.Has[*fragment.LimitError](err), errors.Is(err, topics.ErrPartitions):
+		return exit.WithCode(exit.Limit, err)
+	case errors.Is(err, wpd.ErrExists):
+		return exit.Advise(err, "delete that topic in wpd, or leave it out of --topic")
+	case errs.Has[*wpd.FencedError](err):
+		return exit.Advise(err, "let the other mirror copy it")
+	}
+	return err
+}
+
+func refusedBySource(err error) bool {
+	for _, refusal := range []error{kerr.SaslAuthenticationFailed, kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed} {
+		if errors.Is(err, refusal) {
+			return true
+		}
+	}
+	return false
+}
+
+// explainPartial is explain for an error after something may have been done.
+func explainPartial(err error) error {
+	explained := explain(err)
+	if code, _ := exit.Classify(explained); code == exit.Unavailable || code == exit.Unknown {
+		return exit.WithCode(exit.Unknown, exit.Advise(err, tryResume))
+	}
+	return explained
+}

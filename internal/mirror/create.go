@@ -1,0 +1,175 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/importing"
+	"github.com/wpd-io/wpd/internal/mirror/batches"
+	"github.com/wpd-io/wpd/internal/topics"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+)
+
+// attach finds or creates a topic's copy, and gives it the source's partitions. s has passed its check.
+func (t *topic) attach(ctx context.Context, s sides, listed map[partitionID]bounds) (*attachment, error) {
+	spec, err := t.spec(s, listed)
+	if err != nil {
+		return nil, err
+	}
+	created, err := t.create(ctx, spec)
+	if err != nil {
+		return nil, err
+	}
+	had := len(created.Logs) // the partitions from before this attempt
+	if !created.Existed {
+		had = 0
+	}
+	if len(created.Logs) < len(spec.First) {
+		if created, err = t.grow(ctx, spec); err != nil {
+			return nil, err
+		}
+	}
+	if len(created.Logs) > len(spec.First) {
+		return nil, fmt.Errorf("the source has %d partitions, and the copy %d", len(spec.First), len(created.Logs))
+	}
+	a := &attachment{name: spec.Name, since: time.Now(), created: time.Now(), sourceID: s.source.TopicID}
+	if s.copy != nil {
+		a.created = time.UnixMicro(s.copy.GetCreatedMicros())
+	}
+	for i, id := range partitionsOf(t.name, s) {
+		p := &partition{t: t, a: a, id: id, log: created.Logs[i], listed: listed[id], untouched: i >= had}
+		p.progress.begin(listed[id], batches.Offset(created.First[i]))
+		a.partitions = append(a.partitions, p)
+	}
+	for _, left := range s.settings.LeftOut {
+		t.warnOnce("the setting %s=%.100s does not carry over: %s", left.Name, left.Value, left.Reason)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.attached = a
+	t.judged.copy = a.id()
+	return a, nil
+}
+
+func (t *topic) spec(s sides, listed map[partitionID]bounds) (importing.Spec, error) {
+	name, err := topics.LogName(t.name)
+	if err != nil {
+		return importing.Spec{}, err
+	}
+	if n := len(s.source.Partitions); n == 0 || n > topics.PartitionsMax {
+		return importing.Spec{}, fmt.Errorf("%w: the source has %d, and a topic of wpd has 1 to %d", topics.ErrPartitions, n, topics.PartitionsMax)
+	}
+	values := make(topics.Values)
+	maps.Copy(values, s.settings.Values)
+	maps.Copy(values, t.m.cfg.Settings)
+	var config topics.Config
+	values.Store(&config)
+	spec := importing.Spec{Name: name, Source: s.origin.String(), Topic: true, Config: config.LogConfig, Settings: config.Settings}
+	if s.copy != nil {
+		spec.Source = s.copy.GetImportSource()
+	}
+	for _, id := range partitionsOf(t.name, s) {
+		spec.First = append(spec.First, batches.LSN(listed[id].start))
+	}
+	return spec, nil
+}
+
+func (t *topic) create(ctx context.Context, spec importing.Spec) (created importing.Created, _ error) {
+	err := call(ctx, t.m.calls, func() (err error) {
+		created, err = t.m.imports.Create(ctx, spec)
+		return err
+	})
+	switch {
+	case err != nil:
+		return created, fmt.Errorf("create the topic in wpd: %w", err)
+	case created.Promoted:
+		return created, errPromoted
+	}
+	return created, nil
+}
+
+// grow judges by the result, because another mirror or an earlier try may have added the partitions.
+func (t *topic) grow(ctx context.Context, spec importing.Spec) (importing.Created, error) {
+	growErr := call(ctx, t.m.calls, func() error {
+		_, err := t.m.cfg.Admin.GrowTopic(ctx, spec.Name, uint32(len(spec.First)))
+		return err
+	})
+	created, err := t.create(ctx, spec)
+	if err == nil && len(created.Logs) < len(spec.First) {
+		if growErr == nil {
+			growErr = errChanged
+		}
+		err = fmt.Errorf("add partitions, because the source has %d now: %w", len(spec.First), growErr)
+	}
+	return created, err
+}
+
+// changedSettings returns the settings in which a copy differs from what it would get now. wpd's own settings belong
+// to each cluster, so those of the source count only when the copy is created.
+func (t *topic) changedSettings(s sides) (changed []*logv1.TopicSetting) {
+	if s.copy == nil || s.settings.Err != nil {
+		return nil
+	}
+	want := maps.Clone(s.settings.Effective)
+	maps.DeleteFunc(want, func(name, _ string) bool { return strings.HasPrefix(name, "wpd.") })
+	maps.Copy(want, t.m.cfg.Settings)
+	have := make(topics.Values)
+	for _, setting := range topics.Settings {
+		have[setting.Name] = setting.Default
+	}
+	for _, setting := range s.copy.GetSettings() {
+		have[setting.GetName()] = setting.GetValue()
+	}
+	for _, name := range slices.Sorted(maps.Keys(want)) {
+		if want[name] != have[name] {
+			changed = append(changed, &logv1.TopicSetting{Name: name, Value: new(want[name])})
+		}
+	}
+	return changed
+}
+
+func settingsText(settings []*logv1.TopicSetting) string {
+	var pairs []string
+	for _, s := range settings {
+		pairs = append(pairs, s.GetName()+"="+s.GetValue())
+	}
+	return strings.Join(pairs, " ")
+}
+
+// syncSettings gives the copy the source's present settings. A failure does not keep the records from being copied.
+func (t *topic) syncSettings(ctx context.Context, s sides) {
+	changed := t.changedSettings(s)
+	if len(changed) == 0 {
+		return
+	}
+	// The version changes with a promotion, so a follower never changes a promoted topic.
+	request := &logv1.ConfigureTopicRequest{Name: s.copy.GetName(), Id: s.copy.GetId(), ConfigVersion: s.copy.GetConfigVersion(), Settings: changed}
+	err := call(ctx, t.m.calls, func() error {
+		_, err := t.m.cfg.Admin.ConfigureTopic(ctx, request)
+		return err
+	})
+	_, stale := errors.AsType[*wpd.StaleError](err)
+	switch {
+	case ctx.Err() != nil, stale && t.m.cfg.Follow:
+	case err != nil:
+		t.warnOnce("the copy did not get the settings %s: %v", settingsText(changed), err)
+	default:
+		t.m.cfg.Logger.Info("changed the settings of a copy", "topic", t.name, "settings", settingsText(changed))
+	}
+}
+
+// overridesRetention reports whether the copies are meant to keep other records than the source.
+func (c Config) overridesRetention() bool {
+	for _, name := range []string{"retention.ms", "retention.bytes", topics.CleanupPolicy} {
+		if _, set := c.Settings[name]; set {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,330 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/importing"
+	"github.com/wpd-io/wpd/internal/mirror/batches"
+	"github.com/wpd-io/wpd/internal/mirror/fetch"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/topics"
+)
+
+// errShorter says that a broker's partition ends before the mirror's position. A new leader may say so for a moment.
+var errShorter = errors.New("the source's partition ends before the copy")
+
+// partition is one partition during one attempt. Its goroutine and its handler of fetches take turns, so only
+// progress needs a lock.
+type partition struct {
+	t      *topic
+	a      *attachment
+	id     partitionID
+	log    fragment.LogID
+	listed bounds // when the attempt began
+	// untouched says that this attempt has created the log, and has copied nothing yet. It may begin wherever the source does.
+	untouched bool
+
+	writer   *importing.Writer // nil: the partition is only compared
+	overlap  *overlap
+	progress progress
+}
+
+// open fences any other mirror of the partition.
+func (p *partition) open(ctx context.Context) error {
+	m := p.t.m
+	if m.calls.Acquire(ctx, 1) != nil {
+		return context.Cause(ctx)
+	}
+	defer m.calls.Release(1)
+	w, err := m.sender.Open(ctx, p.log)
+	if err != nil {
+		return err
+	}
+	p.writer = w
+	p.overlap = nil
+	p.untouched = p.untouched && w.Time() == 0
+	p.progress.setWriter(w)
+	m.noteProgress()
+	return nil
+}
+
+// position is the first offset that the copy lacks.
+func (p *partition) position() int64 {
+	if p.writer == nil {
+		return p.overlap.to
+	}
+	return batches.Offset(p.writer.Next())
+}
+
+// copy checks the overlap, and copies the offsets before until, which are durable on return. It waits through the
+// source's outages and elections. Without a writer, it only checks.
+func (p *partition) copy(ctx context.Context, until int64) error {
+	for tries := 0; ; tries++ {
+		began := time.Now()
+		err := p.consume(ctx, until)
+		switch {
+		case err == nil && p.writer != nil:
+			return p.writer.Flush(ctx)
+		case err == nil || ctx.Err() != nil:
+			return err
+		case errors.Is(err, kerr.OffsetOutOfRange) || errors.Is(err, errShorter):
+			if lasting := p.checkBounds(ctx); lasting != nil {
+				return lasting
+			}
+		case !errs.Has[*fetch.Error](err):
+			return err
+		case !canPass(err):
+			return &SourceError{err}
+		}
+		if p.t.m.outOfPatience() {
+			return &SourceError{err}
+		}
+		if time.Since(began) > time.Minute {
+			tries = 0
+		}
+		if tries == triesBeforeWarning {
+			p.t.warnOnce("trying again to %v", err)
+		}
+		p.t.m.askForView()
+		if err := retry.Sleep(ctx, backoff.Jittered(tries)); err != nil {
+			return err
+		}
+	}
+}
+
+// triesBeforeWarning outlasts the election of a leader.
+const triesBeforeWarning = 10
+
+// canPass reports whether a fetch may succeed later without an operator.
+func canPass(err error) bool {
+	refusal, refused := errors.AsType[*kerr.Error](err)
+	return !refused || refusal.Retriable || refusal == kerr.FencedLeaderEpoch
+}
+
+// consume fetches from the present leader until it has got so far or fails.
+func (p *partition) consume(ctx context.Context, until int64) error {
+	if err := p.readOverlap(ctx); err != nil {
+		return err
+	}
+	s := p.t.m.view.Load().topics[p.id.topic]
+	request, err := p.request(s)
+	if err != nil {
+		return err
+	}
+	known := p.progress.snapshot()
+	start := known.start
+	if p.writer != nil && p.position() < start {
+		if !p.untouched {
+			return p.trimmed(start)
+		}
+		p.writer.Skip(batches.LSN(start))
+		if err := p.writer.Push(ctx); err != nil {
+			return err
+		}
+	}
+	if p.position() > known.end {
+		if err := p.checkBounds(ctx); err != nil {
+			return err
+		}
+	}
+	check := p.overlap.begin(start, cleaningOf(s))
+	request.From = check.next
+	request.Until = max(until, p.overlap.to)
+	return p.t.m.fetcher.Consume(ctx, request, func(a fetch.Answer) error { return p.handle(ctx, check, a) })
+}
+
+func (p *partition) request(s sides) (fetch.Request, error) {
+	if s.source != nil {
+		for _, described := range s.source.Partitions {
+			if described.Partition == p.id.number && described.Leader >= 0 {
+				return fetch.Request{
+					Topic: p.id.topic, TopicID: p.a.sourceID, Partition: p.id.number, Leader: described.Leader, Epoch: described.LeaderEpoch,
+				}, nil
+			}
+		}
+	}
+	return fetch.Request{}, &fetch.Error{Err: kerr.LeaderNotAvailable}
+}
+
+// checkBounds returns an error if the source has lost offsets that the copy has, or has dropped some that it lacks.
+func (p *partition) checkBounds(ctx context.Context) error {
+	listed, err := p.t.m.listBounds(ctx, []partitionID{p.id})
+	if err != nil {
+		return err
+	}
+	b := listed[p.id]
+	if b.end < p.position() {
+		return fmt.Errorf("%w: it was truncated, and ends at offset %d, while the copy ends at offset %d", ErrDiverged, b.end, p.position())
+	}
+	p.progress.observe(b.start, b.end, time.Time{})
+	return nil
+}
+
+func (p *partition) trimmed(start int64) error {
+	return fmt.Errorf("%w: the source was trimmed past the mirror's position, and offsets %d to %d are gone", ErrMissed, p.position(), start-1)
+}
+
+// handle takes one answer of the source.
+func (p *partition) handle(ctx context.Context, check *overlapCheck, a fetch.Answer) error {
+	m := p.t.m
+	if len(a.Batches) == 0 {
+		return p.handleEmpty(ctx, a)
+	}
+	for _, b := range a.Batches {
+		hole := b.First > check.next || b.Cleaned
+		if err := check.pass(m.converter, b); err != nil {
+			return err
+		}
+		if p.writer == nil || b.Next <= p.position() {
+			continue
+		}
+		if hole {
+			if err := p.checkDeletions(check.cleaning); err != nil {
+				return err
+			}
+		}
+		count, err := m.converter.Import(ctx, p.writer, b)
+		if err != nil {
+			return fmt.Errorf("copy from offset %d on: %w", p.position(), err)
+		}
+		p.untouched = false
+		p.t.count(count, b.Len())
+	}
+	m.noteProgress()
+	p.progress.observe(a.Start, a.End, a.Asked)
+	if p.writer == nil {
+		return nil
+	}
+	return p.writer.Push(ctx)
+}
+
+func (p *partition) handleEmpty(ctx context.Context, a fetch.Answer) error {
+	if a.End < p.position() {
+		return errShorter
+	}
+	if p.t.m.outOfPatience() {
+		return &fetch.Error{Err: fmt.Errorf("it has sent no records for %s, although it has more", patience)}
+	}
+	p.progress.observe(a.Start, a.End, a.Asked)
+	if p.writer == nil || p.writer.Acknowledged() >= p.writer.Next() {
+		return nil
+	}
+	// Only its next call tells that a writer has failed. With a context that has ended, Flush does not wait.
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	if err := p.writer.Flush(ended); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
+}
+
+// cleaning is a source topic's compaction by key.
+type cleaning struct {
+	enabled      bool
+	tombstoneAge time.Duration
+}
+
+func cleaningOf(s sides) cleaning {
+	const century = 100 * 365 * 24 * time.Hour
+	settings := s.settings.Effective
+	millis, err := strconv.ParseInt(settings["delete.retention.ms"], 10, 64)
+	if err != nil { // the source does not say; this is Kafka's default
+		millis = (24 * time.Hour).Milliseconds()
+	}
+	return cleaning{
+		enabled:      strings.Contains(settings[topics.CleanupPolicy], topics.Compact) || s.settings.Err != nil,
+		tombstoneAge: time.Duration(min(millis, century.Milliseconds())) * time.Millisecond,
+	}
+}
+
+// absenceMin is the shortest absence that stops a topic. A source that keeps tombstones for less than that would
+// otherwise stop its mirror at every restart, so it gets only the warning.
+const absenceMin = time.Hour
+
+// checkDeletions is called where compaction has removed records that the copy lacks. One of them may have been the
+// tombstone of a key that the copy has. It was then written after the copy's last record and after the copy was last
+// complete, and the source has kept it for the tombstone age since the copy got the key.
+func (p *partition) checkDeletions(c cleaning) error {
+	if !c.enabled || p.writer.Time() == 0 {
+		return nil
+	}
+	absence := min(time.Since(p.a.created), time.Since(time.UnixMicro(int64(p.writer.Time()))))
+	if complete := p.progress.snapshot().complete; !complete.IsZero() {
+		absence = min(absence, time.Since(complete))
+	}
+	const risk = "the mirror was behind for longer than delete.retention.ms while the source was compacted, so the copy may keep keys that were deleted"
+	switch {
+	case absence <= c.tombstoneAge:
+	case absence < absenceMin || p.t.m.cfg.AcceptMissedDeletions:
+		p.t.warnOnce(risk)
+	default:
+		return fmt.Errorf("%w: %s; --accept-missed-deletions goes on from offset %d", ErrMissed, risk, p.position())
+	}
+	return nil
+}
+
+// lookUp returns the handle of the partition's log.
+func (p *partition) lookUp(ctx context.Context) (*wpd.Log, error) {
+	log, err := p.t.m.cfg.Client.Log(ctx, fsm.PartitionName(p.a.name, int(p.id.number)))
+	if err == nil && log.ID() != p.log {
+		return nil, errChanged
+	}
+	return log, err
+}
+
+// tail returns the offset at which the copy ends, whichever mirror writes it.
+func (p *partition) tail(ctx context.Context) (offset int64, _ error) {
+	err := call(ctx, p.t.m.calls, func() error {
+		log, err := p.lookUp(ctx)
+		if err != nil {
+			return err
+		}
+		tail, err := log.Tail(ctx, wpd.Linearizable())
+		offset = batches.Offset(tail)
+		return err
+	})
+	return offset, err
+}
+
+func (p *partition) trimDue() bool {
+	s := p.progress.snapshot()
+	return !p.t.m.cfg.overridesRetention() && min(s.start, s.copied) > s.trimmed
+}
+
+// followStart trims the copy as far as the source was trimmed. Without that, a topic whose applications delete its
+// records would grow for ever. Each start is tried once.
+func (p *partition) followStart(ctx context.Context) {
+	if !p.trimDue() {
+		return
+	}
+	s := p.progress.snapshot()
+	before := min(s.start, s.copied)
+	err := call(ctx, p.t.m.calls, func() error {
+		log, err := p.lookUp(ctx)
+		if err != nil {
+			return err
+		}
+		return log.Trim(ctx, batches.LSN(before))
+	})
+	switch {
+	case ctx.Err() != nil:
+	case errs.Has[*wpd.HeldError](err):
+		p.t.warnOnce("the copy keeps records that the source has deleted, because it has a hold")
+	case errors.Is(err, wpd.ErrNotAllowed):
+		p.t.warnOnce("the copy keeps records that the source has deleted, because the token lacks the permission trim")
+	case err != nil:
+		p.t.warnOnce("the copy keeps records that the source has deleted: %v", err)
+	}
+	p.progress.noteTrim(before)
+}

@@ -1,0 +1,247 @@
+package mirror
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/mirror/topicconfig"
+	"github.com/wpd-io/wpd/internal/retry"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+)
+
+const (
+	// refreshPause is the least time between two views, however many partitions ask for one.
+	refreshPause = 500 * time.Millisecond
+	// settingsAge is how many intervals the settings of a topic are kept before they are read again.
+	settingsAge = 6
+)
+
+// view is the metadata of both sides. It is not changed once it is published.
+type view struct {
+	asked     time.Time // it has all changes from before then
+	described time.Time // likewise, for the settings of the topics that earlier views had
+	topics    map[string]sides
+	unmatched []string // the patterns that select no topic of the source
+
+	replaced chan struct{} // closed once newest has another view
+	newest   *atomic.Pointer[view]
+}
+
+// sides is one selected topic. It has a source, or an importing copy from the source's cluster, or both.
+type sides struct {
+	source   *kmsg.MetadataResponseTopic
+	origin   origin // of source
+	settings topicconfig.Described
+	copy     *logv1.Topic // what has the name in wpd, which need not be a mirror's
+}
+
+// next waits for a newer view, and returns the newest. It returns nil if ctx ends.
+func (v *view) next(ctx context.Context) *view {
+	select {
+	case <-v.replaced:
+		return v.newest.Load()
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// origin identifies a topic of a source. Its text is the import source of the copy; docs/format.md specifies it.
+type origin struct{ cluster, topic string }
+
+const (
+	originPrefix = "Kafka cluster "
+	originTopic  = ", topic id "
+	// noID stands for the id of a topic before Kafka 2.8.
+	noID = "none"
+)
+
+func originOf(cluster string, id [16]byte) origin {
+	o := origin{cluster: url.PathEscape(cluster), topic: noID}
+	if id != [16]byte{} {
+		o.topic = base64.RawURLEncoding.EncodeToString(id[:])
+	}
+	return o
+}
+
+func parseOrigin(text string) (o origin, ok bool) {
+	if text, ok = strings.CutPrefix(text, originPrefix); ok {
+		o.cluster, o.topic, ok = strings.Cut(text, originTopic)
+	}
+	return o, ok
+}
+
+func (o origin) String() string { return originPrefix + o.cluster + originTopic + o.topic }
+
+// continuedBy allows for a source that has got topic ids through an upgrade.
+func (o origin) continuedBy(now origin) bool {
+	return o.cluster == now.cluster && (o.topic == now.topic || o.topic == noID)
+}
+
+// askForView has the metadata read again soon.
+func (m *Mirror) askForView() {
+	select {
+	case m.outdated <- struct{}{}:
+	default:
+	}
+}
+
+func (m *Mirror) keepRefreshing(ctx context.Context) {
+	failing := false
+	for retry.Sleep(ctx, min(refreshPause, m.cfg.Interval)) == nil {
+		select {
+		case <-time.After(m.cfg.Interval - refreshPause):
+		case <-m.outdated:
+		case <-ctx.Done():
+			return
+		}
+		err := m.refresh(ctx)
+		switch {
+		case ctx.Err() != nil:
+		case err != nil && !failing:
+			m.cfg.Logger.Warn("cannot read the topics; trying again", "err", err)
+		case err == nil && failing:
+			m.cfg.Logger.Info("the topics can be read again")
+		}
+		failing = err != nil
+	}
+}
+
+// refresh publishes a new view. Only one goroutine calls it at a time.
+func (m *Mirror) refresh(ctx context.Context) error {
+	v := &view{asked: time.Now(), topics: make(map[string]sides), replaced: make(chan struct{}), newest: &m.view}
+	recorder := &clusterRecorder{Requestor: m.source}
+	selected, unmatched, err := m.cfg.Topics.Select(ctx, recorder)
+	if err != nil {
+		return &SourceError{err}
+	}
+	if recorder.cluster == m.ownCluster {
+		return fmt.Errorf("%w: the source and the destination are the same cluster, %s; wpd topic fork copies a topic within a cluster", wpd.ErrInvalid, m.ownCluster)
+	}
+	v.unmatched = unmatched
+	for i, t := range selected {
+		v.topics[*t.Topic] = sides{source: &selected[i], origin: originOf(recorder.cluster, t.TopicID)}
+	}
+	old := m.view.Load()
+	if err := m.addSettings(ctx, v, old); err != nil {
+		return err
+	}
+	if err := m.addCopies(ctx, v, originOf(recorder.cluster, [16]byte{}).cluster); err != nil {
+		return err
+	}
+	m.view.Store(v)
+	if old != nil {
+		close(old.replaced)
+	}
+	return nil
+}
+
+// clusterRecorder notes which cluster has given the metadata, because the brokers' addresses may pass to another.
+type clusterRecorder struct {
+	kmsg.Requestor
+	cluster string
+}
+
+func (r *clusterRecorder) Request(ctx context.Context, request kmsg.Request) (kmsg.Response, error) {
+	response, err := r.Requestor.Request(ctx, request)
+	if metadata, ok := response.(*kmsg.MetadataResponse); ok && metadata != nil && metadata.ClusterID != nil {
+		r.cluster = *metadata.ClusterID
+	}
+	return response, err
+}
+
+func (m *Mirror) addSettings(ctx context.Context, v, old *view) error {
+	v.described = v.asked
+	var known map[string]sides
+	if old != nil && v.asked.Sub(old.described) < settingsAge*m.cfg.Interval {
+		v.described = old.described
+		known = old.topics
+	}
+	var names []string
+	for name, s := range v.topics {
+		if was := known[name]; was.origin == s.origin && was.settings.Err == nil {
+			s.settings = was.settings
+			v.topics[name] = s
+		} else {
+			names = append(names, name)
+		}
+	}
+	described, err := topicconfig.Describe(ctx, m.source, names)
+	if err != nil {
+		return &SourceError{err}
+	}
+	for _, name := range names {
+		s := v.topics[name]
+		s.settings = described[name]
+		v.topics[name] = s
+	}
+	return nil
+}
+
+func (m *Mirror) addCopies(ctx context.Context, v *view, cluster string) error {
+	copies, err := m.cfg.Admin.Topics(ctx, "")
+	if err != nil {
+		return fmt.Errorf("list wpd's topics: %w", err)
+	}
+	for _, t := range copies {
+		name := t.GetKafkaName()
+		s, atSource := v.topics[name]
+		from, mirrored := parseOrigin(t.GetImportSource())
+		orphaned := mirrored && from.cluster == cluster && t.GetImporting() && m.cfg.Topics.Match(name)
+		if atSource || orphaned {
+			s.copy = t
+			v.topics[name] = s
+		}
+	}
+	return nil
+}
+
+// errPromoted ends the copying of a topic that is promoted.
+var errPromoted = errors.New("the topic is promoted")
+
+// check returns why the source's topic cannot be copied into what has its name in wpd.
+func (s sides) check() error {
+	from, mirrored := parseOrigin(s.copy.GetImportSource())
+	switch {
+	case s.source == nil:
+		return fmt.Errorf("%w: the topic was deleted there, or the login may no longer describe it", ErrDiverged)
+	case s.copy == nil:
+	case !mirrored:
+		return fmt.Errorf("%w: wpd has a topic of that name which no mirror has created, and a mirror never overwrites one", wpd.ErrExists)
+	case from.cluster != s.origin.cluster:
+		return fmt.Errorf("%w: wpd's topic is a copy from the cluster %s, and the source is the cluster %s", wpd.ErrExists, from.cluster, s.origin.cluster)
+	case !from.continuedBy(s.origin):
+		return fmt.Errorf("%w: the topic was deleted there and created again; its id was %s, and is %s", ErrDiverged, from.topic, s.origin.topic)
+	case !s.copy.GetImporting():
+		return errPromoted
+	}
+	return nil
+}
+
+// describeErr returns why the source's description of the topic is incomplete.
+func (s sides) describeErr() error {
+	if err := kerr.ErrorForCode(s.source.ErrorCode); err != nil {
+		return &SourceError{fmt.Errorf("describe the topic at the source: %w", err)}
+	}
+	if s.settings.Err != nil {
+		return &SourceError{s.settings.Err}
+	}
+	return nil
+}
+
+// identity changes when either side's topic is created or deleted.
+type identity struct {
+	source origin
+	copy   uint64
+}
+
+func (s sides) identity() identity { return identity{s.origin, s.copy.GetId()} }
