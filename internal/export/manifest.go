@@ -3,6 +3,9 @@ package export
 import (
 	"context"
 	"slices"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 func (m *manifest) layout() *layout { return place{topic: m.Version == manifestVersionTopic}.layout() }
@@ -33,11 +36,29 @@ func (d *destination) settleManifest(ctx context.Context, c Config, logs []span)
 		if err != nil {
 			return nil, err
 		}
+		if err := checkReadable(ctx, logs); err != nil {
+			return nil, err
+		}
 		if m, err = d.createManifest(ctx, *m); err != nil {
 			return nil, err
 		}
 	}
 	return m, m.check(c, d.layout())
+}
+
+// checkReadable reads one entry. The manifest binds a destination to its log for good, so a run that lacks
+// the permission or the key must fail before it is written. Trimmed and lost entries are left to the pass.
+func checkReadable(ctx context.Context, logs []span) error {
+	if len(logs) == 0 {
+		return nil
+	}
+	first := logs[0]
+	for _, err := range first.log.Read(ctx, Range{first.From, first.From + 1}) {
+		if err != nil && !errs.Has[*wpd.TrimmedError](err) && !errs.Has[*wpd.DataLossError](err) {
+			return err
+		}
+	}
+	return nil
 }
 
 // check refuses a run that would add other rows or columns than the destination has.
