@@ -31,7 +31,7 @@ func (n *Node) openCursors() {
 	n.groups.SampleLag(n.router.WriterTail)
 	n.txns = coordinator.New(n.draining, coordinator.Config{
 		Meta: n.member, History: n.router.History, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
-		Checkpoint: n.checkpoint, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
+		Checkpoint: n.checkpointForTransactions, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.router.SetTransactions(n.txns.Settle)
 	n.router.SetTrash(trash.Node{Checkpoint: n.checkpoint, Positions: n.positions, AbortDeleted: n.txns.AbortDeleted}, n.txns.PauseCommits)

@@ -12,8 +12,10 @@ import (
 	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/gc/repack"
 	"github.com/wpd-io/wpd/internal/gc/retention"
+	"github.com/wpd-io/wpd/internal/gc/save"
 	"github.com/wpd-io/wpd/internal/keycompact"
 	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // GCConfig tunes retention, compaction and garbage collection. Zero fields mean their defaults.
@@ -99,7 +101,18 @@ func (n *Node) scratchSpace() (dir string, bytes int64) {
 	return n.cfg.DataDir, (int64(min(free, math.MaxInt64)) - n.minFree()) / 2
 }
 
-// checkpoint writes the metadata to the bucket now.
+// checkpoint makes sure that the bucket has the metadata. Errors: save.ErrDeferred, among others.
 func (n *Node) checkpoint(ctx context.Context) error {
+	if n.cfg.ReadOnly {
+		return api.ErrReadOnly
+	}
+	return n.saver.SaveNow(ctx)
+}
+
+// checkpointForTransactions is checkpoint without save.ErrDeferred: the end of a transaction cannot wait for minutes.
+func (n *Node) checkpointForTransactions(ctx context.Context) error {
+	if err := n.checkpoint(ctx); !errors.Is(err, save.ErrDeferred) {
+		return err
+	}
 	return gc.Checkpoint(ctx, gc.Config{Meta: n.member, Store: n.store})
 }

@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/gc/collect"
@@ -61,8 +59,9 @@ type Saver struct {
 	copyTime atomic.Int64  // of the last copy of the metadata, as a time.Duration
 	saved    atomic.Uint64 // an urgent index that a checkpoint has reached
 
-	mu      sync.Mutex
-	lastErr error
+	mu       sync.Mutex
+	lastErr  error
+	limiters *limits // nil until the first use
 }
 
 // Err says why the last attempt to save an urgent change failed; nil if this node has none left to save.
@@ -81,7 +80,7 @@ func (s *Saver) setErr(err error) {
 // Run saves urgent changes while this node leads, until ctx ends. Every node notes them, so a
 // new leader saves what the old one did not.
 func (s *Saver) Run(ctx context.Context) {
-	ordinary := rate.NewLimiter(rate.Every(ordinaryEvery), ordinaryBurst)
+	ordinary := s.limits().ordinary
 	delayed := false
 	for pause := lookEvery; retry.Sleep(ctx, pause) == nil; {
 		pause = lookEvery
@@ -104,7 +103,7 @@ func (s *Saver) Run(ctx context.Context) {
 		switch {
 		case err == nil:
 			s.setErr(nil)
-			pause = max(lookEvery, copyShare*time.Duration(s.copyTime.Load()))
+			pause = s.pause()
 		case ctx.Err() == nil:
 			s.Logger.Warn("the latest holds, forks and settings are not in the bucket yet", "err", err)
 			s.setErr(fmt.Errorf("checkpoint: the latest holds, forks and settings are not in the bucket: %w", err))

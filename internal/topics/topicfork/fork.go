@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/gc/retention"
+	"github.com/wpd-io/wpd/internal/gc/save"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -193,7 +194,10 @@ func (c *call) finish(ctx context.Context, fork *topics.Topic) error {
 		c.answer.EndOffsets = append(c.answer.EndOffsets, uint64(max(l.Fork.Start(), 1)-1))
 	}
 	// Chains record only the partitions that are written to. A recovery from the bucket would find the others empty.
-	if err := c.Checkpoint(ctx); err != nil {
+	switch err := c.Checkpoint(ctx); {
+	case errors.Is(err, save.ErrDeferred):
+		c.warn("a recovery from the bucket alone would not find all of %s yet: %v", fork.Name, err)
+	case err != nil:
 		return err
 	}
 	return c.copyOffsets(ctx, fork)
