@@ -2,7 +2,9 @@ package wal_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -45,5 +47,41 @@ func TestForkDepthIsLimited(t *testing.T) {
 		require.NoError(g, a.Trim(ctx, deeper, 3))
 		_, err = a.Fork(ctx, api.ForkRequest{Source: deeper, Name: "trimmed"})
 		require.NoError(g, err)
+	}, "a")
+}
+
+func TestDepthOfRestoresIsLimited(t *testing.T) {
+	const limit = 512
+	inGroup(t, func(g *group) {
+		a, ctx := g.node("a"), g.Context()
+		g.meta.must(g, fsm.NewSetFeature(1, fsm.LevelTrash))
+		require.NoError(g, a.Trash().SetTrashWindow(ctx, time.Hour))
+		id := g.create("a", api.LogConfig{})
+		undo := func() (warnings string) {
+			require.NoError(g, a.Delete(ctx, id))
+			restored, err := a.Trash().RestoreTrash(ctx, api.TrashRestore{Name: "a"})
+			require.NoError(g, err)
+			id, err = a.Lookup(ctx, "a")
+			require.NoError(g, err)
+			return fmt.Sprint(restored.Warnings)
+		}
+		var all []string
+		for depth := 1; depth < limit; depth++ {
+			all = append(all, fmt.Sprint(depth))
+			a.send(id, batch(a.producer(id, ""), 1, fmt.Sprint(depth))).at(fragment.LSN(depth))
+			require.Equal(g, depth >= limit/2, strings.Contains(undo(), "At 512 it takes no new entries"), depth)
+		}
+		all = append(all, "last")
+		a.send(id, batch(a.producer(id, ""), 1, "last")).at(limit)
+		for range 2 {
+			require.Contains(g, undo(), "512 earlier logs, so it takes no new entries")
+			refused := a.send(id, batch(a.producer(id, ""), 1, "refused"))
+			refused.is(api.ErrInvalid)
+			require.ErrorContains(g, refused.err, "trim its oldest entries")
+		}
+		require.Equal(g, all, g.contents(id))
+
+		require.NoError(g, a.Trim(ctx, id, 2))
+		a.send(id, batch(a.producer(id, ""), 1, "taken")).at(limit + 1)
 	}, "a")
 }

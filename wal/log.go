@@ -22,6 +22,7 @@ import (
 type log struct {
 	id    fragment.LogID
 	name  string
+	deep  bool           // it was atDepthLimit when this node loaded it
 	keyID fragment.KeyID // zero unless it is encrypted
 	read  *reading.Log   // has the durable tail; while chain is set, that changes only under mu
 
@@ -71,7 +72,7 @@ type log struct {
 func newLog(s *Service, m *fsm.Log) *log {
 	l := &log{
 		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Journaled(),
-		producerExpiry: m.Config.ProducerExpiry, keyID: m.Config.Key, gate: make(gate, 1),
+		producerExpiry: m.Config.ProducerExpiry, keyID: m.Config.Key, gate: make(gate, 1), deep: atDepthLimit(m),
 	}
 	l.imports.apply(m)
 	l.read = reading.NewLog(m, logWriter{s, l})

@@ -97,6 +97,9 @@ func (s *Service) offer(ctx context.Context, w *write) error {
 		if err != nil {
 			return err
 		}
+		if err := s.checkDepth(w); err != nil {
+			return err
+		}
 		if err := s.chains.Reserve(ctx, c, w.storedBytes()); err != nil {
 			if !c.Alive() && ctx.Err() == nil {
 				continue
@@ -145,6 +148,9 @@ func (s *Service) offerNow(ctx context.Context, id fragment.LogID, w *write) (er
 	c := w.log.currentChain()
 	if c == nil || !c.Alive() || w.log.isBlocked() {
 		return errWouldWait
+	}
+	if s.checkDepth(w) != nil {
+		return errWouldWait // leave the refusal to Append
 	}
 	if err := s.chains.Reserve(ctx, c, w.storedBytes()); errs.Has[*api.BusyError](err) {
 		return err

@@ -287,15 +287,29 @@ func (r *restore) warnOfOtherTopic() {
 	}
 }
 
+// warnOfDepth tells of the limits that a long series of restores meets.
+func (r *restore) warnOfDepth(depth int) {
+	switch {
+	case depth >= metadata.RestoreDepthMax:
+		r.warn("%q shares entries of %d earlier logs, so it takes no new entries until its oldest ones are trimmed.", r.answer.Name, depth)
+	case depth >= metadata.ForkDepthMax:
+		r.warn("%q shares entries of %d earlier logs, and each restore can add one. At %d it takes no new entries: trim its oldest ones before that.",
+			r.answer.Name, depth, metadata.RestoreDepthMax)
+	}
+}
+
 // finish writes a checkpoint, restores the positions and releases the item. It can be repeated.
 func (r *restore) finish(ctx context.Context) error {
+	depth := 0
 	for p := range r.item.Logs {
 		l, err := r.Meta.Log(r.item.Restored + fragment.LogID(p))
 		if err != nil {
 			return err
 		}
 		r.answer.Tails = append(r.answer.Tails, l.Fork.Start())
+		depth = max(depth, metadata.Depth(l))
 	}
+	r.warnOfDepth(depth)
 	// Chains record only the partitions that are written to. A recovery from the bucket would find the others empty.
 	if r.Node.Checkpoint != nil {
 		if err := r.Node.Checkpoint(ctx); err != nil {
