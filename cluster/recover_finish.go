@@ -83,6 +83,9 @@ type (
 	//		RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
 	//		// TrashItems counts the items of the trash. Its window begins anew for them.
 	//		TrashItems int `json:"trash_items,omitempty"`
+	//		// TrashTurnedOff says that no metadata were left to tell the window of the trash. So the trash is
+	//		// empty and off, also if the cluster had it on.
+	//		TrashTurnedOff bool `json:"trash_turned_off,omitempty"`
 	//		// TokensSuspended counts the tokens that are not valid until an admin resumes them.
 	//		TokensSuspended int `json:"tokens_suspended"`
 	//		// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.

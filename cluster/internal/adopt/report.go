@@ -62,6 +62,9 @@ type Report struct {
 	RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
 	// TrashItems counts the items of the trash. Its window begins anew for them.
 	TrashItems int `json:"trash_items,omitempty"`
+	// TrashTurnedOff says that no metadata were left to tell the window of the trash. So the trash is
+	// empty and off, also if the cluster had it on.
+	TrashTurnedOff bool `json:"trash_turned_off,omitempty"`
 	// TokensSuspended counts the tokens that are not valid until an admin resumes them.
 	TokensSuspended int `json:"tokens_suspended"`
 	// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.
@@ -119,6 +122,7 @@ func newReport(in Input) *Report {
 	}
 	if in.Fresh {
 		rep.RaftIndex = 0
+		rep.TrashTurnedOff = true
 	}
 	for _, c := range in.Found.Chains {
 		if c.Highest == in.Base.Cluster().Incarnation {

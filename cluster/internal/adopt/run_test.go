@@ -99,6 +99,7 @@ func TestRebuildsLogsFromTheBucketAlone(t *testing.T) {
 		require.Equal(t, []string{"1/3", "1/4"}, r.entries["a"])
 		require.Equal(t, config, r.log("a").Config)
 		require.Zero(t, r.RaftIndex)
+		require.True(t, r.TrashTurnedOff)
 		require.Empty(t, r.Conflicts)
 	})
 }

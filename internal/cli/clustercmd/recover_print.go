@@ -103,6 +103,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 		fmt.Fprintln(w, "garbage collection is paused, as it was in these metadata: wpd gc resume lets it go on")
 	}
 	printExpired(w, ink, r)
+	printTrashOff(w, ink, r)
 	printImporting(w, ink, r)
 	if r.TokensSuspended > 0 {
 		fmt.Fprintf(w, "%s suspended, because these metadata may lack a revocation: with the root token, run wpd token list, then wpd token resume NAME\n", output.Plural(r.TokensSuspended, "token"))
@@ -225,6 +226,17 @@ func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	if r.TrashItems > 0 {
 		fmt.Fprintf(w, "the trash has %s, and its window begins anew: wpd trash list shows what can be restored\n", output.Plural(r.TrashItems, "item"))
 	}
+}
+
+func printTrashOff(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+	if !r.TrashTurnedOff {
+		return
+	}
+	remedy := "wpd trash window 24h"
+	if r.FeatureLevel < fsm.LevelTrash {
+		remedy = "wpd cluster upgrade, then " + remedy
+	}
+	fmt.Fprintf(w, "%sno metadata tell its window, so deletions are final until you run %s\n", ink.Red("the trash is off: "), remedy)
 }
 
 func printImporting(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {

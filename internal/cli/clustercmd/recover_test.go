@@ -147,6 +147,7 @@ func TestRestoreErrors(t *testing.T) {
 	require.Zero(t, code, stderr)
 	require.Contains(t, stdout, "no snapshot; rebuilt from the bucket")
 	require.Contains(t, stdout, "wpd cluster upgrade raises it again")
+	require.Regexp(t, "the trash is off: .* wpd cluster upgrade, then wpd trash window 24h", stdout)
 	require.Contains(t, stdout, "it can't know")
 	require.Contains(t, stderr, "start node n1 on it")
 	require.Contains(t, w.Fails(exit.Conflict, "log", "list"), "goes on as incarnation 2")
