@@ -166,7 +166,9 @@ func (r *Recovery) Close() error {
 	for _, closeBucket := range r.closers {
 		errs = append(errs, closeBucket())
 	}
-	r.Recovery, r.closers, r.journals = nil, nil, nil
+	r.Recovery = nil
+	r.closers = nil
+	r.journals = nil
 	return errors.Join(errs...)
 }
 

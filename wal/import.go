@@ -194,9 +194,11 @@ func (i importer) Promote(ctx context.Context, id fragment.LogID) error {
 		}
 	}
 	l.mu.Lock()
-	c, last, recorded := l.chain, l.last, !l.imports.recorded
+	c := l.chain
+	last := l.last
+	attachedAsImporting := l.imports.recorded
 	l.mu.Unlock()
-	if c == nil || !recorded {
+	if c == nil || attachedAsImporting {
 		return errLogMoving
 	}
 	if err := c.AwaitDurable(ctx, last); err != nil {

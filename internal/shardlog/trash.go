@@ -75,7 +75,9 @@ func (s *Set[T]) awaitsCopy(records *kept.Records, log fragment.LogID) (awaits b
 // followTrash keeps the positions of new items, and restores those of restored ones. A round that only reads
 // leaves new items alone, so it needs no entry unless a restore changes its answers.
 func (sh *Shard[T]) followTrash(writes bool) {
-	s, t, p := sh.set, sh.table, sh.table.progress()
+	s := sh.set
+	t := sh.table
+	p := t.progress()
 	if s.cfg.Trash == nil || s.cfg.ReadOnly {
 		return
 	}
