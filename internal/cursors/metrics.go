@@ -27,7 +27,8 @@ const (
 var (
 	countDesc = prometheus.NewDesc("wpd_cursor_kept", "Cursors that this node keeps. Their sum over all nodes is the cluster's.", nil, nil)
 	lagDesc   = prometheus.NewDesc("wpd_cursor_lag_entries",
-		fmt.Sprintf("Entries from a cursor to its log's tail, for the %d cursors of this node that lag the most. Where tokens are required, log is @ and the log's id.", seriesMax),
+		fmt.Sprintf("LSNs from a cursor to its log's tail, for the %d cursors of this node that lag the most. "+
+			"They include transaction markers, and entries that were aborted, cleaned or skipped by an import. Where tokens are required, log is @ and the log's id.", seriesMax),
 		[]string{"log", "cursor"}, nil)
 	errorsDesc = prometheus.NewDesc("wpd_cursor_scrape_errors", "Shards and logs that did not answer for this scrape, so that their cursors have no lag in it.", nil, nil)
 

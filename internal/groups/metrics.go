@@ -25,7 +25,8 @@ const seriesMax = 100
 var (
 	countDesc = prometheus.NewDesc("wpd_group_kept", "Kafka consumer groups that this node keeps. Their sum over all nodes is the cluster's.", nil, nil)
 	lagDesc   = prometheus.NewDesc("wpd_group_lag_records",
-		fmt.Sprintf("Records from a group's committed offsets to the end of a topic, for the %d pairs of this node that lag the most. Where tokens are required, both labels are @ and an id.", seriesMax),
+		fmt.Sprintf("Offsets from a group's committed ones to the end of a topic, for the %d pairs of this node that lag the most. "+
+			"They include transaction markers, and records that were aborted, cleaned or skipped by an import. Where tokens are required, both labels are @ and an id.", seriesMax),
 		[]string{"group", "topic"}, nil)
 	shardDesc = prometheus.NewDesc("wpd_group_shard_used_ratio", "How full a shard of groups is, by the fuller of its limits on offsets and on members.", []string{"shard"}, nil)
 	tokenDesc = prometheus.NewDesc("wpd_group_token_used_ratio",

@@ -29,10 +29,11 @@ var errLost = errors.New("entries are lost, and their number, times and sizes wi
 
 // part is what a change releases of one log: the LSNs from its start to end.
 type part struct {
-	log        *fsm.Log
-	entries    acknowledged
-	cursors    []api.Cursor
-	cursorsErr error // why the cursors are unknown
+	log         *fsm.Log
+	entries     acknowledged
+	cursors     []api.Cursor
+	cursorsErr  error // why the cursors are unknown
+	mayHaveGaps bool  // some LSNs may be transaction markers, aborted, or skipped by an import
 
 	end     fragment.LSN // 0: unknown
 	bytes   uint64
@@ -55,9 +56,11 @@ func (s *Service) survey(ctx context.Context, t target, endOf endFunc) *logv1.Pr
 	wait := patience(ctx)
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+	var transactions bool
+	s.Meta.View(func(m *fsm.State) { transactions = m.UsesTransactions() })
 	parts := make([]*part, len(t.logs))
 	for i, l := range t.logs {
-		parts[i] = &part{log: l, entries: acknowledged{Router: s.Router, local: t.local}}
+		parts[i] = &part{log: l, entries: acknowledged{Router: s.Router, local: t.local}, mayHaveGaps: transactions || l.Import != nil}
 	}
 
 	var groups []group
@@ -86,7 +89,9 @@ func (s *Service) survey(ctx context.Context, t target, endOf endFunc) *logv1.Pr
 func (s *Service) examine(ctx context.Context, p *part, endOf endFunc) {
 	const tries = 3
 	for range tries {
-		p.end, p.bytes, p.unknown = 0, 0, nil
+		p.end = 0
+		p.bytes = 0
+		p.unknown = nil
 		end, err := endOf(ctx, p)
 		if err == nil {
 			p.end = max(end, p.log.Start())
@@ -138,11 +143,12 @@ func (p *part) count(from fragment.LSN) (entries uint64, atMost bool) {
 	}
 	base := p.log.Base
 	if base == nil || from >= base.To {
-		return uint64(p.end - from), false
+		return uint64(p.end - from), p.mayHaveGaps
 	}
 	cleanedEnd := min(p.end, base.To)
 	whole := from == base.From && cleanedEnd == base.To
-	return min(base.Entries, uint64(cleanedEnd-from)) + uint64(p.end-cleanedEnd), !whole
+	gapsBeyond := p.mayHaveGaps && p.end > cleanedEnd
+	return min(base.Entries, uint64(cleanedEnd-from)) + uint64(p.end-cleanedEnd), !whole || gapsBeyond
 }
 
 // total returns the figures of all parts together.

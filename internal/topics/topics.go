@@ -97,7 +97,8 @@ type Topic struct {
 	Version    uint64 // counts the changes of Config and Partitions
 	Created    time.Time
 	// Origin is the topic or the single log that it was forked from; zero unless it is a fork.
-	Origin fragment.Ancestor
+	Origin        fragment.Ancestor
+	OriginDeleted bool
 	// Importing and ImportSource are those of api.LogInfo.
 	Importing    bool
 	ImportSource string

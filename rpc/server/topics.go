@@ -56,6 +56,7 @@ func topicTo(ctx context.Context, t *topics.Topic) *logv1.Topic {
 		m.ForkOf = &logv1.TopicOrigin{Id: uint64(t.Origin.Log)}
 		if auth.From(ctx).Sees(t.Origin.Name) {
 			m.ForkOf.Name = t.Origin.Name
+			m.ForkOf.Deleted = t.OriginDeleted
 		}
 	}
 	v := topics.ValuesOf(t.Config)

@@ -62,7 +62,8 @@ func newCursorListCommand() *cobra.Command {
 		Aliases: []string{"ls"},
 		Short:   "List cursors with their position and lag",
 		Long: `List the cursors of a log, or of all logs that you may read. NEXT is the LSN that the
-consumer gets next, and LAG the number of entries from there to the tail.
+consumer gets next, and LAG the number of LSNs from there to the tail. That includes
+transaction markers, aborted entries, and LSNs that cleaning has removed or an import has skipped.
 
 If some logs are unavailable, it lists the others, names those, and exits with 6.`,
 		Example: `  wpd cursor list

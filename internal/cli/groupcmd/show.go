@@ -133,8 +133,10 @@ func newGroupListCommand() *cobra.Command {
 		Use:     "list [PREFIX]",
 		Aliases: []string{"ls"},
 		Short:   "List groups with their members and lag",
-		Long: `List your groups, or those whose names start with PREFIX. LAG is the number of records from
-the committed offsets to the ends of the partitions. With -o json each group is one line.
+		Long: `List your groups, or those whose names start with PREFIX. LAG is the number of offsets from
+the committed ones to the ends of the partitions. As in Kafka, it includes transaction markers,
+aborted records, and offsets that cleaning has removed or an import has skipped. With -o json
+each group is one line.
 
 If some coordinators are unavailable, it lists the others' groups, and exits with 6.`,
 		Example: `  wpd group list
@@ -195,7 +197,10 @@ func newGroupShowCommand() *cobra.Command {
 		Use:   "show GROUP",
 		Short: "Show a group's members, assignments and lag",
 		Long: `Show a group's state, its members, and for each partition the committed offset, the lag and
-the member that reads it. Topics on which you have no permission are left out.`,
+the member that reads it. Topics on which you have no permission are left out.
+
+The lag counts offsets, also in JSON. So it includes transaction markers, aborted records,
+and offsets that cleaning has removed or an import has skipped.`,
 		Example: `  wpd group show billing
   wpd group show billing -o json | jq '.partitions[] | select(.lag > 0)'`,
 	}
@@ -211,6 +216,9 @@ the member that reads it. Topics on which you have no permission are left out.`,
 
 func (j groupJSON) print(w io.Writer, ink output.Ink) error {
 	lag := output.Count(j.Lag)
+	if j.Lag > 0 {
+		lag = output.Plural(int(j.Lag), "offset") + ", counting any transaction markers and removed records"
+	}
 	if note := j.lagNote(); note != "" {
 		lag += "; " + note
 	}

@@ -106,14 +106,35 @@ func warnOfUnpausedFork(cmd *cobra.Command, info wpd.LogInfo, fork string) {
 	}
 }
 
+// isSourceDeleted reports whether a fork's source is known to be deleted. It warns if the node cannot tell.
+func isSourceDeleted(ctx context.Context, cmd *cobra.Command, c *wpd.Client, f wpd.ForkInfo) bool {
+	if f.Source == "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, connect.WriterPatience)
+	defer cancel()
+	log, err := c.Log(ctx, f.Source)
+	switch {
+	case err == nil:
+		return log.ID() != f.SourceID
+	case errors.Is(err, wpd.ErrNotFound):
+		return true
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "warning: the source of the fork, %s, may be deleted: %v\n", f.Source, err)
+	return false
+}
+
 // forkFields are the lines of wpd log show about a fork.
-func forkFields(f wpd.ForkInfo) [][2]string {
+func forkFields(f wpd.ForkInfo, sourceDeleted bool) [][2]string {
 	if f.At == 0 {
 		return nil
 	}
 	source := fmt.Sprintf("log %d", f.SourceID)
 	if f.Source != "" {
 		source = fmt.Sprintf("%s (id %d)", f.Source, f.SourceID)
+	}
+	if sourceDeleted {
+		source += ", which is deleted,"
 	}
 	return [][2]string{{"fork of", source + " at LSN " + lsnText(f.At)}, {"shared", output.Size(int64(f.SharedBytes))}}
 }

@@ -23,7 +23,7 @@ func TestLogFork(t *testing.T) {
 		w.OK("log", "delete", "a", "--yes")
 		require.Equal(t, "1\n2\nother\n", w.OK("read", "b"))
 		require.Equal(t, "1\n2\n3\n4\n", w.OK("read", "c"))
-		require.Regexp(t, `(?s)fork of +a \(id 1\) at LSN 3\n.*retention age +7d`, w.OK("log", "show", "b"))
+		require.Regexp(t, `(?s)fork of +a \(id 1\), which is deleted, at LSN 3\n.*retention age +7d`, w.OK("log", "show", "b"))
 		require.Regexp(t, `(?s)zone +z\n.*retention age +no limit`, w.OK("log", "show", "c"))
 	})
 }

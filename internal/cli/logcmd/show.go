@@ -29,7 +29,8 @@ func newLogListCommand() *cobra.Command {
 		Aliases: []string{"ls"},
 		Short:   "List logs",
 		Long: `List all logs, or those whose names start with PREFIX, sorted by name. With -o json
-each log is one line, with the same fields as wpd log show.
+each log is one line, with the same fields as wpd log show. ENTRIES includes transaction
+markers, aborted entries and the LSNs that an import has skipped.
 
 With --bucket and without --data-dir, the command reads the bucket directly and needs no
 node. It knows deletions, trims and settings as of the bucket's newest checkpoint, which
@@ -113,7 +114,9 @@ extent is a range of LSNs that one chain of objects holds.`,
 			return err
 		}
 		defer notice.OpenTransactionAt(ctx, cmd.ErrOrStderr(), log, 0)
-		return output.Result(cmd, jsonlines.LogOf(info), func(w io.Writer, ink output.Ink) error { return printLog(w, ink, info) })
+		j := jsonlines.LogOf(info)
+		j.Fork.SourceDeleted = isSourceDeleted(ctx, cmd, c, info.Fork)
+		return output.Result(cmd, j, func(w io.Writer, ink output.Ink) error { return printLog(w, ink, info, j.Fork.SourceDeleted) })
 	})
 }
 
@@ -134,7 +137,7 @@ func infoToShow(ctx context.Context, cmd *cobra.Command, log *wpd.Log) (wpd.LogI
 	return info, err
 }
 
-func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
+func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, sourceDeleted bool) error {
 	bytes := output.Size(int64(info.Bytes))
 	if info.TrimmedBytes > 0 {
 		bytes += ", " + output.Size(int64(info.TrimmedBytes)) + " of them trimmed"
@@ -151,10 +154,8 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 	if info.Writer != "" {
 		writer = fmt.Sprintf("%s, chain epoch %d", info.Writer, uint64(info.Epoch))
 	}
-	entries := output.Count(jsonlines.EntryCount(info))
-	if info.Importing || info.ImportSource != "" && info.Tail > max(info.First, info.Cleaning.To) {
-		entries = "at most " + entries // an import may have skipped LSNs
-	}
+	uncleaned := info.Tail > max(info.First, info.Cleaning.To)
+	entries := logconfig.CountText(jsonlines.EntryCount(info), uncleaned, info.Importing || info.ImportSource != "")
 	fields := [][2]string{
 		{"name", ink.Bold(info.Name)},
 		{"id", strconv.FormatUint(uint64(info.ID), 10)},
@@ -170,7 +171,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"created", output.Moment(info.Created)},
 		{"last append", output.Moment(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, logconfig.ImportFields(info.Importing, info.ImportSource), streamFields(info), forkFields(info.Fork), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), producerFields(info), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, logconfig.ImportFields(info.Importing, info.ImportSource), streamFields(info), forkFields(info.Fork, sourceDeleted), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), producerFields(info), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string

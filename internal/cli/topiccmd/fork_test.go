@@ -37,3 +37,19 @@ func TestTopicForkCommand(t *testing.T) {
 	w.OK("topic", "fork", "single", "again")
 	require.Equal(t, []string{"t~1", "single"}, []string{shownTopic(w, "single").ForkOf.Name, shownTopic(w, "again").ForkOf.Name})
 }
+
+func TestShowSaysThatTheSourceIsDeleted(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	w.OK("topic", "create", "t", "--partitions", "2")
+	w.OK("topic", "fork", "t", "f")
+	shown := func() string { return w.OK("topic", "show", "f") + w.OK("log", "show", "f~1") }
+	require.NotContains(t, shown(), "deleted")
+
+	w.OK("topic", "delete", "t", "--yes")
+	require.Equal(t, 2, strings.Count(shown(), "which is deleted"))
+	w.OK("topic", "create", "t", "--partitions", "2")
+	require.Equal(t, 2, strings.Count(shown(), "which is deleted"), "another topic has its name")
+	require.True(t, shownTopic(w, "f").ForkOf.Deleted)
+	require.Contains(t, w.OK("log", "show", "f~1", "-o", "json"), "source_deleted")
+}

@@ -43,8 +43,17 @@ type topicJSON struct {
 
 // originJSON is the topic or the single log that a topic was forked from.
 type originJSON struct {
-	Name string `json:"name"` // "": the token may not know it
-	ID   uint64 `json:"id"`
+	Name    string `json:"name"` // "": the token may not know it
+	ID      uint64 `json:"id"`
+	Deleted bool   `json:"deleted,omitzero"` // told only with the name
+}
+
+func (o *originJSON) text() string {
+	text := fmt.Sprintf("%s (id %d)", cmp.Or(o.Name, "another topic"), o.ID)
+	if o.Deleted {
+		text += ", which is deleted"
+	}
+	return text
 }
 
 type partitionJSON struct {
@@ -56,11 +65,20 @@ type partitionJSON struct {
 	Bytes       uint64 `json:"bytes"`
 	Writer      string `json:"writer"` // "": no node writes it now
 
+	// Records includes transaction markers, aborted records and the offsets that an import has skipped.
 	Records  uint64              `json:"records"`
 	Cleaning *jsonlines.Cleaning `json:"cleaning,omitempty"`
 
 	ForkOffset *uint64 `json:"fork_offset,omitempty"` // where the shared records end
 	Hold       string  `json:"lowest_hold,omitempty"` // the name of the hold that keeps the most records
+}
+
+// hasUncleaned reports whether the partition has offsets beyond its cleaned part.
+func (p partitionJSON) hasUncleaned() bool {
+	if p.Cleaning != nil && uint64(p.Cleaning.ToLSN) > p.EndOffset {
+		return false
+	}
+	return p.EndOffset > p.FirstOffset
 }
 
 func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
@@ -78,7 +96,7 @@ func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
 		}
 	}
 	if origin := t.GetForkOf(); origin != nil {
-		j.ForkOf = &originJSON{origin.GetName(), origin.GetId()}
+		j.ForkOf = &originJSON{origin.GetName(), origin.GetId(), origin.GetDeleted()}
 	}
 	return j
 }
@@ -152,7 +170,9 @@ func newTopicShowCommand() *cobra.Command {
 		Use:   "show TOPIC",
 		Short: "Show a topic and its partitions",
 		Long: `Show a topic's settings, and each partition's log, offsets, stored size and writer. A
-partition has the offsets [first, end). A record's offset is its LSN minus 1.`,
+partition has the offsets [first, end). A record's offset is its LSN minus 1. The count
+of records, also in JSON, includes transaction markers, aborted records and the offsets
+that an import has skipped.`,
 		Example: `  wpd topic show clicks
   wpd topic show clicks --all -o json | jq .settings`,
 	}
@@ -191,7 +211,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 	fields := slices.Concat([][2]string{
 		{"name", ink.Bold(t.Name)},
 		{"partitions", output.Count(uint64(t.Partitions))},
-		{"records", output.Count(records)},
+		{"records", logconfig.CountText(records, slices.ContainsFunc(t.Logs, partitionJSON.hasUncleaned), t.Importing || t.ImportSource != "")},
 		{"bytes", output.Size(int64(bytes)) + map[bool]string{true: ", without what it shares"}[t.ForkOf != nil]},
 		{"created", output.Moment(t.Created)},
 		{"durability", config.Durability.String()},
@@ -202,7 +222,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		{Title: "partition"}, {Title: "log", Left: true}, {Title: "first"}, {Title: "end"}, {Title: "bytes"}, {Title: "writer", Left: true},
 	}
 	if o := t.ForkOf; o != nil {
-		fields = append(fields, [2]string{"fork of", fmt.Sprintf("%s (id %d)", cmp.Or(o.Name, "another topic"), o.ID)})
+		fields = append(fields, [2]string{"fork of", o.text()})
 		columns = append(columns, output.Column{Title: "forked at"})
 		for i, l := range t.Logs {
 			at := "-"

@@ -266,3 +266,15 @@ func TestTopicOverHTTP(t *testing.T) {
 		require.NotContains(t, body, "PUT")
 	}
 }
+
+func TestCountsAndLagsSayWhatTheyInclude(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	w.OK("topic", "create", "t")
+	require.NotContains(t, w.OK("topic", "show", "t"), "markers", "it is empty")
+	w.AppendNumbers("t", 1, 2)
+	require.Regexp(t, `records +2, counting any transaction markers`, w.OK("topic", "show", "t"))
+	require.Regexp(t, `entries +2, counting any transaction markers`, w.OK("log", "show", "t"))
+	w.OK("group", "reset", "g", "--topic", "t", "--to", "earliest")
+	require.Regexp(t, `lag +2 offsets, counting any transaction markers`, w.OK("group", "show", "g"))
+}

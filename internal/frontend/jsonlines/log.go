@@ -131,7 +131,7 @@ func CleaningOf(info wpd.LogInfo) *Cleaning {
 }
 
 // EntryCount returns how many entries a log has. After a trim into the cleaned part it is an upper
-// bound, until the next cleaning.
+// bound, until the next cleaning. It includes transaction markers, aborted entries and the LSNs that an import has skipped.
 func EntryCount(info wpd.LogInfo) uint64 {
 	cleaned := min(max(info.Cleaning.To, info.First), info.Tail)
 	return min(info.Cleaning.Entries, uint64(cleaned-info.First)) + uint64(info.Tail-cleaned)
@@ -143,6 +143,8 @@ type Fork struct {
 	SourceID    wpd.LogID `json:"source_id"`
 	AtLSN       wpd.LSN   `json:"at_lsn"`
 	SharedBytes uint64    `json:"shared_bytes"`
+
+	SourceDeleted bool `json:"source_deleted,omitzero"` // only from wpd log show
 }
 
 // Hold is a hold of a Log.
@@ -168,7 +170,8 @@ func LogOf(info wpd.LogInfo) Log {
 		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []Hold{}, Expired: info.Expired.UTC(),
 		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
 		LastAppend: info.LastAppend.UTC(), ContentType: info.Config.ContentType, Closed: info.Closed, TTLSeconds: info.TTL.Seconds(), ExpiresAt: info.ExpiresAt.UTC(),
-		Fork: Fork{info.Fork.Source, info.Fork.SourceID, info.Fork.At, info.Fork.SharedBytes}, Partitions: info.Partitions, CleanupPolicy: info.CleanupPolicy,
+		Fork:       Fork{Source: info.Fork.Source, SourceID: info.Fork.SourceID, AtLSN: info.Fork.At, SharedBytes: info.Fork.SharedBytes},
+		Partitions: info.Partitions, CleanupPolicy: info.CleanupPolicy,
 		Encrypted: info.Config.Encrypt, Compaction: CompactionOf(info.Config.Compaction), Cleaning: CleaningOf(info),
 		ProducerExpirySeconds: info.Config.ProducerExpiry.Seconds(), Importing: info.Importing, ImportSource: info.ImportSource,
 	}

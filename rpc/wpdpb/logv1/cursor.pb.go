@@ -33,7 +33,8 @@ type Cursor struct {
 	Hold bool `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
 	// When next_lsn was last changed.
 	UpdatedMicros int64 `protobuf:"varint,5,opt,name=updated_micros,json=updatedMicros,proto3" json:"updated_micros,omitempty"`
-	// Entries from next_lsn to the tail. Only GetCursor and ListCursors set it.
+	// LSNs from next_lsn to the tail, including transaction markers and those without an entry.
+	// Only GetCursor and ListCursors set it.
 	Lag uint64 `protobuf:"varint,6,opt,name=lag,proto3" json:"lag,omitempty"`
 	// next_lsn lies below the first LSN left. Only GetCursor and ListCursors set it.
 	Trimmed bool `protobuf:"varint,7,opt,name=trimmed,proto3" json:"trimmed,omitempty"`

@@ -361,7 +361,7 @@ type GroupPartition struct {
 	FirstOffset int64  `protobuf:"varint,3,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
 	// Absent: the partition did not answer.
 	EndOffset *int64 `protobuf:"varint,4,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
-	// Records from offset to the end.
+	// Offsets from offset to the end, including transaction markers and those without a record.
 	Lag uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
 	// The index in Group.members of the member that it is assigned to.
 	Member *uint32 `protobuf:"varint,6,opt,name=member,proto3,oneof" json:"member,omitempty"`

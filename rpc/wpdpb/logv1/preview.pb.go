@@ -191,7 +191,8 @@ type PreviewChangeResponse struct {
 	// would trim now. Both are absent if a part is lost or cannot be read.
 	Entries *uint64 `protobuf:"varint,2,opt,name=entries,proto3,oneof" json:"entries,omitempty"`
 	Bytes   *uint64 `protobuf:"varint,3,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
-	// They are upper bounds: they are those of compaction by key, or the range ends or begins within a cleaned part.
+	// They are upper bounds: they are those of compaction by key, or the range ends or begins within a cleaned part,
+	// or it may hold transaction markers or LSNs that an import has skipped.
 	AtMost bool `protobuf:"varint,4,opt,name=at_most,json=atMost,proto3" json:"at_most,omitempty"`
 	// Why they are absent.
 	Unknown string `protobuf:"bytes,5,opt,name=unknown,proto3" json:"unknown,omitempty"`

@@ -157,8 +157,10 @@ func (x *Topic) GetImportSource() string {
 type TopicOrigin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty if the caller has no permission on it.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id            uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id   uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	// It was deleted, so its name may be another's now. Never set without the name, or by an older server.
+	Deleted       bool `protobuf:"varint,210,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -205,6 +207,13 @@ func (x *TopicOrigin) GetId() uint64 {
 		return x.Id
 	}
 	return 0
+}
+
+func (x *TopicOrigin) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
 }
 
 // TopicSetting is a setting under Kafka's name, such as cleanup.policy.
@@ -1020,10 +1029,11 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"kafka_name\x18\b \x01(\tR\tkafkaName\x120\n" +
 	"\afork_of\x18\t \x01(\v2\x17.wpd.log.v1.TopicOriginR\x06forkOf\x12\x1d\n" +
 	"\timporting\x18\xa0\x01 \x01(\bR\timporting\x12$\n" +
-	"\rimport_source\x18\xa1\x01 \x01(\tR\fimportSource\"1\n" +
+	"\rimport_source\x18\xa1\x01 \x01(\tR\fimportSource\"L\n" +
 	"\vTopicOrigin\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\x04R\x02id\"G\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x19\n" +
+	"\adeleted\x18\xd2\x01 \x01(\bR\adeleted\"G\n" +
 	"\fTopicSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +

@@ -131,7 +131,8 @@ func (c *Catalog) topicOf(s *fsm.State, first *fsm.Log) (*topics.Topic, error) {
 	c.mu.RLock()
 	have := c.cache[first.ID]
 	c.mu.RUnlock()
-	if have != nil && have.Version == first.ConfigVersion {
+	originDeleted := isOriginDeleted(s, first)
+	if have != nil && have.Version == first.ConfigVersion && have.OriginDeleted == originDeleted {
 		return have, nil
 	}
 	log, partition := fsm.SplitPartition(first.Name)
@@ -147,6 +148,7 @@ func (c *Catalog) topicOf(s *fsm.State, first *fsm.Log) (*topics.Topic, error) {
 		return nil, err
 	}
 	t.Version, t.Origin = first.ConfigVersion, originOf(first)
+	t.OriginDeleted = originDeleted
 	if first.Import != nil {
 		t.Importing, t.ImportSource = first.Import.Active(), first.Import.Source
 	}

@@ -51,3 +51,12 @@ func originOf(first *fsm.Log) (origin fragment.Ancestor) {
 	}
 	return origin
 }
+
+// isOriginDeleted reports whether a log is a fork whose source no longer exists.
+func isOriginDeleted(s *fsm.State, first *fsm.Log) bool {
+	if first.Fork == nil || len(first.Fork.Ancestors) == 0 {
+		return false
+	}
+	_, exists := s.Log(first.Fork.Ancestors[0].Log)
+	return !exists
+}

@@ -23,7 +23,7 @@ export interface Topic {
   importing: boolean;
   importSource: string;
   /** The name is empty if the source is hidden from the caller. */
-  forkOf?: { name: string; id: string };
+  forkOf?: { name: string; id: string; deleted: boolean };
 }
 
 export interface Partition extends Pick<Log, "firstLsn" | "tailLsn" | "bytes" | "writer" | "cleaning"> {

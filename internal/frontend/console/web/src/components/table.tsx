@@ -2,6 +2,8 @@ import type { ComponentChildren } from "preact";
 
 export interface Column<T> {
   title: string;
+  /** Explains the column, as the tooltip of its title. */
+  hint?: string;
   cell: (row: T) => ComponentChildren;
   /** Numbers and buttons are aligned to the right. */
   right?: boolean;
@@ -25,8 +27,8 @@ export function Table<T>({ label, columns, rows, rowKey }: Props<T>) {
       <table aria-label={label}>
         <thead>
           <tr>
-            {shown.map(({ title, right, sort }) => (
-              <th key={title} scope="col" class={right ? "right" : undefined} aria-sort={sort?.order}>
+            {shown.map(({ title, hint, right, sort }) => (
+              <th key={title} scope="col" title={hint} class={right ? "right" : undefined} aria-sort={sort?.order}>
                 {sort ? (
                   <button type="button" class="sort" onClick={sort.onClick}>
                     {title}

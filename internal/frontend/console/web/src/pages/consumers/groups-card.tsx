@@ -6,6 +6,7 @@ import { offsetOf, Pager, pageSize } from "../../components/pager";
 import { Empty, Loaded, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
+import { lagHint } from "../../lib/counts";
 import { count } from "../../lib/format";
 import { href, type Params } from "../../lib/route";
 import { useCli } from "../../session";
@@ -70,7 +71,7 @@ function GroupTable({ groups }: { groups: Group[] }) {
           ),
         },
         { title: "Topics", cell: (g) => topics(g) || "–" },
-        { title: "Lag", right: true, cell: (g) => (g.topicCount === 0 ? "–" : <GroupLag {...g} />) },
+        { title: "Lag", hint: lagHint, right: true, cell: (g) => (g.topicCount === 0 ? "–" : <GroupLag {...g} />) },
         { title: "Members", right: true, cell: (g) => count(g.members) },
         { title: "State", right: true, cell: (g) => <Badge tone={stateOf(g).tone}>{stateOf(g).text}</Badge> },
       ]}

@@ -9,6 +9,7 @@ import { Search } from "../../components/search";
 import { Empty, Loaded } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
+import { lagHint } from "../../lib/counts";
 import { moment } from "../../lib/format";
 import { logHref, type Params } from "../../lib/route";
 import { useCli } from "../../session";
@@ -69,6 +70,7 @@ function ConsumerTable({ consumers, reload }: { consumers: Consumer[]; reload: (
         { title: "Log", cell: (c) => <a href={logHref(c.log, { tab: "clients" })}>{c.log}</a> },
         {
           title: "Lag",
+          hint: lagHint,
           right: true,
           cell: (c) => <Lag cursor={c.cursor} known={c.lagKnown} />,
         },

@@ -3,6 +3,7 @@ import { GroupLag } from "../../components/lag";
 import { Badge, Card } from "../../components/layout";
 import { PagedTable } from "../../components/paged-table";
 import { Empty } from "../../components/states";
+import { lagHint } from "../../lib/counts";
 import { count } from "../../lib/format";
 import { href, navigate, type Params } from "../../lib/route";
 import { useCli } from "../../session";
@@ -47,7 +48,12 @@ export function Topics({ group, params }: Props) {
             { title: "Partitions", right: true, cell: (t) => count(t.partitions.length) },
             { title: "Assigned", right: true, cell: (t) => count(t.partitions.filter((p) => p.member !== undefined).length) },
             { title: "Committed", right: true, cell: (t) => count(t.partitions.filter(committed).length) },
-            { title: "Lag", right: true, cell: (t) => (t.partitions.some(committed) ? <GroupLag {...t} /> : uncommitted) },
+            {
+              title: "Lag",
+              hint: lagHint,
+              right: true,
+              cell: (t) => (t.partitions.some(committed) ? <GroupLag {...t} /> : uncommitted),
+            },
             group.topics.length > 1 && { title: "Chart and partitions", right: true, cell: only },
           ]}
         />
@@ -93,7 +99,7 @@ export function Members({ group, params }: Props) {
             group.members.some((m) => m.instanceId) && { title: "Instance", cell: (m) => m.instanceId || "–" },
             { title: "Host", cell: (m) => m.host },
             { title: "Assignment", cell: assignment },
-            { title: "Lag", right: true, cell: lag },
+            { title: "Lag", hint: lagHint, right: true, cell: lag },
           ]}
         />
       )}
@@ -148,6 +154,7 @@ export function Partitions({ group, params }: Props) {
           { title: "End offset", right: true, cell: (p) => p.endOffset ?? "–" },
           {
             title: "Lag",
+            hint: lagHint,
             right: true,
             sort: { order: byLag ? "descending" : undefined, onClick: sortBy("-lag") },
             cell: partitionLag,

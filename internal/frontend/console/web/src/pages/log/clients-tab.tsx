@@ -6,6 +6,7 @@ import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
+import { lagHint } from "../../lib/counts";
 import { count, moment } from "../../lib/format";
 import { useCli } from "../../session";
 import { LsnLink } from "./lsn-link";
@@ -42,7 +43,7 @@ function Cursors(view: LogView) {
               columns={[
                 { title: "Name", cell: (c) => <strong>{c.name}</strong> },
                 { title: "Next LSN", right: true, cell: (c) => <LsnLink {...view} lsn={c.nextLsn} /> },
-                { title: "Lag", right: true, cell: (c) => <Lag cursor={c} /> },
+                { title: "Lag", hint: lagHint, right: true, cell: (c) => <Lag cursor={c} /> },
                 { title: "Holds entries", right: true, cell: (c) => (c.hold ? "yes" : "no") },
                 { title: "Last moved", right: true, cell: (c) => moment(c.updatedMicros) },
               ]}

@@ -8,6 +8,7 @@ import { Empty, Loaded, Notice } from "../../components/states";
 import { Tabs } from "../../components/tabs";
 import { useQuery } from "../../hooks/use-query";
 import { useReplacedNotice } from "../../hooks/use-replaced";
+import { countHint } from "../../lib/counts";
 import { plural, size } from "../../lib/format";
 import { href, logHref, navigate, type Params } from "../../lib/route";
 import { useIdentity } from "../../session";
@@ -108,7 +109,7 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
   return (
     <>
       <PageHeader title={log.name} actions={actions}>
-        <span>{plural(entryCount(log), "entry", "entries")}</span>
+        <span title={countHint}>{plural(entryCount(log), "entry", "entries")}</span>
         <span>{size(log.bytes)}</span>
         <span>{log.writer ? `Written by ${log.writer}` : "No writer now"}</span>
         <span>{usesJournal(log.config) ? "Journal" : "Bucket"} durability</span>

@@ -1,8 +1,10 @@
-import { useState } from "preact/hooks";
-import { configureLog, configureRequest, topicOf, type Log } from "../../api/logs";
+import { useCallback, useState } from "preact/hooks";
+import { hasReason } from "../../api/errors";
+import { configureLog, configureRequest, getLog, topicOf, type Log } from "../../api/logs";
 import { Dialog, DialogButton } from "../../components/dialog";
 import { Card, Facts } from "../../components/layout";
 import { unlessInvalid, useSettingsQuestion } from "../../components/preview";
+import { useQuery } from "../../hooks/use-query";
 import { moment, size } from "../../lib/format";
 import { href, logHref } from "../../lib/route";
 import { useCli } from "../../session";
@@ -68,6 +70,13 @@ export function SettingsTab(view: LogView) {
 }
 
 function Source({ fork }: { fork: NonNullable<Log["fork"]> }) {
+  const { source, sourceId } = fork;
+  const named = useQuery(
+    useCallback(async (signal) => (source ? (await getLog({ name: source }, signal)).id : sourceId), [source, sourceId]),
+  );
+  const replaced = named.data !== undefined && named.data !== sourceId;
+  if (replaced || hasReason(named.error, "NOT_FOUND", "DELETED"))
+    return <>{`${source}, which is deleted, at LSN ${fork.atLsn}`}</>;
   return (
     <>
       {fork.source ? <a href={logHref(fork.source)}>{fork.source}</a> : `log ${fork.sourceId}`} at LSN {fork.atLsn}

@@ -4,6 +4,7 @@ import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
+import { countHint } from "../../lib/counts";
 import { count, size } from "../../lib/format";
 import { useCli } from "../../session";
 import { LsnLink } from "./lsn-link";
@@ -44,7 +45,7 @@ export function StorageTab(view: LogView) {
                   { title: "Kind", cell: (r) => <strong class={`dot ${kinds[r.kind].color}`}>{r.kind}</strong> },
                   { title: "First LSN", right: true, cell: (r) => <LsnLink {...view} lsn={r.fromLsn} /> },
                   { title: "Last LSN", right: true, cell: lastLsn },
-                  { title: "Entries", right: true, cell: (r) => count(entries(r)) },
+                  { title: "Entries", hint: countHint, right: true, cell: (r) => count(entries(r)) },
                   { title: "Size", right: true, cell: (r) => (r.bytes ? size(r.bytes) : "–") },
                   { title: "Where", cell: (r) => <span class="muted">{kinds[r.kind].meaning}</span> },
                 ]}

@@ -9,6 +9,7 @@ import { Search } from "../../components/search";
 import { Empty, Loaded } from "../../components/states";
 import { Table, type Column } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
+import { countHint } from "../../lib/counts";
 import { count, moment, plural, size } from "../../lib/format";
 import { href, logHref, navigate, type Params } from "../../lib/route";
 import { sentence } from "../../lib/sentence";
@@ -118,6 +119,7 @@ export function LogTable({
         asTopics === true && { title: "Partitions", right: true, cell: ({ log }) => count(log.partitions || 1) },
         {
           title: asTopics ? "Records" : "Entries",
+          hint: countHint,
           sort: by("entries"),
           right: true,
           cell: ifKnown((log) => count(entryCount(log))),

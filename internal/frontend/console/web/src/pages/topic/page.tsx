@@ -10,6 +10,7 @@ import { Tabs } from "../../components/tabs";
 import { useQuery } from "../../hooks/use-query";
 import { useReplacedNotice } from "../../hooks/use-replaced";
 import { visible } from "../../lib/bytes";
+import { countHint } from "../../lib/counts";
 import { plural, size } from "../../lib/format";
 import { href, type Params } from "../../lib/route";
 import { useIdentity } from "../../session";
@@ -77,7 +78,7 @@ function OneTopic({ view, params }: { view: TopicView; params: Params }) {
     <>
       <PageHeader title={topic.name} actions={actions}>
         <span>{plural(topic.partitions, "partition")}</span>
-        <span title="Including aborted records and the markers of transactions">{plural(recordCount(partitions), "record")}</span>
+        <span title={countHint}>{plural(recordCount(partitions), "record")}</span>
         <span>{size(partitions.reduce((sum, { bytes }) => sum + BigInt(bytes), 0n))}</span>
         <span>{usesJournal(topic.config) ? "Journal" : "Bucket"} durability</span>
         {topic.config?.compaction?.enabled && <span>Compacted by key</span>}
@@ -87,7 +88,9 @@ function OneTopic({ view, params }: { view: TopicView; params: Params }) {
         {topic.forkOf && (
           <span>
             Fork of{" "}
-            {topic.forkOf.name ? (
+            {topic.forkOf.deleted ? (
+              `${topic.forkOf.name}, which is deleted`
+            ) : topic.forkOf.name ? (
               <a href={href("topic", { name: topic.forkOf.name })}>{topic.forkOf.name}</a>
             ) : (
               `topic ${topic.forkOf.id}`

@@ -7,6 +7,7 @@ import { Badge, Card } from "../../components/layout";
 import { offsetOf, Pager, pageSize } from "../../components/pager";
 import { Notice } from "../../components/states";
 import { Table } from "../../components/table";
+import { countHint } from "../../lib/counts";
 import { count, size } from "../../lib/format";
 import { href, logHref, type Params } from "../../lib/route";
 import { useCli } from "../../session";
@@ -37,7 +38,7 @@ export function PartitionsTab({ view, params }: { view: TopicView; params: Param
           },
           { title: "First offset", right: true, cell: (row) => offsetAt(row.firstLsn) },
           { title: "End offset", right: true, cell: (row) => offsetAt(row.tailLsn) },
-          { title: "Records", right: true, cell: (row) => count(entryCount(row)) },
+          { title: "Records", hint: countHint, right: true, cell: (row) => count(entryCount(row)) },
           { title: "Size", right: true, cell: (row) => size(row.bytes) },
           { title: "Writer", cell: (row) => row.writer || "–" },
           {
