@@ -55,7 +55,7 @@ func (v *view) next(ctx context.Context) *view {
 	}
 }
 
-// origin identifies a topic of a source. Its text is the import source of the copy; docs/format.md specifies it.
+// origin identifies a topic of a source. Its text is the import source of the copy; docs/internals/format.md specifies it.
 type origin struct{ cluster, topic string }
 
 const (
