@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// The limits. docs/kafka/groups.md states them.
+// The limits. docs/reference/limits.md states them.
 const (
 	nameBytesMax     = 255 // of a group, an instance id, a protocol and its type
 	membersMax       = 1000
