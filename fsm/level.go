@@ -87,6 +87,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.DeleteLog.partition":     LevelTopics,
 	"wpd.fsm.v1.LogConfig.topic":         LevelTopics,
 
+	"wpd.fsm.v1.RegisterBroker.listeners": LevelListeners,
+
 	"wpd.fsm.v1.LogConfig.key_id":    LevelEncryption,
 	"wpd.fsm.v1.SharedExtent.key_id": LevelEncryption,
 

@@ -46,7 +46,7 @@ func TestLargestRecordsCanBeRead(t *testing.T) {
 	ref := Ref{Key: longestText(RefKeyBytesMax), Size: anyNumber, Checksum: math.MaxUint32}
 	node := &Node{
 		Identity: name, Name: name, Boot: anyNumber, GRPC: address, HTTP: address, Raft: address, Gossip: address, Kafka: address,
-		Zone: label, Version: label, Feature: anyNumber, Removed: true, Broker: math.MaxUint32,
+		Zone: label, Version: label, Feature: anyNumber, Removed: true, Broker: math.MaxUint32, KafkaListeners: longestText(ListenersBytesMax),
 	}
 	chain := &Chain{
 		Epoch: anyNumber, Node: name, Boot: anyNumber, Incarnation: anyNumber, Window: WindowMax, Kind: KindJournal, Log: anyNumber,

@@ -139,7 +139,7 @@ func (l *loader) node(p *fsmpb.Node) error {
 		Identity: p.GetIdentity(), Name: p.GetName(), Boot: p.GetBoot(),
 		GRPC: p.GetGrpc(), HTTP: p.GetHttp(), Raft: p.GetRaft(), Gossip: p.GetGossip(),
 		Zone: p.GetZone(), Version: p.GetVersion(), Feature: featureOf(p.GetFeature()), Removed: p.GetRemoved(),
-		Broker: p.GetBroker(), Kafka: p.GetKafka(),
+		Broker: p.GetBroker(), Kafka: p.GetKafka(), KafkaListeners: p.GetKafkaListeners(),
 	}
 	if len(p.GetNonce()) != len(n.Nonce) {
 		return fmt.Errorf("the nonce of node %s has %d bytes", n.Identity, len(p.GetNonce()))

@@ -16,6 +16,7 @@ func (s *State) registerBoot(c *fsmpb.RegisterBoot) (Result, error) {
 	if known {
 		if n.Broker = old.Broker; n.Boot == old.Boot {
 			n.Kafka = old.Kafka
+			n.KafkaListeners = old.KafkaListeners
 		}
 	}
 	switch {
@@ -64,6 +65,7 @@ func (n *Node) check() error {
 		checkAddress("raft address", n.Raft),
 		checkAddress("gossip address", n.Gossip),
 		checkAddress("kafka address", n.Kafka),
+		checkListeners(n.KafkaListeners),
 		checkLabel("zone", n.Zone),
 		checkLabel("version", n.Version),
 	} {

@@ -35,7 +35,7 @@ func (n *Node) proto() *fsmpb.Node {
 		Identity: n.Identity, Name: n.Name, Boot: n.Boot, Nonce: n.Nonce[:],
 		Grpc: n.GRPC, Http: n.HTTP, Raft: n.Raft, Gossip: n.Gossip,
 		Zone: n.Zone, Version: n.Version, Feature: n.Feature, Removed: n.Removed,
-		Broker: n.Broker, Kafka: n.Kafka,
+		Broker: n.Broker, Kafka: n.Kafka, KafkaListeners: n.KafkaListeners,
 	}
 }
 

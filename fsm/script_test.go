@@ -153,7 +153,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	case "delete-topic":
 		return NewDeleteTopic(log)
 	case "broker":
-		return NewRegisterBroker(str("id"), num("boot"), str("address"))
+		return NewRegisterListeners(str("id"), num("boot"), str("address"), str("listeners"))
 	case "revoke":
 		return NewRevokeToken(str("name"))
 	case "resume":
@@ -261,6 +261,9 @@ func dump(s *State) string {
 		}
 		if n.Broker != 0 {
 			fmt.Fprintf(&b, " broker=%d kafka=%s", n.Broker, n.Kafka)
+		}
+		if n.KafkaListeners != "" {
+			fmt.Fprintf(&b, " listeners=%s", n.KafkaListeners)
 		}
 		if n.Removed {
 			b.WriteString(" removed")

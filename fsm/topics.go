@@ -316,6 +316,9 @@ func (s *State) registerBroker(c *fsmpb.RegisterBroker) error {
 	if err := checkAddress("kafka address", c.GetAddress()); err != nil {
 		return err
 	}
+	if err := checkListeners(c.GetListeners()); err != nil {
+		return err
+	}
 	// A node that replaces a removed one of its name takes over that one's number.
 	var inherited, highest uint32
 	taken := make(map[uint32]bool)
@@ -331,6 +334,8 @@ func (s *State) registerBroker(c *fsmpb.RegisterBroker) error {
 	}
 	next := *n
 	next.Kafka, next.Broker = c.GetAddress(), cmp.Or(n.Broker, inherited, highest+1)
+	// A boot's listeners never change, so a late copy of its first registration must not remove them.
+	next.KafkaListeners = cmp.Or(c.GetListeners(), n.KafkaListeners)
 	s.nodes.ReplaceOrInsert(&next)
 	return nil
 }

@@ -33,6 +33,9 @@ type Node struct {
 
 	Broker uint32 // its number for Kafka clients, from 1; 0: it never served any
 	Kafka  string // where this boot serves them; empty: nowhere
+	// KafkaListeners are the advertised addresses of this boot's named listeners, as NAME=HOST:PORT
+	// with commas between several. They need feature level 6.
+	KafkaListeners string
 }
 
 // ChainState is how far a chain is on its way. It only moves forward.

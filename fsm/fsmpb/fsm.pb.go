@@ -2588,6 +2588,7 @@ type RegisterBroker struct {
 	Identity      string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
 	Boot          uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	Listeners     string                 `protobuf:"bytes,200,opt,name=listeners,proto3" json:"listeners,omitempty"` // feature level 6; NAME=HOST:PORT, with commas between several; empty: no change
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2639,6 +2640,13 @@ func (x *RegisterBroker) GetBoot() uint64 {
 func (x *RegisterBroker) GetAddress() string {
 	if x != nil {
 		return x.Address
+	}
+	return ""
+}
+
+func (x *RegisterBroker) GetListeners() string {
+	if x != nil {
+		return x.Listeners
 	}
 	return ""
 }
@@ -5834,23 +5842,24 @@ func (x *Collection) GetBytes() uint64 {
 }
 
 type Node struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Identity      string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Boot          uint64                 `protobuf:"varint,3,opt,name=boot,proto3" json:"boot,omitempty"`
-	Nonce         []byte                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Grpc          string                 `protobuf:"bytes,5,opt,name=grpc,proto3" json:"grpc,omitempty"`
-	Http          string                 `protobuf:"bytes,6,opt,name=http,proto3" json:"http,omitempty"`
-	Raft          string                 `protobuf:"bytes,7,opt,name=raft,proto3" json:"raft,omitempty"`
-	Gossip        string                 `protobuf:"bytes,8,opt,name=gossip,proto3" json:"gossip,omitempty"`
-	Zone          string                 `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`
-	Version       string                 `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
-	Feature       uint64                 `protobuf:"varint,11,opt,name=feature,proto3" json:"feature,omitempty"`
-	Removed       bool                   `protobuf:"varint,12,opt,name=removed,proto3" json:"removed,omitempty"`
-	Broker        uint32                 `protobuf:"varint,90,opt,name=broker,proto3" json:"broker,omitempty"`
-	Kafka         string                 `protobuf:"bytes,91,opt,name=kafka,proto3" json:"kafka,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Identity       string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Boot           uint64                 `protobuf:"varint,3,opt,name=boot,proto3" json:"boot,omitempty"`
+	Nonce          []byte                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Grpc           string                 `protobuf:"bytes,5,opt,name=grpc,proto3" json:"grpc,omitempty"`
+	Http           string                 `protobuf:"bytes,6,opt,name=http,proto3" json:"http,omitempty"`
+	Raft           string                 `protobuf:"bytes,7,opt,name=raft,proto3" json:"raft,omitempty"`
+	Gossip         string                 `protobuf:"bytes,8,opt,name=gossip,proto3" json:"gossip,omitempty"`
+	Zone           string                 `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`
+	Version        string                 `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
+	Feature        uint64                 `protobuf:"varint,11,opt,name=feature,proto3" json:"feature,omitempty"`
+	Removed        bool                   `protobuf:"varint,12,opt,name=removed,proto3" json:"removed,omitempty"`
+	Broker         uint32                 `protobuf:"varint,90,opt,name=broker,proto3" json:"broker,omitempty"`
+	Kafka          string                 `protobuf:"bytes,91,opt,name=kafka,proto3" json:"kafka,omitempty"`
+	KafkaListeners string                 `protobuf:"bytes,200,opt,name=kafka_listeners,json=kafkaListeners,proto3" json:"kafka_listeners,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -5977,6 +5986,13 @@ func (x *Node) GetBroker() uint32 {
 func (x *Node) GetKafka() string {
 	if x != nil {
 		return x.Kafka
+	}
+	return ""
+}
+
+func (x *Node) GetKafkaListeners() string {
+	if x != nil {
+		return x.KafkaListeners
 	}
 	return ""
 }
@@ -7439,11 +7455,12 @@ const file_fsm_proto_rawDesc = "" +
 	"\x06config\x18\x03 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
 	"\x0ecreated_micros\x18\x04 \x01(\x03R\rcreatedMicros\x12\x18\n" +
 	"\acreator\x18\x05 \x01(\tR\acreator\x12,\n" +
-	"\x04keep\x18\x96\x01 \x01(\v2\x17.wpd.fsm.v1.KeepInTrashR\x04keep\"Z\n" +
+	"\x04keep\x18\x96\x01 \x01(\v2\x17.wpd.fsm.v1.KeepInTrashR\x04keep\"y\n" +
 	"\x0eRegisterBroker\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x18\n" +
-	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xab\x01\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x1d\n" +
+	"\tlisteners\x18\xc8\x01 \x01(\tR\tlisteners\"\xab\x01\n" +
 	"\tCreateLog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
@@ -7706,7 +7723,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\vtime_micros\x18\x05 \x01(\x03R\n" +
 	"timeMicros\x12\x18\n" +
 	"\aobjects\x18\x06 \x01(\x04R\aobjects\x12\x14\n" +
-	"\x05bytes\x18\a \x01(\x04R\x05bytes\"\xc4\x02\n" +
+	"\x05bytes\x18\a \x01(\x04R\x05bytes\"\xee\x02\n" +
 	"\x04Node\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -7722,7 +7739,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\afeature\x18\v \x01(\x04R\afeature\x12\x18\n" +
 	"\aremoved\x18\f \x01(\bR\aremoved\x12\x16\n" +
 	"\x06broker\x18Z \x01(\rR\x06broker\x12\x14\n" +
-	"\x05kafka\x18[ \x01(\tR\x05kafka\"\xef\x03\n" +
+	"\x05kafka\x18[ \x01(\tR\x05kafka\x12(\n" +
+	"\x0fkafka_listeners\x18\xc8\x01 \x01(\tR\x0ekafkaListeners\"\xef\x03\n" +
 	"\x05Chain\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
