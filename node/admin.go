@@ -72,6 +72,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 			s.Listeners = append(s.Listeners, l)
 		}
 	}
+	s.Listeners = append(s.Listeners, n.kafkaStatus()...)
 	return s, nil
 }
 

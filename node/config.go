@@ -218,6 +218,9 @@ func (c *Config) validate() error {
 	if err := c.validateJournals(); err != nil {
 		return err
 	}
+	if err := c.TLS.validateVersion(); err != nil {
+		return err
+	}
 	if err := c.validateAuth(); err != nil {
 		return err
 	}

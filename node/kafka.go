@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strconv"
 	"time"
 
 	"github.com/wpd-io/wpd/internal/groups"
@@ -14,19 +13,28 @@ import (
 
 const kafkaListener = "kafka"
 
-// KafkaConfig configures the listener for Kafka clients. They are served from feature level 4.
+// KafkaConfig configures the listeners for Kafka clients. They are served from feature level 4.
 type KafkaConfig struct {
-	// Listen is its address, HOST:PORT; port 0 takes a free one. Empty: there is none.
+	// Listen is the address of the default listener, HOST:PORT; port 0 takes a free one. Empty: there is none.
 	Listen string
 	// Listener is used in place of Listen; the node closes it.
 	Listener net.Listener
 	// Advertise is the address that clients are told to use for this node. Empty: where it listens.
 	Advertise string
+	// Listeners are up to 8 further listeners, as NAME=HOST:PORT with commas between several. A client is
+	// told the addresses of the listener that it came in by, so give all nodes the same names. They are
+	// served from feature level 6.
+	Listeners string
+	// AdvertiseListeners is Advertise for those, in the same form.
+	AdvertiseListeners string
+	// PlaintextListeners names the listeners that also accept connections without TLS, with commas between
+	// several; "default" is that of Listen. Their clients must still log in.
+	PlaintextListeners string
 	// AutoCreate creates a topic when a client first asks for it.
 	AutoCreate bool
 	// Partitions is for topics that are created without a number, 1 to 1,024; default 1.
 	Partitions int
-	// Connections bounds the open connections; default 4,096.
+	// Connections bounds the open connections of all listeners together; default 4,096.
 	Connections int
 	// GroupJournal gives journal durability to the commits of consumer groups. Set it alike at all nodes.
 	GroupJournal bool
@@ -47,7 +55,7 @@ func (k *KafkaConfig) groupSettings() groups.Settings {
 	return groups.Settings{Retention: k.GroupRetention, Session: k.GroupSession, Heartbeat: k.GroupHeartbeat, TokenPercent: k.GroupTokenPercent}
 }
 
-func (k *KafkaConfig) on() bool { return k.Listen != "" || k.Listener != nil }
+func (k *KafkaConfig) on() bool { return k.Listen != "" || k.Listener != nil || k.Listeners != "" }
 
 func (k *KafkaConfig) validate() error {
 	if err := k.groupSettings().Check(); err != nil {
@@ -60,34 +68,16 @@ func (k *KafkaConfig) validate() error {
 		return fmt.Errorf("the retention of transactional ids is %v; want at least %v", k.TransactionRetention, coordinator.RetentionMin)
 	case k.Connections < 0:
 		return errors.New("the limit of Kafka connections is negative")
-	case k.Advertise == "":
-		return nil
-	case !k.on():
-		return errors.New("a Kafka address is advertised, but there is no Kafka listener: give it an address")
 	}
-	host, text, _ := net.SplitHostPort(k.Advertise)
-	if port, err := strconv.ParseUint(text, 10, 16); err != nil || port == 0 || host == "" || net.ParseIP(host).IsUnspecified() {
-		return fmt.Errorf("the advertised Kafka address is %q; want the HOST:PORT at which clients reach this node", k.Advertise)
-	}
-	return nil
+	_, err := k.endpoints()
+	return err
 }
 
-// KafkaAddr is where the node serves Kafka clients; nil if nowhere.
-func (n *Node) KafkaAddr() net.Addr { return addrOf(n.cfg.Kafka.Listener) }
-
-// takeKafkaAddress is a part of takeAddresses. Kafka clients connect to the address that a node
-// tells them, so even a single node needs one.
-func (n *Node) takeKafkaAddress() (err error) {
-	k := &n.cfg.Kafka
-	l := k.Listener
-	if l == nil && k.Listen != "" {
-		l, err = n.cfg.listen(kafkaListener, k.Listen)
+// KafkaAddr is the address of the default listener for Kafka clients; nil if there is none.
+// [Node.Status] has those of the named listeners.
+func (n *Node) KafkaAddr() net.Addr {
+	if len(n.kafkaListeners) == 0 || n.kafkaListeners[0].name != topics.DefaultListener {
+		return nil
 	}
-	if l == nil {
-		return err
-	}
-	k.Listener = l
-	n.closeListener(l)
-	k.Advertise, err = advertised(kafkaListener, k.Advertise, l.Addr())
-	return err
+	return n.kafkaListeners[0].socket.Addr()
 }

@@ -24,8 +24,8 @@ func (k *KafkaConfig) connections() int {
 }
 
 func (n *Node) serveKafka() error {
-	c, l := &n.cfg, n.cfg.Kafka.Listener
-	if l == nil {
+	c := &n.cfg
+	if len(n.kafkaListeners) == 0 {
 		return nil
 	}
 	coders := 0
@@ -44,16 +44,27 @@ func (n *Node) serveKafka() error {
 	if err := n.register(s.Collectors()...); err != nil {
 		return err
 	}
-	if n.certs != nil {
-		l = certs.Listen(l, n.certs.ServerConfig, c.TLS.transitional())
-		host, _, _ := net.SplitHostPort(c.Kafka.Advertise)
-		if err := n.certs.Leaf().VerifyHostname(host); err != nil {
-			c.Logger.Warn("Kafka clients will refuse this node's certificate at its advertised address", "addr", c.Kafka.Advertise, "err", err)
-		}
+	n.router.Topics().Advertise(advertisedAddrs(n.kafkaListeners))
+	for _, e := range n.kafkaListeners {
+		l := n.secureKafka(e)
+		n.serve(e.label(), func() error { return s.Serve(l, e.name) })
 	}
-	n.router.Topics().Advertise(c.Kafka.Advertise)
-	n.serve(kafkaListener, func() error { return s.Serve(l) })
 	return nil
+}
+
+// secureKafka adds TLS to a listener. All listeners share the node's authorizer, so none needs fewer credentials.
+func (n *Node) secureKafka(e kafkaEndpoint) net.Listener {
+	if n.certs == nil {
+		return e.socket
+	}
+	logger := n.cfg.Logger.With("listener", e.label(), "addr", e.advertise)
+	host, _, _ := net.SplitHostPort(e.advertise)
+	if e.plaintext {
+		logger.Warn("a Kafka listener accepts connections without TLS: their records and tokens can be read on the network")
+	} else if err := n.certs.Leaf().VerifyHostname(host); err != nil {
+		logger.Warn("Kafka clients will refuse this node's certificate at its advertised address", "err", err)
+	}
+	return certs.Listen(e.socket, n.tlsForClients, e.plaintext || n.cfg.TLS.transitional())
 }
 
 // closeKafka answers the batches that were taken, whatever the flush interval is. It follows the

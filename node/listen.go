@@ -11,7 +11,7 @@ import (
 // InsecureError: a listener would be open to others than this machine's own
 // programs. Nothing was opened.
 type InsecureError struct {
-	Listener string // "grpc", "http", "kafka", "raft" or "gossip"
+	Listener string // "grpc", "http", "kafka", "kafka/NAME", "raft" or "gossip"
 	Addr     string
 }
 
@@ -79,7 +79,7 @@ func (n *Node) takeAddresses() (err error) {
 		*x.listener = l
 		n.closeListener(l)
 	}
-	return n.takeKafkaAddress()
+	return n.takeKafkaAddresses()
 }
 
 // closeListener has l closed with the node.

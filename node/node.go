@@ -46,6 +46,8 @@ type Node struct {
 	grpcListener, httpListener net.Listener // nil: none
 	grpcAddr                   string       // what others are told; empty: there are none
 
+	kafkaListeners []kafkaEndpoint // the default one first
+
 	certs      *certs.Source    // nil: no TLS
 	gossipKeys func() [][]byte  // nil: gossip is plain
 	auth       *auth.Authorizer // nil: calls are neither checked nor audited

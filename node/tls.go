@@ -30,6 +30,9 @@ type TLSConfig struct {
 	// Mode is TLSRequire (the default), or a step on the way there for a cluster that
 	// runs without TLS. Nodes in adjacent modes work together.
 	Mode string
+	// MinVersion is the oldest TLS version that clients may use: "1.3" (the default) or "1.2". Nodes
+	// always use 1.3 with each other.
+	MinVersion string
 }
 
 // The values of TLSConfig.Mode, in the order in which a running cluster takes them.
@@ -88,7 +91,7 @@ func (n *Node) serverTLS() func() *tls.Config {
 	if n.certs == nil {
 		return nil
 	}
-	return n.certs.ServerConfig
+	return n.tlsForClients
 }
 
 // dialsTLS reports whether the node uses TLS when it connects to other nodes.
@@ -135,7 +138,7 @@ func (n *Node) secureHTTP(s *http.Server, l net.Listener) net.Listener {
 	case n.cfg.TLS.required(): // net/http then tells a plain client what is wrong
 		return tls.NewListener(l, &tls.Config{
 			SessionTicketsDisabled: true,
-			GetConfigForClient:     func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.certs.ServerConfig(), nil },
+			GetConfigForClient:     func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.tlsForClients(), nil },
 		})
 	}
 	type connKey struct{}
@@ -146,7 +149,7 @@ func (n *Node) secureHTTP(s *http.Server, l net.Listener) net.Listener {
 		r.TLS = certs.StateOf(r.Context().Value(connKey{}).(net.Conn))
 		next.ServeHTTP(w, r)
 	})
-	return certs.Listen(l, n.certs.ServerConfig, true)
+	return certs.Listen(l, n.tlsForClients, true)
 }
 
 // certificateExpiry is the metric by which operators notice a renewal that failed.

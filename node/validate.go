@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"net"
+	"strings"
 	"syscall"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,16 +35,26 @@ func (c Config) Validate() error {
 func (c *Config) validateListeners() error {
 	x := &c.Cluster
 	taken := make(map[string]*net.TCPAddr)
-	for _, l := range []struct {
+	type listener struct {
 		name, addr, advertise string
 		replaced              bool
-	}{
+	}
+	all := []listener{
 		{grpcListener, c.Listen, x.AdvertiseGRPC, c.Listener != nil},
 		{httpListener, c.HTTPListen, x.AdvertiseHTTP, false},
-		{kafkaListener, c.Kafka.Listen, c.Kafka.Advertise, c.Kafka.Listener != nil},
-		{raftListener, x.RaftListen, x.AdvertiseRaft, x.Network != nil},
-		{gossipListener, x.GossipListen, x.AdvertiseGossip, x.Network != nil},
-	} {
+	}
+	kafka, err := c.Kafka.endpoints()
+	if err != nil {
+		return err
+	}
+	for _, e := range kafka {
+		all = append(all, listener{e.label(), e.listen, e.advertise, e.socket != nil || c.onClusterNetwork(e)})
+	}
+	all = append(all,
+		listener{raftListener, x.RaftListen, x.AdvertiseRaft, x.Network != nil},
+		listener{gossipListener, x.GossipListen, x.AdvertiseGossip, x.Network != nil},
+	)
+	for _, l := range all {
 		if l.addr == "" || l.replaced {
 			continue
 		}
@@ -51,7 +62,7 @@ func (c *Config) validateListeners() error {
 		if err != nil {
 			return err
 		}
-		if x.on() || l.name == kafkaListener {
+		if x.on() || strings.HasPrefix(l.name, kafkaListener) {
 			if _, err := advertised(l.name, l.advertise, at); err != nil {
 				return err
 			}

@@ -38,8 +38,8 @@ type Topics struct {
 	atLevel atomic.Bool // the feature level never falls
 	asSent  atomic.Bool // likewise
 
-	mu      sync.Mutex
-	address string // guarded by mu; empty until Advertise
+	mu             sync.Mutex
+	address, named string // guarded by mu; empty until Advertise
 }
 
 var _ topics.Service = (*Topics)(nil)
@@ -48,13 +48,13 @@ var _ topics.Service = (*Topics)(nil)
 func (s *Router) Topics() *Topics { return s.topics }
 
 // Advertise makes this node a broker at an address, as soon as the cluster's feature level allows
-// it. It does not wait. Call it at most once.
-func (t *Topics) Advertise(address string) {
+// it. The arguments are those of topics.Extended.AdvertiseListeners. It does not wait. Call it at most once.
+func (t *Topics) Advertise(address, named string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.address = address
+	t.address, t.named = address, named
 	if logs := t.router.Local(); logs != nil {
-		logs.Topics().Advertise(address)
+		topics.Extend(logs.Topics()).AdvertiseListeners(address, named)
 	}
 }
 
@@ -63,8 +63,8 @@ func (t *Topics) start(open func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	open()
-	if t.address != "" {
-		t.own.Advertise(t.address)
+	if t.address != "" || t.named != "" {
+		t.own.AdvertiseListeners(t.address, t.named)
 	}
 }
 
@@ -84,12 +84,26 @@ func (t *Topics) local() (topics.Local, error) {
 }
 
 // Ready implements topics.Service.
-func (t *Topics) Ready() error {
+func (t *Topics) Ready(listener string) error {
 	l, err := t.local()
 	if err != nil {
 		return err
 	}
-	return l.Advertised()
+	if listener == topics.DefaultListener {
+		return l.Advertised()
+	}
+	return t.own.ListenersAdvertised()
+}
+
+// CheckListenerLevel returns an error if the cluster's feature level is too low for a Kafka listener.
+// It may be called only after Start.
+func (t *Topics) CheckListenerLevel(listener string) (err error) {
+	level := fsm.LevelListeners
+	if listener == topics.DefaultListener {
+		level = fsm.LevelTopics
+	}
+	t.router.meta.View(func(m *fsm.State) { err = m.Require(level) })
+	return err
 }
 
 // Create implements topics.Admin.

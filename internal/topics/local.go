@@ -45,6 +45,11 @@ type Extended interface {
 	Forker
 	Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error)
 	NewFollower() Follower
+	// AdvertiseListeners is Advertise for a node that may have named listeners, as in Broker.Listeners.
+	// Either argument may be empty.
+	AdvertiseListeners(address, named string)
+	// ListenersAdvertised is Advertised for the named listeners.
+	ListenersAdvertised() error
 	// Settings returns the Config.Settings of a log's topic, as this node knows them.
 	Settings(log fragment.LogID) (map[string]string, error)
 }

@@ -22,7 +22,8 @@ func (l Layout) Factor(c Config) int {
 		return int(n)
 	}
 	zones := make(map[string]bool)
-	for _, b := range l.Brokers {
+	// Tools read the factor back, so it depends neither on the listener nor on which brokers run.
+	for _, b := range slices.Concat(l.Brokers, l.Unreachable, l.Down) {
 		zones[b.Zone] = true
 	}
 	n := max(len(zones), 1)

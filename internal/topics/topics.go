@@ -20,9 +20,9 @@ const PartitionsMax = 1024
 type Service interface {
 	Admin
 
-	// Ready says why Kafka clients cannot be served yet: an *api.LevelError or
-	// api.ErrUnavailable. It does not wait.
-	Ready() error
+	// Ready says why the Kafka clients of a listener cannot be served yet: an *api.LevelError or
+	// api.ErrUnavailable. It waits a short time for the listener's registration.
+	Ready(listener string) error
 	// Find returns a topic as this node knows it, cheaply enough for every request. It asks
 	// the cluster's leader only before it reports api.ErrNotFound. Further errors: ErrName.
 	Find(ctx context.Context, name string) (*Topic, error)
@@ -137,9 +137,11 @@ const NoBroker int32 = -1
 // Broker is a live node with a Kafka listener.
 type Broker struct {
 	ID   int32  // from 1; a node's name keeps it
-	Addr string // advertised, as host:port
+	Addr string // advertised, as host:port; empty if it has only named listeners
 	Zone string
 	Node string // its name
+	// Listeners are the advertised addresses of its named listeners; see AddrAt.
+	Listeners string
 }
 
 // Layout says where clients must send their requests.
@@ -150,6 +152,13 @@ type Layout struct {
 	// Leaders has a member of Brokers, or NoBroker, for each log that was asked for. It is the
 	// log's writer. For a log without one, all nodes name the same broker.
 	Leaders []int32
+	// Down are the brokers that have stopped or died, and were not removed. They have no addresses.
+	Down []Broker
+	// Unreachable is set by At.
+	Unreachable []Broker
+	// Lacking has, for the logs with journal durability, the nodes that are down and would keep one of
+	// their journals. A node that has never been a broker is NoBroker.
+	Lacking map[fragment.LogID][]int32
 }
 
 // Bounds are the LSNs [First, Tail) that a log has. Tail counts acknowledged entries.

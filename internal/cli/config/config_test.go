@@ -195,6 +195,7 @@ func TestEveryFieldHasASetting(t *testing.T) {
 	different := map[string]string{ // a value that is not the default
 		"bool": "true", "address": "127.0.0.1:1", "word": "error", "time": "7s", "bytes": "9MiB", "count": "11", "dir": "/x", "URL": "mem://", "name": "x",
 		"addresses": "127.0.0.1:1", "number": "3", "dollars": "50", "file": "/x", "origins": "https://app.test",
+		"listeners": "x=127.0.0.1:1", "names": "x",
 	}
 	changedBy := map[string]string{}
 	for k := range s.all {
@@ -209,6 +210,8 @@ func TestEveryFieldHasASetting(t *testing.T) {
 			v = "json"
 		case "tls_mode":
 			v = "accept"
+		case "tls_min_version":
+			v = "1.2"
 		case "fragment_size":
 			v = "1MiB"
 		case "kafka_group_retention":

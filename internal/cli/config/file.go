@@ -92,13 +92,21 @@ func (s *Settings) unknownKeys(file configFile) (keys []string) {
 	return keys
 }
 
+func isList(v value) bool {
+	switch v.(type) {
+	case *listValue, textListValue:
+		return true
+	}
+	return false
+}
+
 // setFromFile gives a setting the value of a node.
 func (k *setting) setFromFile(n *yaml.Node) error {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
 	items := []*yaml.Node{n}
-	if _, list := k.value.(*listValue); list && n.Kind == yaml.SequenceNode {
+	if isList(k.value) && n.Kind == yaml.SequenceNode {
 		items = n.Content
 	}
 	texts := make([]string, len(items))

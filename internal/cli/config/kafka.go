@@ -17,6 +17,9 @@ func (s *Settings) kafkaGroup() group {
 	return group{"Kafka clients", "See [kafka/README.md](../kafka/README.md).", []*setting{
 		{key: "kafka_listen", value: address(&k.Listen, true), help: "Address of the listener for Kafka clients. `wpd dev` takes 127.0.0.1:9092 if that is free."},
 		{key: "advertise_kafka_listen", value: advertised(&k.Advertise), unset: "the listen address", help: "Address at which Kafka clients reach this node. They connect to it after their first request."},
+		{key: "kafka_listeners", value: textList(&k.Listeners, "listeners", namedAddresses), unset: "none", help: "Further listeners for Kafka clients, as NAME=HOST:PORT. A client is told the addresses of the listener that it came in by, so give all nodes the same names."},
+		{key: "advertise_kafka_listeners", value: textList(&k.AdvertiseListeners, "listeners", namedAddresses), unset: "the listen addresses", help: "Addresses at which the clients of those listeners reach this node, as NAME=HOST:PORT."},
+		{key: "kafka_plaintext_listeners", value: textList(&k.PlaintextListeners, "names", "names of listeners, with commas between several"), unset: "none", help: "Kafka listeners that also accept connections without TLS. Their clients must still log in. `default` is the name of kafka_listen."},
 		{key: "kafka_auto_create", value: boolValue{&k.AutoCreate}, help: "Create a topic when a Kafka client first asks for it. `wpd dev` has it on."},
 		{key: "kafka_partitions", value: count(&k.Partitions, 1, topics.PartitionsMax), help: "Number of partitions of a topic that a Kafka client creates without a number."},
 		{key: "kafka_group_journal", value: boolValue{&k.GroupJournal}, help: "Acknowledge the commits of consumer groups and of transactions from journals, not from the bucket. Set it alike at all nodes."},
@@ -28,3 +31,10 @@ func (s *Settings) kafkaGroup() group {
 		{key: "kafka_connections", value: count(&k.Connections, 1, 1_000_000), help: "Maximum number of connections of Kafka clients. Further ones are closed at once."},
 	}}
 }
+
+const namedAddresses = "NAME=HOST:PORT, with commas between several"
+
+// textListValue is a text with commas between its items. A file may give it as a list.
+type textListValue struct{ value }
+
+func textList(p *string, kind, wants string) value { return textListValue{text(p, kind, wants)} }

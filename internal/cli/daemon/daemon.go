@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -176,17 +177,19 @@ func closeWithin(n *node.Node, timeout time.Duration) error {
 // alone leaves that open.
 func OpenAdvice(err error) error {
 	if e, ok := errors.AsType[*node.InsecureError](err); ok {
-		flag := "--listen"
-		if e.Listener != "grpc" {
-			flag = "--" + e.Listener + "-listen"
+		flag := "--listen "
+		if name, named := strings.CutPrefix(e.Listener, "kafka/"); named {
+			flag = "--kafka-listeners " + name + "="
+		} else if e.Listener != "grpc" {
+			flag = "--" + e.Listener + "-listen "
 		}
-		return exit.Advise(exit.WithCode(exit.Usage, err), flag+" 127.0.0.1:PORT; or TLS, as in docs/operations/security.md; or --insecure, in a network where everybody may do everything")
+		return exit.Advise(exit.WithCode(exit.Usage, err), flag+"127.0.0.1:PORT; or TLS, as in docs/operations/security.md; or --insecure, in a network where everybody may do everything")
 	}
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop what listens there, or choose another port: --listen, --http-listen, --kafka-listen; in a cluster also --raft-listen, --gossip-listen")
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop what listens there, or choose another port: --listen, --http-listen, --kafka-listen, --kafka-listeners; in a cluster also --raft-listen, --gossip-listen")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return exit.Advise(exit.WithCode(exit.Usage, err), "an address of this machine: --listen, --http-listen, --kafka-listen; in a cluster also --raft-listen, --gossip-listen")
+		return exit.Advise(exit.WithCode(exit.Usage, err), "an address of this machine: --listen, --http-listen, --kafka-listen, --kafka-listeners; in a cluster also --raft-listen, --gossip-listen")
 	}
 	return err
 }

@@ -50,7 +50,7 @@ An interrupt, SIGTERM or the closing of its terminal shuts it down gracefully.`,
 	}
 	cmd.Flags().IntVar(&d.nodes, "nodes", 1, "number of nodes, 1 to 9; several nodes run in separate processes, on ports 10 apart")
 	cmd.Flags().StringVar(&d.dir, "dir", "", "directory for all data; created if missing (default: a temporary directory)")
-	d.AddFlagsOf(cmd, "listen", "http_listen", "http_api", "http_cors_origin", "kafka_listen", "advertise_kafka_listen", "kafka_auto_create", "kafka_partitions", "encrypt_new_logs", "insecure", config.UnsafeKey, "log_level", "log_format")
+	d.AddFlagsOf(cmd, "listen", "http_listen", "http_api", "http_cors_origin", "kafka_listen", "advertise_kafka_listen", "kafka_listeners", "advertise_kafka_listeners", "kafka_auto_create", "kafka_partitions", "encrypt_new_logs", "insecure", config.UnsafeKey, "log_level", "log_format")
 	return cmd
 }
 
@@ -66,7 +66,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	if d.nodes < 1 || d.nodes > devcluster.NodesMax {
 		return exit.Usagef(cmd, "--nodes %d; want 1 to %d", d.nodes, devcluster.NodesMax)
 	}
-	for _, flag := range []string{"http-listen", "advertise-kafka-listen", "insecure", "log-format"} {
+	for _, flag := range []string{"http-listen", "advertise-kafka-listen", "kafka-listeners", "advertise-kafka-listeners", "insecure", "log-format"} {
 		if d.nodes > 1 && cmd.Flags().Changed(flag) {
 			return exit.Usagef(cmd, "--%s is for one node, not for --nodes %d", flag, d.nodes)
 		}

@@ -74,6 +74,9 @@ type nodeStatus struct {
 type listenerJSON struct {
 	Name string `json:"name"`
 	Addr string `json:"addr"`
+	// Of a Kafka listener.
+	Advertised string `json:"advertised_addr,omitempty"`
+	Problem    string `json:"problem,omitempty"`
 }
 
 // statusTotals are a node's counters since its start.
@@ -170,7 +173,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()), Stateless: nodestats.Stateless(s), Backup: backupOf(s),
 	}
 	for _, l := range s.GetListeners() {
-		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr()})
+		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr(), l.GetAdvertisedAddr(), l.GetProblem()})
 	}
 	for _, l := range s.GetLogsAhead() {
 		n.LogsAhead = append(n.LogsAhead, logAheadJSON{l.GetLog(), time.UnixMicro(l.GetTimeMicros()).UTC()})
@@ -208,7 +211,15 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	line("version", "%s  %s", s.Version, ink.Dim(buildinfo.CommitText(s.Commit, false)))
 	line("up", "%s  %s", uptimeText(s.UptimeS), ink.Dim("since "+s.Started.Local().Format(time.DateTime)))
 	for _, l := range s.Listeners {
-		line(l.Name, "%s", l.Addr)
+		kind, name, _ := strings.Cut(l.Name, "/")
+		text := strings.TrimSpace(name + " " + l.Addr)
+		if l.Advertised != "" && l.Advertised != l.Addr {
+			text += "  " + ink.Dim("advertised as "+l.Advertised)
+		}
+		line(kind, "%s", text)
+		if l.Problem != "" {
+			line(kind, "%s", ink.Red(l.Problem))
+		}
 	}
 	line("bucket", "%s", s.Bucket)
 	for l := range strings.Lines(bucketFailure) {

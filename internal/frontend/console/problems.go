@@ -106,6 +106,11 @@ func nodeProblems(m Member, waiting, uploadInterval time.Duration) (all []proble
 	for _, member := range j.GetFailing() {
 		add(warning, "has a journal member that takes no records: %s.", member)
 	}
+	for _, l := range s.GetListeners() {
+		if l.GetProblem() != "" {
+			add(warning, "has a problem at its %s listener: %s.", l.GetName(), l.GetProblem())
+		}
+	}
 	if m.GC.LastError != "" { // the text may name any log
 		add(warning, "failed in its last garbage collection. wpd gc status tells an admin why.")
 	}

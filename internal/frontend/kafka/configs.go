@@ -146,7 +146,7 @@ func (h *adminHandler) listConfigResources(ctx context.Context, r *request, req 
 	for _, t := range all {
 		add(kmsg.ConfigResourceTypeTopic, t.Name)
 	}
-	for _, b := range h.topics.Layout(nil).Brokers {
+	for _, b := range r.layout().Brokers {
 		add(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.ID)))
 	}
 	return resp, nil

@@ -43,11 +43,12 @@ func malformed(format string, args ...any) error { return protocolError{fmt.Erro
 // conn is one client's connection. Its reader decodes requests, and starts those that may
 // overlap. Its writer runs the others, and sends all responses in the order of the requests.
 type conn struct {
-	server *Server
-	socket net.Conn
-	in     *bufio.Reader
-	peer   string
-	opened time.Time
+	server   *Server
+	listener *listener
+	socket   net.Conn
+	in       *bufio.Reader
+	peer     string
+	opened   time.Time
 
 	ctx     context.Context // ends with the connection
 	end     context.CancelCauseFunc
@@ -97,9 +98,9 @@ func (x *exchange) release() {
 	signal(x.conn.released)
 }
 
-func (s *Server) serveConn(socket net.Conn) {
+func (s *Server) serveConn(socket net.Conn, l *listener) {
 	c := &conn{
-		server: s, socket: socket, in: bufio.NewReaderSize(socket, 4<<10), peer: socket.RemoteAddr().String(), opened: time.Now(),
+		server: s, listener: l, socket: socket, in: bufio.NewReaderSize(socket, 4<<10), peer: socket.RemoteAddr().String(), opened: time.Now(),
 		queue: newQueue(), released: make(chan struct{}, 1), unwatch: func() {},
 	}
 	c.cred.Peer = c.peer

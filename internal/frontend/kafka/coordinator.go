@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/groups"
-	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/internal/txn/coordinator"
 )
 
@@ -23,7 +22,6 @@ const (
 
 // coordinatorHandler tells clients which broker coordinates a group or a transactional id.
 type coordinatorHandler struct {
-	topics       topics.Service
 	groups       *groups.Service
 	transactions *coordinator.Service
 }
@@ -83,7 +81,7 @@ func (h *coordinatorHandler) transactionCoordinator(ctx context.Context, r *requ
 // coordinatorAt names the writer of a shard's log, unless there is an error.
 func (h *coordinatorHandler) coordinatorAt(r *request, noun, key string, log fragment.LogID, err error) kmsg.FindCoordinatorResponseCoordinator {
 	if err == nil {
-		layout := h.topics.Layout([]fragment.LogID{log})
+		layout := r.layout(log)
 		for _, b := range layout.Brokers {
 			if b.ID == layout.Leaders[0] {
 				host, port := hostPort(b.Addr)
@@ -91,6 +89,9 @@ func (h *coordinatorHandler) coordinatorAt(r *request, noun, key string, log fra
 			}
 		}
 		err = errors.New("the " + noun + "'s coordinator is a node that does not serve Kafka clients: give all nodes --kafka-listen")
+		if unreachable := r.checkReachable(layout, layout.Leaders[0]); unreachable != nil {
+			err = errors.New(unreachable.Error()) // clients know only COORDINATOR_NOT_AVAILABLE here
+		}
 		r.warn("cannot name a "+noun+"'s coordinator", noun, key, "err", err)
 	}
 	c := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1}

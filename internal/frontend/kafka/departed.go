@@ -45,12 +45,12 @@ func (r *recentBrokers) with(live []topics.Broker) []topics.Broker {
 
 // watchBrokers notes the live brokers until ctx ends or stop is called, because clients may not have
 // asked this node lately.
-func (h *metadataHandler) watchBrokers(ctx context.Context) (stop func()) {
+func (l *listener) watchBrokers(ctx context.Context, service topics.Service) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for retry.Sleep(ctx, time.Second) == nil {
-			h.recent.with(h.topics.Layout(nil).Brokers)
+			l.recent.with(service.Layout(nil).At(l.name).Brokers)
 		}
 	})
 	return func() { cancel(); wg.Wait() }

@@ -77,9 +77,9 @@ func (f *fetching) bounds(ctx context.Context, p *fetchPart) (topics.Bounds, err
 // returnToLeader redirects a consumer that has read all uploaded records of a journal topic. After an
 // error, older versions of librdkafka would stay at the replica, because the leader has not changed.
 func (f *fetching) returnToLeader(p *fetchPart) error {
-	layout := f.h.topics.Layout([]fragment.LogID{p.log})
+	layout := f.r.layout(p.log)
 	leader := layout.Leaders[0]
-	if len(p.data) > 0 || leader <= 0 || leader == layout.Self {
+	if len(p.data) > 0 || leader <= 0 || leader == layout.Self || f.r.checkReachable(layout, leader) != nil {
 		return errNotUploaded
 	}
 	f.sendTo(p, leader)
@@ -104,7 +104,7 @@ func (f *fetching) redirect(ctx context.Context) {
 	if len(parts) == 0 {
 		return
 	}
-	layout := f.h.topics.Layout(logs)
+	layout := f.r.layout(logs...)
 	near := slices.DeleteFunc(slices.Clone(layout.Brokers), func(b topics.Broker) bool { return b.Zone != f.rack })
 	var topic *fetchTopic
 	var replicas []int32
@@ -117,7 +117,8 @@ func (f *fetching) redirect(ctx context.Context) {
 			topic = p.topic
 			replicas = layout.Replicas(layout.Self, layout.Factor(p.topic.found.Config))
 		}
-		at := slices.IndexFunc(replicas, func(id int32) bool {
+		_, inSync, _ := layout.InSync(p.log, replicas)
+		at := slices.IndexFunc(inSync, func(id int32) bool {
 			return slices.ContainsFunc(near, func(b topics.Broker) bool { return b.ID == id })
 		})
 		if at < 0 {
@@ -125,7 +126,7 @@ func (f *fetching) redirect(ctx context.Context) {
 		}
 		worthwhile := !p.journaled() || f.hasBacklog(ctx, p)
 		if worthwhile && f.r.conn.fetches.redirects.allow(p.log, p.next) {
-			f.sendTo(p, replicas[at])
+			f.sendTo(p, inSync[at])
 		}
 	}
 }

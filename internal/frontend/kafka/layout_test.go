@@ -127,7 +127,7 @@ func FuzzRequest(f *testing.F) {
 // sink has one topic of each name, and takes every batch.
 type sink struct{ topics.Service }
 
-func (sink) Ready() error { return nil }
+func (sink) Ready(string) error { return nil }
 
 func (sink) StoresAsSent() bool { return true }
 
@@ -155,7 +155,7 @@ func FuzzProduce(f *testing.F) {
 			_ = client.Close()
 		}()
 		go func() { _, _ = io.Copy(io.Discard, client) }()
-		s.serveConn(server)
+		s.serveConn(server, &listener{name: topics.DefaultListener})
 		require.Zero(t, s.memory.used())
 	})
 }

@@ -36,7 +36,7 @@ func TestLongStringInAResponseClosesTheConnection(t *testing.T) {
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		s.serveConn(server)
+		s.serveConn(server, new(listener))
 	}()
 	_, err := client.Write(frameOf(&kmsg.ListGroupsRequest{Version: 3}))
 	require.NoError(t, err)

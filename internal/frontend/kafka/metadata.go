@@ -50,7 +50,6 @@ type metadataHandler struct {
 	logs       logcall.Logs
 	autoCreate bool // see Config
 	partitions int  // of a topic that is created automatically
-	recent     recentBrokers
 }
 
 func (h *metadataHandler) apis() []*endpoint {
@@ -109,7 +108,7 @@ func (h *metadataHandler) metadata(ctx context.Context, r *request, req *kmsg.Me
 			add(rt, t)
 		}
 	}
-	layout := h.topics.Layout(logsOf(found...))
+	layout := r.layout(logsOf(found...)...)
 	size := 0
 	for _, t := range found {
 		if t != nil {
@@ -123,14 +122,14 @@ func (h *metadataHandler) metadata(ctx context.Context, r *request, req *kmsg.Me
 		resp.AuthorizedOperations = clusterOperations
 	}
 	resp.ClusterID, resp.ControllerID = &layout.Cluster, controllerOf(layout)
-	for _, b := range h.recent.with(layout.Brokers) {
+	for _, b := range r.conn.listener.recent.with(layout.Brokers) {
 		host, port := hostPort(b.Addr)
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: host, Port: port, Rack: rackOf(b)})
 	}
 	leaders := layout.Leaders
 	for i, t := range found {
 		if t != nil {
-			resp.Topics[i].Partitions = partitionsLedBy(leaders[:len(t.Partitions)], layout, layout.Factor(t.Config))
+			resp.Topics[i].Partitions = r.describePartitions(t, leaders[:len(t.Partitions)], layout, req.Version)
 			leaders = leaders[len(t.Partitions):]
 		}
 	}
@@ -155,19 +154,31 @@ func logsOf(all ...*topics.Topic) (logs []fragment.LogID) {
 	return logs
 }
 
-// partitionsLedBy reports no leader epochs. Clients use them to detect truncation, and an offset
+// describePartitions reports no leader epochs. Clients use them to detect truncation, and an offset
 // never changes its meaning here.
-func partitionsLedBy(leaders []int32, layout topics.Layout, factor int) []kmsg.MetadataResponseTopicPartition {
+func (r *request) describePartitions(t *topics.Topic, leaders []int32, layout topics.Layout, version int16) []kmsg.MetadataResponseTopicPartition {
+	const listenerNotFoundSince = 6 // the version of Metadata
 	all := make([]kmsg.MetadataResponseTopicPartition, len(leaders))
+	factor := layout.Factor(t.Config)
 	replicas := make(map[int32][]int32)
 	for i, leader := range leaders {
 		if replicas[leader] == nil {
 			replicas[leader] = layout.Replicas(leader, factor)
 		}
-		all[i] = kmsg.MetadataResponseTopicPartition{Partition: int32(i), Leader: leader, LeaderEpoch: -1, Replicas: replicas[leader], ISR: replicas[leader]}
-		if leader == topics.NoBroker {
-			all[i].ErrorCode = kerr.LeaderNotAvailable.Code
+		p := kmsg.MetadataResponseTopicPartition{Partition: int32(i), Leader: leader, LeaderEpoch: -1}
+		p.Replicas, p.ISR, p.OfflineReplicas = layout.InSync(t.Partitions[i].Log, replicas[leader])
+		unreachable := r.checkReachable(layout, leader)
+		if unreachable != nil {
+			r.warn("cannot name a partition's leader", "topic", t.Name, "partition", i, "err", unreachable)
+			p.Leader = topics.NoBroker
 		}
+		switch {
+		case unreachable != nil && version >= listenerNotFoundSince:
+			p.ErrorCode = kerr.ListenerNotFound.Code
+		case p.Leader == topics.NoBroker:
+			p.ErrorCode = kerr.LeaderNotAvailable.Code
+		}
+		all[i] = p
 	}
 	return all
 }
@@ -231,7 +242,7 @@ func (h *metadataHandler) describeCluster(_ context.Context, r *request, req *km
 		resp.ErrorCode, resp.ErrorMessage = r.explain(refuse(kerr.MismatchedEndpointType, "wpd has no controllers: connect to its nodes as brokers"))
 		return resp, nil
 	}
-	layout := h.topics.Layout(nil)
+	layout := r.layout()
 	resp.ClusterID, resp.ControllerID = layout.Cluster, controllerOf(layout)
 	for _, b := range layout.Brokers {
 		host, port := hostPort(b.Addr)

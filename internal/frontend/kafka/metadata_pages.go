@@ -39,7 +39,7 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, r *reques
 		}
 		for _, p := range t.Partitions {
 			out.Partitions = append(out.Partitions, kmsg.DescribeTopicPartitionsResponseTopicPartition{
-				Partition: p.Partition, LeaderID: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR,
+				Partition: p.Partition, LeaderID: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas,
 				EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{}, // Java's client fails on null
 			})
 		}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -86,8 +87,10 @@ func reassignedFactor(t *topics.Topic, layout topics.Layout, asked []kmsg.AlterP
 		}
 		factor = len(p.Replicas)
 		named[p.Partition] = true
-		for _, id := range p.Replicas {
-			if nodeOf(layout, id) == "" {
+		for i, id := range p.Replicas {
+			// Tools send back the replicas that Metadata lists, and those may be down.
+			downFollower := i > 0 && slices.ContainsFunc(layout.Down, func(b topics.Broker) bool { return b.ID == id })
+			if nodeOf(layout, id) == "" && !downFollower {
 				return 0, refuse(kerr.InvalidReplicaAssignment, "partition %d is to have a replica at broker %d, and no such broker runs", p.Partition, id)
 			}
 		}

@@ -1,13 +1,13 @@
 // Package kafka serves logs to unmodified Kafka clients. It decodes, authorizes and encodes;
 // the router decides where a call runs. docs/kafka/README.md describes it for users.
 //
-// Server accepts connections. A conn reads requests, and looks each up in the table of APIs, which
+// Server accepts connections at each listener. A conn reads requests, and looks each up in the table of APIs, which
 // leads to a method of one of these types:
 //
 //	produceHandler      produce.go
 //	fetchHandler        fetch*.go, readers.go
 //	offsetHandler       offsets.go
-//	metadataHandler     metadata*.go, departed.go
+//	metadataHandler     metadata*.go
 //	coordinatorHandler  coordinator.go
 //	groupHandler        group*.go
 //	transactionHandler  transaction*.go
@@ -75,7 +75,6 @@ type Config struct {
 type Server struct {
 	cfg       Config
 	endpoints map[int16]*endpoint
-	metadata  *metadataHandler // watches the brokers while Serve runs
 	memory    connMemory
 	metrics   *metrics
 	warnings  loglimit.Limiter
@@ -97,8 +96,7 @@ func New(c Config) *Server {
 	c.Partitions = cmp.Or(c.Partitions, 1)
 	part := c.BufferBytes / 16 // the pools and the cache have 12 parts, and the coders 4
 	s := &Server{
-		cfg:      c,
-		metadata: &metadataHandler{topics: c.Topics, logs: c.Logs, autoCreate: c.AutoCreate, partitions: c.Partitions},
+		cfg: c,
 		memory: connMemory{
 			frames:    budget.NewPool(2*part, budget.InOrder),
 			logins:    budget.NewPool(part/4, budget.InOrder),
@@ -124,8 +122,8 @@ func New(c Config) *Server {
 		&produceHandler{topics: c.Topics, transactions: c.Transactions, coders: coders, closing: s.closing},
 		fetch,
 		offsets,
-		s.metadata,
-		&coordinatorHandler{topics: c.Topics, groups: c.Groups, transactions: c.Transactions},
+		&metadataHandler{topics: c.Topics, logs: c.Logs, autoCreate: c.AutoCreate, partitions: c.Partitions},
+		&coordinatorHandler{groups: c.Groups, transactions: c.Transactions},
 		&groupHandler{groups: c.Groups, transactions: c.Transactions},
 		&transactionHandler{transactions: c.Transactions, groups: c.Groups},
 		&adminHandler{
@@ -137,15 +135,17 @@ func New(c Config) *Server {
 	return s
 }
 
-// Serve accepts connections until l or the server is closed.
-func (s *Server) Serve(l net.Listener) error {
+// Serve accepts connections until the socket or the server is closed. Call it once for each of the
+// node's listeners, with its name. They share the server's limits.
+func (s *Server) Serve(socket net.Listener, name string) error {
+	l := &listener{Listener: socket, name: name}
 	defer context.AfterFunc(s.draining, func() { _ = l.Close() })() // Accept reports it
-	defer s.metadata.watchBrokers(s.draining)()
+	defer l.watchBrokers(s.draining, s.cfg.Topics)()
 	for {
 		c, err := l.Accept()
 		switch {
 		case err == nil:
-			s.admit(c)
+			s.admit(c, l)
 		case errors.Is(err, net.ErrClosed) || s.draining.Err() != nil:
 			return err
 		default: // for example, the process has no file descriptor left
@@ -157,7 +157,7 @@ func (s *Server) Serve(l net.Listener) error {
 	}
 }
 
-func (s *Server) admit(c net.Conn) {
+func (s *Server) admit(c net.Conn, l *listener) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.draining.Err() != nil {
@@ -172,7 +172,7 @@ func (s *Server) admit(c net.Conn) {
 	}
 	s.conns++
 	s.wg.Go(func() {
-		s.serveConn(c)
+		s.serveConn(c, l)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.conns--

@@ -1125,9 +1125,13 @@ func (x *ScrubProblem) GetSinceMicros() int64 {
 // Listener is an address that the node serves.
 type Listener struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "grpc" or "http".
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Addr          string `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
+	// "grpc", "http", "kafka", or "kafka/NAME" for a named Kafka listener.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Addr string `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
+	// Of a Kafka listener: the address that its clients are told for this node.
+	AdvertisedAddr string `protobuf:"bytes,200,opt,name=advertised_addr,json=advertisedAddr,proto3" json:"advertised_addr,omitempty"`
+	// Of a Kafka listener: why its clients cannot use all partitions; empty: they can.
+	Problem       string `protobuf:"bytes,201,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1172,6 +1176,20 @@ func (x *Listener) GetName() string {
 func (x *Listener) GetAddr() string {
 	if x != nil {
 		return x.Addr
+	}
+	return ""
+}
+
+func (x *Listener) GetAdvertisedAddr() string {
+	if x != nil {
+		return x.AdvertisedAddr
+	}
+	return ""
+}
+
+func (x *Listener) GetProblem() string {
+	if x != nil {
+		return x.Problem
 	}
 	return ""
 }
@@ -2294,10 +2312,12 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x04from\x18\x06 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\a \x01(\x04R\x02to\x12\x16\n" +
 	"\x06detail\x18\b \x01(\tR\x06detail\x12!\n" +
-	"\fsince_micros\x18\t \x01(\x03R\vsinceMicros\"2\n" +
+	"\fsince_micros\x18\t \x01(\x03R\vsinceMicros\"w\n" +
 	"\bListener\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04addr\x18\x02 \x01(\tR\x04addr\"\x86\x06\n" +
+	"\x04addr\x18\x02 \x01(\tR\x04addr\x12(\n" +
+	"\x0fadvertised_addr\x18\xc8\x01 \x01(\tR\x0eadvertisedAddr\x12\x19\n" +
+	"\aproblem\x18\xc9\x01 \x01(\tR\aproblem\"\x86\x06\n" +
 	"\x05Stats\x12\x1d\n" +
 	"\n" +
 	"now_micros\x18\x01 \x01(\x03R\tnowMicros\x12)\n" +

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -22,38 +24,74 @@ func (c *Catalog) require(level uint64) (err error) {
 }
 
 // Advertise makes this node a broker at an address, in the background, once the feature level allows it.
-func (c *Catalog) Advertise(address string) {
-	registered := make(chan struct{})
-	c.advertising.Store(&registered)
+func (c *Catalog) Advertise(address string) { c.AdvertiseListeners(address, "") }
+
+// AdvertiseListeners implements topics.Extended. The address does not wait for the feature level of named listeners.
+func (c *Catalog) AdvertiseListeners(address, named string) {
+	c.advertising.begin()
+	c.advertisingNamed.begin()
+	self := c.Meta.Self
 	c.Meta.Tasks.Go(func() {
-		ctx := c.Meta.Tasks.Context()
-		for changed := c.Meta.Changed(); c.CheckLevel() != nil; changed = c.Meta.Changed() {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return
-			}
+		addressFirst := address != "" && (named == "" || c.require(fsm.LevelListeners) != nil)
+		if addressFirst && c.register(fsm.LevelTopics, fsm.NewRegisterBroker(self.Node, self.Boot, address)) {
+			c.advertising.end()
 		}
-		for n := 0; ; n++ {
-			_, err := c.Meta.ProposeUntilKnown(fsm.NewRegisterBroker(c.Meta.Self.Node, c.Meta.Self.Boot, address))
-			if err == nil {
-				c.advertising.Store(nil)
-				close(registered)
-			}
-			if err == nil || !c.Meta.Tasks.Pause(n) {
-				return
-			}
-			c.Meta.Logger.Warn("register the Kafka address", "address", address, "err", err)
+		if named != "" && c.register(fsm.LevelListeners, fsm.NewRegisterListeners(self.Node, self.Boot, address, named)) {
+			c.advertising.end()
+			c.advertisingNamed.end()
 		}
 	})
+}
+
+// register waits for a feature level, and commits a registration. It reports false if the node stops first.
+func (c *Catalog) register(level uint64, command *fsmpb.Command) bool {
+	for changed := c.Meta.Changed(); c.require(level) != nil; changed = c.Meta.Changed() {
+		select {
+		case <-changed:
+		case <-c.Meta.Tasks.Context().Done():
+			return false
+		}
+	}
+	for n := 0; ; n++ {
+		_, err := c.Meta.ProposeUntilKnown(command)
+		if err == nil || !c.Meta.Tasks.Pause(n) {
+			return err == nil
+		}
+		broker := command.GetRegisterBroker()
+		c.Meta.Logger.Warn("register the Kafka address", "address", broker.GetAddress(), "listeners", broker.GetListeners(), "err", err)
+	}
+}
+
+// registration holds a channel from begin until end, which closes it.
+type registration struct{ pending atomic.Pointer[chan struct{}] }
+
+func (r *registration) begin() { r.pending.Store(new(make(chan struct{}))) }
+
+func (r *registration) end() {
+	if done := r.pending.Swap(nil); done != nil {
+		close(*done)
+	}
 }
 
 // registrationWait lets a client that connects as soon as the node has started be served.
 const registrationWait = 2 * time.Second
 
 // Advertised waits a short time for Advertise to succeed, and returns an error if it has not.
-func (c *Catalog) Advertised() error {
-	registered := c.advertising.Load()
+func (c *Catalog) Advertised() error { return c.await(&c.advertising) }
+
+// ListenersAdvertised implements topics.Extended.
+func (c *Catalog) ListenersAdvertised() error {
+	if c.advertisingNamed.pending.Load() == nil {
+		return nil
+	}
+	if err := c.require(fsm.LevelListeners); err != nil {
+		return fmt.Errorf("named Kafka listeners: %w", err)
+	}
+	return c.await(&c.advertisingNamed)
+}
+
+func (c *Catalog) await(r *registration) error {
+	registered := r.pending.Load()
 	if registered == nil {
 		return nil
 	}
@@ -78,11 +116,18 @@ func (c *Catalog) Layout(logs []fragment.LogID) topics.Layout {
 		}
 		numbers := make(map[string]int32)
 		for n := range s.Nodes() {
-			if n.Kafka != "" && !n.Removed && live[n.Identity] {
-				numbers[n.Identity] = int32(n.Broker)
-				layout.Brokers = append(layout.Brokers, topics.Broker{ID: int32(n.Broker), Addr: n.Kafka, Zone: n.Zone, Node: n.Name})
+			b := topics.Broker{ID: int32(n.Broker), Zone: n.Zone, Node: n.Name}
+			switch {
+			case n.Removed || n.Broker == 0:
+			case !live[n.Identity]:
+				layout.Down = append(layout.Down, b)
+			case n.Kafka != "" || n.KafkaListeners != "":
+				b.Addr, b.Listeners = n.Kafka, n.KafkaListeners
+				numbers[n.Identity] = b.ID
+				layout.Brokers = append(layout.Brokers, b)
 			}
 		}
+		layout.Lacking = lackingJournals(s, logs, live)
 		slices.SortFunc(layout.Brokers, func(a, b topics.Broker) int { return cmp.Compare(a.ID, b.ID) })
 		zones := make(map[string][]topics.Broker)
 		for _, b := range layout.Brokers {

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -37,7 +36,7 @@ type Catalog struct {
 	// Stateless says that the node has no journals.
 	Stateless bool
 
-	advertising atomic.Pointer[chan struct{}] // from Advertise until its success, which closes it
+	advertising, advertisingNamed registration // of the default Kafka listener, and of the named ones
 
 	mu    sync.RWMutex
 	cache map[fragment.LogID]*topics.Topic // by partition 0, whose version every change raises

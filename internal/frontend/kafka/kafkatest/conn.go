@@ -25,8 +25,11 @@ type Conn struct {
 }
 
 // Connect connects to node i, and logs in with Token if there is one.
-func (c *Cluster) Connect(i int) (*Conn, error) {
-	socket, err := c.dial(c.t.Context(), "tcp", Addr(c.Node(i).Name))
+func (c *Cluster) Connect(i int) (*Conn, error) { return c.ConnectAt(Addr(c.Node(i).Name)) }
+
+// ConnectAt is Connect for the address of any listener.
+func (c *Cluster) ConnectAt(addr string) (*Conn, error) {
+	socket, err := c.dial(c.t.Context(), "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
