@@ -31,6 +31,7 @@ type release struct {
 	set               appsv1.StatefulSet
 	config            corev1.ConfigMap
 	headless, service corev1.Service
+	external          []*corev1.Service
 	budget            policyv1.PodDisruptionBudget
 	account           corev1.ServiceAccount
 	monitor           monitoringv1.ServiceMonitor
@@ -73,6 +74,10 @@ func render(t *testing.T, name, values string, assignments ...string) *release {
 		}[head.APIVersion+" "+head.Kind]
 		if head.Kind == "Service" && strings.HasSuffix(head.Name, "-nodes") {
 			into = &r.headless
+		}
+		if head.Labels["app.kubernetes.io/component"] == "kafka-external" {
+			r.external = append(r.external, new(corev1.Service))
+			into = r.external[len(r.external)-1]
 		}
 		require.NotNil(t, into, "unexpected object:\n%s", doc)
 		require.NoError(t, decode(doc, into), doc)
@@ -190,6 +195,24 @@ func TestValuesReachTheObjects(t *testing.T) {
 	require.Contains(t, r.config.Data["wpd.yaml"], "connections_max: 1000000\n", "Helm prints large numbers with an exponent")
 }
 
+func TestExternalKafkaListener(t *testing.T) {
+	const values = "{tls: {secret: certs}, kafka: {enabled: true, external: {port: 443, annotations: {a: b}, sourceRanges: [10.0.0.0/8]}}}"
+	require.Empty(t, render(t, "wpd", values, required).external)
+	r := render(t, "wpd", values, required, "replicas=5,kafka.external.domain=a.test")
+	c := r.set.Spec.Template.Spec.Containers[0]
+	require.Equal(t, "external=0.0.0.0:9094", r.settings(t)["kafka_listeners"])
+	require.Contains(t, c.Env, corev1.EnvVar{Name: "WPD_ADVERTISE_KAFKA_LISTENERS", Value: "external=$(POD_NAME).a.test:443"})
+	require.Len(t, r.external, 5)
+	for _, s := range r.external {
+		pod := strings.TrimSuffix(s.Name, "-kafka")
+		require.Equal(t, pod, s.Spec.Selector["statefulset.kubernetes.io/pod-name"])
+		require.Equal(t, map[string]string{"a": "b", "external-dns.alpha.kubernetes.io/hostname": pod + ".a.test"}, s.Annotations)
+		require.Equal(t, []string{"10.0.0.0/8"}, s.Spec.LoadBalancerSourceRanges)
+		require.EqualValues(t, 443, s.Spec.Ports[0].Port)
+		require.Contains(t, c.Ports, corev1.ContainerPort{Name: s.Spec.Ports[0].TargetPort.StrVal, ContainerPort: 9094})
+	}
+}
+
 func TestWhatRestartsPods(t *testing.T) {
 	pod := func(assignment string) corev1.PodTemplateSpec {
 		return render(t, "wpd", "tls: {secret: certs}", required, assignment).set.Spec.Template
@@ -216,23 +239,26 @@ func TestChartRefuses(t *testing.T) {
 		"insecure=true":               "insecure has no effect",
 		"serviceMonitor.enabled=true": "serviceMonitor.tokenSecret is required",
 		"tls.secret=,insecure=true,serviceMonitor.enabled=true,serviceMonitor.tokenSecret=m": "plain text",
-		"config.encrypt_new_logs=true":            "encryption.keyStore is required",
-		"encryption.keyStore=gs://wal":            "apart from the bucket",
-		"encryption.keyStore=file:///keys":        "all nodes need the same key store",
-		"encryption.keyStore=gs://keys":           "needs either",
-		"replicaCount=3":                          "'replicaCount' not allowed",
-		"tls.enabled=true":                        "'enabled' not allowed",
-		"config.cahce=1GiB":                       "'cahce' not allowed",
-		"config.listen=:1":                        "'listen' not allowed",
-		"config.voters=4":                         "/config/voters",
-		"config.cache=much":                       `config.cache is "much"`,
-		"config.cache=1GiB":                       "want at least 1440Mi",
-		"config.window=64,config.cache=1GB":       "want at least 1978Mi",
-		"resources.limits.memory=511Mi":           "want at least 512Mi",
-		"env[0].name=WPD_CACHE,env[0].value=9GiB": "put wpd's settings under config",
-		"persistence.journal.size=100Mi":          "/persistence/journal/size",
-		"serviceAccount.create=false":             "serviceAccount.name is required",
-		"fullnameOverride=1.wpd":                  "set fullnameOverride",
+		"config.encrypt_new_logs=true":                                              "encryption.keyStore is required",
+		"encryption.keyStore=gs://wal":                                              "apart from the bucket",
+		"encryption.keyStore=file:///keys":                                          "all nodes need the same key store",
+		"encryption.keyStore=gs://keys":                                             "needs either",
+		"kafka.external.domain=a.test":                                              "needs kafka.enabled",
+		"kafka.external.domain=a.test:1":                                            "/kafka/external/domain",
+		"tls.secret=,insecure=true,kafka.enabled=true,kafka.external.domain=a.test": "kafka.external.sourceRanges",
+		"replicaCount=3":                                                            "'replicaCount' not allowed",
+		"tls.enabled=true":                                                          "'enabled' not allowed",
+		"config.cahce=1GiB":                                                         "'cahce' not allowed",
+		"config.listen=:1":                                                          "'listen' not allowed",
+		"config.voters=4":                                                           "/config/voters",
+		"config.cache=much":                                                         `config.cache is "much"`,
+		"config.cache=1GiB":                                                         "want at least 1440Mi",
+		"config.window=64,config.cache=1GB":                                         "want at least 1978Mi",
+		"resources.limits.memory=511Mi":                                             "want at least 512Mi",
+		"env[0].name=WPD_CACHE,env[0].value=9GiB":                                   "put wpd's settings under config",
+		"persistence.journal.size=100Mi":                                            "/persistence/journal/size",
+		"serviceAccount.create=false":                                               "serviceAccount.name is required",
+		"fullnameOverride=1.wpd":                                                    "set fullnameOverride",
 	} {
 		_, err := output(helm("template wpd", "tls: {secret: certs}", required, assignment))
 		require.ErrorContains(t, err, want, assignment)
@@ -252,7 +278,7 @@ func TestSchemaHasEverySetting(t *testing.T) {
 	for key := range schema.Properties.Config.Properties {
 		listed = append(listed, key)
 	}
-	r := render(t, "wpd", "tls: {secret: certs}", required, "config.log_format=null,kafka.enabled=true,encryption.keyStore=gs://keys,encryption.masterKeySecret=master")
+	r := render(t, "wpd", "tls: {secret: certs}", required, "config.log_format=null,kafka.enabled=true,kafka.external.domain=example.com,encryption.keyStore=gs://keys,encryption.masterKeySecret=master")
 	for key := range r.settings(t) {
 		listed = append(listed, key)
 	}

@@ -31,6 +31,14 @@ insecure: false
 # Serve Kafka clients at port 9092. They must be able to reach each pod by its DNS name.
 kafka:
   enabled: false
+  # A second listener, for clients outside Kubernetes. Each pod gets a Service of its own.
+  external:
+    # Turns it on. Clients are told POD.DOMAIN:PORT, for example wpd-0.kafka.example.com:9094.
+    domain: ""
+    port: 9094
+    type: LoadBalancer # or ClusterIP, behind a gateway that passes TLS through
+    annotations: {}
+    sourceRanges: [] # the networks that a load balancer admits
 
 # Encrypted logs; see docs/operations/encryption.md. "config: {encrypt_new_logs: true}" encrypts all new ones.
 encryption:

@@ -40,6 +40,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 
+{{/* kafka.external as YAML. An upgrade with --reuse-values may lack the chart's defaults. */}}
+{{- define "wpd.kafkaExternal" -}}
+{{- merge (dict) ((.Values.kafka).external | default dict) (dict "port" 9094 "type" "LoadBalancer") | toYaml -}}
+{{- end -}}
+
 {{/* The settings that all nodes share. Those that differ are variables of the pod. */}}
 {{- define "wpd.config" -}}
 bucket: {{ .Values.bucket | quote }}
@@ -50,6 +55,9 @@ gossip_listen: 0.0.0.0:7072
 http_listen: 0.0.0.0:7073
 {{- if (.Values.kafka).enabled }}
 kafka_listen: 0.0.0.0:9092
+{{- end }}
+{{- if ((.Values.kafka).external).domain }}
+kafka_listeners: external=0.0.0.0:9094
 {{- end }}
 join: {{ include "wpd.addresses" (list . 7072) }}
 bootstrap_expect: 3

@@ -55,6 +55,16 @@
 {{- else if and (ne $v.tls.mode "require") (not $v.insecure) -}}
 {{- fail (printf "tls.mode=%s accepts connections without TLS, so it needs insecure=true" $v.tls.mode) -}}
 {{- end -}}
+{{- $external := include "wpd.kafkaExternal" . | fromYaml -}}
+{{- if $external.domain -}}
+{{- if not $v.kafka.enabled -}}
+{{- fail "kafka.external.domain needs kafka.enabled=true" -}}
+{{- else if and $external.sourceRanges (ne $external.type "LoadBalancer") -}}
+{{- fail "kafka.external.sourceRanges has no effect unless kafka.external.type is LoadBalancer; remove it" -}}
+{{- else if and $v.insecure (eq $external.type "LoadBalancer") (not $external.sourceRanges) -}}
+{{- fail "with insecure=true, anyone who can reach a load balancer could read and delete every topic: require TLS, or set kafka.external.sourceRanges" -}}
+{{- end -}}
+{{- end -}}
 {{- $e := $v.encryption | default dict -}}
 {{- if not $e.keyStore -}}
 {{- if or $e.masterKeySecret $e.masterKeyURL (eq (dig "encrypt_new_logs" false ($v.config | default dict) | toString) "true") -}}

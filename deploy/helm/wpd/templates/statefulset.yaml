@@ -2,6 +2,7 @@
 {{- $name := include "wpd.name" . }}
 {{- $host := printf "$(POD_NAME).%s" (include "wpd.podDomain" .) }}
 {{- $encryption := .Values.encryption | default dict }}
+{{- $external := include "wpd.kafkaExternal" . | fromYaml }}
 {{- $scheme := .Values.tls.secret | empty | ternary "HTTP" "HTTPS" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -94,6 +95,10 @@ spec:
             - name: WPD_ADVERTISE_KAFKA_LISTEN
               value: {{ $host }}:9092
             {{- end }}
+            {{- if $external.domain }}
+            - name: WPD_ADVERTISE_KAFKA_LISTENERS
+              value: external=$(POD_NAME).{{ $external.domain }}:{{ int $external.port }}
+            {{- end }}
             # With this and the TLS variables, a command in kubectl exec needs no flags.
             - name: WPD_ADDR
               value: {{ $host }}:7070
@@ -133,6 +138,9 @@ spec:
             - {name: http, containerPort: 7073}
             {{- if (.Values.kafka).enabled }}
             - {name: kafka, containerPort: 9092}
+            {{- end }}
+            {{- if $external.domain }}
+            - {name: kafka-external, containerPort: 9094}
             {{- end }}
           # /healthz answers while the node waits for the others, so no startup probe is needed.
           livenessProbe:
