@@ -157,8 +157,9 @@ func (c *coordinator) runAppend(ctx context.Context, t *transaction, req atomicA
 	}
 	acks := t.row.acks
 	// The commit is durable, so ordinary parts succeed even if this wait times out. But readers see the
-	// entries only once the markers are written, and the client may read next.
-	c.awaitDeliveryBriefly(ctx, t)
+	// entries only once the markers are written, and the client may read next. A caller that has lost its
+	// permission meanwhile still gets the outcome.
+	c.awaitDeliveryBriefly(context.WithoutCancel(ctx), t)
 	if err := t.checkWritersMarkers(req); err != nil {
 		return nil, err
 	}

@@ -53,7 +53,7 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 	if err != nil {
 		return nil, err
 	}
-	if err := auth.From(ctx).Charge(ctx, size); err != nil {
+	if err := chargeWhileAllowed(ctx, changed, r, size); err != nil {
 		return nil, err
 	}
 	if err := allowAgain(ctx, changed, r); err != nil {
@@ -63,15 +63,14 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 		return nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
 	}
 	defer v.appending.Release(int64(size))
-	acks, err := v.s.AppendAtomic(ctx, r)
+	acks, err := v.appendWhileAllowed(ctx, changed, r)
 	return rpc.AtomicAcksTo(acks), err
 }
 
 // AppendAtomicStream implements logv1.TransactionServiceServer.
 func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomicStreamServer) error {
 	ctx := stream.Context()
-	caller := auth.From(ctx)
-	changed := caller.Changed()
+	changed := auth.From(ctx).Changed()
 	first, err := stream.Recv()
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -89,10 +88,15 @@ func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomic
 	if err != nil {
 		return err
 	}
-	if err := caller.Charge(ctx, size.Bytes()); err != nil {
+	if err := chargeWhileAllowed(ctx, changed, authorized, size.Bytes()); err != nil {
 		return err
 	}
-	q, release, err := v.uploads.Receive(ctx, first, stream.Recv)
+	q, release, err := v.uploads.Receive(ctx, first, func() (*upload.Piece, error) {
+		if err := allowAgain(ctx, changed, authorized); err != nil {
+			return nil, err
+		}
+		return stream.Recv()
+	})
 	if err != nil {
 		return err
 	}
@@ -104,7 +108,7 @@ func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomic
 	for i, p := range authorized.Parts {
 		r.Parts[i].Log = p.Log
 	}
-	acks, err := v.s.AppendAtomic(ctx, r)
+	acks, err := v.appendWhileAllowed(ctx, changed, r)
 	if err != nil {
 		return err
 	}
