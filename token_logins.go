@@ -50,7 +50,7 @@ func (c *Client) SetToken(ctx context.Context, name string, change TokenChange) 
 	return s.SetToken(ctx, name, verifier, change)
 }
 
-// createLogin is CreateToken for a certificate's subject or a user.
+// createLogin is CreateToken for a certificate's subject, a claim or a user.
 func (c *Client) createLogin(ctx context.Context, name string, config TokenConfig) (Token, error) {
 	s, err := c.logins()
 	if err != nil {

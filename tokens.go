@@ -30,6 +30,9 @@ type (
 	//		// User and Password give the permissions to Kafka clients that log in with them, by SCRAM or
 	//		// PLAIN. Such a token has no secret. They need feature level 6.
 	//		User, Password string
+	//		// Claim gives the permissions to OIDC tokens that have this claim, such as "groups=Order Team"
+	//		// or "realm_access.roles=billing". Such a token has no secret. It needs feature level 6.
+	//		Claim string
 	//		// AppendBytesPerSec limits the stored bytes that each node takes from the token. Appends
 	//		// over it wait. 0 means no limit.
 	//		AppendBytesPerSec uint64
@@ -55,6 +58,7 @@ type (
 	//		Logs              uint64 // how many logs count against LogsMax
 	//		Certificate       string // if it is set, so is ClientCertificate
 	//		User              string
+	//		Claim             string
 	//		Version           uint64 // grows with each change; 0 from a server that cannot change tokens
 	//	}
 	Token = api.Token
@@ -76,11 +80,11 @@ const (
 
 // CreateToken creates a token, and returns it with its secret. The secret is made in this
 // process and only its hash is sent, so it cannot be shown again. It is empty for a client
-// certificate and for a user, of whose password only a salted verifier is sent.
+// certificate, for a claim, and for a user, of whose password only a salted verifier is sent.
 // Errors: ErrExists, ErrInvalid, *LimitError, *LevelError. After ErrUncertain,
 // revoke the name and try again.
 func (c *Client) CreateToken(ctx context.Context, name string, config TokenConfig) (Token, string, error) {
-	if config.Certificate != "" || config.User != "" || config.Password != "" {
+	if config.Certificate != "" || config.User != "" || config.Password != "" || config.Claim != "" {
 		t, err := c.createLogin(ctx, name, config)
 		return t, "", err
 	}

@@ -130,6 +130,7 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Token.user":        LevelLogins,
 	"wpd.fsm.v1.Token.verifier":    LevelLogins,
 	"wpd.fsm.v1.Token.decoy_key":   LevelLogins,
+	"wpd.fsm.v1.Token.claim":       LevelLogins,
 
 	"wpd.fsm.v1.Command.create_token": LevelTokens,
 	"wpd.fsm.v1.Command.revoke_token": LevelTokens,

@@ -13,13 +13,14 @@ import (
 )
 
 // LevelLogins is the feature level at which tokens can be changed, and can have a certificate's
-// subject or a user name and a password.
+// subject, a claim of OIDC tokens, or a user name and a password.
 const LevelLogins uint64 = 6
 
-// These limits are part of the replicated function. A token has either a subject or the others,
+// These limits are part of the replicated function. A token has a subject, a claim or the others,
 // and fits into recordBytesMax with them.
 const (
 	tokenSubjectBytesMax  = 512
+	tokenClaimBytesMax    = 512
 	tokenUserBytesMax     = 255
 	tokenVerifierBytesMax = 256
 	tokenDecoyKeyBytesMax = 32
@@ -67,13 +68,13 @@ func revokedError(name string) error {
 
 // certificateName returns the name by which a token matches certificates; empty if it matches none.
 func (t *Token) certificateName() string {
-	if t.Hash != "" || t.User != "" {
+	if t.Hash != "" || t.User != "" || t.Claim != "" {
 		return ""
 	}
 	return cmp.Or(t.Subject, t.Name)
 }
 
-// admitLogin refuses a new token whose subject or user another token has, and gives it what it
+// admitLogin refuses a new token whose subject, user or claim another token has, and gives it what it
 // inherits from the other tokens.
 func (s *State) admitLogin(t *Token) error {
 	t.Changes = 0
@@ -87,6 +88,8 @@ func (s *State) admitLogin(t *Token) error {
 		case x.State == TokenRevoked:
 		case t.User != "" && t.User == x.User:
 			return &InvalidError{Field: "user", Reason: fmt.Sprintf("%q is that of token %q: change or revoke that token", t.User, x.Name)}
+		case t.Claim != "" && t.Claim == x.Claim:
+			return &InvalidError{Field: "claim", Reason: fmt.Sprintf("%q is that of token %q: change or revoke that token", t.Claim, x.Name)}
 		case t.certificateName() != "" && t.certificateName() == x.certificateName():
 			return &InvalidError{Field: "certificate", Reason: fmt.Sprintf("%q is that of token %q: change or revoke that token", t.certificateName(), x.Name)}
 		}
@@ -98,12 +101,17 @@ func (t *Token) checkLogin() error {
 	switch {
 	case t.Subject != "" && t.User != "", t.Hash != "" && t.Subject+t.User != "":
 		return &InvalidError{Field: "token", Reason: "has more than one of a secret, a certificate and a user"}
+	case t.Claim != "" && t.Hash+t.Subject+t.User != "":
+		return &InvalidError{Field: "token", Reason: "has a claim, and also a secret, a certificate or a user"}
 	case (t.User == "") != (t.Verifier == ""), t.User == "" && t.DecoyKey != "":
 		return &InvalidError{Field: "token", Reason: "has only one of a user and a password"}
 	case len(t.Verifier) > tokenVerifierBytesMax, len(t.DecoyKey) > tokenDecoyKeyBytesMax:
 		return &InvalidError{Field: "verifier", Reason: "is too long"}
 	}
-	return cmp.Or(checkLoginName("certificate", t.Subject, tokenSubjectBytesMax), checkLoginName("user", t.User, tokenUserBytesMax))
+	return cmp.Or(
+		checkLoginName("certificate", t.Subject, tokenSubjectBytesMax),
+		checkLoginName("user", t.User, tokenUserBytesMax),
+		checkLoginName("claim", t.Claim, tokenClaimBytesMax))
 }
 
 // checkLoginName allows any UTF-8 without control characters. Their set is the same in all versions of Unicode.

@@ -54,7 +54,7 @@ func TestTokenLogins(t *testing.T) {
 
 func TestTokenLoginsNeedTheirLevel(t *testing.T) {
 	r := newRecovering(t, LevelLogins-1)
-	for _, c := range []*fsmpb.Command{NewSetToken(Token{Name: "a"}), NewCreateToken(Token{Subject: "a"}), NewCreateToken(Token{User: "a"})} {
+	for _, c := range []*fsmpb.Command{NewSetToken(Token{Name: "a"}), NewCreateToken(Token{Subject: "a"}), NewCreateToken(Token{User: "a"}), NewCreateToken(Token{Claim: "a=b"})} {
 		require.Equal(t, &LevelError{Need: 6, Have: 5}, r.Proposable(c))
 	}
 	r.do(NewCreateToken(Token{Name: "a"}))
@@ -66,6 +66,7 @@ func TestTokenLoginsNeedTheirLevel(t *testing.T) {
 func TestLargestLoginsFitIntoARecord(t *testing.T) {
 	for _, x := range []Token{
 		{Subject: longestText(tokenSubjectBytesMax)},
+		{Claim: longestText(tokenClaimBytesMax)},
 		{User: longestText(tokenUserBytesMax), Verifier: longestText(tokenVerifierBytesMax), DecoyKey: longestText(tokenDecoyKeyBytesMax)},
 	} {
 		x.Name, x.Allow = longestText(NameBytesMax), longestText(tokenAllowBytesMax)

@@ -41,7 +41,7 @@ func (s TokenState) String() string {
 // Token is a credential with its permissions and quotas.
 type Token struct {
 	Name string
-	// Hash is the SHA-256 of the secret, as raw bytes. Without it, a Subject and a User, the
+	// Hash is the SHA-256 of the secret, as raw bytes. Without it, a Subject, a User and a Claim, the
 	// token stands for the client certificates of its name.
 	Hash string
 	// Allow has the grants, separated by spaces. The state machine does not interpret them.
@@ -60,6 +60,8 @@ type Token struct {
 	// DecoyKey is the secret from which nodes make the salts of unknown users. A token with a User
 	// inherits it from the others, so that those salts stay the same.
 	DecoyKey string
+	// Claim is the NAME=VALUE of the OIDC tokens that the token stands for. The state machine does not interpret it.
+	Claim string
 }
 
 // QuotaError refuses a log whose creator has as many as it may, or a token if the cluster has.
@@ -220,6 +222,7 @@ func (t *Token) proto() *fsmpb.Token {
 		Name: t.Name, Hash: []byte(t.Hash), Allow: t.Allow, CreatedMicros: int64(t.Created), ExpiresMicros: int64(t.Expires),
 		AppendBytesPerSec: t.AppendBytesPerSec, LogsMax: t.LogsMax, State: uint32(t.State),
 		Changes: t.Changes, Subject: t.Subject, User: t.User, Verifier: []byte(t.Verifier), DecoyKey: []byte(t.DecoyKey),
+		Claim: t.Claim,
 	}
 }
 
@@ -229,5 +232,6 @@ func tokenOf(p *fsmpb.Token) *Token {
 		Created: fragment.Micros(p.GetCreatedMicros()), Expires: fragment.Micros(p.GetExpiresMicros()),
 		AppendBytesPerSec: p.GetAppendBytesPerSec(), LogsMax: p.GetLogsMax(), State: TokenState(p.GetState()),
 		Changes: p.GetChanges(), Subject: p.GetSubject(), User: p.GetUser(), Verifier: string(p.GetVerifier()), DecoyKey: string(p.GetDecoyKey()),
+		Claim: p.GetClaim(),
 	}
 }

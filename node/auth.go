@@ -17,13 +17,22 @@ type AuthConfig struct {
 	RootTokenFile string
 	// AuditLog is a file that gets a line of JSON for each administrative and each denied call.
 	AuditLog string
+	// OIDCIssuer makes the node accept the JWTs whose claim iss is exactly this URL, and whose claim aud has
+	// OIDCAudience. Such a JWT has the grants of the stored tokens that stand for its claims. The issuer
+	// need not be reachable when the node opens.
+	OIDCIssuer, OIDCAudience string
+	// OIDCKeys is the URL or the file of the issuer's public keys, as a JWK set. If it is empty,
+	// the issuer's discovery document gives the URL.
+	OIDCKeys string
+	// OIDCCAFile has the authorities of the issuer's HTTPS certificate. If it is empty, those of the system count.
+	OIDCCAFile string
 }
 
 func (c *Config) validateAuth() error {
 	if c.Auth.RootTokenFile != "" && !c.TLS.on() && (c.Insecure || c.Cluster.on()) {
 		return errors.New("a root token needs TLS, except for a single node on the loopback: tokens would cross the network in plain text, and nodes could not be told from clients")
 	}
-	return nil
+	return c.validateOIDC()
 }
 
 // Reload reads the certificates, the gossip keys and the root tokens again, and reopens an audit
@@ -61,6 +70,9 @@ func (n *Node) openAuth() (err error) {
 		config.Mode = auth.Off
 	default:
 		return nil
+	}
+	if config.Issuer, err = n.openIssuer(); err != nil {
+		return err
 	}
 	if n.auth, err = auth.New(config); err != nil {
 		return err

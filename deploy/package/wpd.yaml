@@ -46,6 +46,8 @@ http_listen: 127.0.0.1:7073
 #gossip_key_file: /etc/wpd/gossip.key
 #root_token_file: /etc/wpd/root.token
 #audit_log: /var/lib/wpd/audit.log
+#oidc_issuer: https://login.example.com/realms/shop
+#oidc_audience: wpd
 
 # Encrypted logs. "wpd key generate" makes the master key, which the user wpd must be able to read.
 # All nodes need the same key store, outside the bucket. Losing either loses those logs.

@@ -5147,7 +5147,7 @@ func (x *SetToken) GetVerifier() []byte {
 type Token struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Hash              []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`   // SHA-256 of the secret; without it, a subject and a user: the client certificate of this name
+	Hash              []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`   // SHA-256 of the secret; without it, a subject, a user and a claim: the client certificate of this name
 	Allow             string                 `protobuf:"bytes,3,opt,name=allow,proto3" json:"allow,omitempty"` // grants, separated by spaces
 	CreatedMicros     int64                  `protobuf:"varint,4,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
 	ExpiresMicros     int64                  `protobuf:"varint,5,opt,name=expires_micros,json=expiresMicros,proto3" json:"expires_micros,omitempty"`                 // 0: never
@@ -5160,6 +5160,7 @@ type Token struct {
 	User          string `protobuf:"bytes,212,opt,name=user,proto3" json:"user,omitempty"`                         // logs in with a password
 	Verifier      []byte `protobuf:"bytes,213,opt,name=verifier,proto3" json:"verifier,omitempty"`                 // of that password
 	DecoyKey      []byte `protobuf:"bytes,214,opt,name=decoy_key,json=decoyKey,proto3" json:"decoy_key,omitempty"` // the same in all tokens with a user; makes the salts of unknown users
+	Claim         string `protobuf:"bytes,220,opt,name=claim,proto3" json:"claim,omitempty"`                       // NAME=VALUE, of OIDC tokens
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5283,6 +5284,13 @@ func (x *Token) GetDecoyKey() []byte {
 		return x.DecoyKey
 	}
 	return nil
+}
+
+func (x *Token) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
 }
 
 // Record is one piece of a snapshot. Records come in this order: head, then
@@ -7662,7 +7670,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0eexpires_micros\x18\x04 \x01(\x03R\rexpiresMicros\x12/\n" +
 	"\x14append_bytes_per_sec\x18\x05 \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
 	"\blogs_max\x18\x06 \x01(\x04R\alogsMax\x12\x1a\n" +
-	"\bverifier\x18\a \x01(\fR\bverifier\"\xfb\x02\n" +
+	"\bverifier\x18\a \x01(\fR\bverifier\"\x92\x03\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
@@ -7676,7 +7684,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\asubject\x18\xd3\x01 \x01(\tR\asubject\x12\x13\n" +
 	"\x04user\x18\xd4\x01 \x01(\tR\x04user\x12\x1b\n" +
 	"\bverifier\x18\xd5\x01 \x01(\fR\bverifier\x12\x1c\n" +
-	"\tdecoy_key\x18\xd6\x01 \x01(\fR\bdecoyKey\"\xc8\x05\n" +
+	"\tdecoy_key\x18\xd6\x01 \x01(\fR\bdecoyKey\x12\x15\n" +
+	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\xc8\x05\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +

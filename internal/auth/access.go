@@ -14,6 +14,9 @@ type access struct {
 	grants   grants
 	expires  time.Time     // zero: never
 	quota    *byteQuota    // nil: no limit
+	logsMax  uint64        // 0: no limit. The metadata enforce it
+	owner    string        // the stored token that logs, groups and transactional ids count against; empty: none
+	tokens   []string      // the stored tokens that give a JWT its grants
 	replaced chan struct{} // closed once the identity has a newer one; nil: it never will
 }
 
@@ -34,6 +37,8 @@ func (a *Authorizer) updateAccess(id *identity, t Token) {
 		return
 	}
 	next := &access{version: t.Version, expires: t.Expires, quota: newByteQuota(t.AppendBytesPerSec), replaced: make(chan struct{})}
+	next.logsMax = t.LogsMax
+	next.owner = t.Name
 	for _, s := range t.Allow {
 		g, err := ParseGrant(s)
 		if err != nil {

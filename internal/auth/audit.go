@@ -28,6 +28,7 @@ type auditLine struct {
 	Time       time.Time      `json:"time"`
 	Who        string         `json:"who"`
 	Credential string         `json:"credential"`
+	Tokens     []string       `json:"tokens,omitempty"`
 	Action     string         `json:"action"`
 	Log        string         `json:"log,omitempty"`
 	LogID      fragment.LogID `json:"log_id,omitempty"`
@@ -46,6 +47,8 @@ func (c *Call) auditLocked(err error) {
 		Who: c.who.name, Credential: c.who.kind, Action: c.action, Peer: c.peer, Forwarded: c.forwarded,
 		Log: clip(c.target.name), LogID: c.target.id, Request: c.request, Result: "ok",
 	}
+	tokens := c.who.access.Load().tokens
+	line.Tokens = tokens[:min(len(tokens), auditListMax)]
 	if meta := c.a.metadata(); meta != nil && line.Log == "" && line.LogID != 0 {
 		line.Log, _ = meta.LogName(line.LogID)
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth/certs"
@@ -46,6 +47,7 @@ type Config struct {
 	Mode          Mode
 	RootTokenFile string // empty: there is no root token
 	AuditLog      string // empty: there is none
+	Issuer        Issuer // nil: OIDC tokens are refused
 	Logger        *slog.Logger
 	// ConfirmEvery is the pause between two confirmations of the metadata, at most 2 s; 0: half a second.
 	ConfirmEvery time.Duration
@@ -75,10 +77,13 @@ type Authorizer struct {
 	started      time.Time
 	trustedUntil atomic.Int64 // nanoseconds after started
 
-	mu       sync.Mutex
-	meta     Metadata             // nil until Attach
-	roots    map[string]*identity // by hash
-	stored   map[string]*identity // by Token.key
+	mu     sync.Mutex
+	meta   Metadata             // nil until Attach
+	roots  map[string]*identity // by hash
+	stored map[string]*identity // by Token.key
+	// jwts has the callers with an OIDC token, by its hash. The pointers are weak: an entry gets the changes of the
+	// stored tokens for as long as any call uses it, and is dropped after that, however many subjects there are.
+	jwts     map[string]weak.Pointer[identity]
 	watches  map[*Call]func(error)
 	decoyKey string // see Token.DecoyKey
 
@@ -96,7 +101,7 @@ type Authorizer struct {
 // New reads the root tokens and opens the audit log. Until Attach, only root tokens and
 // nodes are accepted. Close must follow.
 func New(c Config) (_ *Authorizer, err error) {
-	a := &Authorizer{cfg: c, started: time.Now(), watches: make(map[*Call]func(error))}
+	a := &Authorizer{cfg: c, started: time.Now(), watches: make(map[*Call]func(error)), jwts: make(map[string]weak.Pointer[identity])}
 	if err := a.loadRoots(); err != nil {
 		return nil, &RootTokenError{err}
 	}
@@ -208,6 +213,7 @@ func (a *Authorizer) sweep() {
 	var suspects []*Call
 	a.mu.Lock()
 	a.syncLocked()
+	a.sweepJWTsLocked()
 	for c := range a.watches {
 		if c.checkCredentials() != nil || !c.ruleIsChecked() {
 			suspects = append(suspects, c)

@@ -232,10 +232,10 @@ func (c *Call) IsAdmin() bool { return c == nil || c.who.grants().allowEverywher
 
 // Creator returns the token whose quota a new log counts against; empty: none.
 func (c *Call) Creator() string {
-	if c == nil || !c.who.stored() {
+	if c == nil {
 		return ""
 	}
-	return c.who.name
+	return c.who.access.Load().owner
 }
 
 // End writes an administrative or a denied call to the audit log, with its result.

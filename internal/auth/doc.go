@@ -14,6 +14,8 @@
 // A call is authorized once, at the node where it enters the cluster. That node forwards it
 // under its own certificate, and only a node's certificate may mark a call as forwarded.
 //
+// An OIDC token has the grants of the stored tokens that stand for its claims. Package oidc verifies it.
+//
 // A node accepts stored tokens only while a leader has recently confirmed its metadata. So a
 // revocation or a change takes effect everywhere within 5 s, also at a node that is cut off.
 package auth

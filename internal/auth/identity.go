@@ -35,6 +35,8 @@ func (t Token) key() string {
 		return secretKey(t.Hash)
 	case t.User != "":
 		return userKey(t.User)
+	case t.Claim != "":
+		return claimKey(t.Claim)
 	case t.Certificate != "":
 		return subjectKey(t.Certificate)
 	}
@@ -54,6 +56,7 @@ func (t Token) kind() string {
 func subjectKey(name string) string     { return "subject " + name }
 func userKey(name string) string        { return "user " + name }
 func certificateKey(name string) string { return "certificate " + name }
+func claimKey(claim string) string      { return "claim " + claim }
 func secretKey(hash string) string      { return "secret " + hash }
 
 // The kinds of identities, as the audit log has them.
@@ -63,6 +66,7 @@ const (
 	byToken       = "token"
 	byCertificate = "certificate"
 	byPassword    = "password"
+	byOIDC        = "oidc"
 	byNode        = "node"
 )
 
@@ -72,6 +76,7 @@ type identity struct {
 	created    time.Time
 	verifier   secret.Verifier // a new password makes a new identity
 	revoked    bool            // guarded by Authorizer.mu
+	jwt        *jwtLogin       // nil unless the kind is byOIDC
 
 	access atomic.Pointer[access]
 	ended  atomic.Pointer[error] // why it is not valid now; nil: it is
@@ -82,14 +87,17 @@ var (
 	unknown   = newIdentity(byNothing, "unknown", access{})
 )
 
+// stored reports whether the grants come from stored tokens.
 func (id *identity) stored() bool {
-	return id.kind == byToken || id.kind == byCertificate || id.kind == byPassword
+	return id.kind == byToken || id.kind == byCertificate || id.kind == byPassword || id.kind == byOIDC
 }
 
 func (id *identity) String() string {
 	switch id.kind {
 	case byRoot:
 		return "the root token"
+	case byOIDC:
+		return fmt.Sprintf("the OIDC token of %q", id.name)
 	case byPassword:
 		return fmt.Sprintf("token %q", id.name)
 	}
@@ -120,14 +128,21 @@ var (
 
 // check returns why an identity is not valid now. It takes no lock.
 func (a *Authorizer) check(id *identity, now time.Time, grace time.Duration) error {
+	err := id.checkOwn(now, grace)
+	if err == nil && id.stored() && !a.trusted(now) {
+		return errUnconfirmed
+	}
+	return err
+}
+
+// checkOwn is check without the question whether this node's tokens are current.
+func (id *identity) checkOwn(now time.Time, grace time.Duration) error {
 	expires := id.expires()
 	switch ended := id.ended.Load(); {
 	case ended != nil:
 		return *ended
 	case !expires.IsZero() && !now.Before(expires.Add(grace)):
 		return fmt.Errorf("%w: %s expired at %s", api.ErrUnauthenticated, id, expires.UTC().Format(time.RFC3339))
-	case id.stored() && !a.trusted(now):
-		return errUnconfirmed
 	}
 	return nil
 }
@@ -171,6 +186,8 @@ func (a *Authorizer) bearer(ctx context.Context, header string) (*identity, erro
 	switch {
 	case root != nil:
 		return root, nil
+	case isJWT(token):
+		return a.jwtBearer(ctx, token, hash)
 	case !strings.HasPrefix(token, secret.Prefix):
 		return unknown, errUnknownToken
 	}
@@ -221,7 +238,7 @@ func (a *Authorizer) syncLocked() {
 		if t.DecoyKey != "" {
 			a.decoyKey = t.DecoyKey
 		}
-		// Revoked tokens may have the subject or the user of one other token.
+		// Revoked tokens may have the subject, the claim or the user of one other token.
 		if t.State == api.TokenRevoked && next[t.key()] != nil {
 			continue
 		}
@@ -252,4 +269,5 @@ func (a *Authorizer) syncLocked() {
 		}
 	}
 	a.stored = next
+	a.matchJWTsLocked()
 }

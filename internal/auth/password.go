@@ -42,6 +42,9 @@ func (a *Authorizer) IsToken(text string) bool {
 	if !a.ChecksCredentials() || strings.HasPrefix(strings.TrimSpace(text), secret.Prefix) {
 		return true
 	}
+	if a.cfg.Issuer != nil && isJWT(strings.TrimSpace(text)) {
+		return true
+	}
 	hash := secret.Hash(strings.TrimSpace(text))
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -19,11 +19,11 @@ func (s *Service) CreateLogin(ctx context.Context, name string, verifier []byte,
 		return api.Token{}, errPlainPassword
 	}
 	if c.ClientCertificate {
-		return api.Token{}, fmt.Errorf("%w: ClientCertificate excludes Certificate and User", api.ErrInvalid)
+		return api.Token{}, fmt.Errorf("%w: ClientCertificate excludes Certificate, Claim and User", api.ErrInvalid)
 	}
 	r := &adminv1.CreateLoginRequest{
 		Name: sendable(name), Allow: sendableGrants(c.Allow), Certificate: sendable(c.Certificate), User: sendable(c.User), Verifier: verifier,
-		LifetimeMicros: lifetimeMicros(c.Lifetime), AppendBytesPerSec: c.AppendBytesPerSec, LogsMax: c.LogsMax,
+		LifetimeMicros: lifetimeMicros(c.Lifetime), AppendBytesPerSec: c.AppendBytesPerSec, LogsMax: c.LogsMax, Claim: sendable(c.Claim),
 	}
 	m, err := ask(ctx, s.pool, nonIdempotent, r, tokensOf, adminv1.TokenServiceClient.CreateLogin)
 	if err != nil {

@@ -19,8 +19,8 @@ func sendable(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 // CreateToken implements api.Tokens.
 func (s *Service) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
-	if c.Certificate != "" || c.User != "" || c.Password != "" {
-		return api.Token{}, fmt.Errorf("%w: a token with a subject or a user needs CreateLogin", api.ErrInvalid)
+	if c.Certificate != "" || c.User != "" || c.Password != "" || c.Claim != "" {
+		return api.Token{}, fmt.Errorf("%w: a token with a subject, a claim or a user needs CreateLogin", api.ErrInvalid)
 	}
 	r := &adminv1.CreateTokenRequest{
 		Name: sendable(name), Allow: sendableGrants(c.Allow), SecretHash: secretHash, ClientCertificate: c.ClientCertificate,
@@ -61,7 +61,7 @@ func tokenFrom(m *adminv1.Token) api.Token {
 	t := api.Token{
 		Name: m.GetName(), Allow: m.GetAllow(), ClientCertificate: m.GetClientCertificate(), State: api.TokenState(m.GetState()),
 		Created: time.UnixMicro(m.GetCreatedMicros()).UTC(), AppendBytesPerSec: m.GetAppendBytesPerSec(), LogsMax: m.GetLogsMax(), Logs: m.GetLogs(),
-		Certificate: m.GetCertificate(), User: m.GetUser(), Version: m.GetVersion(),
+		Certificate: m.GetCertificate(), User: m.GetUser(), Claim: m.GetClaim(), Version: m.GetVersion(),
 	}
 	if us := m.GetExpiresMicros(); us != 0 {
 		t.Expires = time.UnixMicro(us).UTC()

@@ -16,7 +16,7 @@ func (s *tokenService) CreateLogin(ctx context.Context, r *adminv1.CreateLoginRe
 		return s.UnimplementedTokenServiceServer.CreateLogin(ctx, r)
 	}
 	t, err := logins.CreateLogin(ctx, r.GetName(), r.GetVerifier(), api.TokenConfig{
-		Allow: r.GetAllow(), Certificate: r.GetCertificate(), User: r.GetUser(),
+		Allow: r.GetAllow(), Certificate: r.GetCertificate(), User: r.GetUser(), Claim: r.GetClaim(),
 		Lifetime: lifetimeFrom(r.GetLifetimeMicros()), AppendBytesPerSec: r.GetAppendBytesPerSec(), LogsMax: r.GetLogsMax(),
 	})
 	return &adminv1.CreateLoginResponse{Token: tokenTo(t)}, err

@@ -42,7 +42,7 @@ func tokenTo(t api.Token) *adminv1.Token {
 	m := &adminv1.Token{
 		Name: t.Name, Allow: t.Allow, ClientCertificate: t.ClientCertificate, State: string(t.State),
 		CreatedMicros: t.Created.UnixMicro(), AppendBytesPerSec: t.AppendBytesPerSec, LogsMax: t.LogsMax, Logs: t.Logs,
-		Certificate: t.Certificate, User: t.User, Version: t.Version,
+		Certificate: t.Certificate, User: t.User, Claim: t.Claim, Version: t.Version,
 	}
 	if !t.Expires.IsZero() {
 		m.ExpiresMicros = t.Expires.UnixMicro()

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Logins is an optional part of a Service: tokens for existing certificates and passwords, and
-// changes of tokens. Its calls need feature level 6, or they return a *LevelError.
+// Logins is an optional part of a Service: tokens for existing certificates, passwords and OIDC
+// claims, and changes of tokens. Its calls need feature level 6, or they return a *LevelError.
 //
 // A password is never passed on. It is replaced by its verifier, which token.proto describes.
 type Logins interface {
-	// CreateLogin stores a token that has either c.Certificate, or c.User and a verifier.
+	// CreateLogin stores a token that has c.Certificate, c.Claim, or c.User and a verifier.
 	// c.Password must be empty. Errors: ErrExists, ErrInvalid, *LimitError.
 	CreateLogin(ctx context.Context, name string, verifier []byte, c TokenConfig) (Token, error)
 	// SetToken changes a token, and its password if there is a verifier. c.Password must be empty.

@@ -36,6 +36,9 @@ type TokenConfig struct {
 	// User and Password give the permissions to Kafka clients that log in with them, by SCRAM or
 	// PLAIN. Such a token has no secret. They need feature level 6.
 	User, Password string
+	// Claim gives the permissions to OIDC tokens that have this claim, such as "groups=Order Team"
+	// or "realm_access.roles=billing". Such a token has no secret. It needs feature level 6.
+	Claim string
 	// AppendBytesPerSec limits the stored bytes that each node takes from the token. Appends
 	// over it wait. 0 means no limit.
 	AppendBytesPerSec uint64
@@ -68,5 +71,6 @@ type Token struct {
 	Logs              uint64 // how many logs count against LogsMax
 	Certificate       string // if it is set, so is ClientCertificate
 	User              string
+	Claim             string
 	Version           uint64 // grows with each change; 0 from a server that cannot change tokens
 }

@@ -56,6 +56,9 @@ config:
   # Without a budget, a steady trickle of appends costs each node hundreds of dollars a month.
   # "wpd doctor --bucket URL" ends with the latency and the cost of 0 (no limit), 200 and 50.
   # request_budget: 50
+  # Accept the JWTs of your identity provider; see docs/operations/oidc.md.
+  # oidc_issuer: https://login.example.com/realms/shop
+  # oidc_audience: wpd
 
 # The setting close_timeout. The pod's grace period is 15 seconds longer.
 closeTimeoutSeconds: 30

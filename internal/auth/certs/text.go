@@ -11,8 +11,8 @@ import (
 	"unicode/utf16"
 )
 
-// TokenBytesMax keeps a token well within the limit on a call's headers.
-const TokenBytesMax = 1024
+// TokenBytesMax has room for an OIDC token with many groups, within the 16 KiB of a call's headers.
+const TokenBytesMax = 12 << 10
 
 // normalized drops byte order marks wherever they stand, because files get concatenated, and
 // the zero-width spaces that come along when text is copied from a web page.

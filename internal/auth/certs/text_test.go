@@ -67,7 +67,7 @@ func TestBadTokenFilesNameTheCause(t *testing.T) {
 		"#secret-behind-a-hash":         "only comments",
 		"\n\nBearer secret":             "line 3 has a space",
 		"\u201csecret\u201d":            "not printable ASCII",
-		"secret":                        "line 1 has 6 characters, want 8 to 1024",
+		"secret":                        "line 1 has 6 characters, want 8 to 12288",
 		"\xff\xfe\x00\x00s\x00\x00\x00": "UTF-32",
 		"secret-one\n" + inUTF16(binary.LittleEndian, "secret-two\r\n"): "in part UTF-16",
 	} {

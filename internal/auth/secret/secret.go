@@ -11,7 +11,11 @@ import (
 // Prefix begins the secret of every stored token, so that scanners can find a leaked one.
 const Prefix = "wpd_"
 
-var pattern = regexp.MustCompile(Prefix + `[A-Za-z0-9_-]{43}`)
+var (
+	pattern = regexp.MustCompile(Prefix + `[A-Za-z0-9_-]{43}`)
+	// The first two parts of a JWT are JSON objects in base64. The text may have been cut in either of the last two.
+	jwtPattern = regexp.MustCompile(`eyJ[A-Za-z0-9_-]{12,}\.eyJ[A-Za-z0-9_.-]*`)
+)
 
 // New returns a secret with 256 random bits.
 func New() string {
@@ -26,5 +30,8 @@ func Hash(secret string) string {
 	return string(sum[:])
 }
 
-// Redact removes secrets from a text, for example one that a user typed in place of a name.
-func Redact(text string) string { return pattern.ReplaceAllLiteralString(text, Prefix+"REDACTED") }
+// Redact removes secrets and JWTs from a text, for example one that a user typed in place of a name.
+func Redact(text string) string {
+	text = jwtPattern.ReplaceAllLiteralString(text, "JWT_REDACTED")
+	return pattern.ReplaceAllLiteralString(text, Prefix+"REDACTED")
+}

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,16 +20,21 @@ var errPlainPassword = fmt.Errorf("%w: give the password's verifier, not the pas
 
 // CreateLogin implements api.Logins.
 func (s *Store) CreateLogin(ctx context.Context, name string, verifier []byte, c api.TokenConfig) (api.Token, error) {
-	t := fsm.Token{Name: name, Subject: c.Certificate, User: c.User, Verifier: string(verifier)}
-	switch names := c.Certificate + c.User; {
+	t := fsm.Token{Name: name, Subject: c.Certificate, User: c.User, Verifier: string(verifier), Claim: c.Claim}
+	logins := slices.DeleteFunc([]string{c.Certificate, c.User, c.Claim}, func(s string) bool { return s == "" })
+	switch names := c.Certificate + c.User + c.Claim; {
 	case c.Password != "":
 		return api.Token{}, errPlainPassword
-	case c.ClientCertificate, (c.Certificate == "") == (c.User == ""), (c.User == "") != (len(verifier) == 0):
-		return api.Token{}, fmt.Errorf("%w: a token has only one of these: a secret, the client certificates of its name, a certificate's subject, or a user with a password", api.ErrInvalid)
+	case c.ClientCertificate, len(logins) != 1, (c.User == "") != (len(verifier) == 0):
+		return api.Token{}, fmt.Errorf("%w: a token has only one of these: a secret, the client certificates of its name, a certificate's subject, a claim, or a user with a password", api.ErrInvalid)
 	case secret.Redact(names) != names:
-		return api.Token{}, fmt.Errorf("%w: that is a token's secret; give a subject or a user name", api.ErrInvalid)
+		return api.Token{}, fmt.Errorf("%w: that is a token's secret; give a subject, a claim or a user name", api.ErrInvalid)
 	case strings.HasPrefix(c.Certificate, "wpd://node/"):
 		return api.Token{}, fmt.Errorf("%w: %.300q is a node's name, and a node may do everything; give a client's", api.ErrInvalid, c.Certificate)
+	case c.Claim != "":
+		if err := auth.CheckClaim(c.Claim); err != nil {
+			return api.Token{}, err
+		}
 	case c.User != "":
 		if err := secret.Verifier(verifier).Check(); err != nil {
 			return api.Token{}, fmt.Errorf("%w: %w", api.ErrInvalid, err)

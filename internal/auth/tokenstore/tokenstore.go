@@ -93,8 +93,8 @@ func (s *Store) Confirmed() time.Time { return s.member.Following().Confirmed }
 // CreateToken implements api.Tokens.
 func (s *Store) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
 	switch {
-	case c.Certificate != "" || c.User != "" || c.Password != "":
-		return api.Token{}, fmt.Errorf("%w: a token with a subject or a user needs CreateLogin", api.ErrInvalid)
+	case c.Certificate != "" || c.User != "" || c.Password != "" || c.Claim != "":
+		return api.Token{}, fmt.Errorf("%w: a token with a subject, a claim or a user needs CreateLogin", api.ErrInvalid)
 	case c.ClientCertificate && len(secretHash) != 0, !c.ClientCertificate && len(secretHash) != sha256.Size:
 		return api.Token{}, fmt.Errorf("%w: a token has either the SHA-256 of a secret or a client certificate", api.ErrInvalid)
 	}
@@ -257,9 +257,9 @@ func (existsError) Unwrap() error { return api.ErrExists }
 
 func tokenOf(t *fsm.Token) api.Token {
 	token := api.Token{
-		Name: t.Name, Allow: strings.Fields(t.Allow), ClientCertificate: t.Hash == "" && t.User == "", State: api.TokenState(t.State.String()),
+		Name: t.Name, Allow: strings.Fields(t.Allow), ClientCertificate: t.Hash+t.User+t.Claim == "", State: api.TokenState(t.State.String()),
 		Created: time.UnixMicro(int64(t.Created)).UTC(), AppendBytesPerSec: t.AppendBytesPerSec, LogsMax: t.LogsMax,
-		Certificate: t.Subject, User: t.User, Version: versionOf(t),
+		Certificate: t.Subject, User: t.User, Claim: t.Claim, Version: versionOf(t),
 	}
 	if t.Expires != 0 {
 		token.Expires = time.UnixMicro(int64(t.Expires)).UTC()

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/auth/oidc"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/errs"
@@ -128,6 +129,7 @@ var kinds = []kind{
 	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
 	{errs.Has[*auth.RootTokenError], Usage, "a --root-token-file with a long random token on each line; docs/operations/tokens.md says how to make one"},
 	{errs.Has[*auth.AuditLogError], Usage, "an --audit-log file that this user may write, in a directory that exists"},
+	{errs.Has[*oidc.FileError], Usage, "docs/operations/oidc.md says what --oidc-keys and --oidc-ca must contain"},
 	{errs.Has[*node.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/operations/security.md says what they must contain"},
 	{anyOf(keys.ErrWrongMaster), Conflict, "give the master key that the key store was created with, or last rotated to"},
 	{anyOf(keystore.ErrOtherStore), Conflict, "give the cluster's key store; docs/operations/encryption.md says what to do if it is lost"},

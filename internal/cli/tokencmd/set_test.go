@@ -26,6 +26,10 @@ func TestSetAndLogins(t *testing.T) {
 	w.Fails(exit.Usage, "token", "create", "x", "--certificate", "", "--allow", "admin")
 	w.Fails(exit.Usage, "token", "create", "x", "--certificate", "x", "--client-cert", "--allow", "admin")
 	w.Fails(exit.Usage, "token", "set", "billing", "--password-file", clitest.InputFile(t, "\n"))
+	require.Empty(t, w.OK("token", "create", "team", "--claim", "groups=Order Team", "--allow", "read:a"))
+	require.Regexp(t, `team +claim "groups=Order Team" +active`, w.OK("token", "list"))
+	w.Fails(exit.Usage, "token", "create", "x", "--claim", "", "--allow", "admin")
+	w.Fails(exit.Usage, "token", "create", "x", "--claim", "a=b", "--client-cert", "--allow", "admin")
 	w.Fails(exit.Usage, "token", "set", "billing")
 	w.Fails(exit.NotFound, "token", "set", "nobody", "--allow", "admin")
 

@@ -57,11 +57,12 @@ type tokenJSON struct {
 	Logs              uint64         `json:"logs"`
 	Certificate       string         `json:"certificate,omitempty"`
 	User              string         `json:"user,omitempty"`
+	Claim             string         `json:"claim,omitempty"`
 	Version           uint64         `json:"version,omitempty"` // an older server has none
 }
 
 func makeTokenJSON(t wpd.Token, secret string) tokenJSON {
-	return tokenJSON{t.Name, secret, t.Allow, t.ClientCertificate, t.State, t.Created, t.Expires, t.AppendBytesPerSec, t.LogsMax, t.Logs, t.Certificate, t.User, t.Version}
+	return tokenJSON{t.Name, secret, t.Allow, t.ClientCertificate, t.State, t.Created, t.Expires, t.AppendBytesPerSec, t.LogsMax, t.Logs, t.Certificate, t.User, t.Claim, t.Version}
 }
 
 func newTokenCreateCommand() *cobra.Command {
@@ -71,8 +72,9 @@ func newTokenCreateCommand() *cobra.Command {
 		Use:   "create NAME --allow GRANT...",
 		Short: "Create a token and print its secret",
 		Long: `Create a token, and print its secret alone on stdout. The secret cannot be shown again.
-With --certificate, --client-cert or --user, the token has no secret: it gives its permissions
-to client certificates, or to Kafka clients that log in with a password by SCRAM or PLAIN.
+With --certificate, --client-cert, --user or --claim, the token has no secret: it gives its
+permissions to client certificates, to Kafka clients that log in with a password by SCRAM or
+PLAIN, or to OIDC tokens from the servers' --oidc-issuer.
 
 A grant is PERMISSIONS:LOG, or PERMISSIONS:PREFIX* for all logs whose names begin so.
 What no grant allows is denied. The permissions are:
@@ -92,7 +94,8 @@ the place of a log.`,
   wpd token create prometheus --allow metrics
   wpd token create monitor --allow 'describe:*'
   wpd token create orders --certificate 'Order Service' --allow 'append:orders/*'
-  wpd token create billing --user billing --password-file billing.txt --allow read:clicks`,
+  wpd token create billing --user billing --password-file billing.txt --allow read:clicks
+  wpd token create analysts --claim 'groups=Data Analysts' --allow 'read:*'`,
 		Args: cobra.ExactArgs(1),
 	}
 	f := cmd.Flags()
@@ -101,6 +104,7 @@ the place of a log.`,
 	f.BoolVar(&config.ClientCertificate, "client-cert", false, "make no secret; give the permissions to client certificates named NAME")
 	f.StringVar(&config.Certificate, "certificate", "", "make no secret; give the permissions to client certificates with exactly this `subject` as common name, DNS name or URI")
 	f.StringVar(&config.User, "user", "", "make no secret; give the permissions to the Kafka user of this `name`, and ask for its password")
+	f.StringVar(&config.Claim, "claim", "", "make no secret; give the permissions to OIDC tokens with this `claim`, such as groups=billing or realm_access.roles=billing")
 	passwordFile := f.String("password-file", "", "read the user's password from this `file`; - is stdin. The user is NAME unless --user is given")
 	f.Var(&appendRate, "append-rate", "bytes per second that each node takes from the token (0: no limit)")
 	f.Uint64Var(&config.LogsMax, "max-logs", 0, "how many logs created by the token may exist (0: no limit)")
@@ -133,7 +137,7 @@ the place of a log.`,
 			if err == nil {
 				err = printNewToken(cmd, t, secret)
 			}
-			if errors.Is(err, wpd.ErrUncertain) && config.Certificate+config.User != "" {
+			if errors.Is(err, wpd.ErrUncertain) && config.Certificate+config.User+config.Claim != "" {
 				return exit.Advise(err, "wpd token list shows whether the token was created")
 			}
 			if errors.Is(err, wpd.ErrUncertain) || err != nil && t.Name != "" {
@@ -162,6 +166,12 @@ func resolveLogin(cmd *cobra.Command, name, passwordFile string, config *wpd.Tok
 	f := cmd.Flags()
 	hasUser, hasSubject := f.Changed("user") || f.Changed("password-file"), f.Changed("certificate")
 	switch {
+	case f.Changed("claim") && (hasUser || hasSubject || config.ClientCertificate):
+		return exit.Usagef(cmd, "--claim excludes --certificate, --client-cert and a user with a password")
+	case f.Changed("claim"):
+		if err := auth.CheckClaim(config.Claim); err != nil {
+			return exit.UsageError(cmd, err)
+		}
 	case hasUser && hasSubject, config.ClientCertificate && (hasUser || hasSubject):
 		return exit.Usagef(cmd, "give only one of --certificate, --client-cert and a user with a password")
 	case hasSubject && config.Certificate == "":
@@ -205,6 +215,10 @@ func printNewToken(cmd *cobra.Command, t wpd.Token, secret string) error {
 	return output.Result(cmd, makeTokenJSON(t, secret), func(w io.Writer, _ output.Ink) error {
 		if t.ClientCertificate {
 			_, err := fmt.Fprintf(cmd.ErrOrStderr(), "client certificates named %s may now %s\n", cmp.Or(t.Certificate, t.Name), strings.Join(t.Allow, " "))
+			return err
+		}
+		if t.Claim != "" {
+			_, err := fmt.Fprintf(cmd.ErrOrStderr(), "OIDC tokens with the claim %q may now %s\n", t.Claim, strings.Join(t.Allow, " "))
 			return err
 		}
 		if t.User != "" {
@@ -259,6 +273,8 @@ func tokenRow(t wpd.Token) []string {
 	switch {
 	case t.User != "":
 		kind = fmt.Sprintf("user %q", t.User)
+	case t.Claim != "":
+		kind = fmt.Sprintf("claim %q", t.Claim)
 	case t.Certificate != "":
 		kind = fmt.Sprintf("certificate %q", t.Certificate)
 	case t.ClientCertificate:

@@ -139,6 +139,9 @@ func TestTokens(t *testing.T) {
 	require.Subset(t, me, object{"kind": "token", "name": "reader", "grants": []any{"read:shop/*"}, "can": []any{"read"}, "admin": false, "metrics": false, "create": false})
 	require.Empty(t, w.call(200, reader, "console/WhoAmI", `{"log":"secret"}`)["can"])
 	require.Subset(t, w.call(200, root, "console/WhoAmI", "{}"), object{"kind": "root", "admin": true, "metrics": true, "create": true})
+	monitor := w.token("group-monitor", wpd.TokenConfig{}, "describe:*", "group:own")
+	require.Equal(t, true, w.call(200, monitor, "console/WhoAmI", `{"log":"own"}`)["group"])
+	require.Equal(t, false, w.call(200, monitor, "console/WhoAmI", `{"log":"other"}`)["group"])
 
 	found := w.call(200, reader, "console/SearchLogs", "{}")
 	require.EqualValues(t, 1, found["total"])

@@ -40,6 +40,7 @@ type Token struct {
 	User        string `protobuf:"bytes,211,opt,name=user,proto3" json:"user,omitempty"`
 	// It grows with each change.
 	Version       uint64 `protobuf:"varint,212,opt,name=version,proto3" json:"version,omitempty"`
+	Claim         string `protobuf:"bytes,220,opt,name=claim,proto3" json:"claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,6 +157,13 @@ func (x *Token) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *Token) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
 }
 
 type CreateTokenRequest struct {
@@ -550,7 +558,7 @@ func (*ResumeTokenResponse) Descriptor() ([]byte, []int) {
 	return file_wpd_admin_v1_token_proto_rawDescGZIP(), []int{8}
 }
 
-// It has either a certificate, or a user and a verifier.
+// It has a certificate, a claim, or a user and a verifier.
 type CreateLoginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -567,8 +575,10 @@ type CreateLoginRequest struct {
 	LifetimeMicros    int64  `protobuf:"varint,6,opt,name=lifetime_micros,json=lifetimeMicros,proto3" json:"lifetime_micros,omitempty"`
 	AppendBytesPerSec uint64 `protobuf:"varint,7,opt,name=append_bytes_per_sec,json=appendBytesPerSec,proto3" json:"append_bytes_per_sec,omitempty"`
 	LogsMax           uint64 `protobuf:"varint,8,opt,name=logs_max,json=logsMax,proto3" json:"logs_max,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// NAME=VALUE, such as "groups=Order Team". It is compared exactly.
+	Claim         string `protobuf:"bytes,220,opt,name=claim,proto3" json:"claim,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateLoginRequest) Reset() {
@@ -655,6 +665,13 @@ func (x *CreateLoginRequest) GetLogsMax() uint64 {
 		return x.LogsMax
 	}
 	return 0
+}
+
+func (x *CreateLoginRequest) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
 }
 
 type CreateLoginResponse struct {
@@ -866,7 +883,7 @@ var File_wpd_admin_v1_token_proto protoreflect.FileDescriptor
 
 const file_wpd_admin_v1_token_proto_rawDesc = "" +
 	"\n" +
-	"\x18wpd/admin/v1/token.proto\x12\fwpd.admin.v1\"\xf7\x02\n" +
+	"\x18wpd/admin/v1/token.proto\x12\fwpd.admin.v1\"\x8e\x03\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12-\n" +
@@ -879,7 +896,8 @@ const file_wpd_admin_v1_token_proto_rawDesc = "" +
 	"\x04logs\x18\t \x01(\x04R\x04logs\x12!\n" +
 	"\vcertificate\x18\xd2\x01 \x01(\tR\vcertificate\x12\x13\n" +
 	"\x04user\x18\xd3\x01 \x01(\tR\x04user\x12\x19\n" +
-	"\aversion\x18\xd4\x01 \x01(\x04R\aversion\"\x83\x02\n" +
+	"\aversion\x18\xd4\x01 \x01(\x04R\aversion\x12\x15\n" +
+	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\x83\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x1f\n" +
@@ -900,7 +918,7 @@ const file_wpd_admin_v1_token_proto_rawDesc = "" +
 	"\x13RevokeTokenResponse\"(\n" +
 	"\x12ResumeTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
-	"\x13ResumeTokenResponse\"\x85\x02\n" +
+	"\x13ResumeTokenResponse\"\x9c\x02\n" +
 	"\x12CreateLoginRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12 \n" +
@@ -909,7 +927,8 @@ const file_wpd_admin_v1_token_proto_rawDesc = "" +
 	"\bverifier\x18\x05 \x01(\fR\bverifier\x12'\n" +
 	"\x0flifetime_micros\x18\x06 \x01(\x03R\x0elifetimeMicros\x12/\n" +
 	"\x14append_bytes_per_sec\x18\a \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
-	"\blogs_max\x18\b \x01(\x04R\alogsMax\"@\n" +
+	"\blogs_max\x18\b \x01(\x04R\alogsMax\x12\x15\n" +
+	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"@\n" +
 	"\x13CreateLoginResponse\x12)\n" +
 	"\x05token\x18\x01 \x01(\v2\x13.wpd.admin.v1.TokenR\x05token\"\xde\x02\n" +
 	"\x0fSetTokenRequest\x12\x12\n" +

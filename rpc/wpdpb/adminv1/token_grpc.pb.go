@@ -43,8 +43,8 @@ type TokenServiceClient interface {
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 	// ResumeToken makes a token valid again that a restore or a recovery suspended.
 	ResumeToken(ctx context.Context, in *ResumeTokenRequest, opts ...grpc.CallOption) (*ResumeTokenResponse, error)
-	// CreateLogin stores a token for existing certificates, or for a user with a password. It needs
-	// feature level 6.
+	// CreateLogin stores a token for existing certificates, for a user with a password, or for a claim
+	// of OIDC tokens. It needs feature level 6.
 	CreateLogin(ctx context.Context, in *CreateLoginRequest, opts ...grpc.CallOption) (*CreateLoginResponse, error)
 	// SetToken changes a token, on all nodes and for its open calls within 5 s. It needs feature level 6.
 	SetToken(ctx context.Context, in *SetTokenRequest, opts ...grpc.CallOption) (*SetTokenResponse, error)
@@ -134,8 +134,8 @@ type TokenServiceServer interface {
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	// ResumeToken makes a token valid again that a restore or a recovery suspended.
 	ResumeToken(context.Context, *ResumeTokenRequest) (*ResumeTokenResponse, error)
-	// CreateLogin stores a token for existing certificates, or for a user with a password. It needs
-	// feature level 6.
+	// CreateLogin stores a token for existing certificates, for a user with a password, or for a claim
+	// of OIDC tokens. It needs feature level 6.
 	CreateLogin(context.Context, *CreateLoginRequest) (*CreateLoginResponse, error)
 	// SetToken changes a token, on all nodes and for its open calls within 5 s. It needs feature level 6.
 	SetToken(context.Context, *SetTokenRequest) (*SetTokenResponse, error)

@@ -55,6 +55,14 @@ test("members of both protocols, lag and its history", async ({ ui, page, cluste
   await ui.go("group?name=ledger");
   await expect(ui.region("Lag")).toContainText("720");
   await expect(page.getByRole("main")).not.toContainText("charges");
+  await expect(ui.button("Reset offsets")).toBeVisible();
+
+  await ui.button("Sign out").click();
+  await ui.signIn(await cluster.token("group-monitor", "describe:*"));
+  await ui.go("group?name=ledger");
+  await expect(ui.region("Lag")).toBeVisible();
+  await expect(ui.button("Reset offsets")).toBeHidden();
+  await expect(ui.button("Delete")).toBeHidden();
 });
 
 test("a reset applies its preview, whatever the group is called", async ({ ui, page, cluster }) => {

@@ -4,7 +4,7 @@ export type Permission = "create" | "append" | "read" | "trim" | "delete" | "adm
 
 export interface Identity {
   /** None: the node needs no token. */
-  kind: "none" | "root" | "token" | "certificate" | "node";
+  kind: "none" | "root" | "token" | "certificate" | "oidc" | "node";
   name: string;
   grants: string[];
   admin: boolean;
@@ -13,6 +13,8 @@ export interface Identity {
   create: boolean;
   /** On the log that the request named. */
   can: Permission[];
+  /** The caller may reset and delete the consumer group of that name. */
+  group: boolean;
   node: string;
   clusterId: string;
   version: string;
@@ -20,6 +22,9 @@ export interface Identity {
   addr: string;
   tls: boolean;
 }
+
+/** The caller has signed in with a token whose grants may hide some names. */
+export const hasLimitedToken = ({ kind }: Identity) => kind === "token" || kind === "oidc";
 
 export const whoAmI = (options: Options, log?: string) =>
   call<Identity>("console/WhoAmI", { log }, { timeoutMs: 10_000, ...options });

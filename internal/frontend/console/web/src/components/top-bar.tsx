@@ -1,4 +1,4 @@
-import type { Identity } from "../api/identity";
+import { hasLimitedToken, type Identity } from "../api/identity";
 import { href } from "../lib/route";
 import { Badge } from "./layout";
 import { Tabs } from "./tabs";
@@ -43,7 +43,7 @@ export function TopBar({ identity, page, connected, onSignOut }: Props) {
               <Badge tone="accent">{identity.name || identity.kind}</Badge>
             </span>
           )}
-          {(identity?.kind === "root" || identity?.kind === "token") && (
+          {identity && (identity.kind === "root" || hasLimitedToken(identity)) && (
             <button type="button" class="quiet" onClick={onSignOut}>
               Sign out
             </button>

@@ -30,7 +30,7 @@ export function SignIn({ problem, onToken }: { problem?: Error; onToken: (token:
         value={text}
         onInput={setText}
         required
-        hint="The root token, or one from wpd token create. It is kept until you close this tab."
+        hint="The root token, one from wpd token create, or an OIDC token. It is kept until you close this tab."
       />
       {error && <Notice tone="bad">{error.message}</Notice>}
       <button type="submit" class="primary" aria-busy={busy}>

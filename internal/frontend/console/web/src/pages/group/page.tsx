@@ -1,6 +1,7 @@
 import { useCallback, useMemo } from "preact/hooks";
 import { hasReason } from "../../api/errors";
 import { deleteGroup, getGroup, type GroupDetails, type GroupTopic } from "../../api/groups";
+import { whoAmI } from "../../api/identity";
 import { Chart, type ChartSpec } from "../../components/chart";
 import { Dialog, DialogButton } from "../../components/dialog";
 import { Badge, Card, PageHeader } from "../../components/layout";
@@ -14,7 +15,7 @@ import { HasMembers, ResetDialog } from "./reset-dialog";
 import { Members, Partitions, Topics } from "./tables";
 
 export function GroupPage({ name, params }: { name: string; params: Params }) {
-  const query = useQuery(useCallback((signal) => getGroup(name, signal), [name]));
+  const query = useQuery(useCallback((signal) => Promise.all([getGroup(name, signal), whoAmI({ signal }, name)]), [name]));
   const gone = hasReason(query.error, "NOT_FOUND");
   return (
     <>
@@ -26,17 +27,27 @@ export function GroupPage({ name, params }: { name: string; params: Params }) {
           </Empty>
         </div>
       ) : (
-        <Loaded query={query}>{(group) => <OneGroup group={group} params={params} reload={query.reload} />}</Loaded>
+        <Loaded query={query}>
+          {([group, identity]) => <OneGroup group={group} mayChange={identity.group} params={params} reload={query.reload} />}
+        </Loaded>
       )}
     </>
   );
 }
 
-function OneGroup({ group, params, reload }: { group: GroupDetails; params: Params; reload: () => void }) {
+interface OneGroupProps {
+  group: GroupDetails;
+  /** The permission describe only shows a group. */
+  mayChange: boolean;
+  params: Params;
+  reload: () => void;
+}
+
+function OneGroup({ group, mayChange, params, reload }: OneGroupProps) {
   const { tone, text } = stateOf(group);
   const chosen = group.topics.find((t) => t.name === params.topic);
   const topics = chosen ? [chosen] : group.topics;
-  const actions = (
+  const actions = mayChange && (
     <>
       {topics.length > 0 && (
         <DialogButton label="Reset offsets">

@@ -1,4 +1,5 @@
 import { useCallback } from "preact/hooks";
+import { hasLimitedToken } from "../../api/identity";
 import { entryCount, searchLogs, topicOf, usesJournal, type FoundLog, type Log } from "../../api/logs";
 import { Command } from "../../components/command";
 import { DialogButton } from "../../components/dialog";
@@ -63,7 +64,7 @@ export function LogsPage({ params }: { params: Params }) {
                 <Empty title={total > 0 ? "This page is past the end of the list" : "No log matches"} />
               ) : (
                 <Empty title="No logs yet">
-                  {identity.kind === "token"
+                  {hasLimitedToken(identity)
                     ? "Only logs that your token has a permission on are listed."
                     : "Create one to get started."}
                 </Empty>

@@ -1,4 +1,5 @@
 import { useCallback } from "preact/hooks";
+import { hasLimitedToken } from "../../api/identity";
 import { searchLogs } from "../../api/logs";
 import { Command } from "../../components/command";
 import { DialogButton } from "../../components/dialog";
@@ -47,7 +48,7 @@ export function TopicsPage({ params }: { params: Params }) {
                 <LogTable asTopics logs={logs} sort={sort} onSort={(by) => navigate(href("topics", { q, sort: by }))} />
               ) : (
                 <Empty title={total > 0 ? "This page is past the end of the list" : q ? "No topic matches" : "No topics yet"}>
-                  {identity.kind === "token" && "Only topics that your token has a permission on are listed."}
+                  {hasLimitedToken(identity) && "Only topics that your token has a permission on are listed."}
                 </Empty>
               )}
               <Pager route="topics" params={params} noun="topic" shown={logs.length} total={total} />

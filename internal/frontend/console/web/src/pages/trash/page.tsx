@@ -1,4 +1,5 @@
 import { useState } from "preact/hooks";
+import { hasLimitedToken } from "../../api/identity";
 import { getTrash, type Restored, type TrashItem } from "../../api/trash";
 import { Command } from "../../components/command";
 import { DialogButton } from "../../components/dialog";
@@ -90,7 +91,7 @@ export function TrashPage({ params }: { params: Params }) {
           {() =>
             rows.length === 0 ? (
               <Empty title={q ? "No item matches" : "The trash is empty"}>
-                {identity.kind === "token" && "Only names that your token has a permission on are listed."}
+                {hasLimitedToken(identity) && "Only names that your token has a permission on are listed."}
               </Empty>
             ) : (
               <PagedTable
