@@ -1,0 +1,182 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Partition names a partition of the source.
+type Partition struct {
+	Topic  string
+	Number int32
+}
+
+// PartitionsOf returns a topic's partitions by number.
+func PartitionsOf(t kmsg.MetadataResponseTopic) []Partition {
+	all := make([]Partition, len(t.Partitions))
+	for i := range all {
+		all[i] = Partition{*t.Topic, int32(i)}
+	}
+	return all
+}
+
+// Bounds are the offsets [Start, End) that a partition has.
+type Bounds struct {
+	Start  int64
+	Stable int64 // where the first open transaction begins, or else End
+	End    int64
+	Leader int32 // the broker that has answered
+	Err    error // if it is set, the other fields are not
+}
+
+// ListBounds returns an element for each of the partitions.
+func ListBounds(ctx context.Context, client *kgo.Client, partitions []Partition) map[Partition]Bounds {
+	const earliest, latest, uncommitted, committed = -2, -1, 0, 1
+	// Offsets only rise, so this order keeps Start <= End and Stable <= End.
+	starts := listOffsets(ctx, client, partitions, earliest, uncommitted)
+	stable := listOffsets(ctx, client, partitions, latest, committed)
+	ends := listOffsets(ctx, client, partitions, latest, uncommitted)
+	all := make(map[Partition]Bounds, len(partitions))
+	for _, p := range partitions {
+		if err := cmp.Or(starts[p].err, stable[p].err, ends[p].err); err != nil {
+			all[p] = Bounds{Err: fmt.Errorf("the source does not tell the offsets: %w", err)}
+			continue
+		}
+		all[p] = Bounds{Start: starts[p].offset, Stable: stable[p].offset, End: ends[p].offset, Leader: ends[p].broker}
+	}
+	return all
+}
+
+type listed struct {
+	offset int64
+	broker int32
+	err    error
+}
+
+func listOffsets(ctx context.Context, client *kgo.Client, partitions []Partition, timestamp int64, isolation int8) map[Partition]listed {
+	all := make(map[Partition]listed, len(partitions))
+	request := kmsg.NewPtrListOffsetsRequest()
+	request.IsolationLevel = isolation
+	for i, p := range partitions {
+		if i == 0 || partitions[i-1].Topic != p.Topic {
+			request.Topics = append(request.Topics, kmsg.ListOffsetsRequestTopic{Topic: p.Topic})
+		}
+		asked := kmsg.NewListOffsetsRequestTopicPartition()
+		asked.Partition = p.Number
+		asked.Timestamp = timestamp
+		topic := &request.Topics[len(request.Topics)-1]
+		topic.Partitions = append(topic.Partitions, asked)
+	}
+	if len(partitions) == 0 {
+		return all
+	}
+	var failure error
+	for _, shard := range client.RequestSharded(ctx, request) {
+		if shard.Err != nil {
+			failure = shard.Err
+			continue
+		}
+		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
+			for _, p := range t.Partitions {
+				all[Partition{t.Topic, p.Partition}] = listed{p.Offset, shard.Meta.NodeID, kerr.ErrorForCode(p.ErrorCode)}
+			}
+		}
+	}
+	for _, p := range partitions {
+		if _, answered := all[p]; !answered {
+			all[p] = listed{err: cmp.Or(failure, error(kerr.UnknownTopicOrPartition))}
+		}
+	}
+	return all
+}
+
+// Group is a group of the source, with its offsets in the selected topics.
+type Group struct {
+	Name    string
+	Share   bool // a share group, which has no offsets of this kind
+	Offsets map[Partition]Committed
+	Err     error // why Offsets may be incomplete
+}
+
+// Committed is a group's offset in one partition.
+type Committed struct {
+	Offset   int64
+	Metadata string
+}
+
+const groupsPerRequest = 200
+
+// Groups returns, by name, the groups that have offsets in the selected topics or may have some.
+// A broker lists only the groups that the login may describe, unless it may describe the cluster.
+func (p Patterns) Groups(ctx context.Context, client *kgo.Client) ([]*Group, error) {
+	response, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, client)
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the source's groups: %w", err)
+	}
+	byName := make(map[string]*Group)
+	var all []*Group
+	var asked []kmsg.OffsetFetchRequestGroup
+	for _, listed := range response.Groups {
+		if byName[listed.Group] != nil { // its coordinator has just moved
+			continue
+		}
+		g := &Group{Name: listed.Group, Share: listed.ProtocolType == "share", Offsets: make(map[Partition]Committed)}
+		byName[g.Name] = g
+		all = append(all, g)
+		if !g.Share {
+			g.Err = kerr.CoordinatorNotAvailable // until it answers
+			one := kmsg.NewOffsetFetchRequestGroup()
+			one.Group = g.Name
+			asked = append(asked, one)
+		}
+	}
+	for some := range slices.Chunk(asked, groupsPerRequest) {
+		request := kmsg.NewPtrOffsetFetchRequest()
+		request.Groups = some
+		for _, shard := range client.RequestSharded(ctx, request) {
+			p.takeOffsets(shard, byName)
+		}
+	}
+	all = slices.DeleteFunc(all, func(g *Group) bool { return len(g.Offsets) == 0 && g.Err == nil && !g.Share })
+	slices.SortFunc(all, func(a, b *Group) int { return cmp.Compare(a.Name, b.Name) })
+	return all, ctx.Err()
+}
+
+func (p Patterns) takeOffsets(shard kgo.ResponseShard, groups map[string]*Group) {
+	if shard.Err != nil {
+		for _, asked := range shard.Req.(*kmsg.OffsetFetchRequest).Groups {
+			groups[asked.Group].Err = shard.Err
+		}
+		return
+	}
+	for _, answer := range shard.Resp.(*kmsg.OffsetFetchResponse).Groups {
+		g := groups[answer.Group]
+		if g == nil {
+			continue
+		}
+		g.Err = nil
+		if answer.ErrorCode != kerr.GroupIDNotFound.Code {
+			g.Err = kerr.ErrorForCode(answer.ErrorCode)
+		}
+		for _, t := range answer.Topics {
+			if !p.Match(t.Topic) {
+				continue
+			}
+			for _, partition := range t.Partitions {
+				g.Err = cmp.Or(g.Err, kerr.ErrorForCode(partition.ErrorCode))
+				if partition.ErrorCode == 0 && partition.Offset >= 0 {
+					g.Offsets[Partition{t.Topic, partition.Partition}] = Committed{partition.Offset, *cmp.Or(partition.Metadata, new(""))}
+				}
+			}
+		}
+	}
+}
