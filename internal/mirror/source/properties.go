@@ -179,6 +179,9 @@ func readProperties(path string) (*properties, error) {
 		}
 		p.settings[s.key] = s
 	}
+	if len(p.settings) == 0 {
+		return nil, errors.New("it has no settings; want lines such as security.protocol=SSL")
+	}
 	return p, nil
 }
 

@@ -78,6 +78,7 @@ func TestRefusedSettings(t *testing.T) {
 	const login = plain + jaas + `username="u" password="hunter2";` + "\n"
 	for properties, want := range map[string]string{
 		"sasl.username=u\nsasl.password=hunter2":                     "security.protocol is not set",
+		"# a comment":                                                "no settings",
 		"security.protocol=TLS":                                      "TLS is not supported",
 		"security.protocol=SSL\\\nssl.key.password=hunter2":          "the value is not supported",
 		"security.protocol=SASL_SSL":                                 "GSSAPI",

@@ -1,0 +1,133 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/mirror/source"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+)
+
+// groupCopy is a group in wpd.
+type groupCopy struct {
+	offsets map[source.Partition]source.Committed
+	ran     bool // it has had members in wpd, so a mirror leaves it alone
+	err     error
+}
+
+func (r *run) sourceGroups(ctx context.Context) ([]*source.Group, error) {
+	if r.NoGroups {
+		return nil, nil
+	}
+	return r.Topics.Groups(ctx, r.source)
+}
+
+func (r *run) readGroup(ctx context.Context, name string) groupCopy {
+	answer, err := r.Admin.Groups().GetGroup(ctx, &logv1.GetGroupRequest{Name: name})
+	if err != nil && !errors.Is(err, wpd.ErrNotFound) {
+		return groupCopy{err: err}
+	}
+	g := answer.GetGroup()
+	c := groupCopy{offsets: make(map[source.Partition]source.Committed), ran: g.GetProtocolType() != "" || g.GetMemberCount() > 0}
+	for _, t := range g.GetTopics() {
+		for _, p := range t.GetPartitions() {
+			if p.Offset != nil {
+				c.offsets[source.Partition{Topic: t.GetName(), Number: p.GetPartition()}] = source.Committed{Offset: p.GetOffset(), Metadata: string(p.GetMetadata())}
+			}
+		}
+	}
+	return c
+}
+
+// compareGroups reads each group in wpd between two reads of the source. An offset of a running
+// consumer is in step if it lies between the two.
+func (r *run) compareGroups(ctx context.Context, report *Report, before []*source.Group) error {
+	topics := make(map[string]*topic)
+	for _, t := range r.topics {
+		topics[t.Name] = t
+	}
+	before = slices.DeleteFunc(before, func(g *source.Group) bool { return g.Share })
+	copies := make([]groupCopy, len(before))
+	for i, g := range before {
+		copies[i] = r.readGroup(ctx, g.Name)
+		for awaitsOffsets(g, copies[i], topics) && r.pause(ctx) {
+			copies[i] = r.readGroup(ctx, g.Name)
+		}
+	}
+	after, err := r.sourceGroups(ctx)
+	if err != nil {
+		return err
+	}
+	for i, g := range before {
+		latest := g
+		if at, found := slices.BinarySearchFunc(after, g.Name, func(g *source.Group, name string) int { return cmp.Compare(g.Name, name) }); found {
+			latest = after[at]
+		}
+		report.Groups = append(report.Groups, compareGroup(g, latest, copies[i], topics))
+	}
+	return nil
+}
+
+// awaitsOffsets reports whether a running mirror would still raise an offset of the copy.
+func awaitsOffsets(g *source.Group, c groupCopy, topics map[string]*topic) bool {
+	if c.err != nil || c.ran {
+		return false
+	}
+	for p, want := range g.Offsets {
+		have, committed := c.offsets[p]
+		if t := topics[p.Topic]; t != nil && t.copy.GetImporting() && (!committed || have.Offset < want.Offset) {
+			return true
+		}
+	}
+	return false
+}
+
+func compareGroup(before, after *source.Group, c groupCopy, topics map[string]*topic) *Item {
+	item := &Item{Name: before.Name, Partitions: len(before.Offsets)}
+	if err := cmp.Or(before.Err, after.Err); err != nil {
+		item.add(Incomplete, nil, "not compared: at the source: %v", err)
+		return item
+	}
+	if c.err != nil {
+		item.add(Incomplete, nil, "not compared: in wpd: %v", c.err)
+		return item
+	}
+	byName := func(a, b source.Partition) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number))
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(before.Offsets), byName) {
+		first := before.Offsets[p]
+		last, stillThere := after.Offsets[p]
+		if !stillThere {
+			last = first
+		}
+		have, committed := c.offsets[p]
+		t := topics[p.Topic]
+		const both = "%s: the offset is %d at the source, and %d in wpd"
+		switch {
+		case t == nil:
+			item.add(Incomplete, &p.Number, "%s: not compared, because its topic is not", p.Topic)
+		case !committed:
+			item.add(t.behind(), &p.Number, "%s: the offset is %d at the source, and wpd has none", p.Topic, last.Offset)
+		case have == first || have == last:
+			item.Equal++
+		case have.Offset > min(first.Offset, last.Offset) && have.Offset < max(first.Offset, last.Offset):
+			item.add(EqualInPart, &p.Number, both+"; its consumer passed that offset during the comparison", p.Topic, last.Offset, have.Offset)
+		case have.Offset == last.Offset || have.Offset == first.Offset:
+			item.add(t.behind(), &p.Number, "%s: the offset %d has other metadata in wpd", p.Topic, have.Offset)
+		case have.Offset < last.Offset && c.ran:
+			item.add(Different, &p.Number, both+"; the group has run in wpd, so a mirror does not change it", p.Topic, last.Offset, have.Offset)
+		case have.Offset < last.Offset:
+			item.add(t.behind(), &p.Number, both, p.Topic, last.Offset, have.Offset)
+		case c.ran || !t.copy.GetImporting():
+			item.add(EqualInPart, &p.Number, both+", where the group has gone on", p.Topic, last.Offset, have.Offset)
+		default:
+			item.add(Different, &p.Number, both+", so a consumer would skip records", p.Topic, last.Offset, have.Offset)
+		}
+	}
+	return item
+}
