@@ -14,7 +14,8 @@ import (
 
 func TestCheckNamesWhatWillNotCarryOver(t *testing.T) {
 	s := newSides(t)
-	s.from.OK("topic", "create", "t", "--config", "max.message.bytes=20000000")
+	s.from.OK("topic", "create", "t", "--config", "max.message.bytes=20000000", "--retention-age", "10m")
+	produceWords(s.from, "t", "old=1")
 	s.from.OK("topic", "create", "shop/orders")
 	s.both("topic create taken")
 	s.from.OK("group", "reset", "g", "--topic", "t", "--topic", "taken", "--to", "earliest")
@@ -28,6 +29,7 @@ func TestCheckNamesWhatWillNotCarryOver(t *testing.T) {
 		"warning: topic t: a transaction is open in 1 of its partitions",
 		"warning: topic t: the setting \"max.message.bytes=20000000\"",
 		"call it shop/orders",
+		"warning: group g: it has not read records of t that are older than retention.ms",
 		"warning: group g: it also has offsets in topics that are not selected",
 	} {
 		require.Contains(t, report, want)

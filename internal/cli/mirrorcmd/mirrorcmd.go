@@ -33,7 +33,7 @@ yet (7). A group that has run in wpd keeps its own offsets.`,
 		Args: cmdline.KnownCommand,
 	}
 	addRun(cmd)
-	cmd.AddCommand(newPromoteCommand())
+	cmd.AddCommand(newCheckCommand(), newVerifyCommand(), newPromoteCommand())
 	return cmd
 }
 

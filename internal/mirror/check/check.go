@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -71,6 +72,8 @@ type run struct {
 	report   *Report
 	cluster  subject
 	existing map[kmsg.ACLResourceType][]string
+	// retained has the first offset that wpd's retention would keep, where the source still has older records.
+	retained map[source.Partition]int64
 }
 
 // Run checks. What it finds is in the report; an error means that there is no report.
@@ -81,7 +84,10 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	}
 	defer kafka.Close()
 	report := &Report{Findings: []Finding{}, Tokens: []Token{}}
-	r := &run{Options: o, source: kafka, report: report, cluster: subject{report: report, kind: "cluster"}, existing: make(map[kmsg.ACLResourceType][]string)}
+	r := &run{
+		Options: o, source: kafka, report: report, cluster: subject{report: report, kind: "cluster"},
+		existing: make(map[kmsg.ACLResourceType][]string), retained: make(map[source.Partition]int64),
+	}
 	for _, step := range []func(context.Context) error{r.checkTopics, r.checkGroups, r.checkACLs, r.checkQuotas} {
 		if err := step(ctx); err != nil {
 			return nil, err
@@ -133,7 +139,7 @@ func (r *run) checkTopics(ctx context.Context) error {
 			s.block("the login at the source lacks Read on it")
 		}
 		checkPartitions(s, source.PartitionsOf(t), bounds)
-		checkSettings(s, settings[s.name])
+		r.findExpired(ctx, source.PartitionsOf(t), bounds, checkSettings(s, settings[s.name]))
 		if err := r.checkTarget(ctx, s, *cmp.Or(metadata.ClusterID, new("")), t); err != nil {
 			return err
 		}
@@ -166,18 +172,34 @@ func checkPartitions(s subject, partitions []source.Partition, bounds map[source
 	}
 }
 
-func checkSettings(s subject, described topicconfig.Described) {
+// checkSettings returns the configuration that a copy would get.
+func checkSettings(s subject, described topicconfig.Described) (config topics.Config) {
 	if described.Err != nil {
 		s.block("%v", described.Err)
-		return
+		return config
 	}
 	for _, setting := range described.LeftOut {
 		s.warn("the setting %q does not carry over: %s", setting.Name+"="+setting.Value, setting.Reason)
 	}
-	var config topics.Config
 	described.Values.Store(&config)
 	if err := topics.CheckChange(topics.Config{}, config); err != nil {
 		s.block("%v", err)
+	}
+	return config
+}
+
+// findExpired notes the records that Kafka keeps only because it deletes whole segments.
+func (r *run) findExpired(ctx context.Context, partitions []source.Partition, bounds map[source.Partition]source.Bounds, config topics.Config) {
+	if config.RetentionAge == 0 {
+		return
+	}
+	for p, offset := range source.OffsetsAt(ctx, r.source, partitions, time.Now().Add(-config.RetentionAge)) {
+		if offset < 0 {
+			offset = bounds[p].End
+		}
+		if offset > bounds[p].Start {
+			r.retained[p] = offset
+		}
 	}
 }
 
@@ -242,7 +264,11 @@ func (r *run) checkGroups(ctx context.Context) error {
 		r.existing[group] = append(r.existing[group], g.Name)
 		s := subject{r.report, "group", g.Name}
 		var selected []source.Committed
+		var expiring []string
 		for p, committed := range g.Offsets {
+			if committed.Offset < r.retained[p] {
+				expiring = append(expiring, p.Topic)
+			}
 			if r.Topics.Match(p.Topic) {
 				selected = append(selected, committed)
 			}
@@ -254,6 +280,9 @@ func (r *run) checkGroups(ctx context.Context) error {
 			s.block("its offsets cannot be read at the source, which needs Describe on it: %v", g.Err)
 		case len(selected) > 0:
 			r.report.Groups++
+			if len(expiring) > 0 {
+				s.warn("it has not read records of %s that are older than retention.ms, and wpd deletes those; let it catch up, or mirror with --config retention.ms=-1", slices.Min(expiring))
+			}
 			if len(selected) < len(g.Offsets) {
 				s.warn("it also has offsets in topics that are not selected, and its consumers can read only one cluster")
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -51,6 +52,18 @@ func ListBounds(ctx context.Context, client *kgo.Client, partitions []Partition)
 		all[p] = Bounds{Start: starts[p].offset, Stable: stable[p].offset, End: ends[p].offset, Leader: ends[p].broker}
 	}
 	return all
+}
+
+// OffsetsAt returns the offset of each partition's first record with a timestamp from a time on, or
+// -1 if it has none. A partition that does not answer is left out.
+func OffsetsAt(ctx context.Context, client *kgo.Client, partitions []Partition, t time.Time) map[Partition]int64 {
+	offsets := make(map[Partition]int64)
+	for p, answer := range listOffsets(ctx, client, partitions, max(t.UnixMilli(), 0), 0) {
+		if answer.err == nil {
+			offsets[p] = answer.offset
+		}
+	}
+	return offsets
 }
 
 type listed struct {

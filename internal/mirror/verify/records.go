@@ -90,7 +90,7 @@ func (r *run) comparePartitions(ctx context.Context, all []*partition, progress 
 	return ctx.Err()
 }
 
-// tally counts records, which are added in the order of their offsets.
+// tally counts records, and keeps their lowest and highest offset.
 type tally struct{ count, first, last int64 }
 
 func (t *tally) add(offset int64) {
@@ -145,13 +145,8 @@ func (p *partition) open(ctx context.Context) (err error) {
 		return err
 	}
 	start, end := offsetOf(p.first.First), offsetOf(p.first.Tail)
-	switch {
-	case start < at.Start && start < end:
+	if start < min(at.Start, end) {
 		p.add(EqualInPart, "not compared: offsets %d to %d, which the source has trimmed", start, min(at.Start, end)-1)
-	case start > at.Start && at.Start < at.Stable && !p.first.Expired.IsZero():
-		p.add(EqualInPart, "not compared: offsets %d to %d, which retention has trimmed in wpd", at.Start, min(start, at.Stable)-1)
-	case start > at.Start && at.Start < at.Stable:
-		p.add(Incomplete, "the source starts at offset %d, and wpd only at %d, though retention has not trimmed it", at.Start, start)
 	}
 	if end < at.Stable {
 		p.add(p.topic.behind(), "the source's committed records end at offset %d, and wpd's already at %d", at.Stable, end)
@@ -255,6 +250,7 @@ func (p *partition) explain(ctx context.Context, now source.Bounds) error {
 	case end > p.run.bounds[p.id].End && !p.first.Importing:
 		p.add(Incomplete, "the source still grows, though wpd's topic is not a mirror's")
 	}
+	p.explainStart(now)
 	start := offsetOf(info.First)
 	sourceOnly, copyOnly := p.onlySource, p.onlyCopy
 	if p.pending.keys != nil {
@@ -283,6 +279,23 @@ func (p *partition) explain(ctx context.Context, now source.Bounds) error {
 		p.add(EqualInPart, "not compared: records that one side has compacted or trimmed: %d", explained)
 	}
 	return nil
+}
+
+// explainStart reports the source's first records if wpd lacks them. A mirror follows the source's
+// trims, so the source's start counts as it is now.
+func (p *partition) explainStart(now source.Bounds) {
+	was := p.run.bounds[p.id]
+	start := offsetOf(p.first.First)
+	last := min(start, was.Stable) - 1
+	switch {
+	case last < was.Start:
+	case start <= now.Start:
+		p.add(EqualInPart, "not compared: offsets %d to %d, which both sides have trimmed", was.Start, last)
+	case !p.first.Expired.IsZero():
+		p.add(EqualInPart, "not compared: offsets %d to %d, which retention has trimmed in wpd", was.Start, last)
+	default:
+		p.add(Incomplete, "the source starts at offset %d, and wpd only at %d, though retention has not trimmed it", now.Start, start)
+	}
 }
 
 // copyReader reads the offsets [next, end) of a partition in wpd. It skips what is trimmed meanwhile.
