@@ -39,17 +39,17 @@ type Bounds struct {
 // ListBounds returns an element for each of the partitions.
 func ListBounds(ctx context.Context, client *kgo.Client, partitions []Partition) map[Partition]Bounds {
 	const earliest, latest, uncommitted, committed = -2, -1, 0, 1
-	// Offsets only rise, so this order keeps Start <= End and Stable <= End.
+	// The stable offset comes last, so that one below the end means an open transaction, and not growth.
 	starts := listOffsets(ctx, client, partitions, earliest, uncommitted)
-	stable := listOffsets(ctx, client, partitions, latest, committed)
 	ends := listOffsets(ctx, client, partitions, latest, uncommitted)
+	stable := listOffsets(ctx, client, partitions, latest, committed)
 	all := make(map[Partition]Bounds, len(partitions))
 	for _, p := range partitions {
 		if err := cmp.Or(starts[p].err, stable[p].err, ends[p].err); err != nil {
 			all[p] = Bounds{Err: fmt.Errorf("the source does not tell the offsets: %w", err)}
 			continue
 		}
-		all[p] = Bounds{Start: starts[p].offset, Stable: stable[p].offset, End: ends[p].offset, Leader: ends[p].broker}
+		all[p] = Bounds{Start: starts[p].offset, Stable: stable[p].offset, End: max(ends[p].offset, stable[p].offset), Leader: ends[p].broker}
 	}
 	return all
 }
