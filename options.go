@@ -79,8 +79,8 @@ func Linger(d time.Duration) WriterOption { return func(o *writerOptions) { o.li
 // 64,000 entries, only wait in the writer.
 func InFlight(bytes int) WriterOption { return func(o *writerOptions) { o.inFlight = bytes } }
 
-// Compress compresses the batches where that makes them smaller. CodecNone by
-// default.
+// Compress compresses the batches where that makes them smaller. With CodecNone, the
+// default, the compression.type of the log's topic decides, as it is when the writer is opened.
 func Compress(c Codec) WriterOption { return func(o *writerOptions) { o.codec = c } }
 
 // An AppendOption changes how one append works.

@@ -1,6 +1,7 @@
 package wpd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,7 +110,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		batcher: batcher{limits: limits, inFlight: o.inFlight},
 		pipeline: pipeline{
 			id: opened.ID, name: o.name, epoch: opened.Epoch, generation: opened.Generation,
-			codec: o.codec, seq: opened.Last + 1,
+			codec: cmp.Or(o.codec, opened.Codec), seq: opened.Last + 1,
 		},
 	}
 	if o.generation != 0 {

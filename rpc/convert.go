@@ -180,7 +180,7 @@ func OpenFrom(m *logv1.OpenProducerRequest) api.OpenRequest {
 func OpenedTo(o api.Opened) *logv1.OpenProducerResponse {
 	return &logv1.OpenProducerResponse{
 		ProducerId: uint64(o.ID), Epoch: uint64(o.Epoch), LastSequence: o.Last, LastLsn: uint64(o.LastLSN),
-		Generation: uint64(o.Generation), TailLsn: uint64(o.Tail), EntryBytesMax: o.EntryBytesMax, Closable: o.Closable,
+		Generation: uint64(o.Generation), TailLsn: uint64(o.Tail), EntryBytesMax: o.EntryBytesMax, Closable: o.Closable, Codec: uint32(o.Codec),
 	}
 }
 
@@ -189,6 +189,7 @@ func OpenedFrom(m *logv1.OpenProducerResponse) api.Opened {
 		ID: fragment.ProducerID(m.GetProducerId()), Epoch: fragment.ProducerEpoch(m.GetEpoch()), Last: m.GetLastSequence(),
 		LastLSN: fragment.LSN(m.GetLastLsn()), Generation: fragment.Generation(m.GetGeneration()),
 		Tail: fragment.LSN(m.GetTailLsn()), EntryBytesMax: m.GetEntryBytesMax(), Closable: m.GetClosable(),
+		Codec: fragment.Codec(min(m.GetCodec(), uint32(fragment.CodecZstd))), // a later version may name one that this cannot write
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/catalog"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/producers"
 	"github.com/wpd-io/wpd/wal/internal/reading"
@@ -66,6 +67,7 @@ type log struct {
 	accepted    struct{ entries, bytes uint64 }
 
 	producerExpiry fragment.Micros // from the configuration; 0: never
+	codec          fragment.Codec  // from the configuration, for the batches that have no codec of their own
 	lastFence      uint64          // the last fragment of chain that raises a producer's epoch or deletes a producer
 }
 
@@ -73,6 +75,7 @@ func newLog(s *Service, m *fsm.Log) *log {
 	l := &log{
 		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Journaled(),
 		producerExpiry: m.Config.ProducerExpiry, keyID: m.Config.Key, gate: make(gate, 1), deep: atDepthLimit(m),
+		codec: catalog.EntryCodec(m),
 	}
 	l.imports.apply(m)
 	l.read = reading.NewLog(m, logWriter{s, l})
@@ -117,6 +120,9 @@ func (l *log) configureLocked(m *fsm.Log) {
 	l.imports.apply(m)
 	if l.wantsJournal != m.Journaled() {
 		l.tended = time.Time{} // let upkeep move it at once
+	}
+	if m.ConfigVersion != l.version {
+		l.codec = catalog.EntryCodec(m)
 	}
 	l.version, l.limits, l.wantsJournal = m.ConfigVersion, limitsOf(m.Config), m.Journaled()
 	l.producerExpiry = m.Config.ProducerExpiry

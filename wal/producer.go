@@ -152,6 +152,7 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 		return o, 0, true, nil
 	}
 	o.EntryBytesMax = uint32(l.limits.EntryBytesMax)
+	o.Codec = l.codec
 	if l.released {
 		o.Generation = l.generation // writers from before the release stay fenced
 	}

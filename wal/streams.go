@@ -176,12 +176,13 @@ var errLogMoving = fmt.Errorf("%w: the log is moving to another writer", api.Err
 func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Post) (result streams.Result, err error) {
 	l.mu.Lock()
 	limits, generation := l.limits, l.generation
+	codec := l.codec
 	l.mu.Unlock()
 	var level uint64
 	sw.s.meta.View(func(st *fsm.State) { level = st.Cluster().Feature })
 	settled := make(chan error, 1)
 	w := &write{log: l, done: func(_ api.Ack, err error) { settled <- err }}
-	if w.batches, err = p.Batches(limits, generation); err != nil {
+	if w.batches, err = p.Batches(limits, codec, generation); err != nil {
 		return streams.Result{}, err
 	}
 	w.check = func(w *write) verdict {
@@ -193,8 +194,8 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 		case p.Close && len(l.txns.AllOpen()) > 0:
 			w.err = errTxnsOpen
 		case generation != l.generation:
-			var again []fragment.Batch // the same limits give the size that is reserved
-			if again, w.err = p.Batches(limits, l.generation); w.err == nil {
+			var again []fragment.Batch // the same limits and codec give the size that is reserved
+			if again, w.err = p.Batches(limits, codec, l.generation); w.err == nil {
 				w.batches, generation = again, l.generation
 			}
 		}

@@ -170,9 +170,12 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 		post.Messages, post.Headers = append(post.Messages, e.Data), append(post.Headers, e.Headers)
 	}
 	w, m := &write{log: l}, &membership{Producer: producer, join: join, generation: part.Generation}
+	l.mu.Lock()
+	codec := l.codec
+	l.mu.Unlock()
 	limits, err := p.s.Limits(l.id)
 	if err == nil {
-		w.batches, err = post.Batches(limits, 0)
+		w.batches, err = post.Batches(limits, codec, 0)
 	}
 	if over, ok := errors.AsType[*fragment.LimitError](err); ok {
 		return api.Ack{}, &api.LimitError{What: over.What, Limit: over.Limit, Value: over.Value}

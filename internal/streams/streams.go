@@ -154,7 +154,7 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post, level uint6
 
 // Batches encodes the post's messages. The batches have no producer: the log's StreamState
 // recognises a repeated post. Errors: *fragment.LimitError.
-func (p *Post) Batches(limits fragment.Limits, g fragment.Generation) ([]fragment.Batch, error) {
+func (p *Post) Batches(limits fragment.Limits, codec fragment.Codec, g fragment.Generation) ([]fragment.Batch, error) {
 	var all []fragment.Batch
 	b := fragment.BatchBuilder{Limits: limits}
 	for i, m := range p.Messages {
@@ -162,7 +162,7 @@ func (p *Post) Batches(limits fragment.Limits, g fragment.Generation) ([]fragmen
 			return nil, err
 		}
 		if i+1 == len(p.Messages) || !b.Fits(p.HeadersOf(i+1), p.Messages[i+1]) {
-			all = append(all, b.Finish(fragment.BatchMeta{Generation: g}))
+			all = append(all, b.Finish(fragment.BatchMeta{Generation: g, Codec: codec}))
 		}
 	}
 	return all, nil

@@ -66,7 +66,18 @@ type Setting struct {
 	only func(Config) bool            // whether the cleanup policy uses the field; nil: always
 }
 
-const noEffect = "Accepted, and has no effect in wpd."
+// The help of a setting that is only stored gives the reason.
+const (
+	noEffect     = "Has no effect in wpd: "
+	noFiles      = noEffect + "records are objects in the bucket, and not segment files."
+	noTiers      = noEffect + "all records are in the bucket, and retention.ms and retention.bytes limit them."
+	noFlush      = noEffect + "a record is durable when it is acknowledged."
+	noFollowers  = noEffect + "no records are copied to replicas."
+	noOldFormats = noEffect + "only the record format of Kafka 0.11 and later is served."
+)
+
+// HasEffect reports whether wpd acts on the setting. Otherwise it only keeps the value, for Kafka's tools.
+func (s *Setting) HasEffect() bool { return !strings.HasPrefix(s.Help, noEffect) }
 
 // Settings are all that a topic has.
 var Settings = []Setting{
@@ -152,40 +163,44 @@ var Settings = []Setting{
 	{Name: "min.cleanable.dirty.ratio", Default: "0.5", Kind: KindDouble, check: ratio, only: Config.cleans, get: dirtyRatio, set: setDirtyRatio,
 		Help: "The uncleaned share of a partition's bytes that makes cleaning due."},
 
-	{Name: "compression.type", Default: "producer", Kind: KindString, check: oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"), Help: noEffect},
-	{Name: "compression.gzip.level", Default: "-1", Kind: KindInt, check: matching(`-1|[1-9]`, "1 to 9, or -1"), Help: noEffect},
-	{Name: "compression.lz4.level", Default: "9", Kind: KindInt, check: between(1, 17), Help: noEffect},
-	{Name: "compression.zstd.level", Default: "3", Kind: KindInt, check: between(-131072, 22), Help: noEffect},
-	{Name: "follower.replication.throttled.replicas", Kind: KindList, check: replicaList, Help: noEffect},
-	{Name: "leader.replication.throttled.replicas", Kind: KindList, check: replicaList, Help: noEffect},
-	{Name: "local.retention.bytes", Default: "-2", Kind: KindLong, check: between(-2, math.MaxInt64), Help: noEffect},
-	{Name: "local.retention.ms", Default: "-2", Kind: KindLong, check: between(-2, math.MaxInt64), Help: noEffect},
-	{Name: "internal.segment.bytes", Kind: KindInt, check: between(math.MinInt32, math.MaxInt32), Help: noEffect, Unlisted: true},
-	{Name: "message.downconversion.enable", Default: "false", Kind: KindBoolean, check: oneOf("true", "false"), Help: noEffect, Unlisted: true},
-	{Name: "message.format.version", Default: "3.0-IV1", Kind: KindString, check: matching(`\d+(\.\d+)+(-IV\d+)?`, "a version such as 3.0-IV1"), Help: noEffect, Unlisted: true},
-	unusedFlag("preallocate"),
-	unusedFlag("remote.log.copy.disable"),
-	unusedFlag("remote.log.delete.on.disable"),
-	unusedFlag("remote.storage.enable"),
-	unusedFlag("unclean.leader.election.enable"),
-	unusedNumber("file.delete.delay.ms", "60000"),
-	unusedNumber("flush.messages", never),
-	unusedNumber("flush.ms", never),
-	unusedNumber("index.interval.bytes", "4096"),
+	{Name: CompressionType, Default: "producer", Kind: KindString, check: oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
+		Help: "How new records are compressed in the bucket. producer keeps each batch as it was sent."},
+	{Name: "compression.gzip.level", Default: "-1", Kind: KindInt, check: matching(`-1|[1-9]`, "1 to 9, or -1"),
+		Help: "The level for Kafka's batches with compression.type=gzip."},
+	{Name: "compression.lz4.level", Default: "9", Kind: KindInt, check: between(1, 17),
+		Help: "The level for Kafka's batches with compression.type=lz4. As in Kafka, 9 is the fast compressor."},
+	{Name: "compression.zstd.level", Default: "3", Kind: KindInt, check: between(-131072, 22),
+		Help: "The level for Kafka's batches with compression.type=zstd. wpd has four: up to 2, 3 to 5, 6 to 9, and from 10."},
+	{Name: "follower.replication.throttled.replicas", Kind: KindList, check: replicaList, Help: noFollowers},
+	{Name: "leader.replication.throttled.replicas", Kind: KindList, check: replicaList, Help: noFollowers},
+	{Name: "local.retention.bytes", Default: "-2", Kind: KindLong, check: between(-2, math.MaxInt64), Help: noTiers},
+	{Name: "local.retention.ms", Default: "-2", Kind: KindLong, check: between(-2, math.MaxInt64), Help: noTiers},
+	{Name: "internal.segment.bytes", Kind: KindInt, check: between(math.MinInt32, math.MaxInt32), Help: noFiles, Unlisted: true},
+	{Name: "message.downconversion.enable", Default: "false", Kind: KindBoolean, check: oneOf("true", "false"), Help: noOldFormats, Unlisted: true},
+	{Name: "message.format.version", Default: "3.0-IV1", Kind: KindString, check: matching(`\d+(\.\d+)+(-IV\d+)?`, "a version such as 3.0-IV1"), Help: noOldFormats, Unlisted: true},
+	unusedFlag("preallocate", noFiles),
+	unusedFlag("remote.log.copy.disable", noTiers),
+	unusedFlag("remote.log.delete.on.disable", noTiers),
+	unusedFlag("remote.storage.enable", noTiers),
+	unusedFlag("unclean.leader.election.enable", noEffect+"a new leader always has all acknowledged records."),
+	unusedNumber("file.delete.delay.ms", "60000", noFiles),
+	unusedNumber("flush.messages", never, noFlush),
+	unusedNumber("flush.ms", never, noFlush),
+	unusedNumber("index.interval.bytes", "4096", noFiles),
 	{Name: "segment.bytes", Default: "1073741824", Kind: KindLong, check: between(0, math.MaxInt64),
 		Help: "Below 1 MiB: how many uncleaned bytes are enough for the background cleaner."},
-	unusedNumber("segment.index.bytes", "10485760"),
-	unusedNumber("segment.jitter.ms", "0"),
+	unusedNumber("segment.index.bytes", "10485760", noFiles),
+	unusedNumber("segment.jitter.ms", "0", noFiles),
 	{Name: "segment.ms", Default: "604800000", Kind: KindLong, check: between(0, math.MaxInt64),
 		Help: "How long the background cleaner spares new or few records at most."},
 }
 
-func unusedNumber(name, standard string) Setting {
-	return Setting{Name: name, Default: standard, Kind: KindLong, check: between(0, math.MaxInt64), Help: noEffect}
+func unusedNumber(name, standard, help string) Setting {
+	return Setting{Name: name, Default: standard, Kind: KindLong, check: between(0, math.MaxInt64), Help: help}
 }
 
-func unusedFlag(name string) Setting {
-	return Setting{Name: name, Default: "false", Kind: KindBoolean, check: oneOf("true", "false"), Help: noEffect}
+func unusedFlag(name, help string) Setting {
+	return Setting{Name: name, Default: "false", Kind: KindBoolean, check: oneOf("true", "false"), Help: help}
 }
 
 // number reads a value that was checked. The empty one is 0.

@@ -117,7 +117,7 @@ func (x *recordService) decode(ctx context.Context, sent topics.Sent, c topics.C
 	before, after := c.TimestampLimits()
 	o.Timestamps = records.NewWindow(time.Now().UnixMilli(), before, after)
 	o.AppendTime = o.AppendTime || records.HasAppendTime(sent.Bytes)
-	if records.Compressed(sent.Bytes) {
+	if o.NeedsCoder(sent.Bytes) {
 		var turn largebatch.Turn
 		if err := turn.Take(ctx); err != nil {
 			return topics.Batch{}, err

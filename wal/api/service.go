@@ -197,6 +197,9 @@ type Opened struct {
 	Tail          fragment.LSN
 	EntryBytesMax uint32
 	Closable      bool // the request had Reuse, and the service takes Writers.CloseProducer for this producer
+
+	// Codec is for the batches of a producer that has chosen none. It follows from the compression.type of the log's topic.
+	Codec fragment.Codec
 }
 
 // ProducerInfo describes a named producer.

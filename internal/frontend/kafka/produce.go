@@ -190,7 +190,7 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 		return in.err
 	}
 	leave := func() {}
-	if records.Compressed(b) {
+	if o.NeedsCoder(b) {
 		if err := h.coders.enter(c.waiting); err != nil {
 			return err
 		}

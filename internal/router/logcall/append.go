@@ -1,6 +1,7 @@
 package logcall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,7 @@ func Once(ctx context.Context, logs Logs, r Request) (ack api.Ack, err error) {
 			return err
 		}
 		meta := fragment.BatchMeta{Producer: o.ID, ProducerEpoch: o.Epoch, Generation: o.Generation, FirstSeq: o.Last + 1, LowestSeq: o.Last + 1}
+		r.Codec = cmp.Or(r.Codec, o.Codec)
 		ack, err = Send(ctx, logs, r, meta, fragment.Limits{EntryBytesMax: int(o.EntryBytesMax)})
 		if o.Closable && !errors.Is(err, api.ErrUncertain) {
 			closing, cancel := context.WithTimeout(ctx, closeTimeout)

@@ -2295,7 +2295,10 @@ type OpenProducerResponse struct {
 	// Where the log's writer serves, host:port; empty: not known.
 	WriterAddr string `protobuf:"bytes,8,opt,name=writer_addr,json=writerAddr,proto3" json:"writer_addr,omitempty"`
 	// The request had reuse, and the node takes CloseProducer for this producer.
-	Closable      bool `protobuf:"varint,9,opt,name=closable,proto3" json:"closable,omitempty"`
+	Closable bool `protobuf:"varint,9,opt,name=closable,proto3" json:"closable,omitempty"`
+	// The codec for the batches of a producer that has chosen none, by its number in a batch's header. It
+	// follows from the compression.type of the log's topic.
+	Codec         uint32 `protobuf:"varint,230,opt,name=codec,proto3" json:"codec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2391,6 +2394,13 @@ func (x *OpenProducerResponse) GetClosable() bool {
 		return x.Closable
 	}
 	return false
+}
+
+func (x *OpenProducerResponse) GetCodec() uint32 {
+	if x != nil {
+		return x.Codec
+	}
+	return 0
 }
 
 type CloseProducerRequest struct {
@@ -3993,7 +4003,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"generation\x18\x06 \x01(\x04R\n" +
 	"generation\x12\x14\n" +
 	"\x05reuse\x18\a \x01(\bR\x05reuse\x12\x12\n" +
-	"\x04term\x18\b \x01(\rR\x04term\"\xad\x02\n" +
+	"\x04term\x18\b \x01(\rR\x04term\"\xc4\x02\n" +
 	"\x14OpenProducerResponse\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x04R\n" +
 	"producerId\x12\x14\n" +
@@ -4007,7 +4017,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0fentry_bytes_max\x18\a \x01(\rR\rentryBytesMax\x12\x1f\n" +
 	"\vwriter_addr\x18\b \x01(\tR\n" +
 	"writerAddr\x12\x1a\n" +
-	"\bclosable\x18\t \x01(\bR\bclosable\"d\n" +
+	"\bclosable\x18\t \x01(\bR\bclosable\x12\x15\n" +
+	"\x05codec\x18\xe6\x01 \x01(\rR\x05codec\"d\n" +
 	"\x14CloseProducerRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x04R\n" +

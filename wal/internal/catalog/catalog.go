@@ -207,3 +207,13 @@ func CleanupPolicy(l *fsm.Log) string {
 	}
 	return settings[topics.CleanupPolicy]
 }
+
+// EntryCodec returns the codec that the compression.type of a log's topic asks for. It treats settings
+// that cannot be read as CleanupPolicy does.
+func EntryCodec(l *fsm.Log) fragment.Codec {
+	settings, err := decodeSettings(l.Config.Topic.Settings)
+	if err != nil {
+		return fragment.CodecNone
+	}
+	return topics.Config{Settings: settings}.EntryCodec()
+}

@@ -33,6 +33,12 @@ func init() {
 	if err == nil {
 		_, _, err = records.Range{Batch: d.Batches[0], To: 1}.Append(nil, records.Zstd, 0)
 	}
+	if err == nil { // a topic's default level has a coder of its own
+		b = recordtest.Encode(0, recordtest.Values("x")...)
+		sent = fragment.NewKafkaBuilder(len(b))
+		copy(sent.Bytes(), b)
+		_, err = records.Decode(sent, records.Options{AsSent: true, Compression: &records.Compression{Codec: records.Zstd}})
+	}
 	if err != nil {
 		panic(err)
 	}

@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"slices"
@@ -42,13 +43,42 @@ func (c Codec) stored() fragment.Codec {
 type coders struct {
 	raw        []byte
 	gzipWriter *gzip.Writer
+	gzipLevel  int
 	lz4Writer  *lz4.Writer
 }
 
-// zstdWriter is shared, and starts no goroutines.
-var zstdWriter = sync.OnceValues(func() (*zstd.Encoder, error) {
-	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(4))
-})
+// zstdWriters are shared, and start no goroutines. Each is made on first use. A stronger one needs far
+// more memory for each batch in progress, 40 MiB at the highest level, and so takes fewer at a time.
+var zstdWriters = map[zstd.EncoderLevel]func() (*zstd.Encoder, error){
+	zstd.SpeedFastest:           newZstdWriter(zstd.SpeedFastest, 4),
+	zstd.SpeedDefault:           newZstdWriter(zstd.SpeedDefault, 4),
+	zstd.SpeedBetterCompression: newZstdWriter(zstd.SpeedBetterCompression, 2),
+	zstd.SpeedBestCompression:   newZstdWriter(zstd.SpeedBestCompression, 1),
+}
+
+func newZstdWriter(level zstd.EncoderLevel, atOnce int) func() (*zstd.Encoder, error) {
+	return sync.OnceValues(func() (*zstd.Encoder, error) {
+		return zstd.NewWriter(nil, zstd.WithEncoderLevel(level), zstd.WithEncoderConcurrency(atOnce), zstd.WithWindowSize(4<<20))
+	})
+}
+
+// lz4Fast is the level for which Kafka uses the fast compressor. All others, 1 to 17, search for longer matches.
+const lz4Fast = 9
+
+func lz4Level(level int) lz4.CompressionLevel {
+	if level == lz4Fast {
+		return lz4.Fast
+	}
+	return lz4.Level1 << ((level - 1) / 2)
+}
+
+// fastest returns the level that takes the least time.
+func (c Codec) fastest() int {
+	if c == LZ4 {
+		return lz4Fast
+	}
+	return 1
+}
 
 var idleCoders = sync.Pool{New: func() any { return new(coders) }}
 
@@ -60,23 +90,24 @@ func (c *coders) release() {
 	idleCoders.Put(c)
 }
 
-// compress appends the compressed form of c.raw to dst.
-func (c *coders) compress(codec Codec, dst []byte) (_ []byte, err error) {
+// compress appends the compressed form of raw to dst. The level is as in Kafka's setting for the codec.
+func (c *coders) compress(codec Codec, level int, dst, raw []byte) (_ []byte, err error) {
 	var w io.WriteCloser
 	out := bytes.NewBuffer(dst)
 	switch codec {
 	case Snappy:
-		dst = slices.Grow(dst, s2.MaxEncodedLen(len(c.raw)))
-		return dst[:len(dst)+len(s2.EncodeSnappy(dst[len(dst):cap(dst)], c.raw))], nil
+		dst = slices.Grow(dst, s2.MaxEncodedLen(len(raw)))
+		return dst[:len(dst)+len(s2.EncodeSnappy(dst[len(dst):cap(dst)], raw))], nil
 	case Zstd:
-		e, err := zstdWriter()
+		e, err := zstdWriters[zstd.EncoderLevelFromZstd(cmp.Or(level, 3))]() // 0 is zstd's default
 		if err != nil {
 			return nil, err
 		}
-		return e.EncodeAll(c.raw, dst), nil
+		return e.EncodeAll(raw, dst), nil
 	case Gzip:
-		if c.gzipWriter == nil {
-			if c.gzipWriter, err = gzip.NewWriterLevel(nil, gzip.BestSpeed); err != nil {
+		if c.gzipWriter == nil || c.gzipLevel != level {
+			c.gzipLevel = level
+			if c.gzipWriter, err = gzip.NewWriterLevel(nil, level); err != nil {
 				return nil, err
 			}
 		}
@@ -90,15 +121,15 @@ func (c *coders) compress(codec Codec, dst []byte) (_ []byte, err error) {
 		// Each block is compressed alone, so small ones can make a batch far larger than its producer's
 		// linked blocks did. But a consumer allocates a whole block, so only large batches get large ones.
 		block := lz4.Block64Kb
-		if len(c.raw) > int(lz4.Block1Mb) {
+		if len(raw) > int(lz4.Block1Mb) {
 			block = lz4.Block4Mb
 		}
-		if err := c.lz4Writer.Apply(lz4.BlockSizeOption(block), lz4.ChecksumOption(false)); err != nil {
+		if err := c.lz4Writer.Apply(lz4.BlockSizeOption(block), lz4.ChecksumOption(false), lz4.CompressionLevelOption(lz4Level(level))); err != nil {
 			return nil, err
 		}
 		w = c.lz4Writer
 	}
-	_, err = w.Write(c.raw)
+	_, err = w.Write(raw)
 	err = errors.Join(err, w.Close())
 	return out.Bytes(), err
 }

@@ -19,6 +19,8 @@ type Options struct {
 	InTransaction bool
 	// Timestamps does not apply with AppendTime.
 	Timestamps *Window
+	// Compression is nil if the producer's stays.
+	Compression *Compression
 	// AsSent keeps the record batch. Otherwise its records become entries, within Limits.
 	AsSent bool
 	Limits fragment.Limits
@@ -85,11 +87,9 @@ func Decode(sent fragment.KafkaBuilder, o Options) (Decoded, error) {
 	case found.Keyless && o.NeedKeys:
 		err = keyless(b)
 	case !o.AsSent:
-		d.Batches, err = asEntries(b, o.Limits)
-	case found.Unusual:
-		d.Batches, err = encodeAgain(b, o.KafkaOptions)
+		d.Batches, err = asEntries(b, o)
 	default:
-		d.Batches = []fragment.Batch{b}
+		d.Batches, err = asRecords(b, h, found, o)
 	}
 	if err != nil {
 		return Decoded{}, refusal(err)
@@ -150,6 +150,18 @@ func keyless(b fragment.Batch) error {
 	return numbers
 }
 
+// asRecords returns the one batch that is stored for a checked batch. sent is its record batch.
+func asRecords(b fragment.Batch, sent []byte, found fragment.KafkaFindings, o Options) ([]fragment.Batch, error) {
+	converted, err := o.Compression.convert(b, sent, found, o.KafkaOptions)
+	switch {
+	case err != nil || converted != nil:
+		return converted, err
+	case found.Unusual:
+		return encodeAgain(b, o.KafkaOptions)
+	}
+	return []fragment.Batch{b}, nil
+}
+
 // encodeAgain returns the same records in a form that every consumer reads.
 func encodeAgain(b fragment.Batch, o fragment.KafkaOptions) ([]fragment.Batch, error) {
 	g := Range{Batch: b, To: b.To()}
@@ -165,12 +177,15 @@ func encodeAgain(b fragment.Batch, o fragment.KafkaOptions) ([]fragment.Batch, e
 }
 
 // asEntries converts records for a cluster that cannot store them as sent yet.
-func asEntries(b fragment.Batch, limits fragment.Limits) ([]fragment.Batch, error) {
+func asEntries(b fragment.Batch, o Options) ([]fragment.Batch, error) {
 	entries, err := b.Entries()
 	if err != nil {
 		return nil, err
 	}
-	codec := Codec(b.KafkaCodec())
+	codec, limits := Codec(b.KafkaCodec()), o.Limits
+	if o.Compression != nil && o.Compression.Codec != None {
+		codec = o.Compression.Codec
+	}
 	if codec != None {
 		// As in Kafka, the topic's limit is for compressed bytes. But the stored codec may compress
 		// less than the producer's did; the records are then split as if they were not compressed.

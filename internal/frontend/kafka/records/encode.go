@@ -260,7 +260,7 @@ func (w *batchWriter) finish() {
 	case w.sparse && len(w.coders.raw) < compressBytesMin:
 		w.dst = append(w.dst, w.coders.raw...)
 	default:
-		compressed, err := w.coders.compress(w.codec, w.dst)
+		compressed, err := w.coders.compress(w.codec, w.codec.fastest(), w.dst, w.coders.raw)
 		if err != nil {
 			w.err = err
 			return

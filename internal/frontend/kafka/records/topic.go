@@ -13,6 +13,7 @@ func OptionsOf(c topics.Config, asSent bool) Options {
 	return Options{
 		KafkaOptions: fragment.KafkaOptions{AppendTime: c.Settings[topics.TimestampType] == topics.LogAppendTime},
 		NeedKeys:     c.Compacts(),
+		Compression:  compressionOf(c),
 		AsSent:       asSent,
 		Limits:       fragment.Limits{EntryBytesMax: int(cmp.Or(c.EntryBytesMax, fragment.EntryBytesDefault))},
 	}
