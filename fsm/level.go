@@ -107,6 +107,8 @@ var levels = map[protoreflect.FullName]uint64{
 
 	"wpd.fsm.v1.Command.record_backup": LevelLastBackup,
 
+	"wpd.fsm.v1.Command.set_topic_defaults": LevelTopicDefaults,
+
 	"wpd.fsm.v1.Command.set_trash_window": LevelTrash,
 	"wpd.fsm.v1.Command.restore_trash":    LevelTrash,
 	"wpd.fsm.v1.Command.finish_restore":   LevelTrash,

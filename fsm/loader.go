@@ -115,6 +115,7 @@ func (l *loader) head(h *fsmpb.Head) error {
 	s.highestLog = fragment.LogID(h.GetHighestLog())
 	s.highestAttachment = fragment.Attachment(h.GetHighestAttachment())
 	s.lastBackup = lastBackupOf(h.GetLastBackup())
+	s.topicDefaults = h.GetTopicDefaults()
 	s.trashWindow = fragment.Micros(h.GetTrashWindowMicros())
 	s.trashSince = fragment.Micros(h.GetTrashSinceMicros())
 	c := h.GetCollection()

@@ -16,7 +16,7 @@ func (s *State) headProto() *fsmpb.Head {
 		HighestLog:        uint64(s.highestLog),
 		HighestAttachment: uint64(s.highestAttachment),
 		TrashWindowMicros: int64(s.trashWindow), TrashSinceMicros: int64(s.trashSince),
-		LastBackup: s.lastBackup.proto(),
+		LastBackup: s.lastBackup.proto(), TopicDefaults: s.topicDefaults,
 	}
 	if id := s.cluster.ID; !id.IsZero() {
 		h.Cluster = id[:]

@@ -21,6 +21,7 @@ type State struct {
 	highestAttachment fragment.Attachment
 	collection        Collection
 	lastBackup        LastBackup
+	topicDefaults     string
 
 	nodes    tree[*Node]  // by identity
 	chains   tree[*Chain] // by epoch

@@ -92,6 +92,9 @@ var rules = map[string]rule{
 	"wpd.log.v1.TopicService/GrowTopic":      onLog(Admin, "name"),
 	"wpd.log.v1.TopicService/DeleteTopic":    onLog(Delete, "name"),
 
+	"wpd.log.v1.TopicDefaultsService/GetTopicDefaults":    authenticated,
+	"wpd.log.v1.TopicDefaultsService/ChangeTopicDefaults": onCluster(Admin),
+
 	"wpd.admin.v1.AdminService/GetStatus":   onCluster(Metrics),
 	"wpd.admin.v1.AdminService/WatchStats":  onCluster(Metrics),
 	"wpd.admin.v1.AdminService/GetConfig":   onCluster(Admin),

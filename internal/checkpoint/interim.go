@@ -75,6 +75,8 @@ func Urgent(s *fsm.State, c *fsmpb.Command) bool {
 		return true
 	case *fsmpb.Command_CommitSnapshot, *fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash, *fsmpb.Command_CreateImport:
 		return true
+	case *fsmpb.Command_SetTopicDefaults: // with the earlier ones, new topics may keep less
+		return true
 	case *fsmpb.Command_Trim: // attach records tell of the trim, but not of the trash
 		return c.Trim.GetKeep() != nil && s.TrashWindow() != 0
 	case *fsmpb.Command_DeleteLog: // a recovery drops the log if a newer one has its name

@@ -43,6 +43,7 @@ type Local interface {
 type Extended interface {
 	Local
 	Forker
+	DefaultsAdmin
 	Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error)
 	NewFollower() Follower
 	// AdvertiseListeners is Advertise for a node that may have named listeners, as in Broker.Listeners.

@@ -19,6 +19,7 @@ const PartitionsMax = 1024
 // api.ErrUncertain or an *api.LevelError.
 type Service interface {
 	Admin
+	DefaultsAdmin
 
 	// Ready says why the Kafka clients of a listener cannot be served yet: an *api.LevelError or
 	// api.ErrUnavailable. It waits a short time for the listener's registration.

@@ -18,10 +18,11 @@ const journalCopies = 2
 // Values are the settings of a topic that were set, even if to their defaults.
 type Values map[string]string
 
-// ValuesOf returns a copy that the caller may change, and then Store.
+// ValuesOf returns a copy that the caller may change, and then Store. It includes the InheritedValues.
 func ValuesOf(c Config) Values {
 	v := make(Values)
 	maps.Copy(v, c.Settings)
+	delete(v, InheritedKey)
 	if policy := c.Policy(); policy != "" {
 		v[CleanupPolicy] = policy
 	}
@@ -125,7 +126,9 @@ func (v Values) Reset(name string) error {
 // Store makes v the settings of c. Fields that Kafka has no key for stay as they are.
 func (v Values) Store(c *Config) {
 	c.followPolicy(v[CleanupPolicy])
+	defaults := ParseDefaults(c.Settings[InheritedKey])
 	c.Settings = maps.Clone(v)
+	c.keepDefaults(defaults)
 	for _, s := range Settings {
 		if s.set == nil {
 			continue

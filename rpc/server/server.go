@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/fencing"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
+	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/internal/frames"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -154,6 +155,9 @@ func New(c Config) (*Server, error) {
 	}
 	if c.Groups != nil {
 		logv1.RegisterGroupServiceServer(r, c.Groups)
+	}
+	if admin, ok := c.Topics.(topics.DefaultsAdmin); ok {
+		logv1.RegisterTopicDefaultsServiceServer(r, &topicDefaultsService{admin: admin})
 	}
 	if c.Topics != nil {
 		topics := &topicService{logs: s.logs, topics: c.Topics}

@@ -59,14 +59,17 @@ func topicTo(ctx context.Context, t *topics.Topic) *logv1.Topic {
 			m.ForkOf.Deleted = t.OriginDeleted
 		}
 	}
-	v := topics.ValuesOf(t.Config)
-	for _, name := range slices.Sorted(maps.Keys(v)) {
-		m.Settings = append(m.Settings, &logv1.TopicSetting{Name: name, Value: new(v[name])})
+	v, inherited := topics.OwnValues(t.Config), topics.InheritedValues(t.Config)
+	maps.Copy(v, inherited)
+	m.Settings = settingsTo(v)
+	for _, s := range m.Settings {
+		_, s.Inherited = inherited[s.Name]
 	}
 	return m
 }
 
-func changeTopicConfig(c *topics.Config, config *logv1.LogConfig, settings []*logv1.TopicSetting) (err error) {
+// changeTopicConfig applies a request. Only a new topic gets defaults.
+func changeTopicConfig(c *topics.Config, defaults topics.Defaults, config *logv1.LogConfig, settings []*logv1.TopicSetting) (err error) {
 	older := config != nil && config.Compaction == nil // the client does not know these settings
 	if config != nil {
 		next := rpc.ConfigFrom(config)
@@ -82,18 +85,22 @@ func changeTopicConfig(c *topics.Config, config *logv1.LogConfig, settings []*lo
 	if c.RetentionAge < 0 { // Store would take it for no limit
 		return fmt.Errorf("%w: the retention age is negative", api.ErrInvalid)
 	}
-	v := topics.ValuesOf(*c)
+	v := topics.OwnValues(*c)
+	c.Inherit(defaults)
 	for _, s := range settings {
-		if s.Value == nil {
-			err = v.Reset(s.GetName())
-		} else {
+		switch {
+		case s.Value != nil:
 			err = v.Set(s.GetName(), s.GetValue())
+		case s.GetInherited():
+			err = v.Reset(s.GetName())
+		default: // released clients remove a limit in this way, and must not get the cluster's in its place
+			err = v.ResetToBuiltIn(*c, s.GetName())
 		}
 		if err != nil {
 			return err
 		}
 	}
-	v.Store(c)
+	v.StoreOwn(c)
 	if older { // it tells its user that the policy compact keeps everything
 		*c = c.WithoutCleaning()
 	}
@@ -118,11 +125,15 @@ func (s *topicService) CreateTopic(ctx context.Context, r *logv1.CreateTopicRequ
 	if err != nil {
 		return nil, err
 	}
-	var c topics.Config
-	if err := changeTopicConfig(&c, r.GetConfig(), r.GetSettings()); err != nil {
+	defaults, err := s.defaults(ctx)
+	if err != nil {
 		return nil, err
 	}
-	t, err := s.topics.Create(ctx, name, int(r.GetPartitions()), c, false)
+	var c topics.Config
+	if err := changeTopicConfig(&c, defaults, r.GetConfig(), r.GetSettings()); err != nil {
+		return nil, err
+	}
+	t, err := s.topics.Create(ctx, name, cmp.Or(int(r.GetPartitions()), defaults.Partitions()), c, false)
 	return &logv1.CreateTopicResponse{Topic: topicTo(ctx, t)}, err
 }
 
@@ -181,7 +192,7 @@ func (s *topicService) changeOf(ctx context.Context, r *logv1.ConfigureTopicRequ
 		if want := r.GetConfigVersion(); want != 0 && want != now.Version {
 			return &api.StaleError{What: "config version", Have: want, Want: now.Version}
 		}
-		return changeTopicConfig(c, r.GetConfig(), r.GetSettings())
+		return changeTopicConfig(c, nil, r.GetConfig(), r.GetSettings())
 	}
 }
 

@@ -29,7 +29,8 @@ func previewSettings(ctx context.Context, cmd *cobra.Command, a *client.Admin, t
 
 // mayTighten reports whether a Kafka setting may release records. A new policy can bring a stored limit into effect.
 func mayTighten(s *logv1.TopicSetting) bool {
-	isLimit := strings.HasPrefix(s.GetName(), "retention.") && s.Value != nil && !strings.HasPrefix(s.GetValue(), "-")
+	setsLimit := s.Value != nil && !strings.HasPrefix(s.GetValue(), "-")
+	isLimit := strings.HasPrefix(s.GetName(), "retention.") && (setsLimit || s.GetInherited())
 	return isLimit || slices.Contains([]string{topics.CleanupPolicy, settingOfFlag["compact-min-lag"], settingOfFlag["tombstone-age"]}, s.GetName())
 }
 

@@ -37,6 +37,8 @@ type topicJSON struct {
 	Compaction *jsonlines.Compaction `json:"compaction,omitempty"`
 	ForkOf     *originJSON           `json:"fork_of,omitempty"`
 
+	Inherited []string `json:"inherited,omitempty"` // the settings that come from the cluster's defaults
+
 	Importing    bool   `json:"importing,omitzero"`
 	ImportSource string `json:"import_source,omitzero"`
 }
@@ -85,6 +87,11 @@ func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
 	j := topicJSON{Name: t.GetKafkaName(), ID: t.GetId(), Partitions: t.GetPartitions(), Created: time.UnixMicro(t.GetCreatedMicros()).UTC(), Settings: logconfig.SettingsOf(t)}
 	j.Compaction = jsonlines.CompactionOf(rpc.ConfigFrom(t.GetConfig()).Compaction)
 	j.Importing, j.ImportSource = t.GetImporting(), t.GetImportSource()
+	for _, s := range t.GetSettings() {
+		if s.GetInherited() {
+			j.Inherited = append(j.Inherited, s.GetName())
+		}
+	}
 	for i, p := range partitions {
 		info := rpc.LogFrom(&logv1.Log{Config: t.GetConfig(), FirstLsn: p.GetFirstLsn(), TailLsn: p.GetTailLsn(), Cleaning: p.GetCleaning()})
 		j.Logs = append(j.Logs, partitionJSON{
@@ -233,7 +240,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
-		fields = append(fields, [2]string{"setting", name + "=" + t.Settings[name]})
+		fields = append(fields, [2]string{"setting", name + "=" + t.Settings[name] + t.remarkOn(name)})
 	}
 	if err := output.Fields(w, ink, fields); err != nil {
 		return err
@@ -242,6 +249,17 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		return err
 	}
 	return output.Table(w, ink, columns, rows)
+}
+
+// remarkOn says what the value of a setting does not tell.
+func (t topicJSON) remarkOn(name string) string {
+	if slices.Contains(t.Inherited, name) {
+		return " (from the cluster's defaults)"
+	}
+	if s, err := topics.SettingNamed(name); err == nil && !s.HasEffect() {
+		return " (no effect in wpd)"
+	}
+	return ""
 }
 
 // holdFields has a line for each hold that is the lowest of some partition.

@@ -48,6 +48,7 @@ commands take either form. They refuse a name with two dots that may also mean a
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newTopicCreateCommand(), newTopicListCommand(), newTopicShowCommand(), newTopicSetCommand(), newTopicForkCommand(), newTopicDeleteCommand())
+	cmd.AddCommand(newTopicDefaultsCommand())
 	cmd.AddCommand(readcmd.NewTopicCommand(), readcmd.NewTopicTailCommand(), appendcmd.NewTopicCommand(), exportcmd.NewTopicCommand())
 	return cmd
 }
@@ -98,9 +99,9 @@ type topicFlags struct {
 	set, reset []string
 }
 
-func addTopicFlags(cmd *cobra.Command, partitions int, help string) *topicFlags {
+func addTopicFlags(cmd *cobra.Command, help string) *topicFlags {
 	f := &topicFlags{log: logconfig.AddFlags(cmd)}
-	cmd.Flags().IntVar(&f.partitions, "partitions", partitions, help)
+	cmd.Flags().IntVar(&f.partitions, "partitions", 0, help)
 	cmd.Flags().StringArrayVar(&f.set, "config", nil, "a Kafka setting as `KEY=VALUE`, such as cleanup.policy=compact; repeat the flag for more")
 	return f
 }
@@ -130,7 +131,7 @@ func (f *topicFlags) settings(cmd *cobra.Command) (changes []*logv1.TopicSetting
 		} else if other, twice := given[name]; twice {
 			return exit.Usagef(cmd, "%s and %s both change %s; give it once", other, flag, name)
 		}
-		given[name], changes = flag, append(changes, &logv1.TopicSetting{Name: name, Value: value})
+		given[name], changes = flag, append(changes, &logv1.TopicSetting{Name: name, Value: value, Inherited: value == nil})
 		return nil
 	}
 	for _, text := range f.set {
@@ -143,9 +144,7 @@ func (f *topicFlags) settings(cmd *cobra.Command) (changes []*logv1.TopicSetting
 			return nil, err
 		}
 	}
-	if warning := checked.Warning(); warning != "" {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-	}
+	warnOfSettings(cmd, checked)
 	for _, name := range f.reset {
 		if err := add("--delete-config", name, nil, checked.Reset(name)); err != nil {
 			return nil, err
@@ -205,20 +204,26 @@ func newTopicCreateCommand() *cobra.Command {
 		Use:   "create TOPIC",
 		Short: "Create a topic",
 		Long: `Create a topic with all its partitions. The settings apply to each partition. If the name
-is taken, the command fails with exit code 4, unless --if-not-exists is given. Without a
-retention limit or --compact, the topic keeps every record. -o json prints the topic.`,
+is taken, the command fails with exit code 4, unless --if-not-exists is given. What the
+flags leave open comes from wpd topic defaults. Without a retention limit or --compact,
+the topic keeps every record. -o json prints the topic.`,
 		Example: `  wpd topic create clicks --partitions 8 --retention-age 7d
   wpd topic create payments --partitions 4 --durability journal
   wpd topic create prices --compact --tombstone-age 7d`,
 	}
-	flags := addTopicFlags(cmd, 1, "number of partitions, up to 1024")
+	flags := addTopicFlags(cmd, "number of partitions, up to 1024 (default: that of wpd topic defaults, or else 1)")
 	ifNotExists := cmd.Flags().Bool("if-not-exists", false, "succeed if the topic exists; it is not changed")
 	topicCommand(cmd, func(ctx context.Context, a *client.Admin, name string) error {
 		settings, err := flags.settings(cmd)
 		if err != nil {
 			return err
 		}
-		t, err := a.CreateTopic(ctx, &logv1.CreateTopicRequest{Name: name, Partitions: uint32(flags.partitions), Config: flags.config(cmd, nil), Settings: settings})
+		partitions, err := flags.newPartitions(ctx, cmd, a)
+		if err != nil {
+			return err
+		}
+		request := &logv1.CreateTopicRequest{Name: name, Partitions: partitions, Config: flags.config(cmd, nil), Settings: flags.withClearedFields(cmd, settings)}
+		t, err := a.CreateTopic(ctx, request)
 		switch {
 		case errors.Is(err, wpd.ErrExists) && *ifNotExists:
 			if t, _, err = a.Topic(ctx, name); err != nil {
@@ -268,8 +273,8 @@ wpd trash restore TOPIC --as NEW.`,
   wpd topic set clicks --config retention.ms=3600000 --dry-run
   wpd topic set offsets --delete-config cleanup.policy`,
 	}
-	flags := addTopicFlags(cmd, 0, "raise the number of partitions to this, up to 1024")
-	cmd.Flags().StringArrayVar(&flags.reset, "delete-config", nil, "return the Kafka setting `KEY` to its default; repeat the flag for more")
+	flags := addTopicFlags(cmd, "raise the number of partitions to this, up to 1024")
+	cmd.Flags().StringArrayVar(&flags.reset, "delete-config", nil, "return the Kafka setting `KEY` to the default that the topic was created with; repeat the flag for more")
 	warn.AddFlags(cmd)
 	return topicCommand(cmd, func(ctx context.Context, a *client.Admin, name string) error {
 		settings, err := flags.settings(cmd)

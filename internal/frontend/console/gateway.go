@@ -64,6 +64,8 @@ var methods = map[string]methodKind{
 	"wpd.log.v1.TopicService/DeleteTopic":    unary,
 	"wpd.log.v1.TopicForkService/ForkTopic":  unary,
 
+	"wpd.log.v1.TopicDefaultsService/GetTopicDefaults": unary,
+
 	"wpd.log.v1.EntryService/AppendEntries":  unary,
 	"wpd.log.v1.EntryService/ReadEntries":    streaming,
 	"wpd.log.v1.FilterService/FilterEntries": streaming,

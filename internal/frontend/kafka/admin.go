@@ -1,9 +1,11 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -92,6 +94,7 @@ func (h *adminHandler) createTopics(ctx context.Context, r *request, req *kmsg.C
 	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
 	defer cancel()
 	resp := kmsg.NewPtrCreateTopicsResponse()
+	defaults := sync.OnceValues(func() (topics.Defaults, error) { return h.topics.Defaults(ctx) })
 	for asked, twice := range distinct(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic = asked.Topic
@@ -102,15 +105,18 @@ func (h *adminHandler) createTopics(ctx context.Context, r *request, req *kmsg.C
 			if len(resp.Topics) >= describedMax {
 				return refuse(kerr.InvalidRequest, "a request can create at most %d topics", describedMax)
 			}
-			partitions, v, err := h.wantedTopic(asked)
+			d, err := defaults()
+			if err != nil {
+				return err
+			}
+			partitions, v, err := wantedTopic(asked, cmp.Or(d.Partitions(), h.partitions))
 			if err != nil {
 				return err
 			}
 			call.Audit("partitions", partitions)
 			call.Audit("settings", v)
 			r.warnOfSettings(asked.Topic, v)
-			var c topics.Config
-			v.Store(&c)
+			c := newTopicConfig(d, v)
 			t, err := h.topics.Create(ctx, asked.Topic, partitions, c, req.ValidateOnly)
 			if err != nil {
 				return asConfigError(err)
@@ -132,7 +138,7 @@ func (h *adminHandler) createTopics(ctx context.Context, r *request, req *kmsg.C
 }
 
 // wantedTopic takes only the numbers of partitions and replicas from an assignment.
-func (h *adminHandler) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions int, _ topics.Values, _ error) {
+func wantedTopic(asked kmsg.CreateTopicsRequestTopic, defaultPartitions int) (partitions int, _ topics.Values, _ error) {
 	factor := int(asked.ReplicationFactor)
 	partitions = int(asked.NumPartitions)
 	switch {
@@ -141,7 +147,7 @@ func (h *adminHandler) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partiti
 	case len(asked.ReplicaAssignment) > 0:
 		partitions, factor = len(asked.ReplicaAssignment), len(asked.ReplicaAssignment[0].Replicas)
 	case partitions == -1:
-		partitions = h.partitions
+		partitions = defaultPartitions
 	}
 	for p, twice := range distinct(asked.ReplicaAssignment, func(p kmsg.CreateTopicsRequestTopicReplicaAssignment) int32 { return p.Partition }) {
 		if twice || p.Partition < 0 || int(p.Partition) >= partitions {

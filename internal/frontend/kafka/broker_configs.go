@@ -12,24 +12,10 @@ import (
 	"github.com/wpd-io/wpd/internal/topics"
 )
 
-// brokerDefaults has the broker's setting that holds the default of a topic's.
-var brokerDefaults = map[string]string{
-	"cleanup.policy":                  "log.cleanup.policy",
-	"compression.type":                "compression.type",
-	"delete.retention.ms":             "log.cleaner.delete.retention.ms",
-	"max.compaction.lag.ms":           "log.cleaner.max.compaction.lag.ms",
-	"max.message.bytes":               "message.max.bytes",
-	"message.format.version":          "log.message.format.version",
-	"message.timestamp.after.max.ms":  "log.message.timestamp.after.max.ms",
-	"message.timestamp.before.max.ms": "log.message.timestamp.before.max.ms",
-	"message.timestamp.type":          "log.message.timestamp.type",
-	"min.cleanable.dirty.ratio":       "log.cleaner.min.cleanable.ratio",
-	"min.compaction.lag.ms":           "log.cleaner.min.compaction.lag.ms",
-	"retention.bytes":                 "log.retention.bytes",
-	"retention.ms":                    "log.retention.ms",
-	"segment.bytes":                   "log.segment.bytes",
-	"segment.ms":                      "log.roll.ms",
-	"unclean.leader.election.enable":  "unclean.leader.election.enable",
+// fixedDefaults has the broker's setting that holds the default of a topic's, where the cluster cannot change that.
+var fixedDefaults = map[string]string{
+	"message.format.version":         "log.message.format.version",
+	"unclean.leader.election.enable": "unclean.leader.election.enable",
 }
 
 // fixed describes a setting that only a node's configuration changes.
@@ -49,9 +35,10 @@ func (h *adminHandler) groupConfigs() []describedConfig {
 }
 
 // describeBroker has the settings that tools such as Debezium, Kafka Streams and web consoles ask for.
-func (h *adminHandler) describeBroker(id string) ([]describedConfig, error) {
+func (h *adminHandler) describeBroker(id string, d topics.Defaults) ([]describedConfig, error) {
+	defaults := h.describeDefaults(d)
 	if id == "" {
-		return nil, nil // the cluster's dynamic defaults
+		return slices.DeleteFunc(defaults, func(c describedConfig) bool { return c.Source != kmsg.ConfigSourceDynamicDefaultBrokerConfig }), nil
 	}
 	number, err := strconv.ParseInt(id, 10, 32)
 	if err != nil {
@@ -62,15 +49,13 @@ func (h *adminHandler) describeBroker(id string) ([]describedConfig, error) {
 		fixed("authorizer.class.name", kmsg.ConfigTypeString, ""),
 		fixed("auto.create.topics.enable", kmsg.ConfigTypeBoolean, strconv.FormatBool(h.autoCreate)),
 		fixed("broker.id", kmsg.ConfigTypeInt, id),
-		fixed("default.replication.factor", kmsg.ConfigTypeInt, strconv.Itoa(layout.Factor(topics.Config{}))),
+		fixed("default.replication.factor", kmsg.ConfigTypeInt, strconv.Itoa(layout.Factor(newTopicConfig(d, nil)))),
 		fixed("delete.topic.enable", kmsg.ConfigTypeBoolean, "true"),
 		fixed("group.consumer.heartbeat.interval.ms", kmsg.ConfigTypeInt, inUnits(groups.Heartbeat, time.Millisecond)),
 		fixed("group.consumer.session.timeout.ms", kmsg.ConfigTypeInt, inUnits(groups.Session, time.Millisecond)),
 		fixed("inter.broker.protocol.version", kmsg.ConfigTypeString, "4.1-IV1"), // tools take it for the broker's version
 		fixed("log.dirs", kmsg.ConfigTypeString, logDir),
-		fixed("min.insync.replicas", kmsg.ConfigTypeInt, "1"),
 		fixed("node.id", kmsg.ConfigTypeInt, id),
-		fixed("num.partitions", kmsg.ConfigTypeInt, strconv.Itoa(h.partitions)),
 		fixed("offsets.retention.minutes", kmsg.ConfigTypeInt, inUnits(groups.Retention, time.Minute)),
 		fixed("process.roles", kmsg.ConfigTypeList, "broker"),
 		fixed("replica.selector.class", kmsg.ConfigTypeString, "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
@@ -81,10 +66,11 @@ func (h *adminHandler) describeBroker(id string) ([]describedConfig, error) {
 		}
 	}
 	for _, setting := range topics.Settings {
-		if name, ok := brokerDefaults[setting.Name]; ok {
+		if name, ok := fixedDefaults[setting.Name]; ok {
 			all = append(all, fixed(name, configTypes[setting.Kind], setting.Default))
 		}
 	}
+	all = append(all, defaults...)
 	slices.SortFunc(all, func(a, b describedConfig) int { return strings.Compare(a.Name, b.Name) })
 	return all, nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -64,7 +65,7 @@ func changeSetting(v topics.Values, op kmsg.IncrementalAlterConfigOp, name strin
 
 // describeTopic leaves out the replication factor. A tool would take it for a setting that it must unset.
 func describeTopic(c topics.Config) []describedConfig {
-	v := topics.ValuesOf(c)
+	v, inherited := topics.OwnValues(c), topics.InheritedValues(c)
 	delete(v, topics.ReplicationFactor)
 	all := make([]describedConfig, 0, len(topics.Settings))
 	for i := range topics.Settings {
@@ -74,6 +75,9 @@ func describeTopic(c topics.Config) []describedConfig {
 			d.Value = &value
 			d.IsDefault = false
 			d.Source = kmsg.ConfigSourceDynamicTopicConfig
+		} else if value, ok := inherited[s.Name]; ok {
+			d.Value = &value
+			d.Source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 		} else if s.Unlisted {
 			continue
 		}
@@ -90,6 +94,7 @@ func (h *adminHandler) describeConfigs(ctx context.Context, r *request, req *kms
 	defer cancel()
 	resp := kmsg.NewPtrDescribeConfigsResponse()
 	current := false
+	defaults := sync.OnceValues(func() (topics.Defaults, error) { return h.topics.Defaults(ctx) })
 	for i, asked := range req.Resources {
 		out := kmsg.DescribeConfigsResponseResource{ResourceType: asked.ResourceType, ResourceName: asked.ResourceName}
 		var err error
@@ -107,7 +112,10 @@ func (h *adminHandler) describeConfigs(ctx context.Context, r *request, req *kms
 				out.Configs = describeTopic(t.Config)
 			}
 		case asked.ResourceType == kmsg.ConfigResourceTypeBroker:
-			out.Configs, err = h.describeBroker(asked.ResourceName)
+			var d topics.Defaults
+			if d, err = defaults(); err == nil {
+				out.Configs, err = h.describeBroker(asked.ResourceName, d)
+			}
 		case asked.ResourceType == kmsg.ConfigResourceTypeGroupConfig:
 			out.Configs = h.groupConfigs()
 		default:
@@ -187,9 +195,13 @@ func (h *adminHandler) alterAll(ctx context.Context, r *request, all []alteredRe
 		sets := slices.ContainsFunc(asked.Configs, func(c alteredSetting) bool { return c.Op != kmsg.IncrementalAlterConfigOpDelete })
 		var err error
 		switch {
+		case changesDefaults(asked, o) && twice:
+			err = refuse(kerr.InvalidRequest, "the request names the cluster's defaults more than once")
+		case changesDefaults(asked, o):
+			err = h.alterDefaults(ctx, r, asked.Configs, o)
 		case asked.ResourceType == kmsg.ConfigResourceTypeBroker && !sets: // none is set; kafka-reassign-partitions unsets its throttles
 		case asked.ResourceType != kmsg.ConfigResourceTypeTopic:
-			err = refuse(kerr.InvalidRequest, "only a topic's settings can be changed; a node's are in its configuration")
+			err = refuse(kerr.InvalidRequest, "only a topic's settings and the cluster's defaults (--entity-default) can be changed; a node's are in its configuration")
 		case twice:
 			err = errTwice
 		default:
@@ -204,7 +216,7 @@ func (h *adminHandler) alterAll(ctx context.Context, r *request, all []alteredRe
 func (h *adminHandler) alter(ctx context.Context, r *request, name string, changes []alteredSetting, o alterOptions) error {
 	return h.administer(ctx, r, auth.Admin, name, o.checkOnly, func(ctx context.Context, call *auth.Call) error {
 		_, err := h.topics.Configure(ctx, name, func(c *topics.Config) error {
-			v := topics.ValuesOf(*c)
+			v, inherited := topics.OwnValues(*c), topics.InheritedValues(*c)
 			if o.replace {
 				maps.DeleteFunc(v, func(key, _ string) bool { return key != topics.ReplicationFactor })
 			}
@@ -215,13 +227,16 @@ func (h *adminHandler) alter(ctx context.Context, r *request, name string, chang
 				if change.Value == nil && change.Op != kmsg.IncrementalAlterConfigOpDelete { // CreateTopics has another code for it
 					return refuse(kerr.InvalidRequest, "%.100q has no value", change.Name)
 				}
+				if list, ok := inherited[change.Name]; ok { // an operation on a list begins with the value in effect
+					v[change.Name] = list
+				}
 				if err := changeSetting(v, change.Op, change.Name, change.Value); err != nil {
 					return err
 				}
 			}
 			call.Audit("settings", v)
 			r.warnOfSettings(name, v)
-			v.Store(c)
+			v.StoreOwn(c)
 			return nil
 		}, o.checkOnly)
 		return asConfigError(err)

@@ -202,7 +202,7 @@ func (h *metadataHandler) findOrCreate(ctx context.Context, r *request, name str
 			err = checkUnambiguous(ctx, h.logs, call, name)
 		}
 		if err == nil {
-			t, err = h.topics.Create(auth.With(ctx, call), name, h.partitions, topics.Config{}, false)
+			t, err = h.createDefault(auth.With(ctx, call), name)
 		}
 		return err
 	})

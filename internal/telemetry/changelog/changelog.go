@@ -116,6 +116,11 @@ func TopicConfigured(ctx context.Context, logger *slog.Logger, topic string, bef
 	}
 }
 
+// TopicDefaultsChanged logs the cluster's defaults for new topics, before and after a change.
+func TopicDefaultsChanged(ctx context.Context, logger *slog.Logger, old, next topics.Defaults, outcome error) {
+	write(ctx, logger, "defaults for topics changed", Caller(ctx), outcome, values(old).group("old"), values(next).group("new"))
+}
+
 // TopicGrown logs that a topic got more partitions.
 func TopicGrown(ctx context.Context, logger *slog.Logger, t *topics.Topic, partitions int, outcome error) {
 	write(ctx, logger, "topic settings changed", Caller(ctx), outcome, "topic", t.Name,

@@ -33,6 +33,7 @@ func valuesOf(c topics.Config) values {
 		"compact_dirty_ratio": text(c.Compaction.DirtyRatio),
 	}
 	maps.Copy(v, c.Settings)
+	delete(v, topics.InheritedKey)
 	return v
 }
 

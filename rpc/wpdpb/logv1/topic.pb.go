@@ -220,8 +220,11 @@ func (x *TopicOrigin) GetDeleted() bool {
 type TopicSetting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Absent: the default.
-	Value         *string `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	// Absent: wpd's built-in default, such as no limit on retention.
+	Value *string `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	// In a Topic: the value is the default that the cluster had when the topic was created. In a request
+	// without a value: return to that default, if there was one.
+	Inherited     bool `protobuf:"varint,230,opt,name=inherited,proto3" json:"inherited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -270,12 +273,20 @@ func (x *TopicSetting) GetValue() string {
 	return ""
 }
 
+func (x *TopicSetting) GetInherited() bool {
+	if x != nil {
+		return x.Inherited
+	}
+	return false
+}
+
 type CreateTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// 1 to 1,024.
-	Partitions uint32     `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	Config     *LogConfig `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
+	// 1 to 1,024. It may be 0 if the cluster has a default.
+	Partitions uint32 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// The cluster's defaults apply to the fields that are zero, unless settings names them.
+	Config *LogConfig `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
 	// Applied after config.
 	Settings      []*TopicSetting `protobuf:"bytes,4,rep,name=settings,proto3" json:"settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1033,10 +1044,11 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\vTopicOrigin\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x19\n" +
-	"\adeleted\x18\xd2\x01 \x01(\bR\adeleted\"G\n" +
+	"\adeleted\x18\xd2\x01 \x01(\bR\adeleted\"f\n" +
 	"\fTopicSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
-	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
+	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01\x12\x1d\n" +
+	"\tinherited\x18\xe6\x01 \x01(\bR\tinheritedB\b\n" +
 	"\x06_value\"\xad\x01\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +

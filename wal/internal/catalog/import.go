@@ -142,6 +142,12 @@ func (c *Catalog) importedTopicConfig(spec importing.Spec) (fsm.LogConfig, error
 	given := topics.Config{LogConfig: spec.Config, Settings: renamed(spec.Settings, longKeys)}
 	checked := make(topics.Values)
 	for name, value := range given.Settings {
+		if name == topics.InheritedKey { // a restored topic keeps the defaults of its source
+			if err := topics.CheckInherited(value); err != nil {
+				return fsm.LogConfig{}, err
+			}
+			continue
+		}
 		if err := checked.Set(name, value); err != nil {
 			return fsm.LogConfig{}, err
 		}

@@ -90,6 +90,9 @@ export const describeSettings = (signal: AbortSignal) => call<SettingInfo[]>("co
 export const readRecords = (topic: string, id: string, query: RecordsQuery, signal: AbortSignal) =>
   call<RecordsPage>("console/TopicRecords", { topic, id, ...query }, { signal });
 
+export const getTopicDefaults = (signal: AbortSignal) =>
+  call<{ defaults: Setting[] }>("wpd.log.v1.TopicDefaultsService/GetTopicDefaults", {}, { signal });
+
 export const createTopic = (name: string, partitions: number, settings: Setting[]) =>
   call(topics + "CreateTopic", { name, partitions, settings });
 

@@ -1,20 +1,29 @@
 import { useState } from "preact/hooks";
-import { createTopic, type Setting } from "../../api/topics";
+import { createTopic, getTopicDefaults, type Setting } from "../../api/topics";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
+import { useQuery } from "../../hooks/use-query";
 import { href, navigate } from "../../lib/route";
 import { useCli } from "../../session";
 import { EncryptionField } from "../log/config-fields";
-import { changesOf, changesSoFar, flagsOf, formOf, logNameOf, parsePartitions } from "../topic/form";
+import { changesOf, changesSoFar, flagsOf, formOf, logNameOf, parsePartitions, type Form } from "../topic/form";
 import { SettingFields } from "../topic/setting-fields";
 
-const defaults = formOf([]);
+const numPartitions = "num.partitions";
 
 export function CreateDialog({ onClose }: { onClose: () => void }) {
   const cli = useCli();
   const [typed, setTyped] = useState("");
-  const [partitions, setPartitions] = useState("1");
-  const [form, setForm] = useState(defaults);
+  // A field shows the cluster's default until the user changes it.
+  const ofCluster = useQuery(getTopicDefaults, 600_000).data?.defaults ?? [];
+  const defaults = formOf(ofCluster.filter(({ name }) => name !== numPartitions));
+  const [typedPartitions, setPartitions] = useState<string>();
+  const partitions = typedPartitions ?? ofCluster.find(({ name }) => name === numPartitions)?.value ?? "1";
+  const [edits, setEdits] = useState<Form>({});
+  const form = { ...defaults, ...edits };
+  function setForm(next: Form) {
+    setEdits(Object.fromEntries(Object.entries(next).filter(([name, value]) => value !== defaults[name])));
+  }
   const [encrypt, setEncrypt] = useState(false);
   const name = logNameOf(typed.trim());
   const complete = (settings: Setting[]) => (encrypt ? [...settings, { name: "wpd.encrypt", value: "true" }] : settings);
@@ -23,7 +32,10 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
     await createTopic(name, parsePartitions(partitions), complete(changesOf(defaults, form)));
     navigate(href("topic", { name }));
   }
-  const { config } = flagsOf(complete(changesSoFar(defaults, form)));
+  // wpd topic create would apply the cluster's limit in place of one that the user has removed.
+  const spellOut = (setting: Setting) =>
+    setting.name.startsWith("retention.") ? { ...setting, value: setting.value ?? "-1" } : setting;
+  const { config } = flagsOf(complete(changesSoFar(defaults, form)).map(spellOut));
   return (
     <Dialog
       title="Create topic"

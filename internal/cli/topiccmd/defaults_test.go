@@ -1,0 +1,60 @@
+package topiccmd
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/topics"
+)
+
+func TestTopicDefaults(t *testing.T) {
+	t.Parallel()
+	w, backup := clitest.ServerWorld(t), clitest.EmbeddedWorld(t, t.TempDir())
+	require.Contains(t, w.Fails(exit.Usage, "topic", "defaults", "--config", "wpd.zone=a"), "can have no default")
+	require.Contains(t, w.Fails(exit.Usage, "topic", "defaults", "--retention-age", "1d", "--delete-config", "retention.ms"), "give it once")
+	w.OK("topic", "create", "old")
+	w.OK("topic", "defaults", "--retention-age", "7d", "--partitions", "2")
+	week := topics.Values{"retention.ms": "604800000"}
+
+	require.Contains(t, w.Said("topic", "create", "new"), "older than 7 days")
+	created := shownTopic(w, "new")
+	require.Equal(t, []any{uint32(2), week, []string{"retention.ms"}}, []any{created.Partitions, created.Settings, created.Inherited})
+	w.OK("topic", "create", "endless", "--retention-age", "0")
+	require.Equal(t, topics.Values{"retention.ms": "-1"}, shownTopic(w, "endless").Settings)
+	require.NotContains(t, w.Said("topic", "create", "table", "--compact"), "older than")
+
+	w.OK("topic", "defaults", "--retention-age", "1h")
+	for range 2 { // the second time, no field of the request tells what the user means
+		w.OK("topic", "set", "new", "--retention-age", "0")
+		require.Equal(t, topics.Values{"retention.ms": "-1"}, shownTopic(w, "new").Settings)
+	}
+	w.OK("topic", "set", "new", "--delete-config", "retention.ms")
+	w.OK("backup", "--to", backup.Bucket)
+	for source, want := range map[string]topics.Values{"old": {}, "new": week} {
+		w.OK("topic", "fork", source, source+"-fork")
+		w.OK("restore", source, "--from", backup.Bucket, "--as", source+"-restored")
+		for _, name := range []string{source, source + "-fork", source + "-restored"} {
+			require.Equal(t, want, shownTopic(w, name).Settings, name)
+		}
+	}
+	w.OK("log", "create", "plain")
+	require.Empty(t, shownTopic(w, "plain").Settings)
+
+	backup.OK("cluster", "recover", "--yes")
+	require.JSONEq(t, `{"defaults":{"num.partitions":"2","retention.ms":"3600000"}}`, backup.OK("topic", "defaults", "-o", "json"))
+}
+
+func TestCompressionTypeOfEntries(t *testing.T) {
+	t.Parallel()
+	w, line := clitest.ServerWorld(t), strings.Repeat("compressible ", 1000)+"\n"
+	require.Contains(t, w.Said("topic", "create", "t", "--config", "compression.type=lz4", "--config", "flush.ms=1"), "flush.ms: Has no effect")
+	require.Contains(t, w.OK("topic", "show", "t"), "flush.ms=1 (no effect in wpd)")
+	w.OK("topic", "append", "t", clitest.InputFile(t, line))
+	w.OK("append", "t", clitest.InputFile(t, line))
+	require.Equal(t, line+line, w.OK("topic", "read", "t"))
+	require.Less(t, shownTopic(w, "t").Logs[0].Bytes, uint64(len(line)/4))
+}

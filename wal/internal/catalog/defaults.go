@@ -1,0 +1,71 @@
+package catalog
+
+import (
+	"context"
+	"maps"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
+	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+// Defaults implements topics.DefaultsAdmin.
+func (c *Catalog) Defaults(ctx context.Context) (d topics.Defaults, _ error) {
+	c.Meta.CatchUp(ctx)
+	c.Meta.View(func(s *fsm.State) { d = topics.ParseDefaults(s.TopicDefaults()) })
+	return d, nil
+}
+
+// ChangeDefaults implements topics.DefaultsAdmin.
+func (c *Catalog) ChangeDefaults(ctx context.Context, change func(topics.Defaults) error, checkOnly bool) (topics.Defaults, error) {
+	for {
+		next, err := c.changeDefaults(ctx, change, checkOnly)
+		overtaken := errs.Has[*api.StaleError](err)
+		if !overtaken || ctx.Err() != nil {
+			return next, err
+		}
+	}
+}
+
+func (c *Catalog) changeDefaults(ctx context.Context, change func(topics.Defaults) error, checkOnly bool) (topics.Defaults, error) {
+	if err := c.Meta.Confirm(ctx); err != nil { // on old metadata, a change could seem to be none
+		return nil, err
+	}
+	var stored string
+	c.Meta.View(func(s *fsm.State) { stored = s.TopicDefaults() })
+	old, next := topics.ParseDefaults(stored), topics.ParseDefaults(stored)
+	if err := change(next); err != nil {
+		return nil, err
+	}
+	if maps.Equal(old, next) {
+		return next, nil
+	}
+	if err := c.checkDefaults(next); err != nil || checkOnly {
+		return next, err
+	}
+	_, err := c.Meta.Propose(ctx, fsm.NewSetTopicDefaults(stored, next.String()))
+	err = metadata.Refusal(err)
+	changelog.TopicDefaultsChanged(ctx, c.Meta.Logger, old, next, err)
+	return next, err
+}
+
+// checkDefaults refuses defaults with which a topic without settings of its own could not be created.
+func (c *Catalog) checkDefaults(d topics.Defaults) error {
+	if err := c.require(fsm.LevelTopicDefaults); err != nil {
+		return err
+	}
+	if n := len(d.String()); n > topics.DefaultsBytesMax {
+		return &api.LimitError{What: "bytes of the defaults for topics", Limit: topics.DefaultsBytesMax, Value: uint64(n)}
+	}
+	var config topics.Config
+	config.Inherit(d)
+	topics.Values{}.StoreOwn(&config)
+	if err := topics.CheckChange(topics.Config{}, config); err != nil {
+		return err
+	}
+	_, err := c.stored(config, 1)
+	return err
+}
