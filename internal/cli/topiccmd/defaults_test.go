@@ -58,3 +58,10 @@ func TestCompressionTypeOfEntries(t *testing.T) {
 	require.Equal(t, line+line, w.OK("topic", "read", "t"))
 	require.Less(t, shownTopic(w, "t").Logs[0].Bytes, uint64(len(line)/4))
 }
+
+func TestLogSetKeepsMinInSyncReplicas(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	w.OK("topic", "create", "t", "--config", "min.insync.replicas=3")
+	require.Contains(t, w.Fails(exit.Usage, "log", "set", "t", "--durability", "journal"), "min.insync.replicas is 3")
+}

@@ -69,8 +69,9 @@ func decodeSettings(text string) (settings map[string]string, _ error) {
 
 // Completed returns a new configuration of a single log with what its topic's settings add, as
 // topics.Config.SetLogConfig does. For example, cleaning must not begin without min.compaction.lag.ms.
+// It refuses a durability that cannot meet min.insync.replicas.
 func (c *Catalog) Completed(ctx context.Context, id fragment.LogID, next api.LogConfig) (api.LogConfig, error) {
-	if !next.Compaction.Enabled {
+	if !next.Compaction.Enabled && next.Durability != api.DurabilityJournal {
 		return next, nil
 	}
 	if err := c.Meta.Confirm(ctx); err != nil {
@@ -83,6 +84,14 @@ func (c *Catalog) Completed(ctx context.Context, id fragment.LogID, next api.Log
 	t, err := c.describe(l.Name, l.Name, l.Config, l.Created)
 	if err != nil {
 		return next, err
+	}
+	withDurability := t.Config
+	withDurability.Durability = next.Durability
+	if err := topics.CheckChange(t.Config, withDurability); err != nil {
+		return next, err
+	}
+	if !next.Compaction.Enabled {
+		return next, nil
 	}
 	t.Config.SetLogConfig(next)
 	return t.Config.LogConfig, nil
