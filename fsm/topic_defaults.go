@@ -12,7 +12,7 @@ const LevelTopicDefaults uint64 = 6
 
 const topicDefaultsBytesMax = 1 << 10
 
-// TopicDefaults returns the defaults for new topics as text; docs/format.md specifies it. The state only keeps
+// TopicDefaults returns the defaults for new topics as text; docs/internals/format.md specifies it. The state only keeps
 // it: the node that proposes a topic applies the defaults.
 func (s *State) TopicDefaults() string { return s.topicDefaults }
 

@@ -3369,7 +3369,7 @@ func (x *KeepInTrash) GetTails() []uint64 {
 	return nil
 }
 
-// SetTopicDefaults replaces the defaults for new topics, decided on the defaults "from". docs/format.md specifies the text.
+// SetTopicDefaults replaces the defaults for new topics, decided on the defaults "from". docs/internals/format.md specifies the text.
 type SetTopicDefaults struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
