@@ -142,10 +142,15 @@ func settingsText(settings []*logv1.TopicSetting) string {
 	return strings.Join(pairs, " ")
 }
 
+// settingsRetry keeps a change that wpd refuses from filling the audit log.
+const settingsRetry = time.Minute
+
 // syncSettings gives the copy the source's present settings. A failure does not keep the records from being copied.
 func (t *topic) syncSettings(ctx context.Context, s sides) {
 	changed := t.changedSettings(s)
-	if len(changed) == 0 {
+	text := settingsText(changed)
+	refusedLately := text == t.refused && time.Since(t.refusedAt) < settingsRetry
+	if len(changed) == 0 || refusedLately {
 		return
 	}
 	// The version changes with a promotion, so a follower never changes a promoted topic.
@@ -158,9 +163,10 @@ func (t *topic) syncSettings(ctx context.Context, s sides) {
 	switch {
 	case ctx.Err() != nil, stale && t.m.cfg.Follow:
 	case err != nil:
-		t.warnOnce("the copy did not get the settings %s: %v", settingsText(changed), err)
-	default:
-		t.m.cfg.Logger.Info("changed the settings of a copy", "topic", t.name, "settings", settingsText(changed))
+		t.refused, t.refusedAt = text, time.Now()
+		t.warnOnce("the copy did not get the settings %s: %v", text, err)
+	default: // a warning, because it may undo an operator's change, or release records
+		t.m.cfg.Logger.Warn("changed the copy's settings to "+text, "topic", t.name)
 	}
 }
 

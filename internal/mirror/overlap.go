@@ -61,7 +61,8 @@ func (p *partition) readOverlap(ctx context.Context) error {
 	switch {
 	case p.writer == nil:
 		end, err = p.tail(ctx)
-	case p.writer.Time() == 0: // it has no record yet
+	case p.writer.Time() == 0 && p.id.number > 0:
+		// It has no record yet. Partition 0 is read anyway, so that a token which may not read fails at once.
 		p.overlap = &overlap{from: p.position(), to: p.position()}
 		return nil
 	default:

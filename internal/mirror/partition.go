@@ -94,7 +94,7 @@ func (p *partition) copy(ctx context.Context, until int64) error {
 			tries = 0
 		}
 		if tries == triesBeforeWarning {
-			p.t.warnOnce("trying again to %v", err)
+			p.t.warnOnce("still trying again, after: %v", err)
 		}
 		p.t.m.askForView()
 		if err := retry.Sleep(ctx, backoff.Jittered(tries)); err != nil {

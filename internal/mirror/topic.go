@@ -30,6 +30,10 @@ type topic struct {
 	name  string // as Kafka has it
 	found time.Time
 
+	// The last change of settings that has failed. Calls of syncSettings never overlap.
+	refused   string
+	refusedAt time.Time
+
 	mu       sync.Mutex
 	state    State
 	err      error    // why it is in that state
