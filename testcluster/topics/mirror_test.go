@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/topics"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -313,5 +314,42 @@ func TestMirrorStandsByForAnother(t *testing.T) {
 		second.kill()
 		w.from.produce("t", 0, "c")
 		w.awaitSame("t")
+	})
+}
+
+func TestMirrorThroughTakeOvers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := &mirrorWorld{t, newMirrorSide(t, 3), newMirrorSide(t, 3, testcluster.WithEncryption())}
+		w.from.CreateTopic("t", 1)
+		writer, err := w.from.log("t", 0).Writer(t.Context())
+		require.NoError(t, err)
+		f := w.followWith(topics.Values{"wpd.encrypt": "true", "wpd.durability": "journal"})
+		copied := func(value string, tail wpd.LSN) {
+			_, err := writer.Append(t.Context(), []byte(value))
+			require.NoError(t, err)
+			w.awaitSlowly(value, func() bool { return f.topic("t").Records == int64(tail-1) && f.topic("t").Lag == 0 })
+		}
+		copied("a", 2)
+		for i, side := range []*mirrorSide{w.from, w.to} {
+			dead := side.Writer("t")
+			side.Kill(dead)
+			copied("b", wpd.LSN(3+i))
+			require.NotEqual(t, dead, side.Writer("t"))
+			side.Start(dead)
+			side.AwaitBrokers()
+		}
+		require.NoError(t, writer.Close())
+		require.NoError(t, w.promote())
+		require.NoError(t, <-f.ended)
+
+		info, err := w.to.log("t", 0).Info(t.Context())
+		require.NoError(t, err)
+		assert.True(t, info.Config.Encrypt && !info.Importing)
+		var values string
+		for e, err := range w.to.log("t", 0).Read(t.Context(), wpd.Earliest) {
+			require.NoError(t, err)
+			values += fmt.Sprint(e.LSN, string(e.Data))
+		}
+		assert.Equal(t, "1a2b3b", values)
 	})
 }

@@ -19,13 +19,14 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
 	"github.com/wpd-io/wpd/internal/mirror"
 	"github.com/wpd-io/wpd/internal/mirror/source"
+	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// mirrorWorld is two clusters of one node.
+// mirrorWorld is two clusters. Tests reach each at its first node.
 type mirrorWorld struct {
 	*testing.T
 	from, to *mirrorSide
@@ -39,12 +40,12 @@ type mirrorSide struct {
 
 func inMirrorWorld(t *testing.T, test func(*mirrorWorld), opts ...testcluster.Option) {
 	bubble.Test(t, func(t *testing.T) {
-		test(&mirrorWorld{t, newMirrorSide(t, opts...), newMirrorSide(t, opts...)})
+		test(&mirrorWorld{t, newMirrorSide(t, 1, opts...), newMirrorSide(t, 1, opts...)})
 	})
 }
 
-func newMirrorSide(t *testing.T, opts ...testcluster.Option) *mirrorSide {
-	c := kafkatest.Start(t, 1, nil, opts...)
+func newMirrorSide(t *testing.T, nodes int, opts ...testcluster.Option) *mirrorSide {
+	c := kafkatest.Start(t, nodes, nil, opts...)
 	admin, err := client.DialAdmin(t.Context(), client.Config{Addrs: []string{c.Node(0).Addr()}, Dialer: c.Net.Host(testcluster.ClientHost).Dial})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = admin.Close() }) // the test is over
@@ -98,9 +99,11 @@ type follower struct {
 	ended chan error
 }
 
-func (w *mirrorWorld) follow() follower {
+func (w *mirrorWorld) follow() follower { return w.followWith(nil) }
+
+func (w *mirrorWorld) followWith(settings topics.Values) follower {
 	ctx, cancel := context.WithCancel(w.Context())
-	f := follower{Mirror: w.mirror(mirror.Config{Follow: true}), ended: make(chan error, 1)}
+	f := follower{Mirror: w.mirror(mirror.Config{Follow: true, Settings: settings}), ended: make(chan error, 1)}
 	closed := make(chan struct{})
 	go func() {
 		f.ended <- f.Run(ctx)
