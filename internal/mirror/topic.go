@@ -185,11 +185,12 @@ func (t *topic) awaitNextAttempt(ctx context.Context) *view {
 	t.mu.Lock()
 	state, judged := t.state, t.judged
 	t.mu.Unlock()
-	if state == Starting {
+	last := t.m.view.Load()
+	if state != Retrying { // the next view may also end the follower
 		t.m.askForView()
 	}
 	var other otherMirror
-	for v := t.m.view.Load().next(ctx); v != nil; v = v.next(ctx) {
+	for v := last.next(ctx); v != nil; v = v.next(ctx) {
 		s, selected := v.topics[t.name]
 		switch {
 		case state == Starting || state == Retrying:

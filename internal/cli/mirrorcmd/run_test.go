@@ -1,0 +1,35 @@
+package mirrorcmd_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+func TestMirrorAndPromote(t *testing.T) {
+	s := newSides(t)
+	s.both("topic create taken")
+	for _, name := range []string{"t", "trimmed"} {
+		s.from.OK("topic", "create", name)
+		produceWords(s.from, name, "a=1")
+	}
+	s.mirror(exit.NotFound, "--topic t --topic missing")
+	s.mirror(exit.Usage, "--topic t --config retention=1")
+	out := s.mirror(exit.Conflict, "--topic t* --config retention.ms=86400000")
+	assert.Regexp(t, `(?m)^t +caught up +1 +1 `, out)
+	assert.Contains(t, out, "taken: ")
+	assert.Contains(t, s.to.OK("topic", "show", "t"), "retention.ms=86400000")
+
+	produceWords(s.from, "trimmed", "b=2 c=3")
+	s.from.OK("log", "trim", "trimmed", "--before", "3", "--yes")
+	s.mirror(exit.DataLoss, "--topic trimmed --follow")
+	s.mirror(exit.DataLoss, "promote --topic t,trimmed --quiet-for 0")
+	assert.Contains(t, s.to.OK("mirror", "promote", "--without-source", "--topic", "trimmed"), "promoted")
+
+	produceWords(s.from, "t", "b=2")
+	assert.Contains(t, s.mirror(exit.Done, "promote --topic t --quiet-for 0 -o json"), `"state":"promoted","partitions":1,"records":1`)
+	produceWords(s.to, "t", "c=3")
+	assert.Contains(t, s.to.OK("topic", "show", "t"), "retention.ms=86400000", "a promotion has changed a setting")
+}
