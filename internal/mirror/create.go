@@ -12,12 +12,13 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/importing"
 	"github.com/wpd-io/wpd/internal/mirror/batches"
+	"github.com/wpd-io/wpd/internal/mirror/source"
 	"github.com/wpd-io/wpd/internal/topics"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
 // attach finds or creates a topic's copy, and gives it the source's partitions. s has passed its check.
-func (t *topic) attach(ctx context.Context, s sides, listed map[partitionID]bounds) (*attachment, error) {
+func (t *topic) attach(ctx context.Context, s sides, listed map[source.Partition]source.Bounds) (*attachment, error) {
 	spec, err := t.spec(s, listed)
 	if err != nil {
 		return nil, err
@@ -42,7 +43,7 @@ func (t *topic) attach(ctx context.Context, s sides, listed map[partitionID]boun
 	if s.copy != nil {
 		a.created = time.UnixMicro(s.copy.GetCreatedMicros())
 	}
-	for i, id := range partitionsOf(t.name, s) {
+	for i, id := range source.PartitionsOf(*s.source) {
 		p := &partition{t: t, a: a, id: id, log: created.Logs[i], listed: listed[id], untouched: i >= had}
 		p.progress.begin(listed[id], batches.Offset(created.First[i]))
 		a.partitions = append(a.partitions, p)
@@ -57,7 +58,7 @@ func (t *topic) attach(ctx context.Context, s sides, listed map[partitionID]boun
 	return a, nil
 }
 
-func (t *topic) spec(s sides, listed map[partitionID]bounds) (importing.Spec, error) {
+func (t *topic) spec(s sides, listed map[source.Partition]source.Bounds) (importing.Spec, error) {
 	name, err := topics.LogName(t.name)
 	if err != nil {
 		return importing.Spec{}, err
@@ -74,8 +75,8 @@ func (t *topic) spec(s sides, listed map[partitionID]bounds) (importing.Spec, er
 	if s.copy != nil {
 		spec.Source = s.copy.GetImportSource()
 	}
-	for _, id := range partitionsOf(t.name, s) {
-		spec.First = append(spec.First, batches.LSN(listed[id].start))
+	for _, id := range source.PartitionsOf(*s.source) {
+		spec.First = append(spec.First, batches.LSN(listed[id].Start))
 	}
 	return spec, nil
 }

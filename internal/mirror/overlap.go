@@ -61,7 +61,7 @@ func (p *partition) readOverlap(ctx context.Context) error {
 	switch {
 	case p.writer == nil:
 		end, err = p.tail(ctx)
-	case p.writer.Time() == 0 && p.id.number > 0:
+	case p.writer.Time() == 0 && p.id.Number > 0:
 		// It has no record yet. Partition 0 is read anyway, so that a token which may not read fails at once.
 		p.overlap = &overlap{from: p.position(), to: p.position()}
 		return nil
@@ -72,7 +72,7 @@ func (p *partition) readOverlap(ctx context.Context) error {
 		return err
 	}
 	count := uint64(1)
-	if cleaningOf(p.t.m.view.Load().topics[p.id.topic]).enabled {
+	if cleaningOf(p.t.m.view.Load().topics[p.id.Topic]).enabled {
 		count = cleanedOverlap
 	}
 	o := &overlap{from: end, to: end}

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/importing"
 	"github.com/wpd-io/wpd/internal/mirror/batches"
 	"github.com/wpd-io/wpd/internal/mirror/fetch"
+	"github.com/wpd-io/wpd/internal/mirror/source"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/topics"
 )
@@ -29,9 +30,9 @@ var errShorter = errors.New("the source's partition ends before the copy")
 type partition struct {
 	t      *topic
 	a      *attachment
-	id     partitionID
+	id     source.Partition
 	log    fragment.LogID
-	listed bounds // when the attempt began
+	listed source.Bounds // when the attempt began
 	// untouched says that this attempt has created the log, and has copied nothing yet. It may begin wherever the source does.
 	untouched bool
 
@@ -117,7 +118,7 @@ func (p *partition) consume(ctx context.Context, until int64) error {
 	if err := p.readOverlap(ctx); err != nil {
 		return err
 	}
-	s := p.t.m.view.Load().topics[p.id.topic]
+	s := p.t.m.view.Load().topics[p.id.Topic]
 	request, err := p.request(s)
 	if err != nil {
 		return err
@@ -147,9 +148,9 @@ func (p *partition) consume(ctx context.Context, until int64) error {
 func (p *partition) request(s sides) (fetch.Request, error) {
 	if s.source != nil {
 		for _, described := range s.source.Partitions {
-			if described.Partition == p.id.number && described.Leader >= 0 {
+			if described.Partition == p.id.Number && described.Leader >= 0 {
 				return fetch.Request{
-					Topic: p.id.topic, TopicID: p.a.sourceID, Partition: p.id.number, Leader: described.Leader, Epoch: described.LeaderEpoch,
+					Topic: p.id.Topic, TopicID: p.a.sourceID, Partition: p.id.Number, Leader: described.Leader, Epoch: described.LeaderEpoch,
 				}, nil
 			}
 		}
@@ -159,15 +160,15 @@ func (p *partition) request(s sides) (fetch.Request, error) {
 
 // checkBounds returns an error if the source has lost offsets that the copy has, or has dropped some that it lacks.
 func (p *partition) checkBounds(ctx context.Context) error {
-	listed, err := p.t.m.listBounds(ctx, []partitionID{p.id})
+	listed, err := p.t.m.listBounds(ctx, []source.Partition{p.id})
 	if err != nil {
 		return err
 	}
 	b := listed[p.id]
-	if b.end < p.position() {
-		return fmt.Errorf("%w: it was truncated, and ends at offset %d, while the copy ends at offset %d", ErrDiverged, b.end, p.position())
+	if b.End < p.position() {
+		return fmt.Errorf("%w: it was truncated, and ends at offset %d, while the copy ends at offset %d", ErrDiverged, b.End, p.position())
 	}
-	p.progress.observe(b.start, b.end, time.Time{})
+	p.progress.observe(b.Start, b.End, time.Time{})
 	return nil
 }
 
@@ -276,7 +277,7 @@ func (p *partition) checkDeletions(c cleaning) error {
 
 // lookUp returns the handle of the partition's log.
 func (p *partition) lookUp(ctx context.Context) (*wpd.Log, error) {
-	log, err := p.t.m.cfg.Client.Log(ctx, fsm.PartitionName(p.a.name, int(p.id.number)))
+	log, err := p.t.m.cfg.Client.Log(ctx, fsm.PartitionName(p.a.name, int(p.id.Number)))
 	if err == nil && log.ID() != p.log {
 		return nil, errChanged
 	}

@@ -33,8 +33,8 @@ type promotion struct {
 	view       *view
 	pending    []*topic
 	earlier    []*topic // those that were promoted before
-	partitions []partitionID
-	listed     map[partitionID]bounds
+	partitions []source.Partition
+	listed     map[source.Partition]source.Bounds
 }
 
 // Promote completes the selected topics and their groups' offsets, and makes the topics writable. It promotes none
@@ -80,7 +80,7 @@ func (p *promotion) findTopics() error {
 			return fmt.Errorf("topic %s: %w", t.name, err)
 		}
 		p.pending = append(p.pending, t)
-		p.partitions = append(p.partitions, partitionsOf(t.name, s)...)
+		p.partitions = append(p.partitions, source.PartitionsOf(*s.source)...)
 	}
 	return nil
 }
@@ -95,8 +95,8 @@ func (p *promotion) prepare(ctx context.Context, quiet time.Duration) (err error
 	}
 	quietEnd := time.Now().Add(quiet)
 	for _, id := range p.partitions {
-		if b := p.listed[id]; b.stable < b.end {
-			return fmt.Errorf("%w: partition %d of %s has an open transaction, from offset %d on", ErrInUse, id.number, id.topic, b.stable)
+		if b := p.listed[id]; b.Stable < b.End {
+			return fmt.Errorf("%w: partition %d of %s has an open transaction, from offset %d on", ErrInUse, id.Number, id.Topic, b.Stable)
 		}
 	}
 	if err := eachTopic(ctx, p.pending, p.compare); err != nil {
@@ -147,31 +147,31 @@ func (p *promotion) compare(ctx context.Context, t *topic) error {
 func (p *promotion) complete(ctx context.Context, t *topic) error {
 	return t.attachment().each(ctx, func(ctx context.Context, part *partition) (err error) {
 		copied := part.position()
-		if copied < part.listed.end { // a follower may have caught up since
+		if copied < part.listed.End { // a follower may have caught up since
 			if copied, err = part.tail(ctx); err != nil {
 				return err
 			}
 		}
-		if copied >= part.listed.end {
+		if copied >= part.listed.End {
 			part.progress.noteCopied(copied)
 			return nil
 		}
 		if err := part.open(ctx); err != nil {
 			return err
 		}
-		return part.copy(ctx, part.listed.end)
+		return part.copy(ctx, part.listed.End)
 	})
 }
 
 // checkStill returns ErrInUse if the source has grown since its bounds were listed.
 func (p *promotion) checkStill(ctx context.Context) error {
-	ends, err := p.listOffsets(ctx, p.partitions, endOffset)
+	now, err := p.listBounds(ctx, p.partitions)
 	if err != nil {
 		return err
 	}
 	for _, id := range p.partitions {
-		if was := p.listed[id].end; ends[id] != was {
-			return fmt.Errorf("%w: the end of partition %d of %s has moved from offset %d to %d", ErrInUse, id.number, id.topic, was, ends[id])
+		if was := p.listed[id].End; now[id].End != was {
+			return fmt.Errorf("%w: the end of partition %d of %s has moved from offset %d to %d", ErrInUse, id.Number, id.Topic, was, now[id].End)
 		}
 	}
 	return nil
@@ -210,7 +210,7 @@ func (p *promotion) commit(ctx context.Context) error {
 // checkEarlier notices a producer that has gone on at the source after a promotion, unless wpd's have overtaken it.
 func (p *promotion) checkEarlier(ctx context.Context, t *topic) error {
 	s := p.view.topics[t.name]
-	ends, err := p.listOffsets(ctx, partitionsOf(t.name, s), endOffset)
+	now, err := p.listBounds(ctx, source.PartitionsOf(*s.source))
 	if err != nil {
 		return err
 	}
@@ -218,13 +218,13 @@ func (p *promotion) checkEarlier(ctx context.Context, t *topic) error {
 	if err != nil {
 		return err
 	}
-	for _, id := range partitionsOf(t.name, s) {
+	for _, id := range source.PartitionsOf(*s.source) {
 		var tail int64
-		if int(id.number) < len(copies) {
-			tail = int64(copies[id.number].GetTailLsn()) - 1
+		if int(id.Number) < len(copies) {
+			tail = int64(copies[id.Number].GetTailLsn()) - 1
 		}
-		if ends[id] > tail {
-			return fmt.Errorf("%w: the topic was promoted before, and partition %d ends at offset %d there and at %d in wpd", ErrInUse, id.number, ends[id], tail)
+		if now[id].End > tail {
+			return fmt.Errorf("%w: the topic was promoted before, and partition %d ends at offset %d there and at %d in wpd", ErrInUse, id.Number, now[id].End, tail)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/importing"
 	"github.com/wpd-io/wpd/internal/mirror/batches"
+	"github.com/wpd-io/wpd/internal/mirror/source"
 )
 
 // State is what a mirror does with a topic.
@@ -84,8 +85,8 @@ func (t *topic) status() TopicStatus {
 	if s.Err != nil {
 		s.Error = s.Err.Error()
 	}
-	if source := t.m.view.Load().topics[t.name].source; source != nil {
-		s.Partitions = len(source.Partitions)
+	if described := t.m.view.Load().topics[t.name].source; described != nil {
+		s.Partitions = len(described.Partitions)
 	}
 	switch {
 	case s.State == Promoted || s.State == Standby:
@@ -123,8 +124,8 @@ type progress struct {
 	goalTime time.Time
 }
 
-func (p *progress) begin(b bounds, first int64) {
-	p.known = positions{start: b.start, end: b.end, copied: first, trimmed: first}
+func (p *progress) begin(b source.Bounds, first int64) {
+	p.known = positions{start: b.Start, end: b.End, copied: first, trimmed: first}
 }
 
 func (p *progress) setWriter(w *importing.Writer) {

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/mirror/fetch"
+	"github.com/wpd-io/wpd/internal/mirror/source"
 	"github.com/wpd-io/wpd/internal/topics"
 )
 
@@ -70,9 +71,9 @@ func (t *topic) copy(ctx context.Context) error {
 	if err := s.describeErr(); err != nil {
 		return err
 	}
-	var listed map[partitionID]bounds
+	var listed map[source.Partition]source.Bounds
 	err := call(ctx, t.m.calls, func() (err error) {
-		listed, err = t.m.listBounds(ctx, partitionsOf(t.name, s))
+		listed, err = t.m.listBounds(ctx, source.PartitionsOf(*s.source))
 		return err
 	})
 	if err != nil {
@@ -97,10 +98,10 @@ func (t *topic) copy(ctx context.Context) error {
 		if t.m.cfg.Follow {
 			return p.copy(ctx, fetch.Never)
 		}
-		if b := p.listed; b.stable < b.end {
+		if b := p.listed; b.Stable < b.End {
 			t.warnOnce("an open transaction at the source holds back records; they are copied once it has ended")
 		}
-		if err := p.copy(ctx, p.listed.stable); err != nil {
+		if err := p.copy(ctx, p.listed.Stable); err != nil {
 			return err
 		}
 		p.followStart(ctx)
@@ -220,11 +221,11 @@ func (o *otherMirror) stalled(ctx context.Context, t *topic) bool {
 	}
 	a := t.attachment()
 	now := otherMirror{looked: time.Now(), tails: make([]int64, len(a.partitions)), behind: make([]bool, len(a.partitions))}
-	stable, err := t.m.listOffsets(ctx, a.ids(), stableOffset)
+	listed, err := t.m.listBounds(ctx, a.ids())
 	if err == nil {
 		err = a.each(ctx, func(ctx context.Context, p *partition) (err error) {
-			now.tails[p.id.number], err = p.tail(ctx)
-			now.behind[p.id.number] = now.tails[p.id.number] < stable[p.id]
+			now.tails[p.id.Number], err = p.tail(ctx)
+			now.behind[p.id.Number] = now.tails[p.id.Number] < listed[p.id].Stable
 			return err
 		})
 	}
@@ -311,7 +312,7 @@ type attachment struct {
 
 func (a *attachment) id() uint64 { return uint64(a.partitions[0].log) }
 
-func (a *attachment) ids() (all []partitionID) {
+func (a *attachment) ids() (all []source.Partition) {
 	for _, p := range a.partitions {
 		all = append(all, p.id)
 	}
@@ -324,7 +325,7 @@ func (a *attachment) each(ctx context.Context, f func(context.Context, *partitio
 	for _, p := range a.partitions {
 		g.Go(func() error {
 			if err := f(inner, p); err != nil {
-				return fmt.Errorf("partition %d: %w", p.id.number, err)
+				return fmt.Errorf("partition %d: %w", p.id.Number, err)
 			}
 			return nil
 		})
