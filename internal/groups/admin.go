@@ -90,13 +90,15 @@ func (a *Admin) find(ctx context.Context, name string, allow func(group string) 
 	return 0, notFound(name)
 }
 
-// Visible returns a copy of a group without the topics that a caller may not know of.
+// Visible returns a copy of a group without the topics that a caller may not know of. It counts those.
 func Visible(g *logv1.Group, sees func(log string) bool) *logv1.Group {
 	g = proto.CloneOf(g)
+	all := len(g.Topics)
 	g.Topics = slices.DeleteFunc(g.Topics, func(t *logv1.GroupTopic) bool {
 		log, err := topics.LogName(t.GetName())
 		return err != nil || !sees(log)
 	})
+	g.HiddenTopics += uint32(all - len(g.Topics))
 	return g
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,7 +32,8 @@ type groupJSON struct {
 	Expires      *time.Time `json:"expires"` // null: it has members
 	MemberCount  uint32     `json:"member_count"`
 	Topics       []string   `json:"topics"`
-	Lag          uint64     `json:"lag"`
+	HiddenTopics uint32     `json:"hidden_topics,omitempty"`          // on which the caller has no permission
+	Lag          *uint64    `json:"lag"`                              // null: only hidden topics may lag
 	Unanswered   uint32     `json:"unanswered_partitions"`            // whose lag is missing
 	Uncommitted  uint32     `json:"uncommitted_partitions,omitempty"` // with records, but no offset and so no lag
 	Trimmed      uint32     `json:"trimmed_partitions"`
@@ -76,8 +78,10 @@ func makeGroupJSON(g *logv1.Group) groupJSON {
 	for _, m := range g.GetMembers() {
 		j.Members = append(j.Members, groupMemberJSON{ID: m.GetId(), InstanceID: m.GetInstanceId(), ClientID: m.GetClientId(), Host: m.GetHost()})
 	}
+	var lag uint64
 	for _, t := range g.GetTopics() {
-		j.Topics, j.Lag = append(j.Topics, t.GetName()), j.Lag+t.GetLag()
+		j.Topics = append(j.Topics, t.GetName())
+		lag += t.GetLag()
 		j.Unanswered, j.Trimmed = j.Unanswered+t.GetUnanswered(), j.Trimmed+t.GetTrimmed()
 		j.Uncommitted += t.GetUncommitted()
 		for _, p := range t.GetPartitions() {
@@ -92,7 +96,26 @@ func makeGroupJSON(g *logv1.Group) groupJSON {
 			j.Partitions = append(j.Partitions, row)
 		}
 	}
+	j.HiddenTopics = g.GetHiddenTopics()
+	if lag > 0 || j.HiddenTopics == 0 {
+		j.Lag = &lag
+	}
 	return j
+}
+
+func (j groupJSON) lagText() string {
+	switch {
+	case j.Lag == nil:
+		return "unknown"
+	case j.HiddenTopics > 0:
+		return "at least " + output.Count(*j.Lag)
+	}
+	return output.Count(*j.Lag)
+}
+
+// warnOfHiddenTopics writes to stderr, so that it also shows if a script reads only the lag.
+func warnOfHiddenTopics(cmd *cobra.Command) {
+	fmt.Fprintln(cmd.ErrOrStderr(), "the lag leaves out topics on which you have no permission; a monitor needs describe on them too, for example describe:*")
 }
 
 // clientText keeps what a Kafka client has chosen from acting on the terminal.
@@ -116,6 +139,9 @@ func offsetText(offset *int64) string {
 // lagNote says what the lag does not show.
 func (j groupJSON) lagNote() string {
 	var notes []string
+	if j.HiddenTopics > 0 {
+		notes = append(notes, "no permission on "+output.Plural(int(j.HiddenTopics), "topic"))
+	}
 	if j.Trimmed > 0 {
 		notes = append(notes, "unread records of "+output.Plural(int(j.Trimmed), "partition")+" are trimmed")
 	}
@@ -138,6 +164,9 @@ the committed ones to the ends of the partitions. As in Kafka, it includes trans
 aborted records, and offsets that cleaning has removed or an import has skipped. With -o json
 each group is one line.
 
+The lag leaves out topics on which you have no permission, and the note counts them. If the
+other topics of such a group have no lag, its lag is unknown, and null in JSON.
+
 If some coordinators are unavailable, it lists the others' groups, and exits with 6.`,
 		Example: `  wpd group list
   wpd group list shop- -o json | jq .lag`,
@@ -157,6 +186,7 @@ If some coordinators are unavailable, it lists the others' groups, and exits wit
 
 func listGroups(ctx context.Context, cmd *cobra.Command, c client.Groups, prefix string) (missing error) {
 	var rows [][]string
+	warn := sync.OnceFunc(func() { warnOfHiddenTopics(cmd) })
 	for r, more := (&logv1.ListGroupsRequest{Prefix: strings.ToValidUTF8(prefix, "\x00")}), true; more; {
 		page, err := c.ListGroups(ctx, r)
 		if err != nil {
@@ -168,6 +198,9 @@ func listGroups(ctx context.Context, cmd *cobra.Command, c client.Groups, prefix
 		}
 		for _, g := range page.GetGroups() {
 			j := makeGroupJSON(g)
+			if j.HiddenTopics > 0 {
+				warn()
+			}
 			if r.After = j.Name; output.WantsObjects(cmd) {
 				if err := output.Object(cmd, j); err != nil {
 					return err
@@ -177,7 +210,7 @@ func listGroups(ctx context.Context, cmd *cobra.Command, c client.Groups, prefix
 			if len(j.Topics) > 3 {
 				topics += fmt.Sprintf(" and %d more", len(j.Topics)-3)
 			}
-			rows = append(rows, []string{j.title(), j.State, fmt.Sprint(j.MemberCount), output.Count(j.Lag), cmp.Or(topics, "-"), cmp.Or(j.lagNote(), "-")})
+			rows = append(rows, []string{j.title(), j.State, fmt.Sprint(j.MemberCount), j.lagText(), cmp.Or(topics, "-"), cmp.Or(j.lagNote(), "-")})
 		}
 		more = page.GetMore() && len(page.GetGroups()) > 0
 	}
@@ -197,7 +230,8 @@ func newGroupShowCommand() *cobra.Command {
 		Use:   "show GROUP",
 		Short: "Show a group's members, assignments and lag",
 		Long: `Show a group's state, its members, and for each partition the committed offset, the lag and
-the member that reads it. Topics on which you have no permission are left out.
+the member that reads it. Topics on which you have no permission are counted, and their lag
+is left out. If the other topics then have no lag, the lag is unknown, and null in JSON.
 
 The lag counts offsets, also in JSON. So it includes transaction markers, aborted records,
 and offsets that cleaning has removed or an import has skipped.`,
@@ -210,14 +244,17 @@ and offsets that cleaning has removed or an import has skipped.`,
 			return err
 		}
 		j := makeGroupJSON(answer.GetGroup())
+		if j.HiddenTopics > 0 {
+			warnOfHiddenTopics(cmd)
+		}
 		return output.Result(cmd, j, j.print)
 	})
 }
 
 func (j groupJSON) print(w io.Writer, ink output.Ink) error {
-	lag := output.Count(j.Lag)
-	if j.Lag > 0 {
-		lag = output.Plural(int(j.Lag), "offset") + ", counting any transaction markers and removed records"
+	lag := j.lagText()
+	if j.Lag != nil && *j.Lag > 0 {
+		lag = output.Plural(int(*j.Lag), "offset") + ", counting any transaction markers and removed records"
 	}
 	if note := j.lagNote(); note != "" {
 		lag += "; " + note

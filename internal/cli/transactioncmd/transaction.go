@@ -96,7 +96,9 @@ func newTransactionListCommand() *cobra.Command {
 		Short:   "List transactional ids and their states",
 		Long: `List your transactional ids, or those that start with PREFIX. The state Ongoing means an
 open transaction. PrepareCommit and PrepareAbort mean that it is decided, and that some
-logs lack its marker. With -o json each id is one line.`,
+logs lack its marker. With -o json each id is one line.
+
+An id is listed only if you have the permission transaction on it; describe is not enough.`,
 		Example: `  wpd transaction list --open
   wpd transaction list --log orders~3`,
 	}
@@ -110,6 +112,7 @@ logs lack its marker. With -o json each id is one line.`,
 			}
 		}
 		var rows [][]string
+		restricted := false
 		for more := true; more; {
 			page, err := a.ListTransactions(ctx, r)
 			if err != nil {
@@ -125,8 +128,12 @@ logs lack its marker. With -o json each id is one line.`,
 				}
 			}
 			more = page.GetMore()
+			restricted = page.GetRestricted()
 		}
-		if output.WantsObjects(cmd) {
+		if restricted {
+			fmt.Fprintln(cmd.ErrOrStderr(), "ids on which you lack the permission transaction are not listed, so there may be open transactions that you do not see")
+		}
+		if output.WantsObjects(cmd) || restricted && len(rows) == 0 {
 			return nil
 		} else if len(rows) == 0 {
 			_, err = fmt.Fprintln(cmd.ErrOrStderr(), "no transactions")

@@ -34,6 +34,8 @@ type groupRow struct {
 	Unanswered uint32   `json:"unanswered"` // partitions
 
 	Uncommitted uint32 `json:"uncommitted"` // partitions with records
+
+	HiddenTopics uint32 `json:"hiddenTopics"` // whose lag is missing
 }
 
 // listGroups lists the caller's Kafka consumer groups, in the order of consumers.
@@ -53,7 +55,11 @@ func (c *console) listGroups(ctx context.Context, who caller, q groupsRequest) (
 			continue
 		}
 		row := groupRow{Name: g.GetName(), State: g.GetState(), Members: g.GetMemberCount(), Topics: []string{}}
-		for _, t := range groups.Visible(g, sees).GetTopics() {
+		g = groups.Visible(g, sees)
+		if q.Topic == "" {
+			row.HiddenTopics = g.GetHiddenTopics()
+		}
+		for _, t := range g.GetTopics() {
 			row.Topics, row.Lag = append(row.Topics, t.GetName()), row.Lag+t.GetLag()
 			row.Trimmed, row.Unanswered = row.Trimmed+t.GetTrimmed(), row.Unanswered+t.GetUnanswered()
 			row.Uncommitted += t.GetUncommitted()

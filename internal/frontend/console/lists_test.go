@@ -96,6 +96,8 @@ func TestGroups(t *testing.T) {
 	require.Equal(t, []string{"shop-a [orders secret] 6"}, list(root, `{"query":"SECRET","offset":1}`))
 	shop := w.token("shop", wpd.TokenConfig{}, "group:shop-*", "read:orders")
 	require.Equal(t, []string{"shop-a [orders] 3"}, list(shop, "{}"))
+	require.EqualValues(t, 1, w.call(200, shop, "console/Groups", "{}").at("groups", 0, "hiddenTopics"))
+	require.EqualValues(t, 0, w.call(200, root, "console/Groups", `{"topic":"secret"}`).at("groups", 0, "hiddenTopics"))
 	require.Empty(t, list(shop, `{"query":"secret"}`))
 	w.call(401, "", "console/Groups", "{}")
 	require.Equal(t, []string{"other [secret] 8", "shop-a [secret] 3"}, list(root, `{"topic":"secret"}`))

@@ -168,7 +168,7 @@ func (v *Server) authorizeAppend(ctx context.Context, q *logv1.AppendAtomicReque
 // ListTransactions implements logv1.TransactionServiceServer.
 func (v *Server) ListTransactions(ctx context.Context, r *logv1.ListTransactionsRequest) (*logv1.ListTransactionsResponse, error) {
 	caller := auth.From(ctx)
-	page := &logv1.ListTransactionsResponse{More: true}
+	page := &logv1.ListTransactionsResponse{More: true, Restricted: !caller.SeesAllTransactions(r.GetPrefix())}
 	if log := fragment.LogID(r.GetLogId()); log != 0 {
 		if err := caller.AllowID(ctx, auth.Any, log); err != nil {
 			return nil, err

@@ -50,8 +50,10 @@ type Group struct {
 	// administrator of the cluster gets them.
 	Token             string `protobuf:"bytes,14,opt,name=token,proto3" json:"token,omitempty"`
 	TokenMetricsLabel string `protobuf:"bytes,15,opt,name=token_metrics_label,json=tokenMetricsLabel,proto3" json:"token_metrics_label,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// How many more topics it has, on which the caller has no permission. Their lag is missing.
+	HiddenTopics  uint32 `protobuf:"varint,16,opt,name=hidden_topics,json=hiddenTopics,proto3" json:"hidden_topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Group) Reset() {
@@ -187,6 +189,13 @@ func (x *Group) GetTokenMetricsLabel() string {
 		return x.TokenMetricsLabel
 	}
 	return ""
+}
+
+func (x *Group) GetHiddenTopics() uint32 {
+	if x != nil {
+		return x.HiddenTopics
+	}
+	return 0
 }
 
 // GroupTopic is a group's progress in one topic.
@@ -1318,7 +1327,7 @@ var File_wpd_log_v1_group_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"\x16wpd/log/v1/group.proto\x12\n" +
-	"wpd.log.v1\"\xf6\x03\n" +
+	"wpd.log.v1\"\x9b\x04\n" +
 	"\x05Group\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12#\n" +
@@ -1337,7 +1346,8 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\x04type\x18\f \x01(\tR\x04type\x12\x14\n" +
 	"\x05bytes\x18\r \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05token\x18\x0e \x01(\tR\x05token\x12.\n" +
-	"\x13token_metrics_label\x18\x0f \x01(\tR\x11tokenMetricsLabel\"\xfc\x01\n" +
+	"\x13token_metrics_label\x18\x0f \x01(\tR\x11tokenMetricsLabel\x12#\n" +
+	"\rhidden_topics\x18\x10 \x01(\rR\fhiddenTopics\"\xfc\x01\n" +
 	"\n" +
 	"GroupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +

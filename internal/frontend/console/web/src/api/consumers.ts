@@ -23,6 +23,8 @@ export interface Group {
   /** The first few of topicCount. */
   topics: string[];
   topicCount: number;
+  /** Further topics, on which the user has no permission. The lag lacks them. */
+  hiddenTopics: number;
   lag: string;
   /** Numbers of partitions. */
   trimmed: number;

@@ -3,7 +3,7 @@
 import type { Group } from "./consumers";
 import { call } from "./transport";
 
-export interface GroupDetails extends Pick<Group, "name" | "state"> {
+export interface GroupDetails extends Pick<Group, "name" | "state" | "hiddenTopics"> {
   type: string;
   protocolType: string;
   /** The assignor. */

@@ -17,18 +17,26 @@ export interface Transaction {
 
 const transactions = "wpd.log.v1.TransactionService/";
 
+interface Listed {
+  transactions: Transaction[];
+  /** The user's permissions do not cover all ids. */
+  restricted: boolean;
+}
+
 /** The oldest first. */
-export async function listOpenTransactions(signal: AbortSignal): Promise<Transaction[]> {
+export async function listOpenTransactions(signal: AbortSignal): Promise<Listed> {
   const all: Transaction[] = [];
+  let restricted = false;
   for (let more = true; more;) {
     const request = { open: true, after: all.at(-1)?.id };
-    const page = await call<{ transactions: Transaction[]; more: boolean }>(transactions + "ListTransactions", request, {
+    const page = await call<Listed & { more: boolean }>(transactions + "ListTransactions", request, {
       signal,
     });
     all.push(...page.transactions);
     more = page.more;
+    restricted = page.restricted;
   }
-  return all.sort((a, b) => Number(a.beganMicros) - Number(b.beganMicros));
+  return { transactions: all.sort((a, b) => Number(a.beganMicros) - Number(b.beganMicros)), restricted };
 }
 
 export const getTransaction = async (id: string, signal?: AbortSignal) =>

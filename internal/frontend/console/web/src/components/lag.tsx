@@ -20,14 +20,16 @@ export function GroupLag({
   trimmed,
   unanswered,
   uncommitted,
-}: Pick<Group, "lag" | "trimmed" | "unanswered" | "uncommitted">) {
-  if (lag === "0" && trimmed + unanswered + uncommitted === 0) return <Badge tone="good">up to date</Badge>;
+  hiddenTopics = 0,
+}: Pick<Group, "lag" | "trimmed" | "unanswered" | "uncommitted"> & { hiddenTopics?: number }) {
+  if (lag === "0" && trimmed + unanswered + uncommitted + hiddenTopics === 0) return <Badge tone="good">up to date</Badge>;
   return (
     <span class="lag">
       {trimmed > 0 && <Badge tone="bad">unread records were trimmed</Badge>}
       {unanswered > 0 && <Badge tone="warn">no answer from {plural(unanswered, "partition")}</Badge>}
       {uncommitted > 0 && <Badge tone="warn">no commit in {plural(uncommitted, "partition")}</Badge>}
-      {lag !== "0" && (unanswered > 0 ? "at least " : "") + plural(lag, "record")}
+      {hiddenTopics > 0 && <Badge tone="warn">no permission on {plural(hiddenTopics, "topic")}</Badge>}
+      {lag !== "0" && (unanswered + hiddenTopics > 0 ? "at least " : "") + plural(lag, "record")}
     </span>
   );
 }

@@ -71,7 +71,12 @@ function GroupTable({ groups }: { groups: Group[] }) {
           ),
         },
         { title: "Topics", cell: (g) => topics(g) || "–" },
-        { title: "Lag", hint: lagHint, right: true, cell: (g) => (g.topicCount === 0 ? "–" : <GroupLag {...g} />) },
+        {
+          title: "Lag",
+          hint: lagHint,
+          right: true,
+          cell: (g) => (g.topicCount + g.hiddenTopics === 0 ? "–" : <GroupLag {...g} />),
+        },
         { title: "Members", right: true, cell: (g) => count(g.members) },
         { title: "State", right: true, cell: (g) => <Badge tone={stateOf(g).tone}>{stateOf(g).text}</Badge> },
       ]}

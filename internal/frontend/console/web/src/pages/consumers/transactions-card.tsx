@@ -26,7 +26,8 @@ export function TransactionsCard({ params }: { params: Params }) {
   const query = useQuery(listOpenTransactions);
   const [chosen, choose] = useState<Transaction>(); // its dialog outlives its row
   const q = (params.q ?? "").toLowerCase();
-  const rows = query.data?.filter((t) => t.id.toLowerCase().includes(q)) ?? [];
+  const rows = query.data?.transactions.filter((t) => t.id.toLowerCase().includes(q)) ?? [];
+  const none = query.data?.restricted ? "No open transactions that you may see" : "No open transactions";
   const details = (t: Transaction) => (
     <button type="button" class="small" aria-label={`Details of ${t.id}`} aria-haspopup="dialog" onClick={() => choose(t)}>
       Details
@@ -34,10 +35,11 @@ export function TransactionsCard({ params }: { params: Params }) {
   );
   return (
     <Card title="Open transactions" command={cli("transaction list", [], { open: true })}>
+      {query.data?.restricted && <p class="muted">Ids on which you lack the permission transaction are not listed.</p>}
       <Loaded query={query}>
         {() =>
           rows.length === 0 ? (
-            <Empty title={q ? "No open transaction matches" : "No open transactions"} />
+            <Empty title={q ? "No open transaction matches" : none} />
           ) : (
             <PagedTable
               label="Open transactions"

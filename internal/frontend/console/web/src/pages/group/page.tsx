@@ -5,7 +5,7 @@ import { whoAmI } from "../../api/identity";
 import { Chart, type ChartSpec } from "../../components/chart";
 import { Dialog, DialogButton } from "../../components/dialog";
 import { Badge, Card, PageHeader } from "../../components/layout";
-import { Empty, Loaded } from "../../components/states";
+import { Empty, Loaded, Notice } from "../../components/states";
 import { useQuery } from "../../hooks/use-query";
 import { compact, moment, plural } from "../../lib/format";
 import { href, navigate, type Params } from "../../lib/route";
@@ -74,6 +74,11 @@ function OneGroup({ group, mayChange, params, reload }: OneGroupProps) {
         <span>Coordinated by {group.coordinator}</span>
         {group.expiresMicros !== "0" && <span>Expires at {moment(group.expiresMicros)}</span>}
       </PageHeader>
+      {group.hiddenTopics > 0 && (
+        <Notice tone="warn">
+          This page and its lag leave out {plural(group.hiddenTopics, "topic")} on which you have no permission.
+        </Notice>
+      )}
       {topics.length > 0 && <LagChart title={chosen ? `Lag in ${chosen.name}` : "Lag"} topics={topics} />}
       <Topics group={group} params={params} />
       <Members group={group} params={params} />
