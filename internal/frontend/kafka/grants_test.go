@@ -35,3 +35,29 @@ func TestChangedGrantsReachWaitingRequests(t *testing.T) {
 		produce(t, reader, 0, batchOf("the connection goes on"))
 	}, testcluster.WithSecurity())
 }
+
+func TestAMemberLosesItsGroupAtTheNextHeartbeat(t *testing.T) {
+	onOneNode(t, 1, nil, func(t *testing.T, c *kafkatest.Cluster, root *kafkatest.Conn) {
+		findGroupCoordinator(t, root)
+		conn := loginAs(t, c, "app", wpd.TokenConfig{Allow: []string{"read:t", "group:g"}})
+		member := joinClassic(t, conn)
+		heartbeat := &kmsg.HeartbeatRequest{Group: "g", Generation: member.generation, MemberID: member.id}
+		require.Zero(t, kafkatest.Ask[*kmsg.HeartbeatResponse](conn, heartbeat).ErrorCode)
+		_, err := c.Client().SetToken(t.Context(), "app", wpd.TokenChange{Remove: []string{"group:g"}})
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		require.Equal(t, kerr.GroupAuthorizationFailed.Code, kafkatest.Ask[*kmsg.HeartbeatResponse](conn, heartbeat).ErrorCode)
+	}, testcluster.WithSecurity())
+}
+
+func TestAMonitorLooksUpOffsetsByTime(t *testing.T) {
+	onOneNode(t, 1, nil, func(t *testing.T, c *kafkatest.Cluster, root *kafkatest.Conn) {
+		produce(t, root, 0, batchOf("a"))
+		monitor := loginAs(t, c, "monitor", wpd.TokenConfig{Allow: []string{"describe:*"}})
+		for _, at := range []int64{0, largestTimestamp} {
+			found := monitor.Offset("t", 0, at)
+			require.Zero(t, found.ErrorCode)
+			require.Equal(t, root.Offset("t", 0, at), found)
+		}
+	}, testcluster.WithSecurity())
+}

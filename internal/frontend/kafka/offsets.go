@@ -79,7 +79,7 @@ func (h *offsetHandler) listOffsets(ctx context.Context, r *request, req *kmsg.L
 				err = checkTimestamp(p.Timestamp, req.Version)
 			}
 			if err == nil && (p.Timestamp >= 0 || p.Timestamp == largest) {
-				err = r.call.Allow(auth.Read, t.Log) // the answer has a record's timestamp
+				err = r.call.Allow(auth.Read|auth.Describe, t.Log) // the answer has a record's timestamp
 			}
 			if err == nil {
 				err = running.enter(ctx)
