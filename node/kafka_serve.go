@@ -64,7 +64,7 @@ func (n *Node) secureKafka(e kafkaEndpoint) net.Listener {
 	} else if err := n.certs.Leaf().VerifyHostname(host); err != nil {
 		logger.Warn("Kafka clients will refuse this node's certificate at its advertised address", "err", err)
 	}
-	return certs.Listen(e.socket, n.tlsForClients, e.plaintext || n.cfg.TLS.transitional())
+	return certs.ListenLenient(e.socket, n.tlsForClients, e.plaintext || n.cfg.TLS.transitional())
 }
 
 // closeKafka answers the batches that were taken, whatever the flush interval is. It follows the

@@ -15,6 +15,9 @@ import (
 // registerMetrics exports the node's identity and state.
 func (n *Node) registerMetrics() error {
 	set := metricset.Set{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns}}
+	if n.auth != nil {
+		set.All = append(set.All, n.auth.Collectors()...)
+	}
 	if n.certs != nil {
 		if err := n.register(n.certificateExpiry()); err != nil {
 			return err

@@ -65,6 +65,7 @@ func (c *Call) auditLocked(err error) {
 // its certificate.
 func (a *Authorizer) Denied(action, peer string, err error) {
 	if a != nil {
+		a.metrics.failures.WithLabelValues(byNothing).Inc()
 		a.audit.write(auditLine{Who: unknown.name, Credential: unknown.kind, Action: action, Peer: peer, Result: "denied", Error: clip(err.Error())})
 	}
 }

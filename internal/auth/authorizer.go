@@ -71,8 +71,9 @@ type follower interface {
 
 // Authorizer authorizes the calls of one node. Safe for concurrent use.
 type Authorizer struct {
-	cfg   Config
-	audit *auditLog // nil: there is none
+	cfg     Config
+	audit   *auditLog // nil: there is none
+	metrics *metrics
 
 	started      time.Time
 	trustedUntil atomic.Int64 // nanoseconds after started
@@ -102,6 +103,7 @@ type Authorizer struct {
 // nodes are accepted. Close must follow.
 func New(c Config) (_ *Authorizer, err error) {
 	a := &Authorizer{cfg: c, started: time.Now(), watches: make(map[*Call]func(error)), jwts: make(map[string]weak.Pointer[identity])}
+	a.metrics = newMetrics()
 	if err := a.loadRoots(); err != nil {
 		return nil, &RootTokenError{err}
 	}

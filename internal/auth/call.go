@@ -64,6 +64,7 @@ func (a *Authorizer) Begin(ctx context.Context, action string, cred Credentials)
 	}
 	c := &Call{a: a, action: action, rule: r, peer: cred.Peer, forwarded: cred.Forwarded}
 	if c.who, err = a.authenticate(ctx, cred); err != nil || c.who == anonymous {
+		a.metrics.countFailure(cred, err)
 		return c, err
 	}
 	if c.who.kind == byCertificate {

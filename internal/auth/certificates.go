@@ -9,13 +9,19 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
+var errNamelessCertificate = fmt.Errorf("%w: the client certificate has no common name, DNS name or URI, so no token can match it", api.ErrUnauthenticated)
+
 // unmappedError refuses a client certificate that no token stands for.
 type unmappedError struct{ cert certs.Peer }
 
 func (e unmappedError) Error() string {
 	names := e.cert.Subjects()
-	return fmt.Sprintf("%v: the client certificate with the names %.255q has no permissions; wpd token create NAME --certificate SUBJECT gives it some",
+	text := fmt.Sprintf("%v: the client certificate with the names %.255q has no permissions; wpd token create NAME --certificate SUBJECT gives it some",
 		api.ErrUnauthenticated, names[:min(len(names), 4)])
+	if e.cert.HasSeveralCommonNames() {
+		text += "; of its common names only the last, most specific one counts"
+	}
+	return text
 }
 
 func (unmappedError) Unwrap() error { return api.ErrUnauthenticated }

@@ -28,10 +28,17 @@ var (
 const recentMax = 1 << 14
 
 // ThrottledError refuses a login, right or wrong, after too many failed ones. It is an api.ErrUnauthenticated.
-type ThrottledError struct{ RetryAfter time.Duration }
+type ThrottledError struct {
+	RetryAfter time.Duration
+	AllUsers   bool // the limit is that of the whole address
+}
 
 func (e *ThrottledError) Error() string {
-	return fmt.Sprintf("%v: too many failed logins from this address; try again in %v", api.ErrUnauthenticated, e.RetryAfter.Round(time.Millisecond))
+	whose := "of this user from this address"
+	if e.AllUsers {
+		whose = "from this address"
+	}
+	return fmt.Sprintf("%v: too many failed logins %s; try again in %v", api.ErrUnauthenticated, whose, e.RetryAfter.Round(time.Millisecond))
 }
 
 func (*ThrottledError) Unwrap() error { return api.ErrUnauthenticated }
@@ -43,6 +50,8 @@ type failures struct {
 	users, addresses recent
 	// succeeded has the users that have logged in from an address. Failures under other names there do not limit them.
 	succeeded recent
+	// rotating takes the place of users and addresses while a password is being rotated.
+	rotating recent
 }
 
 var clientSeed = maphash.MakeSeed()
@@ -68,12 +77,13 @@ func (f *failures) check(peer, user string) error {
 }
 
 func (f *failures) checkLocked(address, pair uint64) error {
-	wait := userAtAddress.wait(f.users.get(pair))
-	if f.succeeded.get(pair).IsZero() {
-		wait = max(wait, wholeAddress.wait(f.addresses.get(address)))
-	}
-	if wait > 0 {
-		return &ThrottledError{wait}
+	ofUser := userAtAddress.wait(f.users.get(pair))
+	ofAddress := wholeAddress.wait(f.addresses.get(address))
+	switch {
+	case f.succeeded.get(pair).IsZero() && ofAddress > max(ofUser, 0):
+		return &ThrottledError{RetryAfter: ofAddress, AllUsers: true}
+	case ofUser > 0:
+		return &ThrottledError{RetryAfter: ofUser}
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func TestFailedLoginsLimitOnlyTheirClient(t *testing.T) {
 			require.NoError(t, f.record(fmt.Sprintf("[2001:db8::%d]:%[1]d", port), "alice", false))
 		}
 		const peer = "[2001:db8::ff]:1"
-		require.Equal(t, &ThrottledError{time.Second}, f.check(peer, "alice"))
+		require.Equal(t, &ThrottledError{RetryAfter: time.Second}, f.check(peer, "alice"))
 		require.Error(t, f.record(peer, "alice", true), "an attempt that began earlier learns nothing")
 		require.NoError(t, f.record("[2001:db8:1::1]:1", "alice", true), "another client")
 		require.NoError(t, f.record(peer, "bob", true), "another user")
@@ -32,6 +32,8 @@ func TestFailedLoginsLimitOnlyTheirClient(t *testing.T) {
 			}
 		}
 		require.InDelta(t, wholeAddress.burst, answered, 1)
+		require.ErrorContains(t, f.check(peer, "carol"), "failed logins from this address")
+		require.ErrorContains(t, f.check(peer, "alice"), "failed logins of this user")
 		require.NoError(t, f.check(peer, "bob"), "he has logged in from there")
 	})
 }

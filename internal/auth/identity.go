@@ -14,11 +14,18 @@ import (
 
 // Credentials are what a call arrives with.
 type Credentials struct {
-	Authorization string         // the header; empty: none
-	Password      *PasswordProof // of an earlier login on the connection; nil: none
-	Certificate   certs.Peer     // verified by TLS; zero: none
-	Forwarded     bool           // the call claims that a node makes it for a client
-	Peer          string         // its address, for the audit log
+	Authorization    string         // the header; empty: none
+	Password         *PasswordProof // of an earlier login on the connection; nil: none
+	Certificate      certs.Peer     // verified by TLS; zero: none
+	CertificateFault error          // why TLS did not accept the client's certificate; nil: it did, or there is none
+	Forwarded        bool           // the call claims that a node makes it for a client
+	Peer             string         // its address, for the audit log
+}
+
+// OnlyCertificate reports whether the caller has shown a client certificate, valid or not, and nothing else.
+func (c Credentials) OnlyCertificate() bool {
+	shown := c.Certificate != certs.Peer{} || c.CertificateFault != nil
+	return shown && c.Authorization == "" && c.Password == nil
 }
 
 // Token is a stored token.
@@ -75,6 +82,7 @@ type identity struct {
 	kind, name string
 	created    time.Time
 	verifier   secret.Verifier // a new password makes a new identity
+	rotated    time.Time       // when this node saw that password replace another; zero: it did not
 	revoked    bool            // guarded by Authorizer.mu
 	jwt        *jwtLogin       // nil unless the kind is byOIDC
 
@@ -169,6 +177,10 @@ func (a *Authorizer) authenticate(ctx context.Context, c Credentials) (*identity
 		return a.certificate(ctx, cert)
 	case a.cfg.Mode == Optional:
 		return anonymous, nil
+	case c.CertificateFault != nil:
+		return unknown, fmt.Errorf("%w: %w", api.ErrUnauthenticated, c.CertificateFault)
+	case cert != certs.Peer{}:
+		return unknown, errNamelessCertificate
 	}
 	return unknown, errNoToken
 }
@@ -243,9 +255,12 @@ func (a *Authorizer) syncLocked() {
 			continue
 		}
 		id := a.stored[t.key()]
-		sameLogin := id != nil && id.name == t.Name && id.created.Equal(t.Created) && id.verifier == t.Verifier
-		if !sameLogin {
+		sameToken := id != nil && id.name == t.Name && id.created.Equal(t.Created)
+		if !sameToken || id.verifier != t.Verifier {
 			id = &identity{kind: t.kind(), name: t.Name, created: t.Created, verifier: t.Verifier}
+			if sameToken {
+				id.rotated = time.Now()
+			}
 		}
 		id.revoked = t.State == api.TokenRevoked
 		switch t.State {

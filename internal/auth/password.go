@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/auth/secret"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -32,6 +33,14 @@ type PasswordLogin struct {
 	a                  *Authorizer
 	action, peer, user string
 	who                *identity // nil: there is no such user
+	inRotation         bool      // see rotationLasts
+}
+
+func (l *PasswordLogin) limit() loginLimit {
+	if l.inRotation {
+		return rotationLimit{&l.a.failures}
+	}
+	return &l.a.failures
 }
 
 // ChecksCredentials reports whether a wrong password or token would be refused.
@@ -55,8 +64,9 @@ func (a *Authorizer) IsToken(text string) bool {
 // audit log. Errors: *ThrottledError, api.ErrUnavailable.
 func (a *Authorizer) BeginPassword(ctx context.Context, action, peer, user string) (*PasswordLogin, error) {
 	l := &PasswordLogin{a: a, action: action, peer: peer, user: user}
-	if err := a.failures.check(peer, user); err != nil {
-		l.who, _ = a.user(user)
+	l.who, _ = a.user(user)
+	l.inRotation = a.failures.inRotation(l.who, peer, user)
+	if err := l.limit().check(peer, user); err != nil {
 		return nil, l.refuse(err)
 	}
 	if !a.trusted(time.Now()) && a.confirm(ctx) != nil {
@@ -83,7 +93,7 @@ func (a *Authorizer) user(name string) (*identity, secret.Verifier) {
 // valid shows only when the proof is used. Errors: api.ErrUnauthenticated, *ThrottledError, api.ErrUnavailable.
 func (l *PasswordLogin) Finish(ctx context.Context, matched bool) (*PasswordProof, error) {
 	matched = matched && l.who != nil
-	if err := l.a.failures.record(l.peer, l.user, matched); err != nil {
+	if err := l.limit().record(l.peer, l.user, matched); err != nil {
 		return nil, l.refuse(err)
 	}
 	if matched {
@@ -93,6 +103,9 @@ func (l *PasswordLogin) Finish(ctx context.Context, matched bool) (*PasswordProo
 	_ = l.a.confirm(ctx) // without it, the refusal rests on tokens that were confirmed at the beginning
 	if now, _ := l.a.user(l.user); now != l.who {
 		return nil, fmt.Errorf("%w: the users changed during the login; try again", api.ErrUnavailable)
+	}
+	if l.inRotation {
+		_ = retry.Sleep(ctx, rotationDelay) // the answer is the same if the connection ends
 	}
 	return nil, l.refuse(errWrongPassword)
 }
@@ -104,6 +117,7 @@ func (l *PasswordLogin) refuse(err error) error {
 		line.Request = map[string]any{"user": l.user}
 	}
 	l.a.audit.write(line)
+	l.a.metrics.failures.WithLabelValues(byPassword).Inc()
 	return err
 }
 

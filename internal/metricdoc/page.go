@@ -26,7 +26,7 @@ type section struct {
 
 // sections are in the order of the page. Each metric needs one, which says what exports it if that is not every node.
 var sections = []section{
-	{"The node", []string{"wpd_node_", "wpd_limit_", "wpd_tls_"}, "[WpdLimitNearlyReached](../operations/monitor.md#wpdlimitnearlyreached) lists the values of the label `limit`."},
+	{"The node", []string{"wpd_node_", "wpd_limit_", "wpd_tls_", "wpd_auth_"}, "[WpdLimitNearlyReached](../operations/monitor.md#wpdlimitnearlyreached) lists the values of the label `limit`."},
 	{"Appends, reads and the scrub", []string{"wpd_wal_"}, ""},
 	{"Single logs", []string{"wpd_log_"}, "These need the setting [`log_metrics`](../operations/monitor.md#metrics-of-single-logs)."},
 	{"Chains", []string{"wpd_segment_"}, ""},

@@ -16,13 +16,20 @@ var ErrPlain = errors.New("this port requires TLS, but the client connected with
 // Read or Write, within their deadline. With allowPlain, a client may also speak
 // the protocol above without TLS. The client must speak first.
 func Listen(l net.Listener, config func() *tls.Config, allowPlain bool) net.Listener {
-	return &listener{l, config, allowPlain}
+	return &listener{Listener: l, config: config, allowPlain: allowPlain}
+}
+
+// ListenLenient is Listen for a protocol that has other credentials too. The handshake goes on if the client's
+// certificate does not verify. [PeerOf] then finds no peer, and [FaultOf] says why.
+func ListenLenient(l net.Listener, config func() *tls.Config, allowPlain bool) net.Listener {
+	return &listener{Listener: l, config: config, allowPlain: allowPlain, lenient: true}
 }
 
 type listener struct {
 	net.Listener
 	config     func() *tls.Config
 	allowPlain bool
+	lenient    bool
 }
 
 func (l *listener) Accept() (net.Conn, error) {
@@ -41,7 +48,13 @@ type accepted struct {
 	once   sync.Once
 	stream io.ReadWriter // set by once, unless err is
 	err    error
-	secure atomic.Pointer[Conn]
+	secure atomic.Pointer[handshake]
+}
+
+// handshake is the result of a TLS handshake that the server has accepted.
+type handshake struct {
+	state tls.ConnectionState
+	fault error // why state has no verified chain for the client's certificate
 }
 
 func (c *accepted) begin() {
@@ -50,16 +63,32 @@ func (c *accepted) begin() {
 	switch {
 	case c.err != nil:
 	case first[0] == HandshakeByte:
-		var t *Conn
-		if t, c.err = Accept(c.Conn, first, c.from.config()); c.err == nil {
-			c.stream = t
-			c.secure.Store(t)
-		}
+		c.err = c.acceptTLS(first)
 	case c.from.allowPlain:
 		c.stream = &wire{Conn: c.Conn, early: first, left: -1}
 	default:
 		c.err = ErrPlain
 	}
+}
+
+func (c *accepted) acceptTLS(first []byte) error {
+	config := c.from.config()
+	verifyLater := c.from.lenient && config.ClientAuth == tls.VerifyClientCertIfGiven
+	if verifyLater {
+		config = config.Clone()
+		config.ClientAuth = tls.RequestClientCert // the client must still prove that it has the key
+	}
+	t, err := Accept(c.Conn, first, config)
+	if err != nil {
+		return err
+	}
+	h := &handshake{state: t.ConnectionState()}
+	if verifyLater {
+		h.state, h.fault = Verified(t, config)
+	}
+	c.stream = t
+	c.secure.Store(h)
+	return nil
 }
 
 func (c *accepted) Read(b []byte) (int, error) {
@@ -80,8 +109,19 @@ func (c *accepted) Write(b []byte) (int, error) {
 // or its handshake is not over.
 func StateOf(c net.Conn) *tls.ConnectionState {
 	if a, ok := c.(*accepted); ok {
-		if t := a.secure.Load(); t != nil {
-			return new(t.ConnectionState())
+		if h := a.secure.Load(); h != nil {
+			return new(h.state)
+		}
+	}
+	return nil
+}
+
+// FaultOf returns why the client's certificate does not count on a connection from [ListenLenient]; nil if it
+// does, or if there is none.
+func FaultOf(c net.Conn) error {
+	if a, ok := c.(*accepted); ok {
+		if h := a.secure.Load(); h != nil {
+			return h.fault
 		}
 	}
 	return nil

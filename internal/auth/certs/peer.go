@@ -33,6 +33,11 @@ func (p Peer) Subjects() (names []string) {
 	for _, u := range p.leaf.URIs {
 		names = append(names, u.String())
 	}
+	for _, u := range writtenURIs(p.leaf) {
+		if !slices.Contains(names, u) {
+			names = append(names, u)
+		}
+	}
 	return names
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,9 @@ import (
 )
 
 var errPlainPassword = fmt.Errorf("%w: give the password's verifier, not the password", api.ErrInvalid)
+
+// distinguishedName matches a certificate's whole subject, as Kafka and OpenSSL print it.
+var distinguishedName = regexp.MustCompile(`(?i)^(User:|subject=)?[/ ]*(CN|O|OU|C|L|ST|DC|UID|EMAILADDRESS) ?=|^[^:]*, ?CN ?=`)
 
 // CreateLogin implements api.Logins.
 func (s *Store) CreateLogin(ctx context.Context, name string, verifier []byte, c api.TokenConfig) (api.Token, error) {
@@ -31,6 +35,9 @@ func (s *Store) CreateLogin(ctx context.Context, name string, verifier []byte, c
 		return api.Token{}, fmt.Errorf("%w: that is a token's secret; give a subject, a claim or a user name", api.ErrInvalid)
 	case strings.HasPrefix(c.Certificate, "wpd://node/"):
 		return api.Token{}, fmt.Errorf("%w: %.300q is a node's name, and a node may do everything; give a client's", api.ErrInvalid, c.Certificate)
+	case distinguishedName.MatchString(c.Certificate):
+		return api.Token{}, fmt.Errorf("%w: %.300q is a distinguished name, and would match no certificate; give only the common name, "+
+			"such as \"Order Service\" for CN=Order Service,O=Shop, or a DNS name or a URI", api.ErrInvalid, c.Certificate)
 	case c.Claim != "":
 		if err := auth.CheckClaim(c.Claim); err != nil {
 			return api.Token{}, err

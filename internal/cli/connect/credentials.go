@@ -191,7 +191,7 @@ func AdviseTLS(err error) error {
 	case says(certs.ErrPlain, certs.ErrPlainToken):
 		return exit.Advise(err, "--tls-ca FILE or WPD_TLS_CA; or --tls, if the system trusts the server's authority")
 	case errors.Is(err, wpd.ErrNotAllowed) && says(certs.ErrClientCertificate):
-		return exit.Advise(err, "a valid certificate from an authority in the server's --tls-ca: wpd cert client NAME")
+		return exit.Advise(err, "a valid certificate from wpd cert client NAME, or from an authority in the server's --tls-client-ca")
 	}
 	return err
 }

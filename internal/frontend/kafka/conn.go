@@ -192,7 +192,13 @@ func (c *conn) awaitRequest(last chan struct{}) error {
 				<-last // it may be the SASL exchange
 			}
 			// A client may need no SASL, and have nothing to ask yet.
-			if !c.known.Load() && c.login(c.waiting) != nil {
+			if c.known.Load() {
+				continue
+			}
+			switch refusal := c.login(c.waiting); {
+			case c.refusesCertificate(refusal):
+				return refusal
+			case refusal != nil:
 				return fmt.Errorf("the client did not authenticate within %v: %w", loginTimeout, err)
 			}
 		}
@@ -239,7 +245,12 @@ func (c *conn) read() (_ *exchange, err error) {
 	case (version < e.min || version > e.max) && !tooNew:
 		return nil, malformed("version %d of %s is not served; want %d to %d", version, e.name, e.min, e.max)
 	}
-	if x.call, err = c.begin(e); err != nil {
+	x.call, err = c.begin(e)
+	denial := c.denialOf(e, size, err)
+	if denial != nil {
+		e = denial
+		x.endpoint = denial
+	} else if err != nil {
 		return nil, err
 	}
 	if limit := sizeLimit(e); size > limit {
@@ -249,7 +260,7 @@ func (c *conn) read() (_ *exchange, err error) {
 	s.metrics.received.Add(float64(4 + size))
 	// From here on the connection waits for the response when it drains.
 	c.unsent.Add(1)
-	if auth.IsOpen(e.action) {
+	if auth.IsOpen(e.action) || denial != nil {
 		x.frame = s.memory.logins.HoldValue()
 		x.decoded = s.memory.logins.HoldValue()
 	}

@@ -97,11 +97,11 @@ func TestAClientAuthorityMakesNoNodeAtTheKafkaListener(t *testing.T) {
 			cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
 			require.NoError(t, err)
 			c.TLS.Certificates = []tls.Certificate{cert}
-			_, err = c.Conn(0).Do(&kmsg.DescribeClusterRequest{})
-			return err
+			resp := kafkatest.Ask[*kmsg.DescribeClusterResponse](c.Conn(0), &kmsg.DescribeClusterRequest{})
+			return kafkatest.ErrorOf(resp.ErrorCode, resp.ErrorMessage)
 		}
 		require.NoError(t, ask(company.Client("billing", time.Hour)))
-		require.Error(t, ask(company.Node("billing", nil, time.Hour)))
+		require.ErrorContains(t, ask(company.Node("billing", nil, time.Hour)), "only the nodes' authority")
 	})
 }
 

@@ -67,6 +67,7 @@ func (c *conn) begin(e *endpoint) (*auth.Call, error) {
 // login checks the connection's credentials, and has the connection drain when they are revoked.
 func (c *conn) login(ctx context.Context) error {
 	c.cred.Certificate, _ = certs.PeerOf(certs.StateOf(c.socket))
+	c.cred.CertificateFault = certs.FaultOf(c.socket)
 	call, err := c.server.cfg.Auth.Begin(ctx, loginAction, c.cred)
 	call.End(err)
 	if err != nil {
