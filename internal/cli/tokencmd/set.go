@@ -56,6 +56,7 @@ changed since wpd token list -o json showed that version.`,
 	f.Uint64Var(&s.logsMax, "max-logs", 0, "how many logs created by the token may exist (0: no limit)")
 	f.StringVar(&s.passwordFile, "password-file", "", "read a new password from this `file`; - is stdin")
 	f.BoolVar(&s.askPassword, "ask-password", false, "ask for a new password at the terminal")
+	refuseRepeats(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := s.resolve(cmd); err != nil {
 			return err
@@ -139,10 +140,14 @@ func setToken(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name strin
 	}
 	result := struct {
 		tokenJSON
-		Dropped []string `json:"dropped,omitempty"` // by --allow
-	}{makeTokenJSON(t, ""), slices.DeleteFunc(replaced, func(grant string) bool { return slices.Contains(t.Allow, grant) })}
+		Dropped     []string `json:"dropped,omitempty"` // by --allow
+		NewPassword bool     `json:"new_password,omitempty"`
+	}{makeTokenJSON(t, ""), slices.DeleteFunc(replaced, func(grant string) bool { return slices.Contains(t.Allow, grant) }), change.Password != ""}
 	return output.Result(cmd, result, func(io.Writer, output.Ink) error {
 		text := fmt.Sprintf("changed token %s: it is %s, has version %d, and may %s\n", t.Name, t.State, t.Version, strings.Join(t.Allow, " "))
+		if result.NewPassword {
+			text += "changed the password; connections that logged in with the old one end\n"
+		}
 		if len(result.Dropped) > 0 {
 			text += "dropped " + strings.Join(result.Dropped, " ") + "\n"
 		}

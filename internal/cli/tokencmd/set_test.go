@@ -30,6 +30,12 @@ func TestSetAndLogins(t *testing.T) {
 	require.Regexp(t, `team +claim "groups=Order Team" +active`, w.OK("token", "list"))
 	w.Fails(exit.Usage, "token", "create", "x", "--claim", "", "--allow", "admin")
 	w.Fails(exit.Usage, "token", "create", "x", "--claim", "a=b", "--client-cert", "--allow", "admin")
+	for _, subject := range []string{"CN=Order Service,O=Shop", "User:CN=x", "/O=Shop/CN=x", "O = Shop, CN = x", "SERIALNUMBER=1,CN=x"} {
+		require.Contains(t, w.Fails(exit.Usage, "token", "create", "x", "--certificate", subject, "--allow", "admin"), "give only the common name")
+	}
+	w.OK("token", "create", "uri", "--certificate", "ldap://example.com/o=Shop,cn=x", "--allow", "read:a", "--allow", "read:b")
+	require.Contains(t, w.Fails(exit.Usage, "token", "create", "x", "--certificate", "A", "--certificate", "B", "--allow", "admin"), `given as "A" and as "B"`)
+	require.Contains(t, w.Fails(exit.Usage, "token", "set", "orders", "--max-logs", "1", "--max-logs", "2"), `given as "1" and as "2"`)
 	w.Fails(exit.Usage, "token", "set", "billing")
 	w.Fails(exit.NotFound, "token", "set", "nobody", "--allow", "admin")
 
@@ -42,6 +48,7 @@ func TestSetAndLogins(t *testing.T) {
 	require.NoError(t, p.In.Close())
 	code, _ := p.End()
 	require.Zero(t, code, p.Said())
+	require.Contains(t, p.Said(), "changed the password")
 
 	lines, err := os.ReadFile(audit)
 	require.NoError(t, err)

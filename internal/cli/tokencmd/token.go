@@ -76,6 +76,10 @@ With --certificate, --client-cert, --user or --claim, the token has no secret: i
 permissions to client certificates, to Kafka clients that log in with a password by SCRAM or
 PLAIN, or to OIDC tokens from the servers' --oidc-issuer.
 
+--certificate takes one name, such as 'Order Service', and not a distinguished name such as
+'CN=Order Service,O=Shop'. A certificate whose names match two tokens is refused. So a new
+token cuts off a certificate that already matches another token by another of its names.
+
 A grant is PERMISSIONS:LOG, or PERMISSIONS:PREFIX* for all logs whose names begin so.
 What no grant allows is denied. The permissions are:
   create    create logs
@@ -108,6 +112,7 @@ the place of a log.`,
 	passwordFile := f.String("password-file", "", "read the user's password from this `file`; - is stdin. The user is NAME unless --user is given")
 	f.Var(&appendRate, "append-rate", "bytes per second that each node takes from the token (0: no limit)")
 	f.Uint64Var(&config.LogsMax, "max-logs", 0, "how many logs created by the token may exist (0: no limit)")
+	refuseRepeats(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(config.Allow) == 0 {
 			return exit.Usagef(cmd, "no --allow: a token needs a grant, for example --allow 'read,append:orders/*'")
