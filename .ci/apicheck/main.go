@@ -34,7 +34,7 @@ func main() {
 		os.Exit(2)
 	}
 	if len(breaks) > 0 {
-		fmt.Printf("incompatible changes (see docs/reference/compatibility.md):\n  %s\n", strings.Join(breaks, "\n  "))
+		fmt.Printf("incompatible changes (see docs/internals/compatibility.md):\n  %s\n", strings.Join(breaks, "\n  "))
 		os.Exit(1)
 	}
 	fmt.Println("no incompatible change")
