@@ -42,6 +42,9 @@ type jwtLogin struct {
 	rematch time.Time // when the first of them expires; zero: never
 }
 
+// refusedJWT is the caller of an OIDC token that does not verify, whose subject therefore cannot be trusted.
+var refusedJWT = newIdentity(byOIDC, "unknown", access{})
+
 var errNoIssuer = fmt.Errorf("%w: the token is a JWT, but this node has no oidc_issuer", api.ErrUnauthenticated)
 
 // CheckClaim returns an api.ErrInvalid unless a JWT could have the claim.
@@ -75,7 +78,7 @@ func isJWT(text string) bool {
 // recently, because a Kafka connection presents it for each request.
 func (a *Authorizer) jwtBearer(ctx context.Context, token, hash string) (*identity, error) {
 	if a.cfg.Issuer == nil {
-		return unknown, errNoIssuer
+		return refusedJWT, errNoIssuer
 	}
 	a.mu.Lock()
 	id := a.jwts[hash].Value()
@@ -83,7 +86,7 @@ func (a *Authorizer) jwtBearer(ctx context.Context, token, hash string) (*identi
 	if id == nil {
 		verified, err := a.cfg.Issuer.Verify(ctx, token)
 		if err != nil {
-			return unknown, err
+			return refusedJWT, err
 		}
 		id = a.addJWT(hash, verified)
 	}

@@ -64,6 +64,7 @@ type keySet struct {
 	ended   chan struct{} // closed when the next fetch ends
 	// missing has, by the hash of a key id, the first fetch that began after a token had that id.
 	// Only that fetch shows that the key does not exist: the issuer may just have added it.
+	// Where the id cannot tell a new key from the present ones, the token's signature takes its place.
 	missing map[[sha256.Size]byte]uint64
 
 	fetches     *prometheus.CounterVec
@@ -221,14 +222,22 @@ func (s *keySet) look(token *jose.JSONWebSignature) (_ *key, next <-chan struct{
 	if s.fetched != fetched {
 		return nil, ended, nil // it is closed, so the caller looks again
 	}
-	select {
-	case s.wanted <- struct{}{}: // also for a known id, because some issuers give a new key the id of the old one
-	default:
+	id := header.KeyID
+	bySignature := knownID || id == "" // some issuers give a new key the id of the old one, or none
+	if bySignature {
+		id = string(token.Signatures[0].Signature)
+	}
+	absent := s.fetched >= s.noteMissingLocked(id, s.begun+1)
+	if !absent || !bySignature { // the issuer may yet add a key with that id
+		select {
+		case s.wanted <- struct{}{}:
+		default:
+		}
 	}
 	switch {
-	case knownID:
+	case knownID && (absent || s.failing):
 		return nil, nil, refusal("has a wrong signature, or an algorithm that is not that of key %.100q", header.KeyID)
-	case s.fetched >= s.noteMissingLocked(header.KeyID, s.begun+1):
+	case absent:
 		return nil, nil, refusal("is not signed with one of the issuer's keys; its key id is %.100q", header.KeyID)
 	case s.failing:
 		return nil, nil, errNoKey

@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -50,6 +51,8 @@ func (c Config) Check() error {
 		return errors.New("oidc_audience, oidc_keys and oidc_ca need oidc_issuer")
 	case c.Audience == "":
 		return errors.New("oidc_issuer needs oidc_audience: without it, the tokens that the issuer makes for any other service would be accepted")
+	case strings.Contains(c.Audience, ","):
+		return fmt.Errorf("oidc_audience is %q; want one audience, and not a list", c.Audience)
 	case c.Keys == "":
 		return checkIssuerURL(c.Issuer)
 	case isURL(c.Keys):
@@ -129,11 +132,15 @@ func (v *Verifier) verify(ctx context.Context, token string) (auth.JWT, error) {
 	if err := v.checkClaims(registered); err != nil {
 		return auth.JWT{}, err
 	}
+	subject := subjectOf(all)
+	if subject == "" {
+		return auth.JWT{}, refusal("has none of the claims sub, client_id and azp; want one that names the caller in the audit log")
+	}
 	signer, err := v.keys.signerOf(ctx, signed)
 	if err != nil {
 		return auth.JWT{}, err
 	}
-	return auth.JWT{Subject: subjectOf(all), Expires: registered.Expiry.Time(), Claims: flatten(all), Withdrawn: signer.withdrawn.Load}, nil
+	return auth.JWT{Subject: subject, Expires: registered.Expiry.Time(), Claims: flatten(all), Withdrawn: signer.withdrawn.Load}, nil
 }
 
 func (v *Verifier) checkClaims(c jwt.Claims) error {

@@ -79,6 +79,7 @@ func TestWrongTokensAreRefused(t *testing.T) {
 			`audience ["account" "wpd2"]`:         key.Sign(time.Hour, claims{"aud": []string{"account", "wpd2"}}),
 			"audience []":                         key.Sign(time.Hour, claims{"aud": nil}),
 			"expired at":                          key.Sign(0, nil),
+			"none of the claims sub":              key.Sign(time.Hour, claims{"sub": nil}),
 			"no claim exp":                        key.Sign(0, claims{"exp": nil, "EXP": time.Now().Add(time.Hour).Unix()}),
 			"not valid before":                    key.Sign(time.Hour, claims{"nbf": time.Now().Add(2 * time.Minute).Unix()}),
 			`algorithm "HS256"`:                   hmac.Sign(time.Hour, nil),
@@ -142,6 +143,40 @@ func TestKeysRotate(t *testing.T) {
 		time.Sleep(fetchPause)
 		require.True(t, first.Withdrawn())
 		require.ErrorIs(t, errorOf(t, v, old.Sign(time.Hour, nil)), api.ErrUnauthenticated)
+	})
+}
+
+func TestANewKeyMayHaveTheOldID(t *testing.T) {
+	for _, id := range []string{"k", ""} {
+		bubble.Test(t, func(t *testing.T) {
+			x, old := new(issuer), oidctest.NewKey(t, id)
+			x.publish(t, old)
+			v := x.verifier(t)
+			require.NoError(t, errorOf(t, v, old.Sign(time.Hour, nil)))
+			for range 3 {
+				time.Sleep(2 * fetchPause)
+				next := oidctest.NewKey(t, id)
+				x.publish(t, next)
+				require.NoError(t, errorOf(t, v, next.Sign(time.Hour, nil)), "the first token with the new key")
+				require.ErrorIs(t, errorOf(t, v, old.Sign(time.Hour, nil)), api.ErrUnauthenticated)
+				old = next
+			}
+		})
+	}
+}
+
+func TestTheLastKeyCanBeWithdrawn(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		x, key := new(issuer), oidctest.NewKey(t, "k")
+		x.publish(t, key)
+		got, err := x.verifier(t).Verify(t.Context(), key.Sign(time.Hour, nil))
+		require.NoError(t, err)
+		x.keys.Store([]byte(`{"error":"maintenance"}`))
+		time.Sleep(refreshEvery + time.Second)
+		require.False(t, got.Withdrawn())
+		x.keys.Store([]byte(`{"keys":[]}`))
+		time.Sleep(fetchPause)
+		require.True(t, got.Withdrawn())
 	})
 }
 
@@ -238,6 +273,7 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 	for says, c := range map[string]Config{
 		"need oidc_issuer":    {Audience: "a"},
 		"needs oidc_audience": {Issuer: oidctest.Issuer},
+		"want one audience":   {Issuer: oidctest.Issuer, Audience: "a,b"},
 		"is no URL":           {Issuer: "issuer.test", Audience: "a"},
 		"does not use https":  {Issuer: "http://issuer.test", Audience: "a"},
 		"leave out":           {Issuer: oidctest.Issuer + discoveryPath, Audience: "a"},

@@ -102,7 +102,7 @@ func (s *source) read(ctx context.Context) (_ []jose.JSONWebKey, err error) {
 		return nil, err
 	}
 	keys, err := parseKeys(document)
-	if err != nil {
+	if err != nil && !errors.Is(err, errEmptySet) { // an issuer can withdraw its last key
 		return nil, fmt.Errorf("%.200s: %w", location, err)
 	}
 	return keys, nil
@@ -172,6 +172,8 @@ func (s *source) transport() http.RoundTripper {
 	return t
 }
 
+var errEmptySet = errors.New(`its list of "keys" is empty`)
+
 // parseKeys returns the public keys for signatures of a JWK set. As RFC 7517 asks, it ignores keys that it does not understand.
 func parseKeys(document []byte) (keys []jose.JSONWebKey, _ error) {
 	var set struct {
@@ -179,6 +181,9 @@ func parseKeys(document []byte) (keys []jose.JSONWebKey, _ error) {
 	}
 	if err := json.Unmarshal(document, &set); err != nil {
 		return nil, fmt.Errorf(`want a JWK set, which is JSON with the member "keys": %w`, err)
+	}
+	if set.Keys != nil && len(set.Keys) == 0 {
+		return nil, errEmptySet
 	}
 	for _, text := range set.Keys {
 		var k jose.JSONWebKey

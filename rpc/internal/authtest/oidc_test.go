@@ -78,8 +78,11 @@ func TestOIDCTokenHasTheGrantsOfItsClaims(t *testing.T) {
 
 		_, err = alice.Log(w.ctx, jwt[:200])
 		require.Error(t, err)
+		_, err = w.dial(0, wpd.WithToken(key.Sign(time.Hour, oidctest.Claims{"aud": "another"})))
+		require.ErrorIs(t, err, wpd.ErrUnauthenticated)
 		audit := w.read(config.AuditLog)
 		require.Regexp(t, `"who":"alice","credential":"oidc","tokens":\["everyone","team"\],"action":"[^"]*CreateLog"`, audit)
+		require.Regexp(t, `"who":"unknown","credential":"oidc",.*"result":"denied"`, audit)
 		require.NotContains(t, audit, jwt[:100])
 	})
 }
