@@ -287,6 +287,14 @@ groups:
           summary: The last good backup of {{ $labels.job }} is over 26 hours old.
           runbook: docs/operations/monitor.md#wpdbackupold
 
+      - alert: WpdOIDCKeysOld
+        expr: time() - wpd_oidc_keys_timestamp_seconds > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot get the keys of the OIDC issuer.'
+          runbook: docs/operations/monitor.md#wpdoidckeysold
+
       - alert: WpdCleaningStuck
         expr: wpd_clean_overdue_seconds > 3600 unless on (job, instance) wpd_gc_paused == 1
         for: 5m

@@ -722,6 +722,26 @@ tests:
     alert_rule_test:
       - {alertname: WpdBackupOld, eval_time: 1570m, exp_alerts: []}
 
+  - name: WpdOIDCKeysOld fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_oidc_keys_timestamp_seconds{job="wpd", instance="n1"}', values: '60x30'}
+    alert_rule_test:
+      - {alertname: WpdOIDCKeysOld, eval_time: 15m, exp_alerts: []}
+      - alertname: WpdOIDCKeysOld
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, instance: n1}
+            exp_annotations:
+              summary: n1 cannot get the keys of the OIDC issuer.
+              runbook: docs/operations/monitor.md#wpdoidckeysold
+  - name: WpdOIDCKeysOld ignores a node that gets the keys
+    interval: 1m
+    input_series:
+      - {series: 'wpd_oidc_keys_timestamp_seconds{job="wpd", instance="n1"}', values: '0+60x30'}
+    alert_rule_test:
+      - {alertname: WpdOIDCKeysOld, eval_time: 25m, exp_alerts: []}
+
   - name: WpdCleaningStuck fires
     interval: 1m
     input_series:

@@ -19,6 +19,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/auth/oidc/oidctest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -34,12 +35,16 @@ type cluster struct {
 
 func startCluster(t *testing.T) *cluster {
 	dir := t.TempDir()
+	issuerKeys := oidctest.NewKey(t, "k").File()
 	c := &cluster{Cluster: testcluster.New(t, 3, testcluster.WithSecurity(), testcluster.WithConfig(func(_ int, conf *node.Config) {
 		conf.Store, conf.Bucket = nil, "file://"+filepath.Join(dir, "bucket") // the harness's store exports no metrics
 		conf.HTTPListen, conf.HTTPAPI.Enabled, conf.LogMetrics = "127.0.0.1:0", true, 10
 		conf.Kafka = node.KafkaConfig{Listen: "127.0.0.1:0", AutoCreate: true}
 		conf.CacheDir, conf.Log.CacheBytes = filepath.Join(dir, conf.Name+"-cache"), -1 // so that reads get to the disk cache
 		conf.Encryption = node.EncryptionConfig{KeyStore: "file://" + filepath.Join(dir, "keys"), MasterKey: make([]byte, 32)}
+		conf.Auth.OIDCIssuer = oidctest.Issuer
+		conf.Auth.OIDCAudience = oidctest.Audience
+		conf.Auth.OIDCKeys = issuerKeys
 		conf.GC.Interval, conf.Log.ScrubInterval = 2*time.Second, 2*time.Second
 
 		ca, err := certs.LoadAuthority(filepath.Dir(conf.TLS.CAFile))
