@@ -3,6 +3,7 @@ package certs
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -11,6 +12,9 @@ import (
 
 // ErrPlain is a connection without TLS at a port that requires it.
 var ErrPlain = errors.New("this port requires TLS, but the client connected without it")
+
+// ErrHandshake is a failed handshake of a connection from [ListenLenient], such as one with a version of TLS that is not allowed.
+var ErrHandshake = errors.New("the TLS handshake failed")
 
 // Listen returns a listener whose connections do the TLS handshake in their first
 // Read or Write, within their deadline. With allowPlain, a client may also speak
@@ -79,6 +83,9 @@ func (c *accepted) acceptTLS(first []byte) error {
 		config.ClientAuth = tls.RequestClientCert // the client must still prove that it has the key
 	}
 	t, err := Accept(c.Conn, first, config)
+	if err != nil && c.from.lenient {
+		return fmt.Errorf("%w: %w", ErrHandshake, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -137,6 +137,8 @@ func (c *conn) report(err error) {
 		reason = closedDenied
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		reason = closedStalled
+	case errors.Is(err, certs.ErrHandshake):
+		reason = closedMalformed
 	default:
 		c.server.cfg.Logger.Debug("a Kafka connection ended", "peer", c.peer, "err", err)
 		return

@@ -5,6 +5,7 @@ import (
 	"net"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
@@ -16,7 +17,8 @@ import (
 func TestOlderTLSIsOnlyForClients(t *testing.T) {
 	for _, oldest := range []string{"", "1.2"} {
 		bubble.Test(t, func(t *testing.T) {
-			c := kafkatest.Start(t, 1, func(c *node.Config) { c.TLS.MinVersion = oldest }, testcluster.WithSecurity())
+			registry := prometheus.NewRegistry()
+			c := kafkatest.Start(t, 1, func(c *node.Config) { c.TLS.MinVersion, c.Registerer = oldest, registry }, testcluster.WithSecurity())
 			pair, err := tls.LoadX509KeyPair(c.Credential("n1.crt"), c.Credential("n1.key"))
 			require.NoError(t, err)
 			handshake := func(addr string, version uint16, suites ...uint16) error {
@@ -36,6 +38,10 @@ func TestOlderTLSIsOnlyForClients(t *testing.T) {
 				require.Error(t, handshake(addr, tls.VersionTLS12, tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA))
 				require.Error(t, handshake(addr, tls.VersionTLS11))
 			}
+			refused := map[string]float64{"": 3, "1.2": 2}[oldest]
+			c.Await("the refusals are counted", func() bool {
+				return metric(t, registry, "wpd_kafka_connections_closed_total", "malformed") == refused
+			})
 			require.NoError(t, handshake(c.Node(0).RaftAddr(), tls.VersionTLS13))
 			require.Error(t, handshake(c.Node(0).RaftAddr(), tls.VersionTLS12))
 		})
