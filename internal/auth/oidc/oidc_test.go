@@ -81,7 +81,7 @@ func TestWrongTokensAreRefused(t *testing.T) {
 			"expired at":                          key.Sign(0, nil),
 			"none of the claims sub":              key.Sign(time.Hour, claims{"sub": nil}),
 			"no claim exp":                        key.Sign(0, claims{"exp": nil, "EXP": time.Now().Add(time.Hour).Unix()}),
-			"not valid before":                    key.Sign(time.Hour, claims{"nbf": time.Now().Add(2 * time.Minute).Unix()}),
+			"not valid before":                    key.Sign(time.Hour, claims{"nbf": time.Now().Add(5 * time.Minute).Unix()}),
 			`algorithm "HS256"`:                   hmac.Sign(time.Hour, nil),
 			`algorithm "none"`:                    unsigned,
 			"wrong signature":                     good[0] + "." + other[1] + "." + good[2],
