@@ -294,7 +294,7 @@ func (cc *chainCheck) finish(ctx context.Context) error {
 		cc.r.Sealed++
 	case next == nil:
 		cc.r.note(Problem{Kind: NoteOpen, Object: fragment.ChainPrefix(c.epoch), Detail: fmt.Sprintf(
-			"is not sealed: in use, or its writer stopped without; it has %d objects", c.end)})
+			"is not sealed: it is in use, or its writer stopped without sealing it; objects so far: %d", c.end)})
 	case cc.tail == nil && cc.r.ProblemsTotal == short:
 		// A node seals the chains of its earlier boots before it opens a new one.
 		cc.r.problem(Problem{Kind: KindMissing, Object: cc.at, Detail: fmt.Sprintf(

@@ -67,6 +67,7 @@ func TestVerifyHealthy(t *testing.T) {
 	require.Equal(t, uint64(3), r.Logs)
 	require.Equal(t, uint64(len(w.mem.Keys(""))), r.Objects)
 	require.Equal(t, []string{"open chains/0000000000000004/"}, notes(r))
+	require.Regexp(t, `stopped without sealing it; objects so far: [1-9]`, r.Notes[0].Detail)
 }
 
 // TestVerifyToAndFro: a log that went to a chain of a lower epoch and back is in

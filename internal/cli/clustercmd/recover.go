@@ -61,7 +61,7 @@ durability journal get durability bucket. The bucket of a stateless node can be 
 with or without --stateless.
 
 It cannot recover facts that only the lost metadata held. Its report lists them under
-"it can't know". You can interrupt it at any point and run it again.`
+"the recovery cannot know". You can interrupt it at any point and run it again.`
 
 func newClusterRecoverCommand() *cobra.Command {
 	cmd := &cobra.Command{

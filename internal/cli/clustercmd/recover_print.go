@@ -57,10 +57,10 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 		{"metadata", from},
 		{"because", r.BaseReason},
 		{"feature level", levelText(r)},
-		{"incarnation", fmt.Sprintf("%d is begun by node %s", r.Incarnation, r.Node)},
+		{"incarnation", fmt.Sprintf("%d, a new one, with node %s as its only member", r.Incarnation, r.Node)},
 		{"chains", fmt.Sprintf("%s; %s not in the metadata, %s to seal", output.Count(r.Chains), output.Count(r.ChainsAdopted), output.Count(r.ChainsSealed))},
 		{"logs", fmt.Sprintf("%s; %s", output.Count(r.LogsTotal), logsText(r))},
-		{"put out", strings.Join(r.Removed, ", ")},
+		{"nodes removed", strings.Join(r.Removed, ", ")},
 	})
 	if err != nil {
 		return err
@@ -196,15 +196,15 @@ func printRecoveredLogs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) 
 // cantKnow says what is lost with the metadata.
 func cantKnow(r *cluster.RecoveryReport) string {
 	if r.RaftIndex == 0 {
-		return `it can't know, as there are no metadata:
-  - which logs were deleted: all that have entries are back, but for those whose name another log got
-  - how far logs were trimmed since a node took them last: that is readable again
+		return `without any metadata, the recovery cannot know:
+  - which logs were deleted: all that have entries are back, unless another log has taken the name
+  - trims since a log last got a new writer: those entries are readable again
   - logs without any entry, and which logs had a chain of their own, a zone, retention, holds or durability journal
 `
 	}
-	return `it can't know, of what came after these metadata:
-  - which logs were deleted: they are back
-  - how far logs were trimmed since a node took them last: that is readable again
+	return `the recovery cannot know these changes, if they came after the metadata that it uses:
+  - deletions of logs: those logs are back
+  - trims since a log last got a new writer: those entries are readable again
   - new logs without any entry, and new settings: a log that is not in the metadata has no chain of its own, no zone, no retention and durability bucket
   - new holds and longer retention: set them again at once, before the old retention trims those entries, or add --pause-retention
 `

@@ -148,7 +148,8 @@ func TestRestoreErrors(t *testing.T) {
 	require.Contains(t, stdout, "no snapshot; rebuilt from the bucket")
 	require.Contains(t, stdout, "wpd cluster upgrade raises it again")
 	require.Regexp(t, "the trash is off: .* wpd cluster upgrade, then wpd trash window 24h", stdout)
-	require.Contains(t, stdout, "it can't know")
+	require.Contains(t, stdout, "without any metadata, the recovery cannot know:")
+	require.Regexp(t, `incarnation +2, a new one, with node n1 as its only member`, stdout)
 	require.Contains(t, stderr, "start node n1 on it")
 	require.Contains(t, w.Fails(exit.Conflict, "log", "list"), "goes on as incarnation 2")
 }

@@ -39,7 +39,7 @@ lost while the server reports an outage of the bucket.
 
 The command also waits for a server that does not answer yet. After --timeout it exits with 5
 and says what is missing. A cluster needs three voters to lose one.`,
-		Example: "  systemctl restart wpd && wpd cluster wait --timeout 2m",
+		Example: "  systemctl restart wpd && wpd cluster wait --timeout 2m --context prod",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			t, err := connect.TargetOf(cmd)

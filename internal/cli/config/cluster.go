@@ -72,9 +72,15 @@ func advertised(p *string) value {
 }
 
 func zone(p *string) value {
-	return &textValue{p: p, kind: "name", wants: "up to 64 of A-Z a-z 0-9 . _ -", check: func(s string) bool {
-		return len(s) <= 64 && strings.Trim(s, nameLetters) == ""
-	}}
+	return &textValue{p: p, kind: "name", wants: ZoneRule, check: IsZone}
+}
+
+// ZoneRule describes the names that IsZone takes.
+const ZoneRule = "up to 64 of A-Z a-z 0-9 . _ -"
+
+// IsZone reports whether the setting zone takes a name.
+func IsZone(name string) bool {
+	return len(name) <= 64 && strings.Trim(name, nameLetters) == ""
 }
 
 // listValue is a list of addresses.
