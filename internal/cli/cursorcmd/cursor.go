@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -84,6 +85,10 @@ func Show(ctx context.Context, cmd *cobra.Command, c *wpd.Client, logs []string)
 		return err
 	}
 	err = output.Result(cmd, all, func(w io.Writer, ink output.Ink) error { return printCursors(w, ink, all) })
+	lags := slices.ContainsFunc(all, func(c cursorJSON) bool { return c.Lag > 0 })
+	if lags && !output.WantsObjects(cmd) {
+		notice.CountsLSNs(cmd.ErrOrStderr(), "LAG")
+	}
 	if err != nil || len(missing) == 0 {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -186,6 +187,7 @@ If some coordinators are unavailable, it lists the others' groups, and exits wit
 
 func listGroups(ctx context.Context, cmd *cobra.Command, c client.Groups, prefix string) (missing error) {
 	var rows [][]string
+	lags := false
 	warn := sync.OnceFunc(func() { warnOfHiddenTopics(cmd) })
 	for r, more := (&logv1.ListGroupsRequest{Prefix: strings.ToValidUTF8(prefix, "\x00")}), true; more; {
 		page, err := c.ListGroups(ctx, r)
@@ -206,6 +208,7 @@ func listGroups(ctx context.Context, cmd *cobra.Command, c client.Groups, prefix
 					return err
 				}
 			}
+			lags = lags || j.Lag != nil && *j.Lag > 0
 			topics := strings.Join(j.Topics[:min(len(j.Topics), 3)], ",")
 			if len(j.Topics) > 3 {
 				topics += fmt.Sprintf(" and %d more", len(j.Topics)-3)
@@ -219,6 +222,9 @@ func listGroups(ctx context.Context, cmd *cobra.Command, c client.Groups, prefix
 	} else if len(rows) == 0 && missing == nil {
 		_, err := fmt.Fprintln(cmd.ErrOrStderr(), "no groups; a Kafka consumer with a group.id creates one")
 		return err
+	}
+	if lags {
+		defer notice.CountsLSNs(cmd.ErrOrStderr(), "LAG")
 	}
 	return errors.Join(missing, output.Table(cmd.OutOrStdout(), output.InkFor(cmd, cmd.OutOrStdout()), []output.Column{
 		{Title: "GROUP", Left: true}, {Title: "STATE", Left: true}, {Title: "MEMBERS"}, {Title: "LAG"}, {Title: "TOPICS", Left: true}, {Title: "NOTE", Left: true},

@@ -8,9 +8,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
+	"github.com/wpd-io/wpd/rpc/client"
 )
 
 func newLogCreateCommand() *cobra.Command {
@@ -30,7 +32,7 @@ every entry. -o json prints the log.`,
 	}
 	flags := logconfig.AddFlags(cmd)
 	ifNotExists := cmd.Flags().Bool("if-not-exists", false, "succeed if the log exists; it is not changed")
-	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
+	create := func(ctx context.Context, c *wpd.Client, name string) error {
 		if err := flags.Check(cmd); err != nil {
 			return err
 		}
@@ -48,6 +50,18 @@ every entry. -o json prints the log.`,
 		flags.EchoRetention(cmd, name, false)
 		logconfig.EchoCompaction(cmd, name, config, false)
 		return tellLog(ctx, cmd, log, fmt.Sprintf("created log %s, id %d", log.Name(), log.ID()))
+	}
+	aboutOneLog(cmd, func(name string) error {
+		if !flags.WantsJournal() {
+			return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error { return create(ctx, c, name) })
+		}
+		return connect.WithClientAndAdmin(cmd, func(ctx context.Context, c *wpd.Client, a *client.Admin) error {
+			if err := create(ctx, c, name); err != nil {
+				return err
+			}
+			logconfig.WarnOfTooFewNodes(ctx, cmd, a)
+			return nil
+		})
 	})
 	cmd.ValidArgsFunction = cobra.NoFileCompletions // a name that is there would be wrong
 	return cmd

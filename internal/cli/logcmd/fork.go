@@ -106,35 +106,66 @@ func warnOfUnpausedFork(cmd *cobra.Command, info wpd.LogInfo, fork string) {
 	}
 }
 
-// isSourceDeleted reports whether a fork's source is known to be deleted. It warns if the node cannot tell.
-func isSourceDeleted(ctx context.Context, cmd *cobra.Command, c *wpd.Client, f wpd.ForkInfo) bool {
+// sourceState is what has become of a fork's source.
+type sourceState int
+
+const (
+	sourceExists sourceState = iota // or that is not known
+	sourceDeleted
+	sourceRestored // it was deleted, and is back from the trash under its name, with a new id
+)
+
+// isRestored reports whether a log came back from the trash under its own name. Only a restore gives a
+// fork the name of its source, because the source of any other fork still has that name.
+func isRestored(info wpd.LogInfo) bool { return info.Fork.Source == info.Name }
+
+// stateOfSource looks up a fork's source. It warns if the node cannot tell.
+func stateOfSource(ctx context.Context, cmd *cobra.Command, c *wpd.Client, fork wpd.LogInfo) sourceState {
+	f := fork.Fork
 	if f.Source == "" {
-		return false
+		return sourceExists
+	}
+	if isRestored(fork) {
+		return sourceRestored
 	}
 	ctx, cancel := context.WithTimeout(ctx, connect.WriterPatience)
 	defer cancel()
 	log, err := c.Log(ctx, f.Source)
 	switch {
-	case err == nil:
-		return log.ID() != f.SourceID
 	case errors.Is(err, wpd.ErrNotFound):
-		return true
+		return sourceDeleted
+	case err != nil:
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the source of the fork, %s, may be deleted: %v\n", f.Source, err)
+		return sourceExists
+	case log.ID() == f.SourceID:
+		return sourceExists
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "warning: the source of the fork, %s, may be deleted: %v\n", f.Source, err)
-	return false
+	successor, err := log.Info(ctx)
+	if err == nil && successor.Fork.SourceID == f.SourceID {
+		return sourceRestored
+	}
+	return sourceDeleted // which holds even if the successor cannot be read
 }
 
 // forkFields are the lines of wpd log show about a fork.
-func forkFields(f wpd.ForkInfo, sourceDeleted bool) [][2]string {
+func forkFields(info wpd.LogInfo, state sourceState) [][2]string {
+	f := info.Fork
 	if f.At == 0 {
 		return nil
+	}
+	shared := [2]string{"shared", output.Size(int64(f.SharedBytes))}
+	if isRestored(info) {
+		return [][2]string{{"restored", fmt.Sprintf("from the trash, at LSN %d; its id was %d", f.At, f.SourceID)}, shared}
 	}
 	source := fmt.Sprintf("log %d", f.SourceID)
 	if f.Source != "" {
 		source = fmt.Sprintf("%s (id %d)", f.Source, f.SourceID)
 	}
-	if sourceDeleted {
+	switch state {
+	case sourceDeleted:
 		source += ", which is deleted,"
+	case sourceRestored:
+		source += ", which was restored from the trash since,"
 	}
-	return [][2]string{{"fork of", source + " at LSN " + lsnText(f.At)}, {"shared", output.Size(int64(f.SharedBytes))}}
+	return [][2]string{{"fork of", source + " at LSN " + lsnText(f.At)}, shared}
 }

@@ -47,6 +47,7 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 			return err
 		}
 		var rows [][]string
+		uncleaned := false
 		logs := b.Logs()
 		for i, l := range logs {
 			// Of several logs with one name, all but the last were deleted.
@@ -56,6 +57,7 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 			info := lookup.InfoInBucket(l)
 			if !output.WantsObjects(cmd) {
 				rows = append(rows, logRow(info, "-"))
+				uncleaned = uncleaned || hasUncleaned(info)
 				continue
 			}
 			j := offlineLogJSON{Log: jsonlines.LogOf(info)}
@@ -66,6 +68,6 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 				return err
 			}
 		}
-		return printLogRows(cmd, rows)
+		return printLogRows(cmd, rows, uncleaned)
 	})
 }

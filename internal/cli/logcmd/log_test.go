@@ -29,7 +29,7 @@ func TestLogCommands(t *testing.T) {
 		require.EqualValues(t, 2<<20, info["entry_bytes_max"])
 		w.Fails(exit.Usage, "log", "create", "no spaces")
 		w.Fails(exit.Usage, "log", "create")
-		require.Contains(t, w.Fails(exit.Limit, "log", "create", "x", "--entry-bytes-max", "9MiB"), "8388608")
+		require.Contains(t, w.Fails(exit.Limit, "log", "create", "x", "--entry-bytes-max", "9MiB"), "9MiB is over the limit of 8MiB")
 		w.Fails(exit.Limit, "log", "create", "x", "--entry-bytes-max", "4TiB")
 		w.Fails(exit.Usage, "log", "create", "x", "--entry-bytes-max", "x")
 

@@ -67,6 +67,9 @@ wpd trash restore LOG --as NEW.`,
 		}
 		flags.EchoRetention(cmd, name, preview.Undoable())
 		logconfig.EchoCompaction(cmd, name, changed, preview.Undoable())
+		if flags.WantsJournal() {
+			logconfig.WarnOfTooFewNodes(ctx, cmd, a)
+		}
 		defer preview.SayUndo()
 		return tellLog(ctx, cmd, log, "changed log "+log.Name())
 	})

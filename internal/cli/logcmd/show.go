@@ -30,7 +30,7 @@ func newLogListCommand() *cobra.Command {
 		Short:   "List logs",
 		Long: `List all logs, or those whose names start with PREFIX, sorted by name. With -o json
 each log is one line, with the same fields as wpd log show. ENTRIES includes transaction
-markers, aborted entries and the LSNs that an import has skipped.
+markers, aborted entries, chunks of large values and the LSNs that an import has skipped.
 
 With --bucket and without --data-dir, the command reads the bucket directly and needs no
 node. It knows deletions, trims and settings as of the bucket's newest checkpoint, which
@@ -58,6 +58,7 @@ it names. It does not know sizes and writers.`,
 
 func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix string) error {
 	var rows [][]string
+	uncleaned := false
 	for info, err := range c.Logs(ctx, prefix) {
 		if err != nil {
 			return err
@@ -69,9 +70,13 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 			continue
 		}
 		rows = append(rows, logRow(info, output.Size(int64(info.Bytes))))
+		uncleaned = uncleaned || hasUncleaned(info)
 	}
-	return printLogRows(cmd, rows)
+	return printLogRows(cmd, rows, uncleaned)
 }
+
+// hasUncleaned reports whether a log has LSNs beyond its cleaned part. Those count as entries, whatever they hold.
+func hasUncleaned(info wpd.LogInfo) bool { return info.Tail > max(info.First, info.Cleaning.To) }
 
 func logRow(info wpd.LogInfo, size string) []string {
 	return []string{
@@ -80,14 +85,17 @@ func logRow(info wpd.LogInfo, size string) []string {
 	}
 }
 
-// printLogRows prints the table of a listing, unless objects were printed instead.
-func printLogRows(cmd *cobra.Command, rows [][]string) error {
+// printLogRows prints the table of a listing, unless objects were printed instead. uncleaned says that a log has such LSNs.
+func printLogRows(cmd *cobra.Command, rows [][]string, uncleaned bool) error {
 	if output.WantsObjects(cmd) {
 		return nil
 	}
 	if len(rows) == 0 {
 		_, err := fmt.Fprintln(cmd.ErrOrStderr(), "there is no such log; wpd log create makes one")
 		return err
+	}
+	if uncleaned {
+		defer notice.CountsLSNs(cmd.ErrOrStderr(), "ENTRIES")
 	}
 	out := cmd.OutOrStdout()
 	return output.Table(out, output.InkFor(cmd, out), []output.Column{
@@ -115,8 +123,9 @@ extent is a range of LSNs that one chain of objects holds.`,
 		}
 		defer notice.OpenTransactionAt(ctx, cmd.ErrOrStderr(), log, 0)
 		j := jsonlines.LogOf(info)
-		j.Fork.SourceDeleted = isSourceDeleted(ctx, cmd, c, info.Fork)
-		return output.Result(cmd, j, func(w io.Writer, ink output.Ink) error { return printLog(w, ink, info, j.Fork.SourceDeleted) })
+		source := stateOfSource(ctx, cmd, c, info)
+		j.Fork.SourceDeleted = source != sourceExists
+		return output.Result(cmd, j, func(w io.Writer, ink output.Ink) error { return printLog(w, ink, info, source) })
 	})
 }
 
@@ -137,7 +146,7 @@ func infoToShow(ctx context.Context, cmd *cobra.Command, log *wpd.Log) (wpd.LogI
 	return info, err
 }
 
-func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, sourceDeleted bool) error {
+func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, source sourceState) error {
 	bytes := output.Size(int64(info.Bytes))
 	if info.TrimmedBytes > 0 {
 		bytes += ", " + output.Size(int64(info.TrimmedBytes)) + " of them trimmed"
@@ -154,8 +163,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, sourceDeleted bool)
 	if info.Writer != "" {
 		writer = fmt.Sprintf("%s, chain epoch %d", info.Writer, uint64(info.Epoch))
 	}
-	uncleaned := info.Tail > max(info.First, info.Cleaning.To)
-	entries := logconfig.CountText(jsonlines.EntryCount(info), uncleaned, info.Importing || info.ImportSource != "")
+	entries := logconfig.CountText(jsonlines.EntryCount(info), hasUncleaned(info), info.Importing || info.ImportSource != "")
 	fields := [][2]string{
 		{"name", ink.Bold(info.Name)},
 		{"id", strconv.FormatUint(uint64(info.ID), 10)},
@@ -171,7 +179,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, sourceDeleted bool)
 		{"created", output.Moment(info.Created)},
 		{"last append", output.Moment(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, logconfig.ImportFields(info.Importing, info.ImportSource), streamFields(info), forkFields(info.Fork, sourceDeleted), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), producerFields(info), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, logconfig.ImportFields(info.Importing, info.ImportSource), streamFields(info), forkFields(info, source), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), producerFields(info), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string
@@ -218,7 +226,7 @@ func encryptionFields(info wpd.LogInfo) [][2]string {
 func durabilityFields(info wpd.LogInfo) [][2]string {
 	durability := info.Config.Durability.String()
 	if info.Fallback {
-		durability += ", but acknowledged from the bucket for now; wpd status at its writer says why"
+		durability += ", but acknowledged from the bucket; wpd status at its writer says why. A single node needs --journal-copies 1"
 	}
 	fields := [][2]string{{"durability", durability}}
 	if info.Config.Durability == wpd.DurabilityJournal || info.NotUploaded > 0 {

@@ -10,7 +10,7 @@ func CountText(n uint64, uncleaned, imported bool) string {
 		return text
 	}
 	if imported {
-		return "at most " + text + ", counting any transaction markers and what the import skipped"
+		return "at most " + text + ", counting any transaction markers, chunks of large values and what the import skipped"
 	}
-	return text + ", counting any transaction markers and aborted writes"
+	return text + ", counting any transaction markers, aborted writes and chunks of large values"
 }

@@ -58,7 +58,7 @@ func (f *Flags) Given(cmd *cobra.Command) bool {
 		slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "content-type", "retention-age", "retention-bytes", "durability", "encrypt", "producer-expiry"}, cmd.Flags().Changed)
 }
 
-// Check refuses what no log can have.
+// Check refuses what no log can have, and warns of a zone that no node can have.
 func (f *Flags) Check(cmd *cobra.Command) error {
 	if cmd.Flags().Changed("content-type") {
 		if f.contentType == "" {
@@ -69,10 +69,15 @@ func (f *Flags) Check(cmd *cobra.Command) error {
 		}
 	}
 	if f.entryBytesMax > fragment.EntryBytesMax {
-		return &wpd.LimitError{What: "--entry-bytes-max", Limit: fragment.EntryBytesMax, Value: uint64(f.entryBytesMax)}
+		limit := cmdline.ByteSize(fragment.EntryBytesMax)
+		return exit.WithCode(exit.Limit, fmt.Errorf("--entry-bytes-max: %s is over the limit of %s", f.entryBytesMax.String(), limit.String()))
 	}
+	WarnOfZone(cmd, f.zone)
 	return nil
 }
+
+// WantsJournal reports whether --durability asks for journals.
+func (f *Flags) WantsJournal() bool { return f.durability.Durability == wpd.DurabilityJournal }
 
 // Apply changes a configuration by the flags that were given.
 func (f *Flags) Apply(cmd *cobra.Command, c *wpd.LogConfig) {

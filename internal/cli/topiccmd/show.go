@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
+	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/topics"
@@ -48,14 +49,37 @@ type originJSON struct {
 	Name    string `json:"name"` // "": the token may not know it
 	ID      uint64 `json:"id"`
 	Deleted bool   `json:"deleted,omitzero"` // told only with the name
+
+	restored bool // it is back from the trash under its name, with a new id
+	itself   bool // the topic that is shown is that restored one
 }
 
-func (o *originJSON) text() string {
+// field is the line of wpd topic show about the origin.
+func (o *originJSON) field() [2]string {
 	text := fmt.Sprintf("%s (id %d)", cmp.Or(o.Name, "another topic"), o.ID)
-	if o.Deleted {
+	switch {
+	case o.itself:
+		return [2]string{"restored", fmt.Sprintf("from the trash; its id was %d", o.ID)}
+	case o.restored:
+		text += ", which was restored from the trash since"
+	case o.Deleted:
 		text += ", which is deleted"
 	}
-	return text
+	return [2]string{"fork of", text}
+}
+
+// lookForRestore finds out whether the deleted origin of a topic is back. Only a restore from the trash
+// gives a fork the name of its source, because the source of any other fork still has that name.
+func (o *originJSON) lookForRestore(ctx context.Context, a *client.Admin, of *logv1.Topic) {
+	if o == nil || !o.Deleted {
+		return
+	}
+	successor, _, err := a.Topic(ctx, lookup.LogName(o.Name))
+	if err != nil {
+		return // it is deleted in any case
+	}
+	o.restored = successor.GetForkOf().GetId() == o.ID
+	o.itself = successor.GetId() == of.GetId()
 }
 
 type partitionJSON struct {
@@ -103,7 +127,7 @@ func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
 		}
 	}
 	if origin := t.GetForkOf(); origin != nil {
-		j.ForkOf = &originJSON{origin.GetName(), origin.GetId(), origin.GetDeleted()}
+		j.ForkOf = &originJSON{Name: origin.GetName(), ID: origin.GetId(), Deleted: origin.GetDeleted()}
 	}
 	return j
 }
@@ -178,8 +202,8 @@ func newTopicShowCommand() *cobra.Command {
 		Short: "Show a topic and its partitions",
 		Long: `Show a topic's settings, and each partition's log, offsets, stored size and writer. A
 partition has the offsets [first, end). A record's offset is its LSN minus 1. The count
-of records, also in JSON, includes transaction markers, aborted records and the offsets
-that an import has skipped.`,
+of records, also in JSON, includes transaction markers, aborted records, chunks of large
+values and the offsets that an import has skipped.`,
 		Example: `  wpd topic show clicks
   wpd topic show clicks --all -o json | jq .settings`,
 	}
@@ -190,6 +214,7 @@ that an import has skipped.`,
 			return err
 		}
 		j := makeTopicJSON(t, partitions)
+		j.ForkOf.lookForRestore(ctx, a, t)
 		if *all {
 			j.Settings = allSettingsOf(t)
 		}
@@ -229,7 +254,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		{Title: "partition"}, {Title: "log", Left: true}, {Title: "first"}, {Title: "end"}, {Title: "bytes"}, {Title: "writer", Left: true},
 	}
 	if o := t.ForkOf; o != nil {
-		fields = append(fields, [2]string{"fork of", o.text()})
+		fields = append(fields, o.field())
 		columns = append(columns, output.Column{Title: "forked at"})
 		for i, l := range t.Logs {
 			at := "-"

@@ -145,6 +145,7 @@ func (f *topicFlags) settings(cmd *cobra.Command) (changes []*logv1.TopicSetting
 		}
 	}
 	warnOfSettings(cmd, checked)
+	logconfig.WarnOfZone(cmd, checked[settingOfFlag["zone"]])
 	for _, name := range f.reset {
 		if err := add("--delete-config", name, nil, checked.Reset(name)); err != nil {
 			return nil, err
@@ -195,6 +196,14 @@ func tellChangedTopic(cmd *cobra.Command, before, t *logv1.Topic, said string, u
 	return err
 }
 
+// warnOfJournals warns if a topic has just got durability journal in a cluster that is too small for it.
+func warnOfJournals(ctx context.Context, cmd *cobra.Command, a *client.Admin, before, t *logv1.Topic) {
+	was, is := rpc.ConfigFrom(before.GetConfig()), rpc.ConfigFrom(t.GetConfig())
+	if is.Durability == wpd.DurabilityJournal && was.Durability != is.Durability {
+		logconfig.WarnOfTooFewNodes(ctx, cmd, a)
+	}
+}
+
 func topicText(t *logv1.Topic) string {
 	return fmt.Sprintf("topic %s with %s", t.GetKafkaName(), output.Plural(int(t.GetPartitions()), "partition"))
 }
@@ -241,6 +250,7 @@ the topic keeps every record. -o json prints the topic.`,
 		case err != nil:
 			return err
 		}
+		warnOfJournals(ctx, cmd, a, nil, t)
 		return tellTopic(cmd, nil, t, "created "+topicText(t))
 	})
 	cmd.ValidArgsFunction = cobra.NoFileCompletions // a name that is there would be wrong
@@ -307,6 +317,7 @@ wpd trash restore TOPIC --as NEW.`,
 			if t, err = a.ConfigureTopic(ctx, request); err != nil {
 				return err
 			}
+			warnOfJournals(ctx, cmd, a, before, t)
 			defer preview.SayUndo()
 		}
 		if partitions > t.GetPartitions() {

@@ -24,6 +24,8 @@ export function SettingsTab(view: LogView) {
       {(close) => <SettingsDialog {...view} onClose={close} />}
     </DialogButton>
   );
+  // Only a restore from the trash gives a fork the name of its source.
+  const restored = log.fork?.source === log.name;
   return (
     <>
       <div class="columns">
@@ -58,7 +60,8 @@ export function SettingsTab(view: LogView) {
                 snapshot && `before LSN ${snapshot.nextLsn}, ${size(snapshot.bytes)}, saved ${moment(snapshot.timeMicros)}`,
               "Last retention trim": moment(log.expiredMicros),
               "Exclusive writer": log.generation !== "0" && !log.released && `yes, generation ${log.generation}`,
-              "Forked from": log.fork && <Source fork={log.fork} />,
+              "Forked from": log.fork && !restored && <Source fork={log.fork} />,
+              Restored: restored && `from the trash, at LSN ${log.fork?.atLsn}`,
             }}
           />
         </Card>
@@ -71,10 +74,10 @@ export function SettingsTab(view: LogView) {
 
 function Source({ fork }: { fork: NonNullable<Log["fork"]> }) {
   const { source, sourceId } = fork;
-  const named = useQuery(
-    useCallback(async (signal) => (source ? (await getLog({ name: source }, signal)).id : sourceId), [source, sourceId]),
-  );
-  const replaced = named.data !== undefined && named.data !== sourceId;
+  const named = useQuery(useCallback(async (signal) => (source ? getLog({ name: source }, signal) : undefined), [source]));
+  const replaced = named.data !== undefined && named.data.id !== sourceId;
+  if (replaced && named.data?.fork?.sourceId === sourceId)
+    return <>{`${source}, which was restored from the trash since, at LSN ${fork.atLsn}`}</>;
   if (replaced || hasReason(named.error, "NOT_FOUND", "DELETED"))
     return <>{`${source}, which is deleted, at LSN ${fork.atLsn}`}</>;
   return (

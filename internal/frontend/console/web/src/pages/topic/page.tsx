@@ -87,14 +87,7 @@ function OneTopic({ view, params }: { view: TopicView; params: Params }) {
         {topic.kafkaName !== topic.name && <span>In Kafka: {topic.kafkaName}</span>}
         {topic.forkOf && (
           <span>
-            Fork of{" "}
-            {topic.forkOf.deleted ? (
-              `${topic.forkOf.name}, which is deleted`
-            ) : topic.forkOf.name ? (
-              <a href={href("topic", { name: topic.forkOf.name })}>{topic.forkOf.name}</a>
-            ) : (
-              `topic ${topic.forkOf.id}`
-            )}
+            <Origin name={topic.name} origin={topic.forkOf} />
           </span>
         )}
       </PageHeader>
@@ -110,4 +103,14 @@ function OneTopic({ view, params }: { view: TopicView; params: Params }) {
       {tab === "settings" && <SettingsTab {...view} />}
     </>
   );
+}
+
+function Origin({ name, origin }: { name: string; origin: NonNullable<TopicView["topic"]["forkOf"]> }) {
+  const { name: source, deleted } = origin;
+  const successor = useQuery(useCallback(async (signal) => (deleted ? getTopic(source, signal) : undefined), [source, deleted]));
+  // Only a restore from the trash gives a fork the name of its source.
+  if (deleted && source === name) return <>Restored from the trash</>;
+  if (successor.data?.topic.forkOf?.id === origin.id) return <>{`Fork of ${source}, which was restored from the trash since`}</>;
+  if (deleted) return <>{`Fork of ${source}, which is deleted`}</>;
+  return <>Fork of {source ? <a href={href("topic", { name: source })}>{source}</a> : `topic ${origin.id}`}</>;
 }
