@@ -18,7 +18,7 @@ func decodeClaims(payload []byte) (registered jwt.Claims, all map[string]any, _ 
 		return registered, nil, err
 	}
 	d := json.NewDecoder(bytes.NewReader(payload))
-	d.UseNumber() // a numeric id keeps all its digits
+	d.SetNumberType(json.UnmarshalJSONNumber) // a numeric id keeps all its digits
 	err := d.Decode(&all)
 	return registered, all, err
 }
