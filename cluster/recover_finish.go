@@ -94,6 +94,8 @@ type (
 	//		MetadataDamage string `json:"metadata_damage,omitempty"`
 	//		// JournalsDropped names the logs and topics that get durability bucket, because the new node is stateless.
 	//		JournalsDropped []string `json:"journals_dropped,omitempty"`
+	//		// JournalDefaultDropped says that the defaults for new topics lose durability journal, for the same reason.
+	//		JournalDefaultDropped bool `json:"journal_default_dropped,omitempty"`
 	//	}
 	RecoveryReport = adopt.Report
 	// RecoveredLog is a log that a recovery found in the bucket.

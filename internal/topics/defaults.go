@@ -96,6 +96,15 @@ func (d Defaults) Reset(name string) error {
 	return checkDefaultName(name)
 }
 
+// DropJournal removes the default durability journal, and reports whether d had it.
+func (d Defaults) DropJournal() bool {
+	if d[durability] != "journal" {
+		return false
+	}
+	delete(d, durability)
+	return true
+}
+
 func checkDefaultName(name string) error {
 	if _, ok := BrokerNames[name]; ok {
 		return nil

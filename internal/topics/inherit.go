@@ -1,7 +1,9 @@
 package topics
 
 import (
+	"fmt"
 	"maps"
+	"slices"
 	"strings"
 )
 
@@ -114,4 +116,44 @@ func (v Values) StoreOwn(c *Config) {
 	maps.Copy(effective, v)
 	effective.Store(c)
 	c.keepDefaults(marked)
+}
+
+// withoutDefault returns c as if the cluster had lacked one default when the topic was created.
+func (c Config) withoutDefault(name string) Config {
+	own, others := OwnValues(c), c.defaults()
+	delete(others, name)
+	c.Settings = maps.Clone(c.Settings)
+	delete(c.Settings, InheritedKey)
+	c.keepDefaults(others)
+	own.StoreOwn(&c)
+	return c
+}
+
+// WithoutJournalDefault returns c for a node that has no journals. A recovered or restored topic may have
+// inherited that durability, and unsetting its own must not bring it back.
+func (c Config) WithoutJournalDefault() Config {
+	if !c.defaults().DropJournal() {
+		return c
+	}
+	return c.withoutDefault(durability)
+}
+
+// CheckNamingDefaults returns the error of check. It adds each inherited default without which c would pass,
+// because the user has not typed that value.
+func (c Config) CheckNamingDefaults(check func(Config) error) error {
+	err := check(c)
+	if err == nil {
+		return nil
+	}
+	var causes []string
+	for name, value := range InheritedValues(c) {
+		if check(c.withoutDefault(name)) == nil {
+			causes = append(causes, name+"="+value)
+		}
+	}
+	if len(causes) == 0 {
+		return err
+	}
+	slices.Sort(causes)
+	return fmt.Errorf("%w; the topic inherits %s from the cluster's defaults for new topics", err, strings.Join(causes, " and "))
 }

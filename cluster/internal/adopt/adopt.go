@@ -124,12 +124,12 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 func (a *adoption) steps(ctx context.Context) []func() error {
 	losses := func() error { return a.losses(ctx) }
 	if a.in.Complete {
-		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.resumeTokens, a.Check, losses}
+		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.resumeTokens, a.dropJournalDefault, a.Check, losses}
 	}
 	setBack := func() error { return a.setBack(ctx) }
 	return []func() error{
 		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.findSnapshotLogs, a.logs, a.topics, a.imports,
-		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.pause, a.Check, losses, setBack,
+		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.dropJournalDefault, a.pause, a.Check, losses, setBack,
 		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow,
 	}
 }

@@ -73,6 +73,8 @@ type Report struct {
 	MetadataDamage string `json:"metadata_damage,omitempty"`
 	// JournalsDropped names the logs and topics that get durability bucket, because the new node is stateless.
 	JournalsDropped []string `json:"journals_dropped,omitempty"`
+	// JournalDefaultDropped says that the defaults for new topics lose durability journal, for the same reason.
+	JournalDefaultDropped bool `json:"journal_default_dropped,omitempty"`
 }
 
 // LostRange is the LSNs [From, To) of a log. To is 0 if the number of lost entries is unknown;

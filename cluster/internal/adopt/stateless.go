@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/topics"
 )
 
 // JournalLogs returns the users' logs that have durability journal. Partition 0 stands for its topic.
@@ -36,6 +37,20 @@ func (a *adoption) dropJournals() error {
 		name, _ := fsm.SplitPartition(l.Name)
 		a.report.JournalsDropped = append(a.report.JournalsDropped, name)
 	}
+	return nil
+}
+
+// dropJournalDefault removes the default with which a stateless node would refuse every new topic.
+func (a *adoption) dropJournalDefault() error {
+	stored := a.State.TopicDefaults()
+	defaults := topics.ParseDefaults(stored)
+	if !a.in.Stateless || !defaults.DropJournal() {
+		return nil
+	}
+	if err := a.do(fsm.NewSetTopicDefaults(stored, defaults.String())); err != nil {
+		return fmt.Errorf("give new topics durability bucket: %w", err)
+	}
+	a.report.JournalDefaultDropped = true
 	return nil
 }
 

@@ -103,6 +103,7 @@ func convert(cmd *cobra.Command, c node.ConvertConfig, to string) error {
 
 func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfig, url string) error {
 	fmt.Fprintf(w, "converted: node %s with %s goes on as incarnation %d\n", r.Node, output.Plural(r.LogsTotal, "log"), r.Incarnation)
+	printJournalDefault(w, r)
 	if c.Stateless {
 		fmt.Fprintf(w, "now: wpd serve --stateless --bucket %s\n  with its other settings, but without those of the data directory, journals and a cluster\n", output.ShellWords(url))
 		fmt.Fprintf(w, "then: delete %s; no node starts on it again\n", output.ShellWords(c.DataDir))
@@ -116,6 +117,12 @@ func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfi
 	}
 	_, err := fmt.Fprintln(w, "backups: give wpd backup a new, empty target; an earlier one stays usable, but is not continued")
 	return err
+}
+
+func printJournalDefault(w io.Writer, r *cluster.RecoveryReport) {
+	if r.JournalDefaultDropped {
+		fmt.Fprintln(w, "defaults for new topics: wpd.durability=journal is removed, because a stateless node has no journals")
+	}
 }
 
 func convertAdvice(err error) error {

@@ -74,6 +74,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	for _, name := range r.JournalsDropped {
 		fmt.Fprintf(w, "durability of %s: bucket in place of journal, because a stateless node has no journals\n", name)
 	}
+	printJournalDefault(w, r)
 	for _, l := range r.Dropped {
 		fmt.Fprintf(w, "not taken in: log %s (%d): %s\n", l.Name, l.ID, l.Reason)
 	}

@@ -65,3 +65,16 @@ func TestLogSetKeepsMinInSyncReplicas(t *testing.T) {
 	w.OK("topic", "create", "t", "--config", "min.insync.replicas=3")
 	require.Contains(t, w.Fails(exit.Usage, "log", "set", "t", "--durability", "journal"), "min.insync.replicas is 3")
 }
+
+func TestRefusalNamesTheDefaultThatCausesIt(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	w.OK("topic", "defaults", "--config", "min.insync.replicas=3", "--config", "max.compaction.lag.ms=5", "--retention-age", "1d")
+	w.OK("topic", "create", "t")
+	for _, command := range []string{"topic create u", "topic set t", "log set t"} {
+		said := w.Fails(exit.Usage, append(strings.Fields(command), "--durability", "journal")...)
+		require.Contains(t, said, "inherits min.insync.replicas=3 from the cluster's defaults", command)
+	}
+	require.Contains(t, w.Fails(exit.Usage, "topic", "create", "u", "--config", "min.compaction.lag.ms=6"), "inherits max.compaction.lag.ms=5 from")
+	require.NotContains(t, w.Fails(exit.Usage, "topic", "create", "u", "--durability", "journal", "--config", "min.insync.replicas=4"), "defaults")
+}

@@ -83,3 +83,12 @@ func TestDefaultsThatAreRefused(t *testing.T) {
 		require.ErrorContains(t, alterDefault(conn, opSet, "log.retention.ms", "1"), "wpd cluster upgrade")
 	})
 }
+
+func TestQuotaNamesTheDefaultPartitions(t *testing.T) {
+	onOneNode(t, 1, nil, func(t *testing.T, c *kafkatest.Cluster, root *kafkatest.Conn) {
+		require.NoError(t, alterDefault(root, opSet, "num.partitions", "3"))
+		tenant := loginAs(t, c, "app", wpd.TokenConfig{Allow: []string{"create:wide"}, LogsMax: 2})
+		out := tenant.CreateTopic("wide", -1)
+		require.ErrorContains(t, kafkatest.ErrorOf(out.ErrorCode, out.ErrorMessage), "defaults for new topics have num.partitions=3")
+	}, testcluster.WithSecurity())
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
@@ -23,13 +24,13 @@ func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 // Create makes a topic.
 func (c *Catalog) Create(ctx context.Context, name string, partitions int, given topics.Config, checkOnly bool) (*topics.Topic, error) {
 	log, err := topics.LogName(name)
-	if err := cmp.Or(err, topics.CheckUnreserved(name), topics.CheckChange(topics.Config{}, given)); err != nil {
+	if err := cmp.Or(err, topics.CheckUnreserved(name)); err != nil {
 		return nil, err
 	}
 	if c.require(fsm.LevelCleaning) != nil {
 		c.Meta.CatchUp(ctx) // the level may just have been raised
 	}
-	config, err := c.stored(given, partitions)
+	config, err := c.checked(topics.Config{}, given, partitions)
 	if err != nil {
 		return nil, err
 	}
@@ -47,6 +48,8 @@ func (c *Catalog) Create(ctx context.Context, name string, partitions int, given
 	switch {
 	case errors.Is(err, api.ErrExists):
 		return nil, existsError(name)
+	case errs.Has[*api.LimitError](err):
+		return nil, c.namingDefaultPartitions(err, partitions)
 	case err == nil && checkOnly:
 		return c.describe(name, log, config, now())
 	}
@@ -77,6 +80,9 @@ func (c *Catalog) Configure(ctx context.Context, name string, change func(*topic
 	return c.change(ctx, name, checkOnly, func(t *topics.Topic, _ *fsm.Log) (fsm.LogConfig, error) {
 		next := topics.Config{LogConfig: t.Config.LogConfig, Settings: make(map[string]string)}
 		maps.Copy(next.Settings, t.Config.Settings)
+		if c.Stateless {
+			next = next.WithoutJournalDefault()
+		}
 		if err := change(&next); err != nil {
 			return fsm.LogConfig{}, err
 		}
@@ -86,10 +92,7 @@ func (c *Catalog) Configure(ctx context.Context, name string, change func(*topic
 		if next.Encrypt != t.Config.Encrypt {
 			return fsm.LogConfig{}, fmt.Errorf("%w: whether topic %q is encrypted was decided when it was created", api.ErrInvalid, name)
 		}
-		if err := topics.CheckChange(t.Config, next); err != nil {
-			return fsm.LogConfig{}, err
-		}
-		return c.stored(next, len(t.Partitions))
+		return c.checked(t.Config, next, len(t.Partitions))
 	})
 }
 
@@ -113,6 +116,18 @@ func (c *Catalog) change(ctx context.Context, name string, checkOnly bool, next 
 		}
 	}
 	return t, err
+}
+
+// checked is stored for a configuration that a user asks for.
+func (c *Catalog) checked(before, next topics.Config, partitions int) (fsm.LogConfig, error) {
+	err := next.CheckNamingDefaults(func(tried topics.Config) error {
+		_, err := c.stored(tried, partitions)
+		return cmp.Or(topics.CheckChange(before, tried), err)
+	})
+	if err != nil {
+		return fsm.LogConfig{}, err
+	}
+	return c.stored(next, partitions)
 }
 
 // stored returns a topic's configuration as the metadata keep it.

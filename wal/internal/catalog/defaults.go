@@ -1,7 +1,9 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 
 	"github.com/wpd-io/wpd/fsm"
@@ -63,9 +65,19 @@ func (c *Catalog) checkDefaults(d topics.Defaults) error {
 	var config topics.Config
 	config.Inherit(d)
 	topics.Values{}.StoreOwn(&config)
-	if err := topics.CheckChange(topics.Config{}, config); err != nil {
+	_, err := c.stored(config, 1)
+	if err := cmp.Or(topics.CheckChange(topics.Config{}, config), err); err != nil {
+		return fmt.Errorf("no topic could be created with the defaults %s: %w", d, err)
+	}
+	return nil
+}
+
+// namingDefaultPartitions adds to a refusal that the number of partitions is the default, if it is.
+func (c *Catalog) namingDefaultPartitions(err error, partitions int) error {
+	var d topics.Defaults
+	c.Meta.View(func(s *fsm.State) { d = topics.ParseDefaults(s.TopicDefaults()) })
+	if partitions == 1 || partitions != d.Partitions() {
 		return err
 	}
-	_, err := c.stored(config, 1)
-	return err
+	return fmt.Errorf("%w; the cluster's defaults for new topics have %s=%d", err, topics.NumPartitions, partitions)
 }

@@ -87,7 +87,11 @@ func (c *Catalog) Completed(ctx context.Context, id fragment.LogID, next api.Log
 	}
 	withDurability := t.Config
 	withDurability.Durability = next.Durability
-	if err := topics.CheckChange(t.Config, withDurability); err != nil {
+	err = withDurability.CheckNamingDefaults(func(tried topics.Config) error {
+		tried.Durability = next.Durability // the caller's choice, even if it equals a default
+		return topics.CheckChange(t.Config, tried)
+	})
+	if err != nil {
 		return next, err
 	}
 	if !next.Compaction.Enabled {
