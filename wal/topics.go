@@ -26,6 +26,9 @@ type localTopics struct {
 
 func newLocalTopics(s *Service) *localTopics {
 	c := &catalog.Catalog{Meta: s.meta, Keys: s.keys, ConfigOf: s.configOf, InfoOf: infoOf, Propose: s.undo.Propose, Stateless: s.cfg.Stateless}
+	if s.cfg.Journals != nil {
+		c.JournalCopies = s.cfg.Journals.Copies
+	}
 	return &localTopics{Catalog: c, s: s}
 }
 

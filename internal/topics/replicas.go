@@ -3,6 +3,8 @@ package topics
 import (
 	"cmp"
 	"slices"
+
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // The bucket keeps the copies of a partition, and every node can read it. So a replica is only a
@@ -16,7 +18,7 @@ const ReplicationFactor = "wpd.replication.factor"
 const ReplicasMax = 64
 
 // Factor returns a topic's replication factor. A topic that was given none has a replica in each
-// zone, and enough of them that no tool reports it to be at its min.insync.replicas.
+// zone, one for each of its journals, and enough that no tool reports it to be at its min.insync.replicas.
 func (l Layout) Factor(c Config) int {
 	if n := number(c.Settings[ReplicationFactor]); n > 0 {
 		return int(n)
@@ -27,6 +29,9 @@ func (l Layout) Factor(c Config) int {
 		zones[b.Zone] = true
 	}
 	n := max(len(zones), 1)
+	if c.Durability == api.DurabilityJournal {
+		n = max(n, l.Journals)
+	}
 	if least := number(c.Settings[MinInSync]); least > 1 {
 		n = max(n, int(min(least, ReplicasMax))+1)
 	}

@@ -157,8 +157,10 @@ type Layout struct {
 	Down []Broker
 	// Unreachable is set by At.
 	Unreachable []Broker
-	// Lacking has, for the logs with journal durability, the nodes that are down and would keep one of
-	// their journals. A node that has never been a broker is NoBroker.
+	// Journals is how many nodes keep the records of a log with journal durability, if enough run.
+	Journals int
+	// Lacking has, for the logs with journal durability, the nodes that are down or removed and would keep
+	// one of their journals. NoBroker stands for a node that has never been a broker, or does not exist.
 	Lacking map[fragment.LogID][]int32
 }
 

@@ -78,3 +78,13 @@ func TestRefusalNamesTheDefaultThatCausesIt(t *testing.T) {
 	require.Contains(t, w.Fails(exit.Usage, "topic", "create", "u", "--config", "min.compaction.lag.ms=6"), "inherits max.compaction.lag.ms=5 from")
 	require.NotContains(t, w.Fails(exit.Usage, "topic", "create", "u", "--durability", "journal", "--config", "min.insync.replicas=4"), "defaults")
 }
+
+func TestOneReplicaOfJournalsGetsAWarning(t *testing.T) {
+	t.Parallel()
+	const warning = "never see the topic as under-replicated"
+	w := clitest.ServerWorld(t)
+	require.Contains(t, w.Said("topic", "create", "a", "--durability", "journal", "--config", "wpd.replication.factor=1"), warning)
+	require.NotContains(t, w.Said("topic", "create", "b", "--config", "wpd.replication.factor=1"), warning)
+	require.Contains(t, w.Said("topic", "set", "b", "--durability", "journal"), warning)
+	require.NotContains(t, w.Said("topic", "set", "b", "--config", "wpd.replication.factor=2"), warning)
+}

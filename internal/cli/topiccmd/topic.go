@@ -167,6 +167,11 @@ func (f *topicFlags) config(cmd *cobra.Command, t *logv1.Topic) *logv1.LogConfig
 	return rpc.ConfigTo(config)
 }
 
+// hidesLackingJournals reports whether a topic has journals, and no replica but the leader that could be out of sync.
+func hidesLackingJournals(t *logv1.Topic) bool {
+	return rpc.ConfigFrom(t.GetConfig()).Durability == wpd.DurabilityJournal && logconfig.SettingsOf(t)[topics.ReplicationFactor] == "1"
+}
+
 // tellTopic prints a topic that was made or changed, and spells out what that means for its records.
 func tellTopic(cmd *cobra.Command, before, t *logv1.Topic, said string) error {
 	return tellChangedTopic(cmd, before, t, said, false)
@@ -188,6 +193,9 @@ func tellChangedTopic(cmd *cobra.Command, before, t *logv1.Topic, said string, u
 	}
 	if v := logconfig.SettingsOf(t); strings.Contains(v[topics.CleanupPolicy], topics.Compact) && !maps.Equal(v, logconfig.SettingsOf(before)) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "cleanup policy:", logconfig.CleanupText(t.GetName(), v[topics.CleanupPolicy], is))
+	}
+	if hidesLackingJournals(t) && !hidesLackingJournals(before) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: with %s=1, Kafka's monitors never see the topic as under-replicated, even if its journals lack a member\n", topics.ReplicationFactor)
 	}
 	if output.WantsObjects(cmd) {
 		return output.Object(cmd, makeTopicJSON(t, nil))

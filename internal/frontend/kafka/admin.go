@@ -122,7 +122,11 @@ func (h *adminHandler) createTopics(ctx context.Context, r *request, req *kmsg.C
 				return asConfigError(err)
 			}
 			out.NumPartitions = int32(partitions)
-			out.ReplicationFactor = int16(h.topics.Layout(nil).Factor(c))
+			layout := h.topics.Layout(nil)
+			out.ReplicationFactor = int16(layout.Factor(c))
+			if out.ReplicationFactor == 1 && c.Durability == api.DurabilityJournal && layout.Journals > 1 {
+				r.warn("a topic with replication factor 1 never shows as under-replicated, even if its journals lack a member", "topic", asked.Topic)
+			}
 			if !req.ValidateOnly {
 				out.TopicID = t.ID
 			}

@@ -76,7 +76,8 @@ func reassignedFactor(t *topics.Topic, layout topics.Layout, asked []kmsg.AlterP
 	factor := old
 	named := make(map[int32]bool)
 	for _, p := range asked {
-		if _, err := partitionOf(t, p.Partition); err != nil {
+		partition, err := partitionOf(t, p.Partition)
+		if err != nil {
 			return 0, err
 		}
 		if p.Replicas == nil {
@@ -88,9 +89,11 @@ func reassignedFactor(t *topics.Topic, layout topics.Layout, asked []kmsg.AlterP
 		factor = len(p.Replicas)
 		named[p.Partition] = true
 		for i, id := range p.Replicas {
-			// Tools send back the replicas that Metadata lists, and those may be down.
-			downFollower := i > 0 && slices.ContainsFunc(layout.Down, func(b topics.Broker) bool { return b.ID == id })
-			if nodeOf(layout, id) == "" && !downFollower {
+			// Tools send back the replicas that Metadata lists, and those may be down or removed.
+			down := slices.ContainsFunc(layout.Down, func(b topics.Broker) bool { return b.ID == id })
+			lacking := id != topics.NoBroker && slices.Contains(layout.Lacking[partition.Log], id)
+			offlineFollower := i > 0 && (down || lacking)
+			if nodeOf(layout, id) == "" && !offlineFollower {
 				return 0, refuse(kerr.InvalidReplicaAssignment, "partition %d is to have a replica at broker %d, and no such broker runs", p.Partition, id)
 			}
 		}

@@ -106,7 +106,7 @@ func (c *Catalog) await(r *registration) error {
 
 // Layout returns the brokers and the logs' leaders.
 func (c *Catalog) Layout(logs []fragment.LogID) topics.Layout {
-	layout := topics.Layout{Self: topics.NoBroker, Leaders: make([]int32, len(logs))}
+	layout := topics.Layout{Self: topics.NoBroker, Leaders: make([]int32, len(logs)), Journals: c.JournalCopies}
 	c.Meta.View(func(s *fsm.State) {
 		layout.Cluster = s.Cluster().ID.String()
 		// A node loses its open chains when it stops, and when its lease expires.
@@ -127,7 +127,7 @@ func (c *Catalog) Layout(logs []fragment.LogID) topics.Layout {
 				layout.Brokers = append(layout.Brokers, b)
 			}
 		}
-		layout.Lacking = lackingJournals(s, logs, live)
+		layout.Lacking = lackingJournals(s, logs, live, c.JournalCopies)
 		slices.SortFunc(layout.Brokers, func(a, b topics.Broker) int { return cmp.Compare(a.ID, b.ID) })
 		zones := make(map[string][]topics.Broker)
 		for _, b := range layout.Brokers {

@@ -35,6 +35,8 @@ type Catalog struct {
 	Propose func(context.Context, *fsmpb.Command) (fsm.Result, error)
 	// Stateless says that the node has no journals.
 	Stateless bool
+	// JournalCopies is the number of journals that a new chain needs; 0: the node has none.
+	JournalCopies int
 
 	advertising, advertisingNamed registration // of the default Kafka listener, and of the named ones
 

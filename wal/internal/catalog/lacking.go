@@ -2,18 +2,16 @@ package catalog
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/topics"
 )
 
-// journalCopies is the number of journals that a chain has in a cluster.
-const journalCopies = 3
-
-// lackingJournals returns Layout.Lacking. live has the identities of the nodes that run.
-func lackingJournals(s *fsm.State, logs []fragment.LogID, live map[string]bool) map[fragment.LogID][]int32 {
-	var dead []*fsm.Node
+// lackingJournals returns Layout.Lacking. live has the identities of the nodes that run, and a chain needs copies of them.
+func lackingJournals(s *fsm.State, logs []fragment.LogID, live map[string]bool, copies int) map[fragment.LogID][]int32 {
+	var dead []int32
 	running := 0
 	for n := range s.Nodes() {
 		switch {
@@ -21,16 +19,16 @@ func lackingJournals(s *fsm.State, logs []fragment.LogID, live map[string]bool) 
 		case live[n.Identity]:
 			running++
 		default:
-			dead = append(dead, n)
+			dead = append(dead, brokerOf(n))
 		}
 	}
-	if len(dead) == 0 {
+	if len(dead) == 0 && running >= copies {
 		return nil
 	}
 	// A log that is on no journal chain lacks the nodes that a new chain would need.
 	var needed []int32
-	for _, n := range dead[:min(len(dead), max(journalCopies-running, 0))] {
-		needed = append(needed, brokerOf(n))
+	if missing := copies - running; missing > 0 {
+		needed = slices.Concat(dead, removedBrokers(s), slices.Repeat([]int32{topics.NoBroker}, missing))[:missing]
 	}
 	lacking := make(map[fragment.LogID][]int32)
 	for _, id := range logs {
@@ -49,6 +47,23 @@ func lackingJournals(s *fsm.State, logs []fragment.LogID, live map[string]bool) 
 		}
 	}
 	return lacking
+}
+
+// removedBrokers returns the ids that only removed nodes have. A new node of the same name takes the id over.
+func removedBrokers(s *fsm.State) (ids []int32) {
+	taken := make(map[uint32]bool)
+	for n := range s.Nodes() {
+		if !n.Removed {
+			taken[n.Broker] = true
+		}
+	}
+	for n := range s.Nodes() {
+		if n.Broker != 0 && !taken[n.Broker] {
+			taken[n.Broker] = true
+			ids = append(ids, int32(n.Broker))
+		}
+	}
+	return ids
 }
 
 func brokerOf(n *fsm.Node) int32 { return cmp.Or(int32(n.Broker), topics.NoBroker) }
