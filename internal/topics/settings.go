@@ -95,7 +95,7 @@ var Settings = []Setting{
 			}
 		}},
 	{Name: "retention.bytes", Default: "-1", Kind: KindLong, check: between(math.MinInt64, math.MaxInt64), only: Config.Deletes,
-		Help: "How many stored bytes each partition keeps; -1: all.",
+		Help: "How many stored bytes each partition keeps; 0: only its newest batch; -1: all.",
 		get: func(c *api.LogConfig) string {
 			return textIf(c.RetentionBytes > 0, int64(min(c.RetentionBytes, math.MaxInt64)))
 		},
@@ -168,7 +168,7 @@ var Settings = []Setting{
 	{Name: "compression.gzip.level", Default: "-1", Kind: KindInt, check: matching(`-1|[1-9]`, "1 to 9, or -1"),
 		Help: "The level for Kafka's batches with compression.type=gzip."},
 	{Name: "compression.lz4.level", Default: "9", Kind: KindInt, check: between(1, 17),
-		Help: "The level for Kafka's batches with compression.type=lz4. As in Kafka, 9 is the fast compressor."},
+		Help: "The level for Kafka's batches with compression.type=lz4. As in Kafka, 9 is the fast compressor, which stores the most. All other levels, also lower ones, are slower and store about the same."},
 	{Name: "compression.zstd.level", Default: "3", Kind: KindInt, check: between(-131072, 22),
 		Help: "The level for Kafka's batches with compression.type=zstd. wpd has four: up to 2, 3 to 5, 6 to 9, and from 10."},
 	{Name: "follower.replication.throttled.replicas", Kind: KindList, check: replicaList, Help: noFollowers},

@@ -46,13 +46,19 @@ func CompactionFields(info wpd.LogInfo) [][2]string {
 	return fields
 }
 
+// newestBatchOnly is the least size limit, which also stands for Kafka's retention.bytes=0. Retention keeps whole batches.
+const newestBatchOnly = 1
+
 // RetentionFields are the lines of wpd log show about retention limits and holds.
 func RetentionFields(info wpd.LogInfo) [][2]string {
 	age, size := "no limit", "no limit"
 	if d := cmdline.Duration(info.Config.RetentionAge); d > 0 {
 		age = d.String()
 	}
-	if n := info.Config.RetentionBytes; n > 0 {
+	switch n := info.Config.RetentionBytes; {
+	case n == newestBatchOnly:
+		size = "only the newest batch"
+	case n > 0:
 		size = output.Size(int64(min(n, math.MaxInt64)))
 	}
 	fields := [][2]string{{"retention age", age}, {"retention bytes", size}}

@@ -116,7 +116,11 @@ func (f *Flags) EchoRetention(cmd *cobra.Command, log string, undoable bool) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed%s\n", log, DurationInWords(time.Duration(f.RetentionAge)), permanently(undoable))
 	}
 	if f.RetentionBytes > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s beyond the newest %s will be trimmed%s\n", log, SizeInWords(uint64(f.RetentionBytes)), permanently(undoable))
+		kept := SizeInWords(uint64(f.RetentionBytes))
+		if f.RetentionBytes == newestBatchOnly {
+			kept = "batch"
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s beyond the newest %s will be trimmed%s\n", log, kept, permanently(undoable))
 	}
 }
 

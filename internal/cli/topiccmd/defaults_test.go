@@ -88,3 +88,15 @@ func TestOneReplicaOfJournalsGetsAWarning(t *testing.T) {
 	require.Contains(t, w.Said("topic", "set", "b", "--durability", "journal"), warning)
 	require.NotContains(t, w.Said("topic", "set", "b", "--config", "wpd.replication.factor=2"), warning)
 }
+
+func TestRetentionOfNoBytes(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	require.Contains(t, w.Said("topic", "create", "t", "--config", "retention.bytes=0"), "beyond the newest batch will be trimmed")
+	require.Regexp(t, `(?s)retention bytes +only the newest batch\n.*retention.bytes=0\n`, w.OK("topic", "show", "t"))
+	for _, line := range []string{"a\n", "b\n", "c\nd\n"} {
+		w.OK("topic", "append", "t", clitest.InputFile(t, line))
+	}
+	w.OK("gc", "run", "--wait")
+	require.Equal(t, "c\nd\n", w.OK("topic", "read", "t"))
+}

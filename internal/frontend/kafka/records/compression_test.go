@@ -76,6 +76,19 @@ func TestCompressionLevels(t *testing.T) {
 	}
 }
 
+func TestDefaultLevelOfLZ4IsTheFastCompressor(t *testing.T) {
+	sent := recordtest.Encode(0, clicks(300)...)
+	stored := func(settings ...string) int {
+		d, err := decode(sent, optionsWith(t, append(settings, topics.CompressionType, "lz4")...))
+		require.NoError(t, err)
+		return d.Bytes
+	}
+	require.Equal(t, stored(), stored("compression.lz4.level", "9"))
+	for _, level := range []string{"1", "8", "10", "17"} {
+		require.Less(t, stored("compression.lz4.level", level), stored(), "level %s", level)
+	}
+}
+
 func TestBatchThatCannotBeConvertedStaysAsSent(t *testing.T) {
 	noise := make([]byte, 1000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // it never fails
