@@ -4,10 +4,12 @@ import type { Counts, Entry } from "./entries";
 import type { Hold, Log, LogConfig } from "./logs";
 import { call } from "./transport";
 
-/** Without a value, a change returns the setting to its default. */
+/** Without a value, a change returns the setting to wpd's default. */
 export interface Setting {
   name: string;
   value?: string;
+  /** The value is from the cluster's defaults. In a change: return to the default that the topic was created with. */
+  inherited?: boolean;
 }
 
 export interface Topic {

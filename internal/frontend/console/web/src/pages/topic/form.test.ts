@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { changesOf, formOf, logNameOf } from "./form";
+import { changesOf, flagsOf, formOf, logNameOf, spellOut } from "./form";
 
 const before = formOf([
   { name: "retention.ms", value: "604800000" },
@@ -22,6 +22,30 @@ test("only changes are sent", () => {
 test("a retention of 0 is no limit, as for a log", () => {
   expect(change({ "retention.ms": "0" })).toEqual([{ name: "retention.ms" }]);
   expect(formOf([{ name: "retention.ms", value: "0" }])["retention.ms"]).toBe("0ms");
+});
+
+test("the command says what is sent", () => {
+  const builtIn = { "retention.ms": "-1", "delete.retention.ms": "86400000", "compression.type": "producer", "segment.ms": "9" };
+  const known = Object.entries(builtIn).map(([name, value]) => ({ name, default: value, help: "", unlisted: false }));
+  const inherited = [{ name: "compression.type", value: "zstd" }];
+  const full = formOf([
+    ...inherited,
+    { name: "cleanup.policy", value: "compact,delete" },
+    { name: "retention.ms", value: "1000" },
+    { name: "delete.retention.ms", value: "1000" },
+    { name: "segment.ms", value: "5" },
+  ]);
+  const sent = spellOut(changesOf(full, { ...full, "retention.ms": "", "delete.retention.ms": "", other: "" }), inherited, known);
+  expect(sent).toEqual([
+    { name: "retention.ms", value: "-1" },
+    { name: "delete.retention.ms", value: "86400000" },
+    { name: "compression.type", value: "producer" },
+    { name: "segment.ms", inherited: true },
+  ]);
+  expect(flagsOf(sent)).toEqual({
+    config: ["retention.ms=-1", "delete.retention.ms=86400000", "compression.type=producer"],
+    "delete-config": ["segment.ms"],
+  });
 });
 
 test("bad input is refused", () => {

@@ -1,6 +1,6 @@
 // A topic's settings as the text of a form. Only what the user changes is sent.
 
-import type { Setting } from "../../api/topics";
+import type { Setting, SettingInfo } from "../../api/topics";
 import type { Flags } from "../../lib/shell";
 import { durationText, parseDuration, parseSize, sizeText } from "../../lib/units";
 
@@ -144,9 +144,22 @@ export function changesSoFar(before: Form, after: Form): Setting[] {
 export const removesRecords = (changes: Setting[]) =>
   changes.some(({ name, value = "-1" }) => name === policy || (name.startsWith("retention.") && !value.startsWith("-")));
 
+/**
+ * Gives each change a form that wpd topic has a flag for, so that a dialog sends what its command says. A cleared field
+ * gets the value of its placeholder, and not the cluster's default. So does the removed line of an inherited setting.
+ * Any other removed line is --delete-config.
+ */
+export function spellOut(changes: Setting[], inherited: Setting[], all: SettingInfo[]): Setting[] {
+  return changes.map(({ name, value }) => {
+    if (value !== undefined) return { name, value };
+    const overrides = hasField(name) || inherited.some((setting) => setting.name === name);
+    return overrides ? { name, value: all.find((setting) => setting.name === name)?.default } : { name, inherited: true };
+  });
+}
+
 export const flagsOf = (changes: Setting[]): Flags => ({
   config: changes.flatMap(({ name, value }) => (value === undefined ? [] : [`${name}=${value}`])),
-  "delete-config": changes.flatMap(({ name, value }) => (value === undefined ? [name] : [])),
+  "delete-config": changes.flatMap(({ name, inherited }) => (inherited ? [name] : [])),
 });
 
 export function parsePartitions(text: string, least = 1): number {

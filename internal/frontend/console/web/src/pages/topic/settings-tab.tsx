@@ -8,7 +8,7 @@ import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
 import { visible } from "../../lib/bytes";
 import { useCli } from "../../session";
-import { changesOf, changesSoFar, flagsOf, formOf, hasField, removesRecords, withUnit } from "./form";
+import { changesOf, changesSoFar, flagsOf, formOf, hasField, removesRecords, spellOut, withUnit } from "./form";
 import { SettingFields } from "./setting-fields";
 import type { TopicDialogProps, TopicView } from "./view";
 
@@ -18,6 +18,11 @@ export function SettingsTab(view: TopicView) {
   const query = useQuery(describeSettings, 600_000);
   const [all, setAll] = useState(false);
   const given = new Map(topic.settings.map(({ name, value }) => [name, value]));
+  function sourceOf({ name }: SettingInfo) {
+    const setting = topic.settings.find((other) => other.name === name);
+    if (setting && !setting.inherited) return <Badge tone="accent">set</Badge>;
+    return <span class="muted">{setting ? "cluster's default" : "default"}</span>;
+  }
   function valueOf({ name, default: standard }: SettingInfo) {
     const value = given.get(name) ?? standard;
     const readable = withUnit(name, value);
@@ -35,7 +40,7 @@ export function SettingsTab(view: TopicView) {
       </button>
       {can("admin") && (
         <DialogButton class="small" label="Edit" name="Edit settings">
-          {(close) => <SettingsDialog {...view} onClose={close} />}
+          {(close) => <SettingsDialog {...view} known={query.data ?? []} onClose={close} />}
         </DialogButton>
       )}
     </>
@@ -57,10 +62,7 @@ export function SettingsTab(view: TopicView) {
             columns={[
               { title: "Name", cell: ({ name }) => <code>{name}</code> },
               { title: "Value", cell: valueOf },
-              {
-                title: "Source",
-                cell: ({ name }) => (given.has(name) ? <Badge tone="accent">set</Badge> : <span class="muted">default</span>),
-              },
+              { title: "Source", cell: sourceOf },
               { title: "Meaning", cell: ({ help }) => <span class="wrap muted">{help}</span> },
             ]}
           />
@@ -70,18 +72,19 @@ export function SettingsTab(view: TopicView) {
   );
 }
 
-function SettingsDialog({ topic: current, reload, onClose }: TopicDialogProps) {
+function SettingsDialog({ topic: current, reload, onClose, known }: TopicDialogProps & { known: SettingInfo[] }) {
   const cli = useCli();
   const [topic] = useState(current); // its version makes the node refuse to overwrite another user's change
   const before = formOf(topic.settings);
   const [form, setForm] = useState(before);
-  const changes = changesSoFar(before, form);
+  const inherited = topic.settings.filter((setting) => setting.inherited);
+  const changes = spellOut(changesSoFar(before, form), inherited, known);
   const { name, id, configVersion } = topic;
   const change = removesRecords(changes) ? { configureTopic: { name, id, configVersion, settings: changes } } : undefined;
   const { question, danger, blocked } = useSettingsQuestion({ noun: "topic", name }, change);
 
   async function submit() {
-    await configureTopic(topic, changesOf(before, form));
+    await configureTopic(topic, spellOut(changesOf(before, form), inherited, known));
     reload();
   }
   return (

@@ -1,12 +1,12 @@
 import { useState } from "preact/hooks";
-import { createTopic, getTopicDefaults, type Setting } from "../../api/topics";
+import { createTopic, describeSettings, getTopicDefaults, type Setting } from "../../api/topics";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
 import { useQuery } from "../../hooks/use-query";
 import { href, navigate } from "../../lib/route";
 import { useCli } from "../../session";
 import { EncryptionField } from "../log/config-fields";
-import { changesOf, changesSoFar, flagsOf, formOf, logNameOf, parsePartitions, type Form } from "../topic/form";
+import { changesOf, changesSoFar, flagsOf, formOf, logNameOf, parsePartitions, spellOut, type Form } from "../topic/form";
 import { SettingFields } from "../topic/setting-fields";
 
 const numPartitions = "num.partitions";
@@ -26,16 +26,17 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
   }
   const [encrypt, setEncrypt] = useState(false);
   const name = logNameOf(typed.trim());
-  const complete = (settings: Setting[]) => (encrypt ? [...settings, { name: "wpd.encrypt", value: "true" }] : settings);
+  const known = useQuery(describeSettings, 600_000).data ?? [];
+  function complete(changes: Setting[]) {
+    const settings = spellOut(changes, ofCluster, known);
+    return encrypt ? [...settings, { name: "wpd.encrypt", value: "true" }] : settings;
+  }
 
   async function submit() {
     await createTopic(name, parsePartitions(partitions), complete(changesOf(defaults, form)));
     navigate(href("topic", { name }));
   }
-  // wpd topic create would apply the cluster's limit in place of one that the user has removed.
-  const spellOut = (setting: Setting) =>
-    setting.name.startsWith("retention.") ? { ...setting, value: setting.value ?? "-1" } : setting;
-  const { config } = flagsOf(complete(changesSoFar(defaults, form)).map(spellOut));
+  const { config } = flagsOf(complete(changesSoFar(defaults, form)));
   return (
     <Dialog
       title="Create topic"
