@@ -62,7 +62,7 @@ func (b *broker) run() {
 			continue
 		}
 		b.asked = time.Now()
-		response, err := b.request(bytes).RequestWith(b.fetcher.ctx, b.fetcher.client.Broker(int(b.id)))
+		response, err := b.send(b.request(bytes))
 		if err == nil {
 			err = kerr.ErrorForCode(response.ErrorCode)
 		}
@@ -98,6 +98,25 @@ func (b *broker) failAll(err error) {
 		s.end(&Error{err})
 	}
 	b.asked = time.Time{}
+}
+
+// byName is a fetch in a version that names its topics.
+type byName struct{ *kmsg.FetchRequest }
+
+func (byName) MaxVersion() int16 { return topicIDSince - 1 }
+
+// send names the topics if one has no id. A broker whose inter-broker protocol is below 2.8 has no ids, and still offers
+// the versions that need them.
+func (b *broker) send(r *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
+	var request kmsg.Request = r
+	if slices.ContainsFunc(r.Topics, func(t kmsg.FetchRequestTopic) bool { return t.TopicID == [16]byte{} }) {
+		request = byName{r}
+	}
+	response, err := b.fetcher.client.Broker(int(b.id)).Request(b.fetcher.ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	return response.(*kmsg.FetchResponse), nil
 }
 
 func (b *broker) request(bytes int32) *kmsg.FetchRequest {
