@@ -43,7 +43,7 @@ func LSN(offset int64) fragment.LSN { return fragment.LSN(offset + 1) }
 func Offset(lsn fragment.LSN) int64 { return int64(lsn) - 1 }
 
 // Import appends what the log lacks of a batch, and skips the offsets without a committed record. It returns the
-// number of records. Errors: *fragment.LimitError, and those of the log.
+// number of records. Errors: ErrTooLarge, *fragment.LimitError, and those of the log.
 func (c *Converter) Import(ctx context.Context, log Log, b Batch) (count int, err error) {
 	switch {
 	case b.Hidden || LSN(b.Next) <= log.Next():

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -14,6 +15,18 @@ import (
 
 // noTimestamp is the timestamp of a record that has none.
 const noTimestamp = -1
+
+// ErrTooLarge says that a batch has more than fragment.KafkaRawBytesMax after decompression.
+var ErrTooLarge = errors.New("a batch of the source is too large")
+
+// overLimit also knows how zstd refuses a frame whose header asks for too much memory.
+func overLimit(err error) bool {
+	return errors.Is(err, kgo.ErrMaxDecompress) || errors.Is(err, zstd.ErrWindowSizeExceeded)
+}
+
+func (b Batch) tooLarge() error {
+	return fmt.Errorf("%w: the one with offsets %d to %d needs more than the limit of %d MiB to be decompressed", ErrTooLarge, b.First, b.Next-1, fragment.KafkaRawBytesMax>>20)
+}
 
 func checkSum(batch []byte) error {
 	if have, want := be.Uint32(batch[offChecksum:]), fragment.Checksum(batch[offAttributes:]); have != want {
@@ -28,8 +41,11 @@ func (c *Converter) Each(b Batch, f func(records.Record) error) error {
 		return c.eachLegacy(b, f)
 	}
 	raw, err := c.decompressor.Decompress(b.bytes[headerLen:], kgo.CompressionCodecType(b.attributes()&codecBits))
+	if overLimit(err) {
+		return b.tooLarge()
+	}
 	if err != nil {
-		return fmt.Errorf("decompress the source's batch at offset %d, to at most %d bytes: %w", b.First, fragment.KafkaRawBytesMax, err)
+		return fmt.Errorf("decompress the source's batch at offset %d: %w", b.First, err)
 	}
 	next := b.First
 	for range b.count() {
@@ -74,6 +90,9 @@ func (b Batch) cutRecord(raw []byte) (_ records.Record, rest []byte, _ error) {
 func (c *Converter) eachLegacy(b Batch, f func(records.Record) error) error {
 	answer := &kmsg.FetchResponseTopicPartition{RecordBatches: b.bytes}
 	decoded, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: b.First}, answer, c.decompressor, nil)
+	if overLimit(decoded.Err) {
+		return b.tooLarge()
+	}
 	if decoded.Err != nil {
 		return fmt.Errorf("decode the source's messages from offset %d on: %w", b.First, decoded.Err)
 	}
