@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/importing"
+	"github.com/wpd-io/wpd/internal/importing/mirrored"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -32,8 +33,18 @@ func (i *importState) apply(m *fsm.Log) {
 	if i.promoted {
 		i.refusal = nil
 	} else if i.refusal == nil {
-		i.refusal = metadata.Refusal(m.RefuseImporting())
+		i.refusal = refuseAppends(m)
 	}
+}
+
+// refuseAppends returns why an importing log takes no ordinary append.
+func refuseAppends(m *fsm.Log) error {
+	if !mirrored.Is(m.Import.Source) {
+		return metadata.Refusal(m.RefuseImporting())
+	}
+	topic, _ := fsm.SplitPartition(m.Name)
+	return fmt.Errorf("%w: topic %q is a mirror's copy from %s, and takes no other appends until wpd mirror promote has run",
+		api.ErrInvalid, topic, m.Import.Source)
 }
 
 // outdated reports whether the log needs a new attachment, because it was promoted.

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/mirror/source"
 	"github.com/wpd-io/wpd/internal/topics"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // attach finds or creates a topic's copy, and gives it the source's partitions. s has passed its check.
@@ -28,16 +29,14 @@ func (t *topic) attach(ctx context.Context, s sides, listed map[source.Partition
 		return nil, err
 	}
 	had := len(created.Logs) // the partitions from before this attempt
-	if !created.Existed {
+	switch {
+	case !created.Existed:
 		had = 0
+	case s.copy.GetId() == uint64(created.Logs[0]):
+		had = int(s.copy.GetPartitions())
 	}
-	if len(created.Logs) < len(spec.First) {
-		if created, err = t.grow(ctx, spec); err != nil {
-			return nil, err
-		}
-	}
-	if len(created.Logs) > len(spec.First) {
-		return nil, fmt.Errorf("the source has %d partitions, and the copy %d", len(spec.First), len(created.Logs))
+	if len(created.Logs) != len(spec.First) { // a newer view tells whether that lasts
+		return nil, fmt.Errorf("%w: the source had %d partitions, and the copy has %d", errChanged, len(spec.First), len(created.Logs))
 	}
 	a := &attachment{name: spec.Name, since: time.Now(), created: time.Now(), sourceID: s.source.TopicID}
 	if s.copy != nil {
@@ -81,34 +80,21 @@ func (t *topic) spec(s sides, listed map[source.Partition]source.Bounds) (import
 	return spec, nil
 }
 
+// create also adds the partitions that an existing copy lacks.
 func (t *topic) create(ctx context.Context, spec importing.Spec) (created importing.Created, _ error) {
 	err := call(ctx, t.m.calls, func() (err error) {
 		created, err = t.m.imports.Create(ctx, spec)
 		return err
 	})
 	switch {
+	case errors.Is(err, api.ErrForbidden):
+		return created, fmt.Errorf("%w: %w", ErrTrashed, err)
 	case err != nil:
 		return created, fmt.Errorf("create the topic in wpd: %w", err)
 	case created.Promoted:
 		return created, errPromoted
 	}
 	return created, nil
-}
-
-// grow judges by the result, because another mirror or an earlier try may have added the partitions.
-func (t *topic) grow(ctx context.Context, spec importing.Spec) (importing.Created, error) {
-	growErr := call(ctx, t.m.calls, func() error {
-		_, err := t.m.cfg.Admin.GrowTopic(ctx, spec.Name, uint32(len(spec.First)))
-		return err
-	})
-	created, err := t.create(ctx, spec)
-	if err == nil && len(created.Logs) < len(spec.First) {
-		if growErr == nil {
-			growErr = errChanged
-		}
-		err = fmt.Errorf("add partitions, because the source has %d now: %w", len(spec.First), growErr)
-	}
-	return created, err
 }
 
 // changedSettings returns the settings in which a copy differs from what it would get now. wpd's own settings belong

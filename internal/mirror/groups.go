@@ -43,6 +43,8 @@ type LeftOut struct {
 	Group  string `json:"group"`
 	Topic  string `json:"topic,omitempty"` // empty: all
 	Reason string `json:"reason"`
+	// Behind says where a kept group's offsets are behind the source's. Only a promotion compares them.
+	Behind string `json:"behind,omitempty"`
 	err    error
 }
 
@@ -61,7 +63,7 @@ type groupMode int
 const (
 	// copyWhileImporting is refused by a promoted topic, so a follower's older offsets cannot replace a promotion's.
 	copyWhileImporting groupMode = iota
-	// copyForPromotion also fails for a group that has offsets in an open transaction.
+	// copyForPromotion also fails for a group that has offsets in an open transaction, and compares the kept groups.
 	copyForPromotion
 )
 
@@ -81,10 +83,14 @@ type groupTopic struct {
 
 // sent is one call to wpd.
 type sent struct {
-	sum uint64 // of the offsets
-	at  time.Time
-	err error
+	sum    uint64 // of the offsets
+	at     time.Time
+	err    error
+	behind string // as in LeftOut
 }
+
+// settled reports whether the same call would have the same outcome, unless the group has changed in wpd.
+func (s sent) settled() bool { return s.err == nil || errors.Is(s.err, api.ErrForbidden) }
 
 // round is one pass over the source's groups.
 type round struct {
@@ -92,6 +98,7 @@ type round struct {
 	mode     groupMode
 	copies   map[string]*attachment
 	previous map[groupTopic]sent
+	own      ownGroups // only with previous
 
 	mu      sync.Mutex
 	results map[groupTopic]sent
@@ -127,6 +134,13 @@ func (c *groupCopier) copy(ctx context.Context, topics []*topic, mode groupMode)
 	r := &round{groupCopier: c, mode: mode, copies: make(map[string]*attachment), results: make(map[groupTopic]sent)}
 	if mode == copyWhileImporting {
 		r.previous = c.sent
+	}
+	if slices.ContainsFunc(slices.Collect(maps.Values(r.previous)), sent.settled) {
+		own, err := c.m.listOwnGroups(ctx)
+		if err != nil {
+			return err
+		}
+		r.own = own
 	}
 	for _, t := range topics {
 		r.copies[t.name] = t.attachment()
@@ -221,12 +235,18 @@ func (r *round) copyOffsets(ctx context.Context, key groupTopic, a *attachment, 
 		return
 	}
 	last, known := r.previous[key]
-	settled := last.err == nil || errors.Is(last.err, api.ErrForbidden)
-	if known && settled && last.sum == sum && time.Since(last.at) < resendAfter {
+	unchanged := known && last.sum == sum && time.Since(last.at) < resendAfter
+	if unchanged && last.settled() && r.own.confirms(key, last) {
 		r.note(key, last)
 		return
 	}
-	r.note(key, sent{sum: sum, at: time.Now(), err: r.send(ctx, key, given)})
+	result := sent{sum: sum, at: time.Now(), err: r.send(ctx, key, given)}
+	if r.mode == copyForPromotion && errors.Is(result.err, api.ErrForbidden) {
+		behind, err := r.compareKept(ctx, key, given)
+		result.behind = behind
+		result.err = cmp.Or(err, result.err)
+	}
+	r.note(key, result)
 }
 
 func (r *round) send(ctx context.Context, key groupTopic, given map[int32]*logv1.GivenOffset) error {
@@ -261,9 +281,9 @@ func (c *groupCopier) publish(began time.Time, results map[groupTopic]sent, runn
 		case err == nil:
 			s.Copied = append(s.Copied, key.group)
 		case errors.Is(err, api.ErrForbidden):
-			s.Kept = append(s.Kept, LeftOut{key.group, key.topic, err.Error(), err})
+			s.Kept = append(s.Kept, LeftOut{Group: key.group, Topic: key.topic, Reason: err.Error(), Behind: results[key].behind, err: err})
 		default:
-			s.Failed = append(s.Failed, LeftOut{key.group, key.topic, err.Error(), err})
+			s.Failed = append(s.Failed, LeftOut{Group: key.group, Topic: key.topic, Reason: err.Error(), err: err})
 		}
 		if err != nil && c.sent[key].err == nil && c.m.cfg.Follow {
 			c.m.cfg.Logger.Warn("a group does not get the source's offsets", "group", key.group, "topic", key.topic, "err", err)

@@ -62,7 +62,9 @@ type Config struct {
 	NoGroups bool
 	// AcceptMissedDeletions turns that cause of a stop into a warning.
 	AcceptMissedDeletions bool
-	Logger                *slog.Logger // nil: silent
+	// AcceptGroupsBehind lets Promote go on in spite of ErrGroupBehind.
+	AcceptGroupsBehind bool
+	Logger             *slog.Logger // nil: silent
 }
 
 // Mirror is one run of Run or Promote. Status is safe for concurrent use.
@@ -242,6 +244,10 @@ var (
 	ErrMissed = errors.New("the copy cannot be completed")
 	// ErrGroups says that the offsets of some groups could not be copied.
 	ErrGroups = errors.New("a group did not get its offsets")
+	// ErrGroupBehind refuses a promotion after which a group would read records again, or have no offset.
+	ErrGroupBehind = errors.New("a group that has run in wpd keeps its own offsets, and those are behind the source's")
+	// ErrTrashed says that wpd refuses a new copy, because its trash has a promoted one.
+	ErrTrashed = errors.New("the topic is not copied again")
 	// ErrInUse refuses a promotion.
 	ErrInUse = errors.New("the source is still in use")
 )

@@ -40,7 +40,7 @@ type promotion struct {
 // Promote completes the selected topics and their groups' offsets, and makes the topics writable. It promotes none
 // unless all match their source, and the source has no open transaction and stands still for the time quiet. A follower
 // may be running: it loses only topics in which it is behind, and only after that time. Promote can be repeated after
-// any error. Errors: ErrInUse, ErrDiverged, ErrMissed, *SourceError, *PartlyError, and those of wpd.
+// any error. Errors: ErrInUse, ErrGroupBehind, ErrDiverged, ErrMissed, *SourceError, *PartlyError, and those of wpd.
 func (m *Mirror) Promote(ctx context.Context, quiet time.Duration) error {
 	ctx, stop, err := m.begin(ctx)
 	if err != nil {
@@ -181,7 +181,11 @@ func (p *promotion) copyGroups(ctx context.Context) error {
 	if err := p.groups.copy(ctx, p.pending, copyForPromotion); err != nil {
 		return err
 	}
-	return p.groups.status().Err()
+	s := p.groups.status()
+	if err := s.Err(); err != nil || p.cfg.AcceptGroupsBehind {
+		return err
+	}
+	return s.behindErr()
 }
 
 // commit makes the topics writable. It also repeats the promotions of an earlier call, which may have ended before the

@@ -16,7 +16,7 @@ type State string
 
 // The states of a topic. An attempt leads from Starting to Copying, and ends in one of the others. A follower makes
 // the next attempt at once from Starting, and with the next view from Retrying. From Standby it does when the other
-// mirror stalls, and from Stopped and Promoted when either side's topic is created or deleted.
+// mirror stalls, from Stopped when either side's topic is created or deleted, and from Promoted when the source's is.
 const (
 	Starting State = "starting"
 	Copying  State = "copying"

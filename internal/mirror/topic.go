@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/mirror/batches"
 	"github.com/wpd-io/wpd/internal/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/mirror/source"
 	"github.com/wpd-io/wpd/internal/topics"
@@ -64,7 +65,11 @@ func (t *topic) follow(ctx context.Context) {
 func (t *topic) copy(ctx context.Context) error {
 	v := t.m.view.Load()
 	s := v.topics[t.name]
+	promoted := t.staysPromoted(s)
 	t.judge(s.identity())
+	if promoted {
+		return errPromoted
+	}
 	if err := s.check(); err != nil {
 		return err
 	}
@@ -107,6 +112,14 @@ func (t *topic) copy(ctx context.Context) error {
 		p.followStart(ctx)
 		return nil
 	})
+}
+
+// staysPromoted reports whether the mirror has seen this topic of the source promoted. Whatever happens to the topic in
+// wpd afterwards, for example a deletion, is not the mirror's to repair.
+func (t *topic) staysPromoted(s sides) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.state == Promoted && t.judged.source == s.origin
 }
 
 // watch follows the views during an attempt, and returns why that must end.
@@ -168,6 +181,7 @@ func (t *topic) settle(ctx context.Context, err error) {
 // lasting reports whether another attempt on the same two topics would fail in the same way.
 func lasting(err error) bool {
 	return errors.Is(err, ErrDiverged) || errors.Is(err, ErrMissed) || errors.Is(err, wpd.ErrExists) ||
+		errors.Is(err, ErrTrashed) || errors.Is(err, batches.ErrTooLarge) ||
 		errors.Is(err, topics.ErrName) || errors.Is(err, topics.ErrPartitions) || errs.Has[*fragment.LimitError](err)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/importing/mirrored"
 	"github.com/wpd-io/wpd/internal/mirror/topicconfig"
 	"github.com/wpd-io/wpd/internal/retry"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -59,7 +60,7 @@ func (v *view) next(ctx context.Context) *view {
 type origin struct{ cluster, topic string }
 
 const (
-	originPrefix = "Kafka cluster "
+	originPrefix = mirrored.SourcePrefix
 	originTopic  = ", topic id "
 	// noID stands for the id of a topic before Kafka 2.8.
 	noID = "none"
@@ -223,8 +224,16 @@ func (s sides) check() error {
 		return fmt.Errorf("%w: the topic was deleted there and created again; its id was %s, and is %s", ErrDiverged, from.topic, s.origin.topic)
 	case !s.copy.GetImporting():
 		return errPromoted
+	case s.hasSurplus():
+		return fmt.Errorf("%w: the copy has %d partitions and cannot lose any, and the source has only %d", ErrDiverged, s.copy.GetPartitions(), len(s.source.Partitions))
 	}
 	return nil
+}
+
+// hasSurplus reports whether a copy that is not promoted has more partitions than its source.
+func (s sides) hasSurplus() bool {
+	described := s.source != nil && len(s.source.Partitions) > 0
+	return described && s.copy.GetImporting() && int(s.copy.GetPartitions()) > len(s.source.Partitions)
 }
 
 // describeErr returns why the source's description of the topic is incomplete.
@@ -238,10 +247,12 @@ func (s sides) describeErr() error {
 	return nil
 }
 
-// identity changes when either side's topic is created or deleted.
+// identity changes when either side's topic is created or deleted. It also changes with a surplus of partitions, which
+// ends if a broker has only been late to learn of new ones.
 type identity struct {
-	source origin
-	copy   uint64
+	source  origin
+	copy    uint64
+	surplus bool
 }
 
-func (s sides) identity() identity { return identity{s.origin, s.copy.GetId()} }
+func (s sides) identity() identity { return identity{s.origin, s.copy.GetId(), s.hasSurplus()} }

@@ -245,6 +245,8 @@ func TestMirrorLeavesGroupsThatRanInWpd(t *testing.T) {
 		assert.Len(w, s.Kept, 2)
 		assert.Equal(w, []string{"1m", "2m", "3m"}, []string{w.to.committed("committed"), w.to.committed("idle"), w.to.committed("joined")})
 
+		require.ErrorIs(w, w.promote(), mirror.ErrGroupBehind)
+		w.to.commit("committed", "t", 2)
 		require.NoError(w, w.promote())
 		_, err := w.to.admin.Groups().ResetGroup(w.Context(), &logv1.ResetGroupRequest{
 			Name: "idle", Topics: []*logv1.TopicPartitions{{Topic: "t"}}, Mirrored: true, WhileImporting: true,

@@ -45,7 +45,10 @@ func inMirrorWorld(t *testing.T, test func(*mirrorWorld), opts ...testcluster.Op
 }
 
 func newMirrorSide(t *testing.T, nodes int, opts ...testcluster.Option) *mirrorSide {
-	c := kafkatest.Start(t, nodes, nil, opts...)
+	return mirrorSideOf(t, kafkatest.Start(t, nodes, nil, opts...))
+}
+
+func mirrorSideOf(t *testing.T, c *kafkatest.Cluster) *mirrorSide {
 	admin, err := client.DialAdmin(t.Context(), client.Config{Addrs: []string{c.Node(0).Addr()}, Dialer: c.Net.Host(testcluster.ClientHost).Dial})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = admin.Close() }) // the test is over

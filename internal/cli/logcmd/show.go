@@ -81,7 +81,7 @@ func hasUncleaned(info wpd.LogInfo) bool { return info.Tail > max(info.First, in
 func logRow(info wpd.LogInfo, size string) []string {
 	return []string{
 		info.Name, strconv.FormatUint(uint64(info.ID), 10), lsnText(info.First), lsnText(info.Tail),
-		output.Count(jsonlines.EntryCount(info)), size, logconfig.MarkImporting(output.Moment(info.Created), info.Importing),
+		output.Count(jsonlines.EntryCount(info)), size, logconfig.MarkImporting(output.Moment(info.Created), info.Importing, info.ImportSource),
 	}
 }
 

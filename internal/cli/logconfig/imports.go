@@ -1,8 +1,12 @@
 package logconfig
 
+import "github.com/wpd-io/wpd/internal/importing/mirrored"
+
 // ImportFields is the line of wpd log show and wpd topic show about an import, if one has created the log.
 func ImportFields(importing bool, source string) [][2]string {
 	switch {
+	case importing && mirrored.Is(source):
+		return [][2]string{{"mirror", "of " + source + "; it may be behind, and takes no other appends until wpd mirror promote"}}
 	case importing:
 		return [][2]string{{"importing", "from " + source + "; it may be incomplete, and takes no other appends"}}
 	case source != "":
@@ -12,8 +16,11 @@ func ImportFields(importing bool, source string) [][2]string {
 }
 
 // MarkImporting returns the last cell of a listing's row, with a mark if the log or topic is importing.
-func MarkImporting(cell string, importing bool) string {
-	if importing {
+func MarkImporting(cell string, importing bool, source string) string {
+	switch {
+	case importing && mirrored.Is(source):
+		return cell + "  (mirror, not promoted)"
+	case importing:
 		return cell + "  (importing, may be incomplete)"
 	}
 	return cell

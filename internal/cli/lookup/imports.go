@@ -21,5 +21,5 @@ func isImporting(ctx context.Context, c *wpd.Client, name string) bool {
 }
 
 func warnOfImport(cmd *cobra.Command, name string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s may be incomplete: its restore or import has not finished\n", name)
+	fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s may be incomplete: its restore has not finished, or its mirror is not promoted\n", name)
 }

@@ -26,10 +26,12 @@ func newPromoteCommand() *cobra.Command {
 Stop the source's producers and consumers first. A wpd mirror --follow may keep running.
 
 The command promotes nothing, and exits with 4, if a selected topic still grows at the
-source, has an open transaction there, or no longer matches its copy. After an
-interruption, run it again.
+source, has an open transaction there, or no longer matches its copy. It does the same if
+a group has run in wpd, and so keeps its own offsets, and those are behind the source's.
+After an interruption, run it again.
 
-If the source is lost, --without-source promotes the copies as they are.`,
+If the source is lost, --without-source promotes the copies as they are. They may then
+have only a part of a transaction that the source has committed.`,
 		Example: `  wpd mirror promote --from kafka:9092 --topic 'orders*'
   wpd mirror promote --without-source --topic '*'`,
 		Args: cobra.NoArgs,
@@ -37,6 +39,8 @@ If the source is lost, --without-source promotes the copies as they are.`,
 	flags := addCopyFlags(cmd)
 	quiet := cmd.Flags().Duration("quiet-for", mirror.QuietDefault, "how long the source's topics must stand still")
 	withoutSource := cmd.Flags().Bool("without-source", false, "do not ask the source; records that were not copied yet are given up")
+	cmd.Flags().BoolVar(&flags.config.AcceptGroupsBehind, "accept-groups-behind", false,
+		"promote although a group that has run in wpd is behind its offsets at the source")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case *quiet < 0:
@@ -69,6 +73,8 @@ func explainPromotion(err error) error {
 		return explain(err)
 	case errors.Is(err, mirror.ErrInUse):
 		return exit.WithCode(exit.Unknown, exit.Advise(err, "stop the producer that still writes to the source, and send its last records to wpd again"))
+	case errors.Is(err, mirror.ErrGroupBehind):
+		return exit.WithCode(exit.Unknown, exit.Advise(err, "stop the group on both sides, and move it with wpd group reset GROUP --topic TOPIC:PARTITION --to OFFSET"))
 	case errors.Is(err, context.Canceled):
 		return err
 	}
@@ -85,6 +91,9 @@ func promoteWithoutSource(cmd *cobra.Command, flags *sourceFlags) error {
 	}
 	return connect.WithClientAndAdmin(cmd, func(ctx context.Context, c *wpd.Client, admin *client.Admin) error {
 		s, err := mirror.PromoteWithoutSource(ctx, c, admin, patterns)
+		if len(s.Topics) > 0 {
+			output.Warnings(cmd.ErrOrStderr()).Warn("each partition ends where its copy had got to: later records are missing, and a committed transaction may be there only in part")
+		}
 		if err != nil {
 			return explainPromotion(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,11 +16,13 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/mirror"
+	"github.com/wpd-io/wpd/internal/mirror/batches"
 	"github.com/wpd-io/wpd/internal/topics"
 )
 
 func printStatus(w io.Writer, ink output.Ink, s mirror.Status) error {
-	columns := []output.Column{{Title: "TOPIC", Left: true}, {Title: "STATE", Left: true}, {Title: "PARTITIONS"}, {Title: "COPIED"}, {Title: "SIZE"}, {Title: "LAG"}}
+	columns := []output.Column{{Title: "TOPIC", Left: true}, {Title: "STATE", Left: true}, {Title: "PARTITIONS"}, {Title: "NEW RECORDS"}, {Title: "NEW BYTES"}, {Title: "LAG"}}
+	const columnsOfPromotion = 3 // it has mostly nothing left to copy, and no lag
 	var rows [][]string
 	var notes []string
 	for _, t := range s.Topics {
@@ -29,11 +32,24 @@ func printStatus(w io.Writer, ink output.Ink, s mirror.Status) error {
 			notes = append(notes, ink.Red(t.Name+": "+t.Error))
 		}
 	}
+	if !slices.ContainsFunc(s.Topics, func(t mirror.TopicStatus) bool { return t.State != mirror.Promoted }) {
+		columns = columns[:columnsOfPromotion]
+		for i := range rows {
+			rows[i] = rows[i][:columnsOfPromotion]
+		}
+		if records := totalsOf(s).records; records > 0 {
+			notes = append(notes, "this run copied "+output.Records(uint64(records)))
+		}
+	}
 	if !s.Groups.Time.IsZero() {
 		notes = append(notes, "copied the offsets of "+output.Plural(len(s.Groups.Copied), "group"))
 	}
 	for _, g := range s.Groups.Kept {
-		notes = append(notes, fmt.Sprintf("group %q runs or has run in wpd, and did not get the source's offsets in %s", g.Group, g.Topic))
+		note := fmt.Sprintf("group %q runs or has run in wpd, and did not get the source's offsets in %s", g.Group, g.Topic)
+		if g.Behind != "" {
+			note = ink.Red(note + ": " + g.Behind)
+		}
+		notes = append(notes, note)
 	}
 	for _, g := range s.Groups.Failed {
 		notes = append(notes, ink.Red(fmt.Sprintf("group %q did not get its offsets: %s", g.Group, g.Reason)))
@@ -70,7 +86,11 @@ func shortfall(s mirror.Status, follow bool) error {
 const (
 	tryCopyAgain = "to copy it anew, delete the topic in wpd; to keep what it has, run wpd mirror promote --without-source"
 	tryGroups    = "remove the cause and run the command again, or leave all groups out with --groups=false"
-	tryResume    = "run the same command again: it goes on where it stopped"
+	tryBehind    = "stop the group in wpd, and move it with wpd group reset GROUP --topic TOPIC:PARTITION --to OFFSET; " +
+		"if it ran there only as a trial, wpd group delete GROUP has it copied again; --accept-groups-behind promotes with the offsets as they are"
+	tryTrashed = "wpd trash restore NAME brings the promoted topic back; to copy it anew, run wpd trash purge NAME, and then the mirror again"
+	tryLarge   = "once the source has deleted those records, delete the topic in wpd and copy it anew; to keep what it has, run wpd mirror promote --without-source"
+	tryResume  = "run the same command again: it goes on where it stopped"
 )
 
 // explain adds the exit code and advice to an error of package mirror.
@@ -85,6 +105,12 @@ func explain(err error) error {
 		return with(exit.DataLoss, tryCopyAgain)
 	case errors.Is(err, mirror.ErrInUse), errors.Is(err, kerr.UnstableOffsetCommit):
 		return with(exit.Conflict, "stop the source's producers, let their transactions end, and run the command again")
+	case errors.Is(err, mirror.ErrGroupBehind):
+		return with(exit.Conflict, tryBehind)
+	case errors.Is(err, mirror.ErrTrashed):
+		return with(exit.Conflict, tryTrashed)
+	case errors.Is(err, batches.ErrTooLarge):
+		return with(exit.Limit, tryLarge)
 	case errors.Is(err, mirror.ErrGroups):
 		return exit.Advise(err, tryGroups)
 	case refusedBySource(err):

@@ -180,7 +180,7 @@ func listTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, prefix
 			}
 		}
 		limits := logconfig.RetentionFields(wpd.LogInfo{Config: config})
-		created := logconfig.MarkImporting(output.Moment(j.Created), j.Importing)
+		created := logconfig.MarkImporting(output.Moment(j.Created), j.Importing, j.ImportSource)
 		rows = append(rows, []string{j.Name, output.Count(uint64(j.Partitions)), config.Durability.String(), limits[0][1], limits[1][1], created})
 	}
 	if output.WantsObjects(cmd) {

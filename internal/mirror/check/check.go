@@ -231,7 +231,7 @@ func (r *run) checkTarget(ctx context.Context, s subject, clusterID string, t km
 	}
 	// Likewise, no topic can grow to no partitions.
 	if _, err := r.Admin.GrowTopic(ctx, log, 0); errors.Is(err, wpd.ErrNotAllowed) {
-		s.warn("the token lacks admin:%s, so the copy gets no new partitions or settings; make sure that it has read and trim", log)
+		s.warn("the token lacks admin:%s, so the copy gets no new settings; make sure that it has read and trim", log)
 	}
 	existing, _, err := r.Admin.Topic(ctx, log)
 	if errors.Is(err, wpd.ErrNotFound) {

@@ -68,6 +68,8 @@ func (c *Catalog) Grow(ctx context.Context, name string, partitions int, checkOn
 		switch {
 		case partitions <= len(t.Partitions):
 			return fsm.LogConfig{}, fmt.Errorf("%w: topic %q has %d, so want more than that, not %d", topics.ErrPartitions, name, len(t.Partitions), partitions)
+		case isMirroring(first):
+			return fsm.LogConfig{}, fmt.Errorf("%w: topic %q is a mirror's copy, and has the partitions of its source: add them there, or after wpd mirror promote", api.ErrInvalid, name)
 		case streams.MayExpire(first.Config.Attributes):
 			return fsm.LogConfig{}, fmt.Errorf("%w: log %q was created over HTTP with an expiry, and a partition cannot expire alone", api.ErrInvalid, first.Name)
 		}

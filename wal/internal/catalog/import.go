@@ -13,13 +13,15 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/importing"
+	"github.com/wpd-io/wpd/internal/importing/mirrored"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-// CreateImport is importing.Service.Create.
+// CreateImport is importing.Service.Create. For a mirror, it also adds the partitions that an existing copy lacks, and
+// returns api.ErrForbidden while the trash has a promoted copy of the same topic.
 func (c *Catalog) CreateImport(ctx context.Context, spec importing.Spec) (importing.Created, error) {
 	if err := cmp.Or(c.Meta.Writable(), metadata.Refusal(fsm.CheckName(spec.Name))); err != nil {
 		return importing.Created{}, err
@@ -33,8 +35,13 @@ func (c *Catalog) CreateImport(ctx context.Context, spec importing.Spec) (import
 	switch found, err := c.findImport(spec); {
 	case err != nil:
 		return found, err
+	case found.Existed && !found.Promoted && mirrored.Is(spec.Source) && len(found.Logs) < len(spec.First):
+		return c.growMirrored(ctx, spec)
 	case found.Existed:
 		return found, c.holdAgain(ctx, found.Logs, spec.Hold)
+	}
+	if err := c.refuseTrashedPromotion(spec); err != nil {
+		return importing.Created{}, err
 	}
 	if c.Stateless && spec.Config.Durability == api.DurabilityJournal {
 		spec.Config.Durability = api.DurabilityBucket
