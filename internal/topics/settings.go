@@ -58,7 +58,7 @@ type Setting struct {
 	Kind          Kind
 	check         func(string) error
 	Help          string
-	// Unlisted says that it is described only while it is set. Kafka 4.1 has dropped or hidden it.
+	// Unlisted says that it is described only while it is set. Kafka 4.1 does not list it.
 	Unlisted bool
 
 	get  func(*api.LogConfig) string  // empty: the default
@@ -105,6 +105,8 @@ var Settings = []Setting{
 				c.RetentionBytes = uint64(max(number(v), 1))
 			}
 		}},
+	{Name: PausedUntil, Kind: KindString, check: checkTime, Unlisted: true,
+		Help: "Retention trims nothing before this time. wpd mirror sets it."},
 	{Name: MessageBytes, Default: strconv.Itoa(fragment.EntryBytesDefault), Kind: KindInt, check: between(0, math.MaxInt32),
 		Help: "The limit of a record batch as it is sent. wpd stores none above 16000000 bytes.",
 		get: func(c *api.LogConfig) string {

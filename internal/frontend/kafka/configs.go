@@ -63,10 +63,11 @@ func changeSetting(v topics.Values, op kmsg.IncrementalAlterConfigOp, name strin
 	return v.Set(name, strings.Join(list, ","))
 }
 
-// describeTopic leaves out the replication factor. A tool would take it for a setting that it must unset.
+// describeTopic leaves out the replication factor and a pause of retention. A tool would take them for settings that it must unset.
 func describeTopic(c topics.Config) []describedConfig {
 	v, inherited := topics.OwnValues(c), topics.InheritedValues(c)
 	delete(v, topics.ReplicationFactor)
+	delete(v, topics.PausedUntil)
 	all := make([]describedConfig, 0, len(topics.Settings))
 	for i := range topics.Settings {
 		s := &topics.Settings[i]
@@ -218,7 +219,7 @@ func (h *adminHandler) alter(ctx context.Context, r *request, name string, chang
 		_, err := h.topics.Configure(ctx, name, func(c *topics.Config) error {
 			v, inherited := topics.OwnValues(*c), topics.InheritedValues(*c)
 			if o.replace {
-				maps.DeleteFunc(v, func(key, _ string) bool { return key != topics.ReplicationFactor })
+				maps.DeleteFunc(v, func(key, _ string) bool { return key != topics.ReplicationFactor && key != topics.PausedUntil })
 			}
 			for change, twice := range distinct(changes, func(c alteredSetting) string { return c.Name }) {
 				if twice {

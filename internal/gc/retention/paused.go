@@ -2,8 +2,10 @@ package retention
 
 import (
 	"slices"
+	"time"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -20,4 +22,18 @@ func PausedLogs(s *fsm.State) (count uint64) {
 		}
 	}
 	return count
+}
+
+// topicPauses remembers during one pass which stored settings pause retention, because each partition repeats them.
+type topicPauses map[string]bool
+
+// has reports whether the setting topics.PausedUntil keeps retention from a log now.
+func (p topicPauses) has(l *fsm.Log) bool {
+	stored := l.Config.Topic.Settings
+	paused, known := p[stored]
+	if !known {
+		paused = time.Now().Before(topics.StoredPauseEnd(stored))
+		p[stored] = paused
+	}
+	return paused
 }

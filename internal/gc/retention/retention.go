@@ -148,8 +148,9 @@ func (s *Service) choose(all bool) (chosen []*trimmer) {
 	limited := map[fragment.LogID]bool{}
 	s.meta.View(func(m *fsm.State) {
 		restoring := restoringLogs(m)
+		pauses := make(topicPauses)
 		for l := range m.Logs("") {
-			if l.Config.RetentionAge == 0 && l.Config.RetentionBytes == 0 || restoring[l.ID] {
+			if l.Config.RetentionAge == 0 && l.Config.RetentionBytes == 0 || restoring[l.ID] || pauses.has(l) {
 				continue
 			}
 			empty := len(l.Extents)+len(l.Shared()) == 0 && l.Base == nil

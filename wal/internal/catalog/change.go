@@ -148,6 +148,11 @@ func (c *Catalog) stored(given topics.Config, partitions int) (fsm.LogConfig, er
 	if err != nil || len(given.Settings) == 0 {
 		return config, err
 	}
+	if _, paused := given.Settings[topics.PausedUntil]; paused {
+		if err := c.require(fsm.LevelImports); err != nil { // an older node would go on trimming
+			return config, fmt.Errorf("%s: %w", topics.PausedUntil, err)
+		}
+	}
 	var level uint64
 	if config.Topic.Settings, level, err = encodeSettings(given.Settings); err != nil {
 		return config, err

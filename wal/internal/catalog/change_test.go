@@ -182,7 +182,7 @@ func TestCheckOnlyShowsTheResultAndStoresNothing(t *testing.T) {
 func TestSettingsThatNeedAHigherFeatureLevel(t *testing.T) {
 	many := make(map[string]string) // they fit only under short keys
 	for _, s := range topics.Settings {
-		if s.Name != topics.CleanupPolicy {
+		if s.Name != topics.CleanupPolicy && s.Name != topics.PausedUntil {
 			many[s.Name] = "1"
 		}
 	}
@@ -197,6 +197,15 @@ func TestSettingsThatNeedAHigherFeatureLevel(t *testing.T) {
 		_, err = n.Configure(t.Context(), "t", setting("flush.ms", strings.Repeat("1", topics.SettingsBytesMax)), forReal)
 		require.ErrorAs(t, err, new(*api.LimitError), name)
 	}
+}
+
+func TestPauseOfRetentionNeedsItsFeatureLevel(t *testing.T) {
+	config := topics.Config{Settings: map[string]string{topics.PausedUntil: "2031-01-02T03:04:05Z"}}
+	w, n := newWorld(t, fsm.LevelCleaning)
+	_, err := n.Create(t.Context(), "t", 1, config, forReal)
+	require.ErrorAs(t, err, new(*api.LevelError))
+	w.node("n2").must(fsm.NewSetFeature(fsm.LevelCleaning, fsm.LevelImports))
+	n.requireAlike(n.create("t", 1, config), config)
 }
 
 func TestDropDeletesAllPartitionsOrNone(t *testing.T) {

@@ -23,7 +23,7 @@ var shortKeys, longKeys = func() (short, long map[string]string) {
 	short, long = make(map[string]string), make(map[string]string)
 	for _, s := range topics.Settings {
 		if s.Name != topics.CleanupPolicy {
-			key := fmt.Sprintf("%04x", uint16(fragment.Checksum([]byte(s.Name))))
+			key := topics.ShortKey(s.Name)
 			short[s.Name], long[key] = key, s.Name
 		}
 	}
