@@ -68,6 +68,7 @@ func (t *topic) spec(s sides, listed map[source.Partition]source.Bounds) (import
 	values := make(topics.Values)
 	maps.Copy(values, s.settings.Values)
 	maps.Copy(values, t.m.cfg.Settings)
+	t.m.cfg.pauseNewCopy(values)
 	var config topics.Config
 	values.Store(&config)
 	spec := importing.Spec{Name: name, Source: s.origin.String(), Topic: true, Config: config.LogConfig, Settings: config.Settings}

@@ -64,7 +64,9 @@ type Config struct {
 	AcceptMissedDeletions bool
 	// AcceptGroupsBehind lets Promote go on in spite of ErrGroupBehind.
 	AcceptGroupsBehind bool
-	Logger             *slog.Logger // nil: silent
+	// AcceptExpired turns ErrExpiring and ErrExpired into warnings.
+	AcceptExpired bool
+	Logger        *slog.Logger // nil: silent
 }
 
 // Mirror is one run of Run or Promote. Status is safe for concurrent use.
@@ -146,7 +148,10 @@ func (m *Mirror) Run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return m.groups.copy(ctx, m.topicsIn(CaughtUp), copyWhileImporting)
+	if err := m.groups.copy(ctx, m.topicsIn(CaughtUp), copyWhileImporting); err != nil {
+		return err
+	}
+	return m.warnOfExpiries(ctx, m.topicsIn(CaughtUp))
 }
 
 // begin reads the first view, and keeps the views fresh until stop is called.
@@ -181,6 +186,7 @@ func (m *Mirror) follow(ctx context.Context) {
 	defer running.Wait()
 	defer cancel()
 	running.Go(func() { m.groups.keepCopying(ctx) })
+	running.Go(func() { m.keepPausing(ctx) })
 	for v := m.view.Load(); v != nil && !m.finished(); v = v.next(ctx) {
 		for _, t := range m.addTopics(v) {
 			running.Go(func() { t.follow(ctx) })

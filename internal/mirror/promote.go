@@ -35,12 +35,14 @@ type promotion struct {
 	earlier    []*topic // those that were promoted before
 	partitions []source.Partition
 	listed     map[source.Partition]source.Bounds
+	expiries   map[string]*expiry // of the pending topics
 }
 
 // Promote completes the selected topics and their groups' offsets, and makes the topics writable. It promotes none
 // unless all match their source, and the source has no open transaction and stands still for the time quiet. A follower
 // may be running: it loses only topics in which it is behind, and only after that time. Promote can be repeated after
-// any error. Errors: ErrInUse, ErrGroupBehind, ErrDiverged, ErrMissed, *SourceError, *PartlyError, and those of wpd.
+// any error. Errors: ErrInUse, ErrGroupBehind, ErrExpiring, ErrExpired, ErrDiverged, ErrMissed, *SourceError,
+// *PartlyError, and those of wpd.
 func (m *Mirror) Promote(ctx context.Context, quiet time.Duration) error {
 	ctx, stop, err := m.begin(ctx)
 	if err != nil {
@@ -112,6 +114,9 @@ func (p *promotion) prepare(ctx context.Context, quiet time.Duration) (err error
 		return err
 	}
 	if err := p.copyGroups(ctx); err != nil {
+		return err
+	}
+	if err := p.checkExpiries(ctx); err != nil {
 		return err
 	}
 	return p.checkStill(ctx)
@@ -202,6 +207,9 @@ func (p *promotion) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := p.resumeRetention(ctx); err != nil {
+		return err
+	}
 	if err := p.copyGroups(ctx); err != nil { // a follower may have sent older offsets until now
 		return fmt.Errorf("the topics are promoted, but: %w", err)
 	}
@@ -255,7 +263,7 @@ func PromoteWithoutSource(ctx context.Context, c *wpd.Client, admin *client.Admi
 		}
 	}
 	s := Status{Groups: new(groupCopier).status()}
-	g, ctx := errgroup.WithContext(ctx)
+	var g errgroup.Group
 	g.SetLimit(callsAtOnce)
 	for _, t := range copies {
 		s.Topics = append(s.Topics, TopicStatus{Name: t.GetKafkaName(), State: Promoted, Partitions: int(t.GetPartitions())})
@@ -263,6 +271,16 @@ func PromoteWithoutSource(ctx context.Context, c *wpd.Client, admin *client.Admi
 			if err := importing.Retry(ctx, func() error { return imports.Promote(ctx, fragment.LogID(t.GetId())) }); err != nil {
 				return &PartlyError{fmt.Errorf("topic %s: %w", t.GetKafkaName(), err)}
 			}
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return s, err
+	}
+	g.SetLimit(readsAtOnce)
+	for i, t := range copies {
+		g.Go(func() error {
+			s.Topics[i].Warnings = resumeWithoutSource(ctx, admin, t)
 			return nil
 		})
 	}

@@ -88,6 +88,8 @@ func (t *topic) copy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	t.renewPause(ctx, s.copy) // before the settings, which may lower the retention
+	t.warnOfExpired(a)
 	t.syncSettings(ctx, s)
 	t.enter(Copying, nil)
 

@@ -41,16 +41,22 @@ func TestCheckNamesWhatWillNotCarryOver(t *testing.T) {
 	require.Empty(t, s.to.OK("group", "list", "-o", "json"))
 }
 
-func TestCheckNamesMissingPermissions(t *testing.T) {
-	from := clitest.NewTopicWorld(t, "1")
-	from.OK("topic", "create", "allowed")
-	from.OK("group", "reset", "g", "--topic", "allowed", "--to", "earliest")
+// newWorldWithToken starts a server, whose commands use a token with these flags.
+func newWorldWithToken(t *testing.T, grants ...string) *clitest.World {
 	root := clitest.InputFile(t, "a-root-token-for-this-test")
 	n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir(), Listen: "127.0.0.1:0", Auth: node.AuthConfig{RootTokenFile: root}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	to := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String(), "--token-file", root}}
-	to.Flags[3] = clitest.InputFile(t, to.OK("token", "create", "mirror", "--allow", "create,append,read:allowed", "--allow", "create:t", "--allow", "describe:*"))
+	to.Flags[3] = clitest.InputFile(t, to.OK(append([]string{"token", "create", "mirror"}, grants...)...))
+	return to
+}
+
+func TestCheckNamesMissingPermissions(t *testing.T) {
+	from := clitest.NewTopicWorld(t, "1")
+	from.OK("topic", "create", "allowed")
+	from.OK("group", "reset", "g", "--topic", "allowed", "--to", "earliest")
+	to := newWorldWithToken(t, "--allow", "create,append,read:allowed", "--allow", "create:t", "--allow", "describe:*")
 
 	report := sides{from, clitest.TopicWorld{World: to}}.mirror(exit.Conflict, "check --topic *")
 	require.Contains(t, report, "2 problems")

@@ -30,6 +30,9 @@ source, has an open transaction there, or no longer matches its copy. It does th
 a group has run in wpd, and so keeps its own offsets, and those are behind the source's.
 After an interruption, run it again.
 
+It also refuses if a group has not read records that are past the topic's retention, unless you
+give --accept-expired. Retention resumes an hour after the promotion.
+
 If the source is lost, --without-source promotes the copies as they are. They may then
 have only a part of a transaction that the source has committed.`,
 		Example: `  wpd mirror promote --from kafka:9092 --topic 'orders*'
@@ -41,6 +44,7 @@ have only a part of a transaction that the source has committed.`,
 	withoutSource := cmd.Flags().Bool("without-source", false, "do not ask the source; records that were not copied yet are given up")
 	cmd.Flags().BoolVar(&flags.config.AcceptGroupsBehind, "accept-groups-behind", false,
 		"promote although a group that has run in wpd is behind its offsets at the source")
+	cmd.Flags().BoolVar(&flags.config.AcceptExpired, "accept-expired", false, "promote even if a group has not read records that are past the retention")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case *quiet < 0:
@@ -93,6 +97,11 @@ func promoteWithoutSource(cmd *cobra.Command, flags *sourceFlags) error {
 		s, err := mirror.PromoteWithoutSource(ctx, c, admin, patterns)
 		if len(s.Topics) > 0 {
 			output.Warnings(cmd.ErrOrStderr()).Warn("each partition ends where its copy had got to: later records are missing, and a committed transaction may be there only in part")
+		}
+		for _, t := range s.Topics {
+			for _, warning := range t.Warnings {
+				output.Warnings(cmd.ErrOrStderr()).Warn(warning, "topic", t.Name)
+			}
 		}
 		if err != nil {
 			return explainPromotion(err)

@@ -111,6 +111,10 @@ func explain(err error) error {
 		return with(exit.Conflict, tryTrashed)
 	case errors.Is(err, batches.ErrTooLarge):
 		return with(exit.Limit, tryLarge)
+	case errors.Is(err, mirror.ErrExpiring):
+		return with(exit.Conflict, "let the groups catch up at the source, raise the retention with wpd mirror --config, or give the records up with --accept-expired")
+	case errors.Is(err, mirror.ErrExpired):
+		return with(exit.Conflict, "let the groups catch up at the source, delete the topic in wpd and copy it anew with a higher retention in --config, or give the records up with --accept-expired")
 	case errors.Is(err, mirror.ErrGroups):
 		return exit.Advise(err, tryGroups)
 	case refusedBySource(err):

@@ -30,7 +30,7 @@ Each topic and group gets one of these results, and the worst is the exit code:
   equal           0   everything was compared
   equal in part   0   the rest was trimmed or compacted on one side, or is newer
   incomplete      6   the copy is behind, or a part could not be read
-  different       7`,
+  different       7   or 4 if only settings or the number of partitions differ`,
 		Example: `  wpd mirror verify --from kafka:9092 --topic 'orders.*'
   wpd mirror verify --from-config client.properties --topic '*' -o json`,
 		Args: cobra.NoArgs,
@@ -66,6 +66,10 @@ Each topic and group gets one of these results, and the worst is the exit code:
 			}
 			switch report.Result {
 			case verify.Different:
+				if !report.DataDiffer() {
+					return exit.Advise(exit.WithCode(exit.Conflict, errors.New("the copy's settings or number of partitions differ from the source's")),
+						"if a setting is meant to differ, give it with --config")
+				}
 				return exit.WithCode(exit.DataLoss, errors.New("the copy differs from the source"))
 			case verify.Incomplete:
 				return exit.Advise(exit.WithCode(exit.Unknown, errors.New("no difference was found, but the comparison is incomplete")),

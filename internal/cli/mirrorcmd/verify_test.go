@@ -146,7 +146,7 @@ func TestVerifyWhileTheSourceGrows(t *testing.T) {
 	s.from.OK("group", "reset", "g", "--topic", "t", "--to", "1")
 	s.mirror(exit.Done, "--topic t --config retention.ms=86400000")
 	require.Contains(t, s.mirror(exit.Done, "check --topic t"), "0 problems, 0 warnings")
-	require.Contains(t, s.mirror(exit.DataLoss, "verify --topic t"), "retention.ms is")
+	require.Contains(t, s.mirror(exit.Conflict, "verify --topic t"), "retention.ms is")
 	require.Regexp(t, `2 records +equal in part`, s.mirror(exit.Done, "verify --topic t --config retention.ms=86400000"))
 	s.to.OK("topic", "set", "t", "--config", "retention.ms=-1")
 

@@ -294,14 +294,20 @@ const (
 )
 
 func (t *translation) grants() (all []string) {
+	var renamed []string
 	// Consumers and transactions stop without their few grants, so those come first.
 	for _, resource := range []kmsg.ACLResourceType{group, transaction, topic} {
 		for _, s := range slices.SortedFunc(maps.Keys(t.granted[resource]), widestFirst) {
 			if text := textOf(resource, s, t.granted[resource][s]); !slices.Contains(all, text) {
 				all = append(all, text)
 			}
+			if resource == topic && s.prefix {
+				renamed = append(renamed, t.grantsOfRenamed(s)...)
+			}
 		}
 	}
+	slices.Sort(renamed)
+	all = append(all, slices.Compact(renamed)...)
 	fit := min(len(all), grantsMax)
 	for len(strings.Join(all[:fit], " ")) >= grantBytesMax {
 		fit--
@@ -310,6 +316,25 @@ func (t *translation) grants() (all []string) {
 		t.notef("a token has at most %d grants, of %d bytes in all, so these are left out: %s", grantsMax, grantBytesMax, strings.Join(all[fit:], " "))
 	}
 	return all[:fit]
+}
+
+// grantsOfRenamed returns grants for the existing topics that have a granted prefix in Kafka, but not in wpd. For
+// example, a..b begins with "a.", and its name in wpd is a/b.
+func (t *translation) grantsOfRenamed(s scope) (grants []string) {
+	p := t.granted[topic][s]
+	for _, name := range t.existing[topic] {
+		log, err := topics.LogName(name)
+		if err != nil || !s.contains(scope{name: name}) || strings.HasPrefix(log, strings.ReplaceAll(s.name, "..", "/")) {
+			continue
+		}
+		outcome := "no grant can have that name"
+		if text := textOf(topic, scope{name: name}, p); text != "" {
+			grants = append(grants, text)
+			outcome = "it gets a grant of its own"
+		}
+		t.notef("the topic %s does not cover %q, whose name in wpd is %s: %s", s, name, log, outcome)
+	}
+	return grants
 }
 
 // equivalents are the permissions that stand for an operation. Idempotent writes need none.

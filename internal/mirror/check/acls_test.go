@@ -178,3 +178,11 @@ func TestTokenCommands(t *testing.T) {
 		})
 	}
 }
+
+func TestPrefixCoversTopicsThatWpdNamesOtherwise(t *testing.T) {
+	read := binding{principal: "User:a", host: "*", op: opRead, resource: topic, name: "d.x.", prefixed: true}
+	token := tokensFor([]binding{read}, "d.x..y", "d.x.z", "d.y..x")[0]
+	require.Equal(t, "wpd token create a --user a --allow read:d.x.* --allow read:d.x/y", strings.Join(token.Command, " "))
+	require.Len(t, token.Notes, 1)
+	require.Contains(t, token.Notes[0], `"d.x..y"`)
+}

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -72,8 +71,7 @@ type run struct {
 	report   *Report
 	cluster  subject
 	existing map[kmsg.ACLResourceType][]string
-	// retained has the first offset that wpd's retention would keep, where the source still has older records.
-	retained map[source.Partition]int64
+	retained map[source.Partition]retained // where the source has records beyond the retention
 }
 
 // Run checks. What it finds is in the report; an error means that there is no report.
@@ -86,7 +84,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	report := &Report{Findings: []Finding{}, Tokens: []Token{}}
 	r := &run{
 		Options: o, source: kafka, report: report, cluster: subject{report: report, kind: "cluster"},
-		existing: make(map[kmsg.ACLResourceType][]string), retained: make(map[source.Partition]int64),
+		existing: make(map[kmsg.ACLResourceType][]string), retained: make(map[source.Partition]retained),
 	}
 	for _, step := range []func(context.Context) error{r.checkTopics, r.checkGroups, r.checkACLs, r.checkQuotas} {
 		if err := step(ctx); err != nil {
@@ -139,11 +137,12 @@ func (r *run) checkTopics(ctx context.Context) error {
 			s.block("the login at the source lacks Read on it")
 		}
 		checkPartitions(s, source.PartitionsOf(t), bounds)
-		r.findExpired(ctx, source.PartitionsOf(t), bounds, checkSettings(s, settings[s.name]))
+		r.findExpired(ctx, s, source.PartitionsOf(t), bounds, checkSettings(s, settings[s.name]))
 		if err := r.checkTarget(ctx, s, *cmp.Or(metadata.ClusterID, new("")), t); err != nil {
 			return err
 		}
 	}
+	r.warnOfExpired()
 	return nil
 }
 
@@ -188,21 +187,6 @@ func checkSettings(s subject, described topicconfig.Described) (config topics.Co
 	return config
 }
 
-// findExpired notes the records that Kafka keeps only because it deletes whole segments.
-func (r *run) findExpired(ctx context.Context, partitions []source.Partition, bounds map[source.Partition]source.Bounds, config topics.Config) {
-	if config.RetentionAge == 0 {
-		return
-	}
-	for p, offset := range source.OffsetsAt(ctx, r.source, partitions, time.Now().Add(-config.RetentionAge)) {
-		if offset < 0 {
-			offset = bounds[p].End
-		}
-		if offset > bounds[p].Start {
-			r.retained[p] = offset
-		}
-	}
-}
-
 // checkTarget checks a topic's name in wpd, and the permissions on it.
 func (r *run) checkTarget(ctx context.Context, s subject, clusterID string, t kmsg.MetadataResponseTopic) error {
 	log, err := topics.LogName(s.name)
@@ -231,7 +215,7 @@ func (r *run) checkTarget(ctx context.Context, s subject, clusterID string, t km
 	}
 	// Likewise, no topic can grow to no partitions.
 	if _, err := r.Admin.GrowTopic(ctx, log, 0); errors.Is(err, wpd.ErrNotAllowed) {
-		s.warn("the token lacks admin:%s, so the copy gets no new settings; make sure that it has read and trim", log)
+		s.warn("the token lacks admin:%s, so the copy gets no new settings, and its retention does not stay paused; make sure that it has read and trim", log)
 	}
 	existing, _, err := r.Admin.Topic(ctx, log)
 	if errors.Is(err, wpd.ErrNotFound) {
@@ -264,11 +248,7 @@ func (r *run) checkGroups(ctx context.Context) error {
 		r.existing[group] = append(r.existing[group], g.Name)
 		s := subject{r.report, "group", g.Name}
 		var selected []source.Committed
-		var expiring []string
 		for p, committed := range g.Offsets {
-			if committed.Offset < r.retained[p] {
-				expiring = append(expiring, p.Topic)
-			}
 			if r.Topics.Match(p.Topic) {
 				selected = append(selected, committed)
 			}
@@ -280,9 +260,7 @@ func (r *run) checkGroups(ctx context.Context) error {
 			s.block("its offsets cannot be read at the source, which needs Describe on it: %v", g.Err)
 		case len(selected) > 0:
 			r.report.Groups++
-			if len(expiring) > 0 {
-				s.warn("it has not read records of %s that are older than retention.ms, and wpd deletes those; let it catch up, or mirror with --config retention.ms=-1", slices.Min(expiring))
-			}
+			r.warnOfUnread(s, g)
 			if len(selected) < len(g.Offsets) {
 				s.warn("it also has offsets in topics that are not selected, and its consumers can read only one cluster")
 			}

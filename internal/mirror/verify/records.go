@@ -148,7 +148,9 @@ func (p *partition) open(ctx context.Context) (err error) {
 	if start < min(at.Start, end) {
 		p.add(EqualInPart, "not compared: offsets %d to %d, which the source has trimmed", start, min(at.Start, end)-1)
 	}
-	if end < at.Stable {
+	if end < at.Start {
+		p.add(Different, "offsets %d to %d are lost: the source was trimmed past the copy's end, so no mirror can go on", end, at.Start-1)
+	} else if end < at.Stable {
 		p.add(p.topic.behind(), "the source's committed records end at offset %d, and wpd's already at %d", at.Stable, end)
 	}
 	if at.Stable < at.End {
@@ -292,7 +294,7 @@ func (p *partition) explainStart(now source.Bounds) {
 	case start <= now.Start:
 		p.add(EqualInPart, "not compared: offsets %d to %d, which both sides have trimmed", was.Start, last)
 	case !p.first.Expired.IsZero():
-		p.add(EqualInPart, "not compared: offsets %d to %d, which retention has trimmed in wpd", was.Start, last)
+		p.add(EqualInPart, "not compared: offsets %d to %d, which the source has, and retention has trimmed in wpd", was.Start, last)
 	default:
 		p.add(Incomplete, "the source starts at offset %d, and wpd only at %d, though retention has not trimmed it", now.Start, start)
 	}

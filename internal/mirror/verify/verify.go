@@ -67,6 +67,7 @@ type Finding struct {
 	Result    Result `json:"result"`
 	Partition *int32 `json:"partition,omitempty"`
 	Text      string `json:"text"`
+	setup     bool   // it is about settings or empty partitions, and about no record or offset
 }
 
 // Item is the comparison of one topic or group.
@@ -80,7 +81,12 @@ type Item struct {
 
 func (i *Item) add(r Result, partition *int32, format string, args ...any) {
 	i.Result = max(i.Result, r)
-	i.Findings = append(i.Findings, Finding{r, partition, fmt.Sprintf(format, args...)})
+	i.Findings = append(i.Findings, Finding{Result: r, Partition: partition, Text: fmt.Sprintf(format, args...)})
+}
+
+func (i *Item) addSetup(r Result, format string, args ...any) {
+	i.add(r, nil, format, args...)
+	i.Findings[len(i.Findings)-1].setup = true
 }
 
 // Report is the outcome of Run.
@@ -88,6 +94,13 @@ type Report struct {
 	Result Result  `json:"result"`
 	Topics []*Item `json:"topics"`
 	Groups []*Item `json:"groups"`
+}
+
+// DataDiffer reports whether records or offsets are Different, and not only settings or the number of partitions.
+func (r *Report) DataDiffer() bool {
+	return slices.ContainsFunc(slices.Concat(r.Topics, r.Groups), func(i *Item) bool {
+		return slices.ContainsFunc(i.Findings, func(f Finding) bool { return f.Result == Different && !f.setup })
+	})
 }
 
 // topic is a topic of the source, and its copy.
@@ -229,16 +242,23 @@ func (r *run) awaitCopies(ctx context.Context) error {
 			continue
 		}
 		switch have := len(t.partitions); {
+		case have < t.Partitions && slices.ContainsFunc(source.PartitionsOf(t.source)[have:], r.mayHaveRecords):
+			t.add(t.behind(), nil, "the source has %d partitions, and wpd only %d, so it lacks the records of the others", t.Partitions, have)
 		case have < t.Partitions:
-			t.add(t.behind(), nil, "the source has %d partitions, and wpd only %d", t.Partitions, have)
+			t.addSetup(t.behind(), "the source has %d partitions, and wpd only %d", t.Partitions, have)
 		case have > t.Partitions && t.copy.GetImporting():
-			t.add(Different, nil, "wpd has %d partitions, and the source only %d", have, t.Partitions)
+			t.addSetup(Different, "wpd has %d partitions, and the source only %d", have, t.Partitions)
 		case have > t.Partitions:
 			t.add(EqualInPart, nil, "not compared: the partitions from %d on, which only wpd has", t.Partitions)
 		}
 	}
 	r.topics = slices.DeleteFunc(r.topics, func(t *topic) bool { return t.copy == nil })
 	return ctx.Err()
+}
+
+func (r *run) mayHaveRecords(p source.Partition) bool {
+	b := r.bounds[p]
+	return b.Err != nil || b.Start < b.End
 }
 
 func (r *run) caughtUp(t *topic) bool {
@@ -274,7 +294,7 @@ func (r *run) compareSettings(ctx context.Context) error {
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.Settings)) {
 			if have[name] != r.Settings[name] {
-				t.add(Different, nil, "%s should be %q, and is %q in wpd", name, r.Settings[name], have[name])
+				t.addSetup(Different, "%s should be %q, and is %q in wpd", name, r.Settings[name], have[name])
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(want.Effective)) {
@@ -284,7 +304,7 @@ func (r *run) compareSettings(ctx context.Context) error {
 			case replaced || strings.HasPrefix(name, "wpd."): // each cluster chooses its own durability and encryption
 				t.add(EqualInPart, nil, "%s is %q at the source, and %q in wpd, which has its own", name, want.Effective[name], have[name])
 			default:
-				t.add(Different, nil, "%s is %q at the source, and %q in wpd", name, want.Effective[name], have[name])
+				t.addSetup(Different, "%s is %q at the source, and %q in wpd", name, want.Effective[name], have[name])
 			}
 		}
 		for _, s := range want.LeftOut {

@@ -201,10 +201,10 @@ func TestSettingsThatNeedAHigherFeatureLevel(t *testing.T) {
 
 func TestPauseOfRetentionNeedsItsFeatureLevel(t *testing.T) {
 	config := topics.Config{Settings: map[string]string{topics.PausedUntil: "2031-01-02T03:04:05Z"}}
-	w, n := newWorld(t, fsm.LevelCleaning)
+	_, n := newWorld(t, fsm.LevelCleaning)
 	_, err := n.Create(t.Context(), "t", 1, config, forReal)
 	require.ErrorAs(t, err, new(*api.LevelError))
-	w.node("n2").must(fsm.NewSetFeature(fsm.LevelCleaning, fsm.LevelImports))
+	n.must(fsm.NewSetFeature(fsm.LevelCleaning, fsm.LevelImports))
 	n.requireAlike(n.create("t", 1, config), config)
 }
 
