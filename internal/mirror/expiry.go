@@ -277,15 +277,15 @@ func resumeWithoutSource(ctx context.Context, admin *client.Admin, copied *logv1
 	if !copied.GetImporting() { // an earlier call has promoted it
 		return nil
 	}
-	e := previewExpiry(ctx, admin, copied)
-	if e.expiring > 0 || e.unknown != nil {
-		return e.resume(ctx, admin, pauseMax)
-	}
-	return e.resume(ctx, admin, pauseAfterPromotion)
+	return previewExpiry(ctx, admin, copied).resume(ctx, admin, pauseMax)
 }
 
-// resume lets the retention of a copy that was just promoted go on after a time. The promotion stands if that fails.
+// resume lets the retention of a copy that was just promoted go on: after a time if it would delete records, and
+// otherwise at once. The promotion stands if that fails.
 func (e *expiry) resume(ctx context.Context, admin *client.Admin, after time.Duration) (warnings []string) {
+	if e.expiring == 0 && e.unknown == nil {
+		after = 0
+	}
 	end, err := endPause(ctx, admin, e.copied, after)
 	keep := fmt.Sprintf("raise the retention, or remove it with: wpd topic set %s --retention-age 0 --retention-bytes 0", e.copied.GetName())
 	warnings = e.warnings(end, keep)

@@ -100,12 +100,12 @@ func hasRetention(copied *logv1.Topic) bool {
 	return copied.GetConfig().GetRetentionAgeMicros() > 0 || copied.GetConfig().GetRetentionBytes() > 0
 }
 
-// endPause lets a promoted topic's retention resume after a time. It returns the end of the pause that the topic has
+// endPause lets a promoted topic's retention resume after a time, which may be 0. It returns the end of the pause that the topic has
 // then, also with an error.
 func endPause(ctx context.Context, admin *client.Admin, copied *logv1.Topic, after time.Duration) (time.Time, error) {
 	setting := &logv1.TopicSetting{Name: topics.PausedUntil}
 	switch {
-	case hasRetention(copied):
+	case after > 0:
 		setting.Value = new(pauseValue(after))
 	case pauseEnd(copied).IsZero():
 		return time.Time{}, nil

@@ -124,12 +124,14 @@ func TestRetentionResumesAfterPromotion(t *testing.T) {
 		w.backfill("moved")
 		w.backfill("orphan")
 		w.from.CreateTopic("plain", 1)
+		w.from.CreateTopic("recent", 1, "retention.ms", "604800000")
+		w.from.produce("recent", 0, "v")
 		w.from.commit("done", "moved", 4)
 		w.follow()
-		for _, topic := range []string{"moved", "orphan", "plain"} {
+		for _, topic := range []string{"moved", "orphan", "plain", "recent"} {
 			w.awaitSame(topic)
 		}
-		m := w.mirror(mirror.Config{Topics: source.Patterns{"moved", "plain"}})
+		m := w.mirror(mirror.Config{Topics: source.Patterns{"moved", "plain", "recent"}})
 		defer m.Close()
 		require.NoError(w, m.Promote(w.Context(), 0))
 		assert.Regexp(w, `4 records past its retention; wpd deletes them after .* wpd topic set moved`, m.Status().Topics[0].Warnings)
@@ -137,6 +139,7 @@ func TestRetentionResumesAfterPromotion(t *testing.T) {
 		require.NoError(w, err)
 		assert.Regexp(w, `4 records past its retention; wpd deletes them after `, s.Topics[0].Warnings)
 		assert.Empty(w, w.to.setting("plain", topics.PausedUntil))
+		assert.Empty(w, w.to.setting("recent", topics.PausedUntil), "no record is past the retention")
 		require.Equal(w, 4, w.to.retained("moved"))
 
 		w.from.Stop(0)
