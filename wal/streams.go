@@ -182,7 +182,7 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 	sw.s.meta.View(func(st *fsm.State) { level = st.Cluster().Feature })
 	settled := make(chan error, 1)
 	w := &write{log: l, done: func(_ api.Ack, err error) { settled <- err }}
-	if w.batches, err = p.Batches(limits, codec, generation); err != nil {
+	if w.batches, err = p.CompressedBatches(limits, codec, generation); err != nil {
 		return streams.Result{}, err
 	}
 	w.check = func(w *write) verdict {
@@ -195,7 +195,7 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 			w.err = errTxnsOpen
 		case generation != l.generation:
 			var again []fragment.Batch // the same limits and codec give the size that is reserved
-			if again, w.err = p.Batches(limits, codec, l.generation); w.err == nil {
+			if again, w.err = p.CompressedBatches(limits, codec, l.generation); w.err == nil {
 				w.batches, generation = again, l.generation
 			}
 		}

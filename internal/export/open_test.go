@@ -37,7 +37,8 @@ func TestDeniedExportLeavesNothing(t *testing.T) {
 	c := Config{Identity: Identity{"c1", "secret", 1}, Source: denied, To: w.store}
 	require.ErrorIs(t, New(c).Pass(t.Context()), errDenied)
 	require.ErrorIs(t, NewTopic(c, denied).Pass(t.Context()), errDenied)
-	for key := range w.store.List(t.Context(), "", "") {
+	for key, err := range w.store.List(t.Context(), "", "") {
+		require.NoError(t, err)
 		t.Errorf("the destination has %s", key)
 	}
 	require.EqualValues(t, 1, w.run(Config{}).Entries, "another log can take the destination")
