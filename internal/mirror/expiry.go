@@ -40,11 +40,15 @@ type expiry struct {
 
 	expired       int64    // offsets before the copy's start that the source has
 	expiredGroups []string // those that have not read all of them
+
+	// lagging are the copied groups with an offset before the source's end. Only those can refuse a promotion: another
+	// group may lack an offset in a partition, but that ends only when it gets records there.
+	lagging map[string]bool
 }
 
 // previewExpiry finds what is expiring. wpd tells that for any lower limit, so it asks for the next lower one.
 func previewExpiry(ctx context.Context, admin *client.Admin, copied *logv1.Topic) *expiry {
-	e := &expiry{copied: copied}
+	e := &expiry{copied: copied, lagging: make(map[string]bool)}
 	if !hasRetention(copied) {
 		return e
 	}
@@ -85,7 +89,7 @@ func previewExpiry(ctx context.Context, admin *client.Admin, copied *logv1.Topic
 func (m *Mirror) findExpiries(ctx context.Context, all []*topic) (map[string]*expiry, error) {
 	var mu sync.Mutex
 	expiries := make(map[string]*expiry)
-	starts := make(map[source.Partition]int64) // of the copies that may begin after their source
+	starts := make(map[source.Partition]int64) // of the copies that may begin after their source, now or soon
 	err := eachTopic(ctx, all, func(ctx context.Context, t *topic) error {
 		a := t.attachment()
 		return call(ctx, m.reads, func() error {
@@ -103,7 +107,7 @@ func (m *Mirror) findExpiries(ctx context.Context, all []*topic) (map[string]*ex
 			defer mu.Unlock()
 			expiries[t.name] = e
 			for i, p := range a.partitions[:min(len(a.partitions), len(partitions))] {
-				if start := batches.Offset(wpd.LSN(partitions[i].GetFirstLsn())); start > p.listed.Start {
+				if start := batches.Offset(wpd.LSN(partitions[i].GetFirstLsn())); start > p.listed.Start || e.expiring > 0 {
 					starts[p.id] = start
 				}
 			}
@@ -113,23 +117,14 @@ func (m *Mirror) findExpiries(ctx context.Context, all []*topic) (map[string]*ex
 	if err != nil {
 		return nil, err
 	}
-	if err := m.addExpired(ctx, expiries, starts); err != nil {
-		return nil, err
+	if len(starts) == 0 {
+		return expiries, nil
 	}
-	copiedGroups := m.groups.status().Copied
-	notCopied := func(group string) bool { return !slices.Contains(copiedGroups, group) }
-	for _, e := range expiries {
-		e.expiringGroups = slices.DeleteFunc(e.expiringGroups, notCopied)
-		e.expiredGroups = slices.DeleteFunc(slices.Compact(e.expiredGroups), notCopied)
-	}
-	return expiries, nil
+	return expiries, m.compareStarts(ctx, expiries, starts)
 }
 
-// addExpired asks the source for its starts again, because the copies may have followed its trims meanwhile.
-func (m *Mirror) addExpired(ctx context.Context, expiries map[string]*expiry, starts map[source.Partition]int64) error {
-	if len(starts) == 0 {
-		return nil
-	}
+// compareStarts asks the source for its bounds again, because the copies may have followed its trims meanwhile.
+func (m *Mirror) compareStarts(ctx context.Context, expiries map[string]*expiry, starts map[source.Partition]int64) error {
 	byTopic := func(a, b source.Partition) int { return cmp.Compare(a.Topic, b.Topic) }
 	bounds, err := m.listBounds(ctx, slices.SortedFunc(maps.Keys(starts), byTopic))
 	if err != nil {
@@ -145,18 +140,31 @@ func (m *Mirror) addExpired(ctx context.Context, expiries map[string]*expiry, st
 	if err != nil {
 		return &SourceError{err}
 	}
+	copied := m.groups.status().Copied
 	for _, g := range groups {
-		if g.Err != nil && slices.Contains(m.groups.status().Copied, g.Name) {
+		if !slices.Contains(copied, g.Name) {
+			continue
+		}
+		if g.Err != nil {
 			return &SourceError{fmt.Errorf("read the offsets of group %q: %w", g.Name, g.Err)}
 		}
 		for id, committed := range g.Offsets {
-			if max(committed.Offset, bounds[id].Start) < starts[id] {
-				e := expiries[id.Topic]
-				e.expiredGroups = append(e.expiredGroups, g.Name)
+			if start, examined := starts[id]; examined {
+				expiries[id.Topic].noteOffset(g.Name, max(committed.Offset, bounds[id].Start), start, bounds[id].End)
 			}
 		}
 	}
 	return nil
+}
+
+// noteOffset takes the next offset that a copied group would read at the source, in a partition whose copy begins at start.
+func (e *expiry) noteOffset(group string, next, start, end int64) {
+	if next < end {
+		e.lagging[group] = true
+	}
+	if next < start && !slices.Contains(e.expiredGroups, group) {
+		e.expiredGroups = append(e.expiredGroups, group)
+	}
 }
 
 // warnings describes an expiry. Retention is paused until pauseEnd, which may be past. keep says how to avoid it.
@@ -237,6 +245,13 @@ func (t *topic) warnOfExpired(a *attachment) {
 	}
 }
 
+// warnOfOwnRetention tells a follower's operator that a copy is not paused because of Config.Settings.
+func (t *topic) warnOfOwnRetention(copied *logv1.Topic) {
+	if t.m.cfg.Follow && t.m.cfg.overridesRetention() && hasRetention(copied) {
+		t.warnOnce("with a retention or cleanup.policy in --config, wpd's retention is not paused, and deletes records by their timestamps even if the source still has them")
+	}
+}
+
 // checkExpiries refuses a promotion after which a copied group would miss records.
 func (p *promotion) checkExpiries(ctx context.Context) (err error) {
 	if p.expiries, err = p.findExpiries(ctx, p.pending); err != nil || p.cfg.AcceptExpired {
@@ -246,11 +261,12 @@ func (p *promotion) checkExpiries(ctx context.Context) (err error) {
 	var unread []string
 	for _, t := range p.pending {
 		e := p.expiries[t.name]
+		lagging := slices.DeleteFunc(slices.Clone(e.expiringGroups), func(group string) bool { return !e.lagging[group] })
 		if len(e.expiredGroups) > 0 {
 			kind = ErrExpired
 			unread = append(unread, fmt.Sprintf("%s in topic %s (deleted)", groupsText(e.expiredGroups), t.name))
-		} else if len(e.expiringGroups) > 0 {
-			unread = append(unread, fmt.Sprintf("%s in topic %s (not deleted yet)", groupsText(e.expiringGroups), t.name))
+		} else if len(lagging) > 0 {
+			unread = append(unread, fmt.Sprintf("%s in topic %s (not deleted yet)", groupsText(lagging), t.name))
 		}
 	}
 	if len(unread) == 0 {

@@ -145,6 +145,7 @@ func (t *topic) watch(ctx context.Context, v *view, a *attachment) error {
 			return errChanged
 		}
 		t.syncSettings(ctx, s)
+		t.warnOfOwnRetention(s.copy)
 		var trims sync.WaitGroup
 		for _, p := range a.partitions {
 			if p.trimDue() {

@@ -79,6 +79,7 @@ func TestFollowerKeepsWhatTheSourceHas(t *testing.T) {
 		f = w.followWith(topics.Values{"retention.ms": "604800000"})
 		time.Sleep(2 * time.Second)
 		require.Zero(w, w.to.retained("t"), "a follower with its own retention has paused it")
+		w.awaitSlowly("the warning", func() bool { return strings.Contains(strings.Join(f.topic("t").Warnings, "\n"), "is not paused") })
 		f.kill()
 		f = w.follow()
 		w.awaitSlowly("the warning", func() bool { return strings.Contains(strings.Join(f.topic("t").Warnings, "\n"), "has deleted records") })
@@ -116,6 +117,25 @@ func TestPromoteRefusesToLoseUnreadRecords(t *testing.T) {
 		assert.Regexp(w, `unread by group "slow"`, accepting.Status().Topics[0].Warnings)
 		require.NoError(w, w.from.log("aged", 0).Trim(w.Context(), 5))
 		require.NoError(w, w.promote(), "the group misses these records at the source too")
+	})
+}
+
+func TestPromoteAcceptsAGroupWithoutLag(t *testing.T) {
+	inMirrorWorld(t, func(w *mirrorWorld) {
+		w.from.CreateTopic("t", 2, "retention.ms", "604800000")
+		_, err := w.from.send("t", 1, recordtest.Encode(0, recordtest.Record{Time: time.Now().AddDate(0, 0, -30).UnixMilli(), Value: []byte("old")}))
+		require.NoError(w, err)
+		w.from.produce("t", 0, "a b")
+		w.from.commit("latest", "t", 1)
+		w.follow()
+		w.awaitSame("t")
+		require.ErrorIs(w, w.promote(), mirror.ErrExpiring)
+
+		w.from.commit("latest", "t", 2) // it still has no offset in partition 1
+		m := w.mirror(mirror.Config{})
+		defer m.Close()
+		require.NoError(w, m.Promote(w.Context(), 0))
+		assert.Regexp(w, `past its retention, .* unread by group "latest"`, m.Status().Topics[0].Warnings)
 	})
 }
 

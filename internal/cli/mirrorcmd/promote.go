@@ -31,7 +31,7 @@ a group has run in wpd, and so keeps its own offsets, and those are behind the s
 After an interruption, run it again.
 
 It also refuses if a group has not read records that are past the topic's retention, unless you
-give --accept-expired. Retention resumes an hour after the promotion.
+give --accept-expired. Such records stay for an hour after the promotion.
 
 If the source is lost, --without-source promotes the copies as they are. They may then
 have only a part of a transaction that the source has committed.`,

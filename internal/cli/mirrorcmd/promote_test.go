@@ -43,6 +43,7 @@ func TestAdviceAroundAPromotion(t *testing.T) {
 
 	s.to.OK("topic", "delete", "t", "--yes")
 	assert.Contains(t, said(exit.Conflict, "mirror --topic t"+from), "wpd trash restore")
+	assert.Contains(t, said(exit.Done, "mirror check --topic t"+from), "wpd trash purge t")
 	s.to.OK("trash", "purge", "t", "--yes")
 	said(exit.Done, "mirror --topic t"+from)
 }

@@ -90,6 +90,7 @@ const (
 		"if it ran there only as a trial, wpd group delete GROUP has it copied again; --accept-groups-behind promotes with the offsets as they are"
 	tryTrashed = "wpd trash restore NAME brings the promoted topic back; to copy it anew, run wpd trash purge NAME, and then the mirror again"
 	tryLarge   = "once the source has deleted those records, delete the topic in wpd and copy it anew; to keep what it has, run wpd mirror promote --without-source"
+	tryUnread  = "let the groups catch up at the source, delete those that are unused, or give the records up with --accept-expired"
 	tryResume  = "run the same command again: it goes on where it stopped"
 )
 
@@ -112,9 +113,9 @@ func explain(err error) error {
 	case errors.Is(err, batches.ErrTooLarge):
 		return with(exit.Limit, tryLarge)
 	case errors.Is(err, mirror.ErrExpiring):
-		return with(exit.Conflict, "let the groups catch up at the source, raise the retention with wpd mirror --config, or give the records up with --accept-expired")
+		return with(exit.Conflict, tryUnread+"; to keep the records, restart the mirror with --config retention.ms=-1 --config retention.bytes=-1")
 	case errors.Is(err, mirror.ErrExpired):
-		return with(exit.Conflict, "let the groups catch up at the source, delete the topic in wpd and copy it anew with a higher retention in --config, or give the records up with --accept-expired")
+		return with(exit.Conflict, tryUnread+"; to get the records back, delete the topic in wpd, and copy it anew with --follow and no retention in --config")
 	case errors.Is(err, mirror.ErrGroups):
 		return exit.Advise(err, tryGroups)
 	case refusedBySource(err):

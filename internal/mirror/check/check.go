@@ -218,8 +218,11 @@ func (r *run) checkTarget(ctx context.Context, s subject, clusterID string, t km
 		s.warn("the token lacks admin:%s, so the copy gets no new settings, and its retention does not stay paused; make sure that it has read and trim", log)
 	}
 	existing, _, err := r.Admin.Topic(ctx, log)
-	if errors.Is(err, wpd.ErrNotFound) {
+	if errors.Is(err, wpd.ErrNotFound) && tooOld {
 		return nil
+	}
+	if errors.Is(err, wpd.ErrNotFound) {
+		return r.checkTrash(ctx, s, log)
 	}
 	if err != nil {
 		return fmt.Errorf("look up topic %s in wpd: %w", s.name, err)
@@ -228,6 +231,20 @@ func (r *run) checkTarget(ctx context.Context, s subject, clusterID string, t km
 		s.block("%v", err)
 	} else if !existing.GetImporting() {
 		s.warn("its copy is promoted, so a mirror no longer writes to it")
+	}
+	return nil
+}
+
+// checkTrash can only warn, because an item does not tell where its topic came from.
+func (r *run) checkTrash(ctx context.Context, s subject, log string) error {
+	for item, err := range r.Client.Trash(ctx, log) {
+		if err != nil {
+			return fmt.Errorf("look for topic %s in wpd's trash: %w", s.name, err)
+		}
+		if item.Name == log && item.Reason == wpd.TrashDeleted {
+			s.warn("wpd's trash has a topic of that name; if it is a promoted copy, a mirror is refused until you run wpd trash purge %s", log)
+			break
+		}
 	}
 	return nil
 }
