@@ -1,5 +1,6 @@
 import { expect, orders, test } from "./fixtures";
 
+// Counts say "up to" once another test has used transactions in the cluster.
 test("settings, trims and deletions say what goes", async ({ ui, page, cluster }) => {
   await cluster.create("warned", orders(1, 20));
   await cluster.wpd(["cursor", "set", "warned", "mailer", "6"]);
@@ -12,9 +13,9 @@ test("settings, trims and deletions say what goes", async ({ ui, page, cluster }
   await expect(ui.dialog()).toContainText("With a retention age of 6 minutes, this releases no entries of warned for now.");
   await expect(save).toBeEnabled();
   await ui.fill({ "Retention age": "1ms" });
-  await expect(ui.dialog()).toContainText(/1 millisecond, this releases 20 entries \([\d.]+ K?i?B\) of warned\./);
-  await expect(ui.dialog()).toContainText("Group billing has not read 20 entries");
-  await expect(ui.dialog()).toContainText("Cursor mailer has not read 15 entries");
+  await expect(ui.dialog()).toContainText(/1 millisecond, this releases (up to )?20 entries \([\d.]+ K?i?B\) of warned\./);
+  await expect(ui.dialog()).toContainText(/Group billing has not read (up to )?20 entries/);
+  await expect(ui.dialog()).toContainText(/Cursor mailer has not read (up to )?15 entries/);
   await expect(save).toBeDisabled();
   await ui.fill({ "Type the log's name to confirm": "warned" });
   await expect(save).toBeEnabled();
@@ -30,17 +31,17 @@ test("settings, trims and deletions say what goes", async ({ ui, page, cluster }
 
   await ui.button("Trim").click();
   await ui.fill({ Before: "-1us" });
-  await expect(ui.dialog()).toContainText("This removes 20 entries");
+  await expect(ui.dialog()).toContainText(/This removes (up to )?20 entries/);
   await ui.fill({ Before: "8" });
-  await expect(ui.dialog()).toContainText("Cursor mailer has not read 2 entries");
+  await expect(ui.dialog()).toContainText(/Cursor mailer has not read (up to )?2 entries/);
   await expect(ui.dialog()).toContainText("It can be undone from the trash within 1 day.");
   await ui.submit("Trim");
   expect(await cluster.wpd(["trash", "list", "warned"])).toContain("trimmed");
 
   await ui.go("topic?name=warned");
   await ui.button("Delete").click();
-  await expect(ui.dialog()).toContainText(/This deletes warned with 13 records \(.*\) in 1 partition\./);
-  await expect(ui.dialog()).toContainText("Group billing has not read 13 records");
+  await expect(ui.dialog()).toContainText(/This deletes warned with (up to )?13 records \(.*\) in 1 partition\./);
+  await expect(ui.dialog()).toContainText(/Group billing has not read (up to )?13 records/);
   await ui.submit("Cancel");
 
   // A preview that fails does not keep the user from deleting.
