@@ -199,7 +199,9 @@ func (s *keySet) signerOf(ctx context.Context, token *jose.JSONWebSignature) (*k
 // look tries the present keys. If a fetch may soon tell more, it returns the channel to wait for.
 func (s *keySet) look(token *jose.JSONWebSignature) (_ *key, next <-chan struct{}, _ error) {
 	s.mu.Lock()
-	keys, fetched, ended := s.keys, s.fetched, s.ended
+	keys := s.keys
+	fetched := s.fetched
+	ended := s.ended
 	s.mu.Unlock()
 
 	header := token.Signatures[0].Header
