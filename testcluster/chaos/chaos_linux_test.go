@@ -57,7 +57,7 @@ func TestChaos(t *testing.T) {
 	figures.Record(t, figures.ChaosRecovered, c.store.recovered())
 }
 
-// run lets all faults happen, waits for the cluster to recover, and ends the clients.
+// run lets all faults happen under load.
 func (c *chaos) run() {
 	want := map[string]int{
 		"kill":                      figures.Scale(3, 20),
@@ -68,12 +68,20 @@ func (c *chaos) run() {
 		"late create behind a seal": figures.Scale(0, 1),
 		"kill of a client":          figures.Scale(1, 4),
 	}
+	c.underLoad(func(*kafkaload.Running) { c.happen(want) })
+	for name, n := range want {
+		require.GreaterOrEqual(c, c.faults[name], n, name)
+	}
+}
+
+// underLoad runs a script beside all kinds of clients, waits for the cluster to recover, and ends the clients.
+func (c *chaos) underLoad(script func(kafka *kafkaload.Running)) {
 	topic := c.startTopic()
 	finishTable := c.startTable()
 	c.late = time.Now().Add(chaosMax)
 	stop := c.switchDurability("c")
 	kafka := c.startKafka()
-	c.happen(want)
+	script(kafka)
 	c.recover()
 	stop()
 	c.acked(max(someEntries, c.enough-c.count()))
@@ -85,9 +93,6 @@ func (c *chaos) run() {
 		x.end()
 	}
 	c.areWell()
-	for name, n := range want {
-		require.GreaterOrEqual(c, c.faults[name], n, name)
-	}
 	require.Positive(c, c.journaled(), "entries that were acknowledged from journals")
 }
 

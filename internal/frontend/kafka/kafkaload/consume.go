@@ -15,6 +15,12 @@ import (
 
 // Count returns one of the counts so far.
 func (r *Running) Count(what string) int {
+	switch committed, aborted := r.outcomes.count(); what {
+	case TxnCommitted:
+		return committed
+	case TxnAborted:
+		return aborted
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.counts[what]

@@ -1,0 +1,70 @@
+package chaos
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/compat"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
+	"github.com/wpd-io/wpd/internal/testlevel"
+)
+
+// TestUpgradeFromLatestRelease upgrades a cluster of the latest release node by node, and then raises its
+// feature level, while all clients of TestChaos run. Each version also takes over from a killed node of the other.
+func TestUpgradeFromLatestRelease(t *testing.T) {
+	testlevel.FullOnly(t, "builds the released binary, and restarts real processes")
+	releases := compat.Releases()
+	released := releases[len(releases)-1].Binary(t)
+	present := clitest.Built(t)
+	c := newChaos(t, func(cl *cluster) { cl.binary = released })
+	first := &clitest.World{T: t, Flags: []string{"--addr", c.nodes[0].grpc}}
+
+	c.underLoad(func(kafka *kafkaload.Running) {
+		kill := func(i int) { c.kill(i) }
+		restart := func(i int, end func(int), binary string) {
+			end(i)
+			c.awaitProgress(kafka)
+			c.binary = binary
+			c.start(i)
+			c.whole()
+			require.Equal(c, binary == released, c.running(i) == released)
+			c.lead(i)
+			c.awaitProgress(kafka)
+		}
+		c.awaitProgress(kafka)
+		restart(0, c.stop, present)
+		restart(0, kill, released) // the way back
+		restart(0, c.stop, present)
+		restart(1, kill, present)
+		require.Contains(c, first.Fails(exit.Conflict, "cluster", "upgrade"), c.nodes[2].name)
+		restart(2, c.stop, present)
+
+		var result map[string]any
+		require.NoError(c, json.Unmarshal([]byte(first.OK("cluster", "upgrade", "-o", "json")), &result))
+		require.EqualValues(c, fsm.FeatureLevel, result["feature_level"])
+		c.awaitProgress(kafka)
+		first.OK("gc", "run", "--wait", "--keep-trash")
+		restart(0, kill, present)
+	})
+	c.audit()
+}
+
+// awaitProgress waits until each kind of client has been served.
+func (c *chaos) awaitProgress(kafka *kafkaload.Running) {
+	c.Helper()
+	for _, what := range []string{kafkaload.Produced, kafkaload.Consumed, kafkaload.Commits, kafkaload.TxnCommitted} {
+		before := kafka.Count(what)
+		c.await("more "+what, func() bool {
+			c.areWell()
+			return kafka.Count(what) > before
+		})
+	}
+	for log := range c.ledgers {
+		c.ackedTo(log, 20)
+	}
+}
