@@ -31,9 +31,11 @@ seeded-bugs:
 
 # The random tests, again and again, for DURATION; SEED is by default that of a run
 # that was interrupted, or else a new one. The last lines are a verdict in JSON.
+# CLOUD=true runs every round on the model of S3.
 DURATION ?= 8h
+CLOUD ?= false
 soak:
-	go run ./testcluster/soak -for $(DURATION) -seed "$(SEED)"
+	go run ./testcluster/soak -for $(DURATION) -seed "$(SEED)" -cloud=$(CLOUD)
 
 # The gate that every change must pass. It installs what it needs.
 ci:

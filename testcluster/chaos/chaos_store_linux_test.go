@@ -3,6 +3,7 @@ package chaos
 import (
 	"context"
 	"errors"
+	"flag"
 	"io/fs"
 	"net/http/httptest"
 	"strings"
@@ -18,6 +19,8 @@ import (
 	"github.com/wpd-io/wpd/testcluster/tamper"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
+
+var cloudFlag = flag.Bool("cloud", false, "put the model of S3 in front of the store of the chaos tests")
 
 // chaosWindow is how many creates of a chain are under way at most.
 const chaosWindow = 8
@@ -54,7 +57,11 @@ func (s *chaosStore) way(int) string {
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { _ = p.Close() }) // nothing depends on it
 	s.ways = append(s.ways, p)
-	p.SetLine(tamper.Line{Latency: 5 * time.Millisecond, Jitter: 5 * time.Millisecond})
+	if *cloudFlag {
+		p.ModelS3()
+	} else {
+		p.SetLine(tamper.Line{Latency: 5 * time.Millisecond, Jitter: 5 * time.Millisecond})
+	}
 	p.Add(tamper.Fault{Do: tamper.Drop, Kind: tamper.Create, Chance: 0.01, Name: "lost reply"})
 	return strings.ReplaceAll(s.url, s.addr, p.Addr())
 }
@@ -69,7 +76,10 @@ func (s *chaosStore) fail(f tamper.Fault) (rules []*tamper.Rule) {
 
 // calm ends all that happens on the ways.
 func (s *chaosStore) calm() {
-	for _, p := range s.ways {
+	for i, p := range s.ways {
+		counts := p.Counts()
+		s.t.Logf("between node %d and the store: %+v", i+1, counts)
+		require.Positive(s.t, counts[tamper.Latency].Hits, "delayed requests")
 		p.Clear()
 	}
 }

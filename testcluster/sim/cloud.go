@@ -27,9 +27,12 @@ func cloudProfile() storeprofile.Profile {
 	return p
 }
 
+// allOnCloud puts every seed on the cloud profile. The tests' flag -cloud sets it.
+var allOnCloud bool
+
 // cloudOptions puts one seed in three on the cloud profile, instead of a store with an even delay.
 func (w *world) cloudOptions() []testcluster.Option {
-	if w.seed/3%3 != 0 {
+	if !allOnCloud && w.seed/3%3 != 0 {
 		return nil
 	}
 	wrap := func(raw blobstore.Raw) blobstore.Raw {

@@ -23,6 +23,10 @@ var (
 	seedsFlag = flag.Int("seeds", 0, "how many fixed seeds to run, and half as many fresh ones; 0: as many as this run is for")
 )
 
+func init() {
+	flag.BoolVar(&allOnCloud, "cloud", false, "run every seed of TestSimulation on the model of S3, and not one in three")
+}
+
 // A seed that fails is run again so often, to find out how often it does, unless the
 // time of the test ends first: what is left of it then is for those under way.
 const (
@@ -87,7 +91,7 @@ func TestSimulation(t *testing.T) {
 				t.Parallel()
 				r, err := simulate(t, seed, run)
 				if err != nil {
-					t.Errorf("run it again with -seed %d; what went wrong, and when:\n%s\n%v", seed, r.Events, err)
+					t.Errorf("run it again with -seed %d -cloud=%t; what went wrong, and when:\n%s\n%v", seed, allOnCloud, r.Events, err)
 					all.fail(seed)
 					return
 				}

@@ -3,6 +3,8 @@
 //
 //	make soak DURATION=8h SEED=1
 //
+// With CLOUD=true, every round has the model of S3 as its store.
+//
 // It says once a minute how far it is, and ends with a verdict in JSON. If it is
 // interrupted, the same command goes on where it was. What a failed round has left
 // (what the nodes said, the ledgers, the bucket, the data directories) is kept, and
@@ -37,6 +39,7 @@ var jobs = []job{
 	{figures.Seeds.Test, []string{"-seeds=30"}},
 	{test: figures.ChaosDeletions.Test},
 	{test: figures.Kills.Test},
+	{figures.StatelessSeeds.Test, []string{"-seeds=12"}},
 }
 
 // seedsPerRound is how far the seeds of two rounds are apart: some jobs use several.
@@ -46,16 +49,17 @@ func main() {
 	seed := flag.String("seed", "", "`NUMBER` that the seeds of all rounds come from; none: that of a run that is not finished, or else a new one")
 	duration := flag.Duration("for", 8*time.Hour, "no round begins after that")
 	dir := flag.String("dir", "soak", "`DIRECTORY` in which each run has its own")
+	cloud := flag.Bool("cloud", false, "run every round on the model of S3")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
-	if err := soak(ctx, *dir, *seed, *duration); err != nil {
+	if err := soak(ctx, *dir, *seed, *duration, *cloud); err != nil {
 		fmt.Fprintln(os.Stderr, "soak:", err)
 		os.Exit(1)
 	}
 }
 
-func soak(ctx context.Context, dir, seed string, duration time.Duration) error {
+func soak(ctx context.Context, dir, seed string, duration time.Duration, cloud bool) error {
 	if seed == "" {
 		seed = unfinished(dir)
 	}
@@ -63,7 +67,7 @@ func soak(ctx context.Context, dir, seed string, duration time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("seed: %w", err)
 	}
-	r, err := open(filepath.Join(dir, seed), n)
+	r, err := open(filepath.Join(dir, seed), n, cloud)
 	if err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func (r *run) round(ctx context.Context) error {
 		return err
 	}
 	defer log.Close() //nolint:errcheck // the round's outcome does not depend on it
-	args := append([]string{"-seed", fmt.Sprint(seed)}, j.args...)
+	args := append([]string{"-seed", fmt.Sprint(seed), fmt.Sprint("-cloud=", r.Cloud)}, j.args...)
 	cmd := exec.CommandContext(ctx, r.binary(j.test), append([]string{"-test.run", "^" + name + "$", "-test.v", "-test.timeout", roundMax.String(),
 		"-test.artifacts", "-test.outputdir", left}, args...)...)
 	records := filepath.Join(left, "figures")

@@ -21,6 +21,7 @@ type state struct {
 	OK       bool         `json:"ok"`
 	Finished bool         `json:"finished"`
 	Seed     uint64       `json:"seed"`
+	Cloud    bool         `json:"cloud"`   // every round has the model of S3 as its store
 	Minutes  float64      `json:"minutes"` // it has taken, interruptions left out
 	Rounds   int          `json:"rounds"`
 	Failures []failure    `json:"failures"`
@@ -45,12 +46,12 @@ func load(path string) (s state, err error) {
 }
 
 // open begins a run in its directory, or goes on with it.
-func open(dir string, seed uint64) (*run, error) {
+func open(dir string, seed uint64, cloud bool) (*run, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
-	r := &run{dir: dir, state: state{Seed: seed, Failures: []failure{}, Figures: figures.Sums{}}}
+	r := &run{dir: dir, state: state{Seed: seed, Cloud: cloud, Failures: []failure{}, Figures: figures.Sums{}}}
 	s, err := load(r.path(stateFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -59,6 +60,8 @@ func open(dir string, seed uint64) (*run, error) {
 		return nil, fmt.Errorf("%s: %w", r.path(stateFile), err)
 	case s.Finished:
 		return nil, fmt.Errorf("%s has a run that is finished: take another seed, or remove it", dir)
+	case s.Cloud != cloud:
+		return nil, fmt.Errorf("%s has an interrupted run with CLOUD=%t: go on with that, take another seed, or remove it", dir, s.Cloud)
 	}
 	r.state = s
 	return r, nil

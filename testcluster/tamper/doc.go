@@ -26,5 +26,5 @@
 // signed, and replaces any other with the server's address. A request that has reached the server runs
 // to completion even if the client gives up.
 //
-// The package does not depend on wpd or on a running test.
+// The package does not depend on a running test.
 package tamper

@@ -62,7 +62,7 @@ func (x *exchange) enter() (delay time.Duration, ok bool) {
 		}
 	}
 	x.line = p.line
-	return p.latencyLocked(), true
+	return p.latencyLocked(x.kind), true
 }
 
 func (x *exchange) leave() {

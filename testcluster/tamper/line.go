@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/storeprofile"
 )
 
 // Line is how the way to the server is. The zero value is without bounds.
@@ -23,6 +24,8 @@ type Line struct {
 type line struct {
 	Line
 	up, down *pace // nil: without a bound
+	// byKind, unless nil, replaces Latency and Jitter.
+	byKind map[Kind]storeprofile.Latency
 }
 
 // SetLine sets how the way to the server is, for requests from now on.
@@ -37,8 +40,11 @@ func (p *Proxy) SetLine(l Line) {
 }
 
 // latencyLocked draws how long a request is delayed.
-func (p *Proxy) latencyLocked() time.Duration {
+func (p *Proxy) latencyLocked(kind Kind) time.Duration {
 	l := p.line
+	if l.byKind != nil {
+		return l.byKind[kind].Draw(p.rnd)
+	}
 	if l.Latency <= 0 && l.Jitter <= 0 {
 		return 0
 	}
