@@ -166,14 +166,29 @@ func (n *Node) RemoveNode(ctx context.Context, name string) (string, error) {
 	if err := n.writable(); err != nil {
 		return "", err
 	}
-	x, err := n.find(name)
+	identity, err := n.findRemovable(name)
 	if err != nil {
 		return "", err
 	}
 	if !n.member.Leads() {
 		return viaLeader(ctx, n, func(a *client.Admin) (string, error) { return a.RemoveNode(ctx, name) })
 	}
-	return x.Identity, refusal("remove node "+x.Name, n.member.Remove(ctx, x.Identity))
+	return identity, refusal("remove node "+name, n.member.Remove(ctx, identity))
+}
+
+// findRemovable returns the identity of a node of the metadata, or else of one that only the Raft group has,
+// because it ended between its join and its registration.
+func (n *Node) findRemovable(name string) (identity string, _ error) {
+	x, err := n.find(name)
+	if err == nil {
+		return x.Identity, nil
+	}
+	for _, m := range n.member.Members() {
+		if m.Name == name || m.Identity == name {
+			return m.Identity, nil
+		}
+	}
+	return "", err
 }
 
 // TransferLeader makes a node, or any other, the leader. The leader does it.
