@@ -6,7 +6,11 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 )
+
+// ErrTooOld means that the leader has refused this node, because the cluster uses formats that it does not know.
+var ErrTooOld = fmt.Errorf("the cluster's feature level is above %d, the highest that this version of wpd knows", fsm.FeatureLevel)
 
 // RemovedError means that this node was removed from the cluster. Removal is permanent: the
 // node can only rejoin with a new identity.

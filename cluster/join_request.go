@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/gossip"
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 )
 
 const (
@@ -131,6 +132,8 @@ func (j *joiner) refused(answer Joined) error {
 		return m.removedError()
 	case RefusalBucket:
 		return &UnsharedBucketError{BucketURL: m.config.BucketURL, Key: fragment.BootKey(m.me.Identity, m.boot.Number), Writer: m.me.Identity}
+	case RefusalLevel:
+		return ErrTooOld
 	case RefusalName:
 		if time.Since(j.began) < m.config.Patience {
 			return nil
@@ -153,7 +156,7 @@ var errNoMembers = errors.New("no member is known")
 func (m *Member) requestJoin(ctx context.Context) (Joined, error) {
 	r := JoinRequest{
 		Identity: m.me.Identity, Name: m.me.Name, Raft: m.streams.Self().HostPort,
-		Boot: m.boot.Number, Nonce: m.boot.nonce,
+		Boot: m.boot.Number, Nonce: m.boot.nonce, FeatureLevelMax: fsm.FeatureLevel,
 	}
 	err := errNoMembers
 	for _, addr := range m.memberAddresses() {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -85,6 +86,9 @@ func (m *Member) admitJoin(ctx context.Context, term uint64, r JoinRequest) (Joi
 	if !shown {
 		return Joined{Refusal: RefusalBucket}, nil
 	}
+	if m.tooOldToJoin(r) {
+		return Joined{Refusal: RefusalLevel}, nil
+	}
 	for _, holder := range m.sameName(r, name) {
 		switch alive, err := m.alive(term, holder); {
 		case err != nil:
@@ -98,6 +102,19 @@ func (m *Member) admitJoin(ctx context.Context, term uint64, r JoinRequest) (Joi
 		m.logger.Warn("a node was replaced by a new one of its name", "identity", holder, "by", r.Identity)
 	}
 	return Joined{}, nil
+}
+
+// tooOldToJoin reports whether a new node does not know the cluster's feature level, and logs that. Such a node would
+// stop at the first command that it does not know, after it had become a member or had replaced one.
+func (m *Member) tooOldToJoin(r JoinRequest) bool {
+	member := slices.ContainsFunc(m.servers(), func(s raft.Server) bool { return string(s.ID) == r.Identity })
+	var level uint64
+	m.View(func(s *fsm.State) { level = s.Cluster().Feature })
+	if member || r.FeatureLevelMax == 0 || r.FeatureLevelMax >= level {
+		return false
+	}
+	m.logger.Warn("refused a node whose version does not know the cluster's feature level: upgrade it", "identity", r.Identity, "feature_level", level)
+	return true
 }
 
 // sameName returns the other members with the joining node's name: the one in the metadata,

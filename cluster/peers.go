@@ -104,6 +104,8 @@ type JoinRequest struct {
 	Raft     string // address that it advertises for raft
 	Boot     uint64
 	Nonce    fragment.Nonce
+	// FeatureLevelMax is the highest feature level that it knows; 0: the leader does not check.
+	FeatureLevelMax uint64
 }
 
 // Joined is the leader's response to a JoinRequest.
@@ -121,4 +123,5 @@ const (
 	RefusalRemoved Refusal = 1 // the identity was permanently removed
 	RefusalName    Refusal = 2 // another identity has the name
 	RefusalBucket  Refusal = 3 // the leader's bucket does not hold the node's boot object
+	RefusalLevel   Refusal = 4 // the node does not know the cluster's feature level
 )

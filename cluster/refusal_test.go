@@ -390,6 +390,44 @@ func TestServeJoinRefused(t *testing.T) {
 	require.ErrorIs(t, err, ErrRefused)
 }
 
+// A node that does not know the cluster's level neither becomes a member, nor replaces the dead one of its name.
+func TestTooOldToJoin(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newTown(t)
+		nodes := w.form(3)
+		dead := nodes[2].m().me
+		nodes[2].close()
+		leader := w.leader(nodes[:2]...).m()
+		identities := func() (all []string) {
+			for _, x := range leader.Members() {
+				all = append(all, x.Identity)
+			}
+			return all
+		}
+		join := func(name string, level uint64) Joined {
+			r := JoinRequest{Identity: name + "-0123456789abcdef", Name: name, Raft: "10.0.0.9:7071", Boot: 1, Nonce: fragment.Nonce{1}, FeatureLevelMax: level}
+			boot, err := json.Marshal(bootObject{Cluster: leader.me.Cluster, Identity: r.Identity, Boot: r.Boot, Nonce: r.Nonce.String()})
+			require.NoError(t, err)
+			w.bucket.put(fragment.BootKey(r.Identity, r.Boot), string(boot))
+			answer, err := leader.ServeJoin(t.Context(), r)
+			require.NoError(t, err)
+			return answer
+		}
+		time.Sleep(3 * leader.config.TTL)
+
+		before := identities()
+		require.Contains(t, before, dead.Identity)
+		for _, name := range []string{"n9", dead.Name} {
+			answer := join(name, fsm.FeatureLevel-1)
+			require.Equal(t, Joined{Refusal: RefusalLevel}, answer)
+			require.ErrorIs(t, (&joiner{m: leader}).refused(answer), ErrTooOld)
+			require.Equal(t, before, identities())
+		}
+		require.Equal(t, Joined{}, join(dead.Name, fsm.FeatureLevel))
+		require.NotContains(t, identities(), dead.Identity)
+	})
+}
+
 func TestGroupConfigRefused(t *testing.T) {
 	good := Config{Bucket: newBucket(), Listen: "127.0.0.1:0", GossipListen: "127.0.0.1:0", Peers: &townPeers{}, Bootstrap: true}
 	for _, change := range []func(*Config){

@@ -57,11 +57,14 @@ func TestPeerMessages(t *testing.T) {
 	}
 	filled(t, renewed)
 	require.Equal(t, renewed, renewedFrom(renewedTo(renewed)))
-	join := cluster.JoinRequest{Identity: "n1-00", Name: "n1", Raft: "h:1", Boot: 2, Nonce: fragment.Nonce{3}}
+	join := cluster.JoinRequest{Identity: "n1-00", Name: "n1", Raft: "h:1", Boot: 2, Nonce: fragment.Nonce{3}, FeatureLevelMax: 7}
 	filled(t, join)
 	got, err := joinFrom(joinTo(join))
 	require.NoError(t, err)
 	require.Equal(t, join, got)
+	released, err := joinFrom(&peerv1.JoinRequest{Nonce: join.Nonce[:]})
+	require.NoError(t, err)
+	require.EqualValues(t, 5, released.FeatureLevelMax)
 	for _, nonce := range [][]byte{nil, make([]byte, 15), make([]byte, 17)} {
 		_, err := joinFrom(&peerv1.JoinRequest{Nonce: nonce})
 		require.ErrorIs(t, err, cluster.ErrRefused)
@@ -71,10 +74,11 @@ func TestPeerMessages(t *testing.T) {
 		cluster.RefusalRemoved: peerv1.Refusal_REFUSAL_REMOVED,
 		cluster.RefusalName:    peerv1.Refusal_REFUSAL_NAME,
 		cluster.RefusalBucket:  peerv1.Refusal_REFUSAL_BUCKET,
+		cluster.RefusalLevel:   peerv1.Refusal_REFUSAL_LEVEL,
 	} {
 		require.EqualValues(t, m, refusal)
 	}
-	require.Len(t, peerv1.Refusal_name, 4)
+	require.Len(t, peerv1.Refusal_name, 5)
 
 	// What no clock can have counted stays a time.
 	mad := renewedFrom(&peerv1.RenewResponse{Nodes: []*peerv1.NodeAge{{AgeMicros: math.MaxUint64}}})

@@ -50,6 +50,13 @@ func TestUpgradeFromLatestRelease(t *testing.T) {
 		c.awaitProgress(kafka)
 		first.OK("gc", "run", "--wait", "--keep-trash")
 		restart(0, kill, present)
+
+		c.binary = released
+		late := c.add()
+		require.Contains(c, c.refuses(late), "the leader does not take this node")
+		require.EqualValues(c, 3, c.metric(c.leader(), "wpd_cluster_members"))
+		c.nodes = c.nodes[:late]
+		c.binary = present
 	})
 	c.audit()
 }

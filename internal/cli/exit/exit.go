@@ -177,6 +177,7 @@ var kinds = []kind{
 	{isOverWithoutDataDir, Conflict, "let the recovery or conversion end, or run it again if it was cut off; then start this instance again, unless the bucket now belongs to a node with a data directory"},
 	{errs.Has[*cluster.OverError], Conflict, "move the data directory away, and start the node again: it joins as a new one"},
 	{errs.Has[*cluster.NameError], Conflict, ""},
+	{anyOf(cluster.ErrTooOld), Conflict, "use a newer wpd"},
 	{errs.Has[*cluster.VersionError], Conflict, "use a newer wpd"},
 	{errs.Has[*fsm.VersionError], Conflict, "use a newer wpd"},
 	{errs.Has[*wpd.WrongClusterError], Conflict, "run the command again; if the cluster changes once more, --addr names servers of two"},

@@ -98,6 +98,8 @@ const (
 	Refusal_REFUSAL_NAME Refusal = 2
 	// The leader's bucket does not hold the node's object.
 	Refusal_REFUSAL_BUCKET Refusal = 3
+	// The node does not know the cluster's feature level.
+	Refusal_REFUSAL_LEVEL Refusal = 4
 )
 
 // Enum value maps for Refusal.
@@ -107,12 +109,14 @@ var (
 		1: "REFUSAL_REMOVED",
 		2: "REFUSAL_NAME",
 		3: "REFUSAL_BUCKET",
+		4: "REFUSAL_LEVEL",
 	}
 	Refusal_value = map[string]int32{
 		"REFUSAL_UNSPECIFIED": 0,
 		"REFUSAL_REMOVED":     1,
 		"REFUSAL_NAME":        2,
 		"REFUSAL_BUCKET":      3,
+		"REFUSAL_LEVEL":       4,
 	}
 )
 
@@ -872,9 +876,11 @@ type JoinRequest struct {
 	// Of the node's latest object in the bucket.
 	Boot uint64 `protobuf:"varint,4,opt,name=boot,proto3" json:"boot,omitempty"`
 	// Its nonce, 16 bytes.
-	Nonce         []byte `protobuf:"bytes,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Nonce []byte `protobuf:"bytes,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The highest feature level that the node knows. Releases that know at most 5 do not send it.
+	FeatureLevelMax uint64 `protobuf:"varint,6,opt,name=feature_level_max,json=featureLevelMax,proto3" json:"feature_level_max,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *JoinRequest) Reset() {
@@ -940,6 +946,13 @@ func (x *JoinRequest) GetNonce() []byte {
 		return x.Nonce
 	}
 	return nil
+}
+
+func (x *JoinRequest) GetFeatureLevelMax() uint64 {
+	if x != nil {
+		return x.FeatureLevelMax
+	}
+	return 0
 }
 
 type JoinResponse struct {
@@ -1390,13 +1403,14 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\fPlaceRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"+\n" +
 	"\rPlaceResponse\x12\x1a\n" +
-	"\bidentity\x18\x01 \x01(\tR\bidentity\"\x84\x01\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\"\xb0\x01\n" +
 	"\vJoinRequest\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
 	"\traft_addr\x18\x03 \x01(\tR\braftAddr\x12\x12\n" +
 	"\x04boot\x18\x04 \x01(\x04R\x04boot\x12\x14\n" +
-	"\x05nonce\x18\x05 \x01(\fR\x05nonce\"V\n" +
+	"\x05nonce\x18\x05 \x01(\fR\x05nonce\x12*\n" +
+	"\x11feature_level_max\x18\x06 \x01(\x04R\x0ffeatureLevelMax\"V\n" +
 	"\fJoinResponse\x12.\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x14.wpd.peer.v1.RefusalR\arefusal\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\"'\n" +
@@ -1422,12 +1436,13 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\x11ERROR_REASON_BUSY\x10\x02\x12\x17\n" +
 	"\x13ERROR_REASON_CLOSED\x10\x03\x12\x1a\n" +
 	"\x16ERROR_REASON_UNCERTAIN\x10\x04\x12\x18\n" +
-	"\x14ERROR_REASON_REFUSED\x10\x05*]\n" +
+	"\x14ERROR_REASON_REFUSED\x10\x05*p\n" +
 	"\aRefusal\x12\x17\n" +
 	"\x13REFUSAL_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fREFUSAL_REMOVED\x10\x01\x12\x10\n" +
 	"\fREFUSAL_NAME\x10\x02\x12\x12\n" +
-	"\x0eREFUSAL_BUCKET\x10\x032\xdb\x04\n" +
+	"\x0eREFUSAL_BUCKET\x10\x03\x12\x11\n" +
+	"\rREFUSAL_LEVEL\x10\x042\xdb\x04\n" +
 	"\vPeerService\x12D\n" +
 	"\aPropose\x12\x1b.wpd.peer.v1.ProposeRequest\x1a\x1c.wpd.peer.v1.ProposeResponse\x12D\n" +
 	"\aConfirm\x12\x1b.wpd.peer.v1.ConfirmRequest\x1a\x1c.wpd.peer.v1.ConfirmResponse\x12>\n" +
