@@ -24,6 +24,9 @@ func (d *destination) settleManifest(ctx context.Context, c Config, logs []span)
 		} else if m.Where != "" {
 			m.Version = manifestVersionWhere
 		}
+		if err := checkReadable(ctx, logs); err != nil {
+			return nil, err
+		}
 		logs = slices.DeleteFunc(logs, span.empty)
 		switch untyped := slices.ContainsFunc(c.Columns, func(c Column) bool { return c.Type == "" }); {
 		case (c.Infer || untyped) && len(logs) == 0:
@@ -36,9 +39,6 @@ func (d *destination) settleManifest(ctx context.Context, c Config, logs []span)
 		if err != nil {
 			return nil, err
 		}
-		if err := checkReadable(ctx, logs); err != nil {
-			return nil, err
-		}
 		if m, err = d.createManifest(ctx, *m); err != nil {
 			return nil, err
 		}
@@ -49,10 +49,12 @@ func (d *destination) settleManifest(ctx context.Context, c Config, logs []span)
 // checkReadable reads one entry. The manifest binds a destination to its log for good, so a run that lacks
 // the permission or the key must fail before it is written. Trimmed and lost entries are left to the pass.
 func checkReadable(ctx context.Context, logs []span) error {
-	if len(logs) == 0 {
-		return nil
+	i := slices.IndexFunc(logs, func(s span) bool { return !s.empty() })
+	if i < 0 {
+		_, err := logs[0].log.Incarnation(ctx) // it opens a reader, which needs the same permission
+		return err
 	}
-	first := logs[0]
+	first := logs[i]
 	for _, err := range first.log.Read(ctx, Range{first.From, first.From + 1}) {
 		if err != nil && !errs.Has[*wpd.TrimmedError](err) && !errs.Has[*wpd.DataLossError](err) {
 			return err

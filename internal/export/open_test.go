@@ -22,6 +22,8 @@ func (deniedLog) Read(context.Context, Range) iter.Seq2[wpd.Entry, error] {
 	return func(yield func(wpd.Entry, error) bool) { yield(wpd.Entry{}, errDenied) }
 }
 
+func (deniedLog) Incarnation(context.Context) (uint64, error) { return 0, errDenied }
+
 func (deniedLog) Partitions(context.Context) (int, error) { return 2, nil }
 
 func (l deniedLog) Partition(_ context.Context, partition int) (Source, wpd.LSN, error) {
@@ -37,6 +39,8 @@ func TestDeniedExportLeavesNothing(t *testing.T) {
 	c := Config{Identity: Identity{"c1", "secret", 1}, Source: denied, To: w.store}
 	require.ErrorIs(t, New(c).Pass(t.Context()), errDenied)
 	require.ErrorIs(t, NewTopic(c, denied).Pass(t.Context()), errDenied)
+	c.Source = deniedLog{logOf()}
+	require.ErrorIs(t, New(c).Pass(t.Context()), errDenied, "an empty log")
 	for key, err := range w.store.List(t.Context(), "", "") {
 		require.NoError(t, err)
 		t.Errorf("the destination has %s", key)
