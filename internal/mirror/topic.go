@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/mirror/source"
 	"github.com/wpd-io/wpd/internal/topics"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
 // standbyPatience is how long another mirror may leave a topic behind before this one takes it back.
@@ -166,7 +167,7 @@ func (t *topic) settle(ctx context.Context, err error) {
 	case errors.Is(err, errPromoted) || t.promotedMeanwhile(ctx, err):
 		t.enter(Promoted, nil)
 	case errs.Has[*wpd.FencedError](err):
-		err = fmt.Errorf("another wpd mirror has taken the topic over: %w", err)
+		err = fmt.Errorf("another wpd mirror has taken the topic over, or wpd was recovered: %w", err)
 		if t.m.cfg.Follow {
 			t.enter(Standby, err)
 		} else {
@@ -215,7 +216,7 @@ func (t *topic) awaitNextAttempt(ctx context.Context) *view {
 			return v
 		case !selected || s.identity() != judged:
 			return v
-		case state == Standby && (s.check() != nil || other.stalled(ctx, t)):
+		case state == Standby && (s.check() != nil || other.stalled(ctx, t.m, s)):
 			return v
 		case state == Stopped && errors.Is(s.check(), errPromoted):
 			return v
@@ -227,27 +228,34 @@ func (t *topic) awaitNextAttempt(ctx context.Context) *view {
 // otherMirror watches the mirror that has taken a topic over.
 type otherMirror struct {
 	looked time.Time
-	tails  []int64
-	behind []bool
+	tails  map[int32]int64 // -1 if the copy lacks the partition
+	behind map[int32]bool
 }
 
 // stalled reports whether a partition has stayed behind the source, without any progress, since the last look.
-func (o *otherMirror) stalled(ctx context.Context, t *topic) bool {
+// It looks at the partitions that both sides have now: the source may have got more, and a recovery may have taken some
+// from the copy. s has passed its check.
+func (o *otherMirror) stalled(ctx context.Context, m *Mirror, s sides) bool {
 	if time.Since(o.looked) < standbyPatience {
 		return false
 	}
-	a := t.attachment()
-	now := otherMirror{looked: time.Now(), tails: make([]int64, len(a.partitions)), behind: make([]bool, len(a.partitions))}
-	listed, err := t.m.listBounds(ctx, a.ids())
+	ids := source.PartitionsOf(*s.source)
+	listed, err := m.listBounds(ctx, ids)
+	var copies []*logv1.Partition
 	if err == nil {
-		err = a.each(ctx, func(ctx context.Context, p *partition) (err error) {
-			now.tails[p.id.Number], err = p.tail(ctx)
-			now.behind[p.id.Number] = now.tails[p.id.Number] < listed[p.id].Stable
-			return err
-		})
+		_, copies, err = m.cfg.Admin.Topic(ctx, s.copy.GetName())
 	}
 	if err != nil { // then this mirror could not copy either
 		return false
+	}
+	now := otherMirror{looked: time.Now(), tails: make(map[int32]int64), behind: make(map[int32]bool)}
+	for _, id := range ids {
+		tail := int64(-1)
+		if int(id.Number) < len(copies) {
+			tail = batches.Offset(wpd.LSN(copies[id.Number].GetTailLsn()))
+		}
+		now.tails[id.Number] = tail
+		now.behind[id.Number] = tail < listed[id].Stable
 	}
 	before := *o
 	*o = now
@@ -328,13 +336,6 @@ type attachment struct {
 }
 
 func (a *attachment) id() uint64 { return uint64(a.partitions[0].log) }
-
-func (a *attachment) ids() (all []source.Partition) {
-	for _, p := range a.partitions {
-		all = append(all, p.id)
-	}
-	return all
-}
 
 // each runs f for all partitions at once. The first error ends the others.
 func (a *attachment) each(ctx context.Context, f func(context.Context, *partition) error) error {

@@ -319,6 +319,29 @@ func TestMirrorStandsByForAnother(t *testing.T) {
 	})
 }
 
+// The standby has never written the new partition. After a recovery of the copy, it has written one that is gone.
+func TestStandbyTakesOverForAPartitionThatTheCopyLacks(t *testing.T) {
+	inMirrorWorld(t, func(w *mirrorWorld) {
+		w.from.CreateTopic("t", 1)
+		first := w.follow()
+		w.from.produce("t", 0, "a")
+		w.awaitSame("t")
+		second := w.follow()
+		w.awaitSlowly("the second mirror", func() bool { return second.topic("t").State == mirror.Copying })
+		w.from.produce("t", 0, "b")
+		w.awaitSlowly("the standby", func() bool { return first.topic("t").State == mirror.Standby })
+		w.awaitSame("t")
+		time.Sleep(2 * time.Minute)
+		require.Equal(w, mirror.Standby, first.topic("t").State, "the other mirror is not behind")
+
+		second.kill()
+		_, err := w.from.admin.GrowTopic(w.Context(), "t", 2)
+		require.NoError(w, err)
+		w.from.produce("t", 1, "c")
+		w.awaitSame("t")
+	})
+}
+
 func TestMirrorThroughTakeOvers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := &mirrorWorld{t, newMirrorSide(t, 3), newMirrorSide(t, 3, testcluster.WithEncryption())}
