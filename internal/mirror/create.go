@@ -94,8 +94,25 @@ func (t *topic) create(ctx context.Context, spec importing.Spec) (created import
 		return created, fmt.Errorf("create the topic in wpd: %w", err)
 	case created.Promoted:
 		return created, errPromoted
+	case !created.Existed && spec.Config.Durability == api.DurabilityJournal:
+		t.checkJournal(ctx, spec.Name)
 	}
 	return created, nil
+}
+
+// checkJournal warns if a new copy has not got the durability journal, which a stateless node replaces.
+func (t *topic) checkJournal(ctx context.Context, name string) {
+	var copied *logv1.Topic
+	err := call(ctx, t.m.calls, func() (err error) {
+		copied, _, err = t.m.cfg.Admin.Topic(ctx, name)
+		return err
+	})
+	switch {
+	case err != nil:
+		t.warnOnce("cannot tell whether the setting wpd.durability=journal has carried over: %v", err)
+	case copied.GetConfig().GetDurability() != logv1.Durability_DURABILITY_JOURNAL:
+		t.warnOnce("the setting wpd.durability=journal does not carry over: a stateless node has no journals")
+	}
 }
 
 // changedSettings returns the settings in which a copy differs from what it would get now. wpd's own settings belong

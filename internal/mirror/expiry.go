@@ -27,6 +27,8 @@ var (
 	ErrExpiring = errors.New("groups have not read records that are past the retention")
 	// ErrExpired says that only the source has some of them.
 	ErrExpired = errors.New("groups have not read records that the source has, and that wpd has deleted")
+	// ErrMayExpire says that wpd cannot tell which records are past the retention.
+	ErrMayExpire = errors.New("groups have not read records that may be past the retention")
 )
 
 // expiry is what wpd's retention takes from one copy.
@@ -73,6 +75,8 @@ func previewExpiry(ctx context.Context, admin *client.Admin, copied *logv1.Topic
 		e.unknown = fmt.Errorf("%s is as low as it can be", name)
 	case answer.GetUnknown() != "" || answer.GetUnreadUnknown() != "":
 		e.unknown = errors.New(cmp.Or(answer.GetUnknown(), answer.GetUnreadUnknown()))
+	case answer.GetTightening().GetHold() != nil: // the preview ends there, but the hold may be released at any time
+		e.unknown = fmt.Errorf("the hold %q keeps them for now", answer.GetTightening().GetHold().GetName())
 	}
 	e.expiring = answer.GetEntries()
 	e.atMost = answer.GetAtMost()
@@ -84,6 +88,8 @@ func previewExpiry(ctx context.Context, admin *client.Admin, copied *logv1.Topic
 	slices.Sort(e.expiringGroups)
 	return e
 }
+
+func (e *expiry) mayExpire() bool { return e.expiring > 0 || e.unknown != nil }
 
 // findExpiries examines topics whose groups have just been copied.
 func (m *Mirror) findExpiries(ctx context.Context, all []*topic) (map[string]*expiry, error) {
@@ -107,7 +113,7 @@ func (m *Mirror) findExpiries(ctx context.Context, all []*topic) (map[string]*ex
 			defer mu.Unlock()
 			expiries[t.name] = e
 			for i, p := range a.partitions[:min(len(a.partitions), len(partitions))] {
-				if start := batches.Offset(wpd.LSN(partitions[i].GetFirstLsn())); start > p.listed.Start || e.expiring > 0 {
+				if start := batches.Offset(wpd.LSN(partitions[i].GetFirstLsn())); start > p.listed.Start || e.mayExpire() {
 					starts[p.id] = start
 				}
 			}
@@ -257,20 +263,31 @@ func (p *promotion) checkExpiries(ctx context.Context) (err error) {
 	if p.expiries, err = p.findExpiries(ctx, p.pending); err != nil || p.cfg.AcceptExpired {
 		return err
 	}
-	kind := ErrExpiring
+	var deleted, expiring bool
 	var unread []string
 	for _, t := range p.pending {
 		e := p.expiries[t.name]
 		lagging := slices.DeleteFunc(slices.Clone(e.expiringGroups), func(group string) bool { return !e.lagging[group] })
-		if len(e.expiredGroups) > 0 {
-			kind = ErrExpired
+		switch {
+		case len(e.expiredGroups) > 0:
+			deleted = true
 			unread = append(unread, fmt.Sprintf("%s in topic %s (deleted)", groupsText(e.expiredGroups), t.name))
-		} else if len(lagging) > 0 {
+		case len(lagging) > 0:
+			expiring = true
 			unread = append(unread, fmt.Sprintf("%s in topic %s (not deleted yet)", groupsText(lagging), t.name))
+		case e.unknown != nil && len(e.lagging) > 0:
+			lagging = slices.Sorted(maps.Keys(e.lagging))
+			unread = append(unread, fmt.Sprintf("%s in topic %s (cannot tell which: %v)", groupsText(lagging), t.name, e.unknown))
 		}
 	}
-	if len(unread) == 0 {
+	kind := ErrMayExpire
+	switch {
+	case len(unread) == 0:
 		return nil
+	case deleted:
+		kind = ErrExpired
+	case expiring:
+		kind = ErrExpiring
 	}
 	return fmt.Errorf("%w: %s", kind, shortList(unread, "; "))
 }
@@ -299,7 +316,7 @@ func resumeWithoutSource(ctx context.Context, admin *client.Admin, copied *logv1
 // resume lets the retention of a copy that was just promoted go on: after a time if it would delete records, and
 // otherwise at once. The promotion stands if that fails.
 func (e *expiry) resume(ctx context.Context, admin *client.Admin, after time.Duration) (warnings []string) {
-	if e.expiring == 0 && e.unknown == nil {
+	if !e.mayExpire() {
 		after = 0
 	}
 	end, err := endPause(ctx, admin, e.copied, after)

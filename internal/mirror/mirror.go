@@ -64,7 +64,7 @@ type Config struct {
 	AcceptMissedDeletions bool
 	// AcceptGroupsBehind lets Promote go on in spite of ErrGroupBehind.
 	AcceptGroupsBehind bool
-	// AcceptExpired turns ErrExpiring and ErrExpired into warnings.
+	// AcceptExpired turns ErrExpiring, ErrExpired and ErrMayExpire into warnings.
 	AcceptExpired bool
 	Logger        *slog.Logger // nil: silent
 }

@@ -24,6 +24,8 @@ const (
 	pauseMax = 24 * time.Hour
 	// pauseAfterPromotion lets lagging consumers finish, and an operator raise the retention.
 	pauseAfterPromotion = time.Hour
+	// clockMargin allows for a follower whose clock is ahead of this machine's.
+	clockMargin = time.Minute
 )
 
 func (c Config) pausesRetention() bool { return c.Follow && !c.overridesRetention() }
@@ -101,10 +103,12 @@ func hasRetention(copied *logv1.Topic) bool {
 }
 
 // endPause lets a promoted topic's retention resume after a time, which may be 0. It returns the end of the pause that the topic has
-// then, also with an error.
+// then, also with an error. A pause that is longer than a follower's is an operator's, and stays.
 func endPause(ctx context.Context, admin *client.Admin, copied *logv1.Topic, after time.Duration) (time.Time, error) {
 	setting := &logv1.TopicSetting{Name: topics.PausedUntil}
 	switch {
+	case time.Until(pauseEnd(copied)) > pauseMax+clockMargin:
+		return pauseEnd(copied), nil
 	case after > 0:
 		setting.Value = new(pauseValue(after))
 	case pauseEnd(copied).IsZero():

@@ -41,8 +41,8 @@ type promotion struct {
 // Promote completes the selected topics and their groups' offsets, and makes the topics writable. It promotes none
 // unless all match their source, and the source has no open transaction and stands still for the time quiet. A follower
 // may be running: it loses only topics in which it is behind, and only after that time. Promote can be repeated after
-// any error. Errors: ErrInUse, ErrGroupBehind, ErrExpiring, ErrExpired, ErrDiverged, ErrMissed, *SourceError,
-// *PartlyError, and those of wpd.
+// any error. Errors: ErrInUse, ErrGroupBehind, ErrExpiring, ErrExpired, ErrMayExpire, ErrDiverged, ErrMissed,
+// *SourceError, *PartlyError, and those of wpd.
 func (m *Mirror) Promote(ctx context.Context, quiet time.Duration) error {
 	ctx, stop, err := m.begin(ctx)
 	if err != nil {

@@ -120,6 +120,40 @@ func TestPromoteRefusesToLoseUnreadRecords(t *testing.T) {
 	})
 }
 
+func TestPromoteLooksPastAHold(t *testing.T) {
+	inMirrorWorld(t, func(w *mirrorWorld) {
+		w.backfill("t")
+		w.from.commit("slow", "t", 1)
+		w.follow()
+		w.awaitSame("t")
+		_, err := w.to.log("t", 0).Hold(w.Context(), "audit", 1)
+		require.NoError(w, err)
+		err = w.promote()
+		require.ErrorIs(w, err, mirror.ErrMayExpire)
+		assert.ErrorContains(w, err, `group "slow" in topic t (cannot tell which: the hold "audit" keeps them for now)`)
+
+		w.from.commit("slow", "t", 4)
+		require.NoError(w, w.promote())
+		assert.InDelta(w, time.Hour, w.to.pauseLeft("t"), float64(time.Minute))
+	})
+}
+
+func TestPromoteKeepsAnOperatorsPause(t *testing.T) {
+	inMirrorWorld(t, func(w *mirrorWorld) {
+		const year = 365 * 24 * time.Hour
+		w.backfill("aged")
+		w.from.CreateTopic("plain", 1)
+		w.follow()
+		for _, topic := range []string{"aged", "plain"} {
+			w.awaitSame(topic)
+			w.to.shortenPause(topic, year)
+		}
+		require.NoError(w, w.promote())
+		assert.InDelta(w, year, w.to.pauseLeft("aged"), float64(time.Hour))
+		assert.InDelta(w, year, w.to.pauseLeft("plain"), float64(time.Hour))
+	})
+}
+
 func TestPromoteAcceptsAGroupWithoutLag(t *testing.T) {
 	inMirrorWorld(t, func(w *mirrorWorld) {
 		w.from.CreateTopic("t", 2, "retention.ms", "604800000")

@@ -116,6 +116,10 @@ func explain(err error) error {
 		return with(exit.Conflict, tryUnread+"; to keep the records, restart the mirror with --config retention.ms=-1 --config retention.bytes=-1")
 	case errors.Is(err, mirror.ErrExpired):
 		return with(exit.Conflict, tryUnread+"; to get the records back, delete the topic in wpd, and copy it anew with --follow and no retention in --config")
+	case errors.Is(err, mirror.ErrMayExpire):
+		return with(exit.Conflict, tryUnread)
+	case errors.Is(err, wpd.ErrKey):
+		return exit.Advise(err, "check wpd's key store with wpd key status, or copy without encryption: --config wpd.encrypt=false")
 	case errors.Is(err, mirror.ErrGroups):
 		return exit.Advise(err, tryGroups)
 	case refusedBySource(err):
@@ -144,6 +148,9 @@ func refusedBySource(err error) bool {
 // explainPartial is explain for an error after something may have been done.
 func explainPartial(err error) error {
 	explained := explain(err)
+	if errors.Is(err, wpd.ErrKey) { // a refusal, which another run would meet again
+		return explained
+	}
 	if code, _ := exit.Classify(explained); code == exit.Unavailable || code == exit.Unknown {
 		return exit.WithCode(exit.Unknown, exit.Advise(err, tryResume))
 	}

@@ -4,8 +4,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/node"
 )
 
 func TestMirrorAndPromote(t *testing.T) {
@@ -32,4 +35,21 @@ func TestMirrorAndPromote(t *testing.T) {
 	assert.Contains(t, s.mirror(exit.Done, "promote --topic t --quiet-for 0 -o json"), `"state":"promoted","partitions":1,"records":1`)
 	produceWords(s.to, "t", "c=3")
 	assert.Contains(t, s.to.OK("topic", "show", "t"), "retention.ms=86400000", "a promotion has changed a setting")
+}
+
+func TestSettingsThatTheDestinationCannotHave(t *testing.T) {
+	from := clitest.NewTopicWorld(t, "1")
+	n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), Stateless: true, Listen: "127.0.0.1:0"})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	to := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
+	mirror := []string{"mirror", "--from", from.Node.KafkaAddr().String(), "--topic", "t", "--config"}
+
+	code, _, said := to.Run(append(mirror, "wpd.encrypt=true")...)
+	assert.Equal(t, exit.Unavailable, code, said)
+	assert.Contains(t, said, "--config wpd.encrypt=false")
+
+	code, _, said = to.Run(append(mirror, "wpd.durability=journal")...)
+	assert.Equal(t, exit.Done, code, said)
+	assert.Contains(t, said, "wpd.durability=journal does not carry over")
 }
