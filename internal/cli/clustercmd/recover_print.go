@@ -242,7 +242,7 @@ func printTrashOff(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 
 func printImporting(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	for _, name := range r.Importing[:min(len(r.Importing), recoverLogsShown)] {
-		fmt.Fprintf(w, "%s%s may be incomplete: run its import again, or keep it as it is with wpd log promote\n", ink.Red("importing: "), name)
+		fmt.Fprintf(w, "%s%s may be incomplete: run its restore or mirror again, or keep it as it is with wpd log promote or wpd mirror promote\n", ink.Red("importing: "), name)
 	}
 	if left := len(r.Importing) - recoverLogsShown; left > 0 {
 		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more import"))

@@ -81,7 +81,7 @@ func warnOfUnfinishedImports(ctx context.Context, cmd *cobra.Command, c *wpd.Cli
 		}
 		if topic, _ := fsm.SplitPartition(info.Name); info.Importing && isPaused(info) && !named[topic] {
 			named[topic] = true
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: retention stays paused for %s, whose restore has not finished; afterwards, run wpd gc resume --retention %[1]s\n", topic)
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: retention stays paused for %s, whose restore has not finished or whose mirror is not promoted; afterwards, run wpd gc resume --retention %[1]s\n", topic)
 		}
 	}
 }
