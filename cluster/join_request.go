@@ -97,6 +97,8 @@ type joiner struct {
 	began    time.Time
 	loggedAt time.Time
 	askedAt  time.Time // when it last sent a request
+
+	acceptedAt time.Time // when the leader first accepted one
 }
 
 func (j *joiner) step(ctx context.Context, leader string) error {
@@ -110,15 +112,37 @@ func (j *joiner) step(ctx context.Context, leader string) error {
 	answer, err := m.requestJoin(ctx)
 	if err == nil {
 		j.askedAt = time.Now()
+		if answer.Refusal == RefusalNone && leader == "" {
+			j.warnIfNotContacted()
+		}
 		return j.refused(answer)
 	}
 	m.dialMembers()
 	j.askedAt = time.Now()
-	if time.Since(j.began) >= waitLogEvery && time.Since(j.loggedAt) >= waitLogEvery {
-		j.loggedAt = time.Now()
+	if j.logDue() {
 		m.logger.Info("waiting for the cluster", "member", m.isMember(), "leader", leader, "seen", identities(m.gossip.Nodes()), "err", err)
 	}
 	return nil
+}
+
+// warnIfNotContacted is for a node that the leader has accepted, and that has not heard from it through Raft.
+func (j *joiner) warnIfNotContacted() {
+	if j.acceptedAt.IsZero() {
+		j.acceptedAt = time.Now()
+	}
+	if time.Since(j.acceptedAt) >= waitLogEvery && j.logDue() {
+		j.m.logger.Warn("the leader has accepted this node, but has not contacted it: check that the other nodes reach its Raft address",
+			"addr", j.m.streams.Self().HostPort)
+	}
+}
+
+// logDue reports whether the wait should be logged now, and notes that it is.
+func (j *joiner) logDue() bool {
+	if time.Since(j.began) < waitLogEvery || time.Since(j.loggedAt) < waitLogEvery {
+		return false
+	}
+	j.loggedAt = time.Now()
+	return true
 }
 
 // refused turns a refusal into an error. A taken name is retried for Config.Patience, because
