@@ -127,6 +127,7 @@ func (t *topic) staysPromoted(s sides) bool {
 
 // watch follows the views during an attempt, and returns why that must end.
 func (t *topic) watch(ctx context.Context, v *view, a *attachment) error {
+	incarnation := v.incarnation
 	for v = v.next(ctx); v != nil; v = v.next(ctx) {
 		if v.asked.Before(a.since) { // it may lack the copy
 			continue
@@ -139,6 +140,9 @@ func (t *topic) watch(ctx context.Context, v *view, a *attachment) error {
 		switch {
 		case s.copy.GetId() != a.id():
 			t.m.cfg.Logger.Warn("the copy was deleted in wpd", "topic", t.name)
+			return errChanged
+		case v.incarnation != incarnation: // a writer that has nothing to send would not notice
+			t.m.cfg.Logger.Warn("wpd was recovered, so the copy goes on from what it has now", "topic", t.name)
 			return errChanged
 		case !t.m.cfg.Follow:
 			continue

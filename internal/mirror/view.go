@@ -33,6 +33,8 @@ type view struct {
 	described time.Time // likewise, for the settings of the topics that earlier views had
 	topics    map[string]sides
 	unmatched []string // the patterns that select no topic of the source
+	// incarnation is wpd's. When it changes, the copies may have lost records.
+	incarnation uint64
 
 	replaced chan struct{} // closed once newest has another view
 	newest   *atomic.Pointer[view]
@@ -189,6 +191,14 @@ func (m *Mirror) addSettings(ctx context.Context, v, old *view) error {
 }
 
 func (m *Mirror) addCopies(ctx context.Context, v *view, cluster string) error {
+	hello, err := m.cfg.Admin.Hello(ctx)
+	if err != nil {
+		return fmt.Errorf("ask wpd for its incarnation: %w", err)
+	}
+	v.incarnation = hello.GetIncarnation()
+	if old := m.view.Load(); old != nil && v.incarnation == 0 { // a node that is starting does not know it yet
+		v.incarnation = old.incarnation
+	}
 	copies, err := m.cfg.Admin.Topics(ctx, "")
 	if err != nil {
 		return fmt.Errorf("list wpd's topics: %w", err)

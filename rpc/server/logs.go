@@ -36,6 +36,7 @@ func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloRe
 	m.KnowsCompaction = true
 	m.KnowsProducerExpiry = true
 	m.KnowsEncryption = l.s.logs.eraser != nil
+	m.Incarnation = l.s.logs.incarnation()
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()
 	}

@@ -58,6 +58,7 @@ func mirrorSideOf(t *testing.T, c *kafkatest.Cluster) *mirrorSide {
 // mirrorHost is the mirror's host in the source's network.
 const mirrorHost = "mirror"
 
+// mirror copies into w.to, unless c has clients.
 func (w *mirrorWorld) mirror(c mirror.Config) *mirror.Mirror {
 	c.Source = []kgo.Opt{kgo.SeedBrokers(kafkatest.Addr(w.from.Node(0).Name)), kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return w.from.Net.Host(mirrorHost).Dial(ctx, addr)
@@ -65,7 +66,9 @@ func (w *mirrorWorld) mirror(c mirror.Config) *mirror.Mirror {
 	if c.Topics == nil {
 		c.Topics = source.Patterns{"*"}
 	}
-	c.Client, c.Admin = w.to.Client(), w.to.admin
+	if c.Client == nil {
+		c.Client, c.Admin = w.to.Client(), w.to.admin
+	}
 	m, err := mirror.New(c)
 	require.NoError(w, err)
 	return m
@@ -105,8 +108,12 @@ type follower struct {
 func (w *mirrorWorld) follow() follower { return w.followWith(nil) }
 
 func (w *mirrorWorld) followWith(settings topics.Values) follower {
+	return w.start(mirror.Config{Follow: true, Settings: settings})
+}
+
+func (w *mirrorWorld) start(c mirror.Config) follower {
 	ctx, cancel := context.WithCancel(w.Context())
-	f := follower{Mirror: w.mirror(mirror.Config{Follow: true, Settings: settings}), ended: make(chan error, 1)}
+	f := follower{Mirror: w.mirror(c), ended: make(chan error, 1)}
 	closed := make(chan struct{})
 	go func() {
 		f.ended <- f.Run(ctx)

@@ -200,7 +200,10 @@ type HelloResponse struct {
 	// The node's zone; empty: it has none.
 	Zone string `protobuf:"bytes,38,opt,name=zone,proto3" json:"zone,omitempty"`
 	// The zones of the other nodes, by their address.
-	OtherZones    map[string]string `protobuf:"bytes,39,rep,name=other_zones,json=otherZones,proto3" json:"other_zones,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	OtherZones map[string]string `protobuf:"bytes,39,rep,name=other_zones,json=otherZones,proto3" json:"other_zones,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Changes when the cluster is recovered, which can take entries from the ends of its logs; see Level.incarnation.
+	// 0: the node does not say.
+	Incarnation   uint64 `protobuf:"varint,103,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -331,6 +334,13 @@ func (x *HelloResponse) GetOtherZones() map[string]string {
 		return x.OtherZones
 	}
 	return nil
+}
+
+func (x *HelloResponse) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
 }
 
 // LogConfig is what can be set per log.
@@ -3813,7 +3823,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\xe2\x04\n" +
+	"\fHelloRequest\"\x84\x05\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -3833,7 +3843,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x15knows_producer_expiry\x18f \x01(\bR\x13knowsProducerExpiry\x12\x12\n" +
 	"\x04zone\x18& \x01(\tR\x04zone\x12J\n" +
 	"\vother_zones\x18' \x03(\v2).wpd.log.v1.HelloResponse.OtherZonesEntryR\n" +
-	"otherZones\x1a=\n" +
+	"otherZones\x12 \n" +
+	"\vincarnation\x18g \x01(\x04R\vincarnation\x1a=\n" +
 	"\x0fOtherZonesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x04\n" +
