@@ -22,6 +22,10 @@ type Reader struct {
 	flight singleflight.Group // one read serves all that wait for it
 	wg     sync.WaitGroup     // reads in progress, including those whose callers have given up
 
+	callers sync.WaitGroup  // that still wait for a read, apart from other reads
+	life    context.Context // ends the reads that only Close waits for
+	end     context.CancelFunc
+
 	mu     sync.Mutex
 	closed bool
 	busy   map[string]int // slices being read, by object
@@ -33,16 +37,23 @@ func NewReader(store Store, cache *Cache) *Reader {
 	if cache == nil {
 		cache = NewCache(0)
 	}
-	return &Reader{store: store, cache: cache, busy: make(map[string]int)}
+	life, end := context.WithCancel(context.Background())
+	return &Reader{store: store, cache: cache, life: life, end: end, busy: make(map[string]int)}
 }
 
-// Close waits for reads under way. Later ones fail with ErrClosed.
+// Close waits for reads under way. It cancels those whose callers have all given up, because they would go on through
+// an outage of the store. Later reads fail with ErrClosed.
 func (r *Reader) Close() {
 	r.mu.Lock()
 	r.closed = true
 	r.mu.Unlock()
+	r.callers.Wait()
+	r.end()
 	r.wg.Wait()
 }
+
+// withinRead marks the context of a read, which may need other reads.
+type withinRead struct{}
 
 // once runs f once for all concurrent callers with the same key. A caller whose ctx ends stops waiting, and the read
 // continues for the others.
@@ -53,8 +64,17 @@ func (r *Reader) once(ctx context.Context, key string, f func(ctx context.Contex
 		return nil, fmt.Errorf("read %s: %w", key, ErrClosed)
 	}
 	r.wg.Add(1) // here, not in the read's goroutine, or Close could miss it
+	if ctx.Value(withinRead{}) == nil {
+		r.callers.Add(1)
+		defer r.callers.Done()
+	}
 	r.mu.Unlock()
-	c := r.flight.DoChan(key, func() (any, error) { return f(context.WithoutCancel(ctx)) })
+	c := r.flight.DoChan(key, func() (any, error) {
+		shared, cancel := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), withinRead{}, true))
+		defer cancel()
+		defer context.AfterFunc(r.life, cancel)()
+		return f(shared)
+	})
 	select {
 	case x := <-c:
 		r.wg.Done()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -214,23 +215,38 @@ func TestEvictedFragmentIsReadByRanges(t *testing.T) {
 	}
 }
 
-// A reader that gives up leaves the read to the others, and Close waits for it.
+// A reader that gives up leaves the read to the others. Close waits for it only while one of those does.
 func TestReaderGivesUp(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		b := build(t, 5, Options{}, threeLogs)
-		v := b.sealed()
-		r := NewReader(b.store, nil)
-		rows, err := r.Rows(t.Context(), v, stayOf(1), 1, 1)
-		require.NoError(t, err)
-		b.Add(blobtest.Fault{Kind: blobtest.Read, Delay: time.Second})
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-		_, err = r.Slice(ctx, v.Chain.Epoch, stayOf(1), rows[0])
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		start := time.Now()
-		r.Close()
-		require.Greater(t, time.Since(start), 900*time.Millisecond)
-	})
+	for _, another := range []bool{true, false} {
+		bubble.Test(t, func(t *testing.T) {
+			b := build(t, 5, Options{}, threeLogs)
+			v := b.sealed()
+			r := NewReader(b.store, nil)
+			rows, err := r.Rows(t.Context(), v, stayOf(1), 1, 1)
+			require.NoError(t, err)
+			b.Add(blobtest.Fault{Kind: blobtest.Read, Delay: time.Second})
+			read := func(ctx context.Context) error {
+				_, err := r.Slice(ctx, v.Chain.Epoch, stayOf(1), rows[0])
+				return err
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			defer cancel()
+			require.ErrorIs(t, read(ctx), context.DeadlineExceeded)
+
+			start := time.Now()
+			if !another {
+				r.Close()
+				require.Zero(t, time.Since(start))
+				return
+			}
+			result := make(chan error, 1)
+			go func() { result <- read(t.Context()) }()
+			synctest.Wait()
+			r.Close()
+			require.Greater(t, time.Since(start), 900*time.Millisecond)
+			require.NoError(t, <-result)
+		})
+	}
 }
 
 // Damage of one batch loses exactly its LSNs; what is damaged on the wire only
