@@ -52,9 +52,10 @@ type Writer struct {
 	cancel context.CancelFunc
 	ended  chan struct{} // closed when run has returned
 
-	watchOnce sync.Once
-	closeOnce sync.Once
-	closeErr  error
+	watchOnce  sync.Once
+	closeBegun atomic.Bool
+	closed     chan struct{} // closed once closeErr is set
+	closeErr   error
 
 	values   valueSpans
 	openedAt LSN // the log's tail when the writer was opened
@@ -104,7 +105,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		client: l.client, service: service, log: l.id,
 		closable: reuse && opened.Closable, exclusive: o.exclusive, linger: o.linger, limits: limits,
 		tracer: l.client.tracer.Load(), handle: l, stopOnError: o.stopOnError, openedAt: opened.Tail,
-		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), cancel: cancel, ended: make(chan struct{}),
+		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), cancel: cancel, ended: make(chan struct{}), closed: make(chan struct{}),
 		budget:  byteBudget{limit: o.inFlight},
 		stopped: make(chan struct{}),
 		batcher: batcher{limits: limits, inFlight: o.inFlight},
@@ -323,19 +324,23 @@ func (w *Writer) Stored() uint64 { return w.stored }
 // writer. It returns what Flush would. After 30 seconds it gives up, and the outcome of the
 // remaining appends is unknown. For another time limit, call Flush first. Idempotent.
 func (w *Writer) Close() error {
-	w.closeOnce.Do(func() {
-		w.mu.Lock()
-		w.stopLocked(ErrClosed)
-		w.batcher.closeBatch()
-		w.mu.Unlock()
-		w.signal()
-		timeout := time.AfterFunc(closeWait, w.cancel)
-		<-w.ended
-		timeout.Stop()
-		w.closeProducer()
-		w.client.unregister(w)
-		w.closeErr = w.takeFailure()
-	})
+	// With a sync.Once, a second caller would wait for a mutex, which stops the clock of testing/synctest.
+	if w.closeBegun.Swap(true) {
+		<-w.closed
+		return w.closeErr
+	}
+	defer close(w.closed)
+	w.mu.Lock()
+	w.stopLocked(ErrClosed)
+	w.batcher.closeBatch()
+	w.mu.Unlock()
+	w.signal()
+	timeout := time.AfterFunc(closeWait, w.cancel)
+	<-w.ended
+	timeout.Stop()
+	w.closeProducer()
+	w.client.unregister(w)
+	w.closeErr = w.takeFailure()
 	return w.closeErr
 }
 

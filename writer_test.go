@@ -215,6 +215,24 @@ func TestCloseGivesUp(t *testing.T) {
 	})
 }
 
+// A second Close waits for the first, and the clock of the bubble goes on meanwhile.
+func TestCloseTwiceAtOnce(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		writer := w.writer()
+		w.setFault(func(*attempt) fault { return dropped })
+		w.async(writer, "a")
+		results := make(chan error)
+		for range 2 {
+			go func() { results <- writer.Close() }()
+		}
+		for range 2 {
+			if err := <-results; !errors.Is(err, wpd.ErrUncertain) {
+				t.Errorf("Close: %v, want ErrUncertain", err)
+			}
+		}
+	})
+}
+
 // A service that closes under a writer loses nothing silently. (One that was
 // dialled may come back: TestServiceComesBack.)
 func TestServiceCloses(t *testing.T) {
