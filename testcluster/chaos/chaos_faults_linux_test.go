@@ -122,7 +122,8 @@ func (c *chaos) outage() {
 func (c *chaos) lateCreate() {
 	i := c.victims(1)[0]
 	var late []string
-	rule := c.store.ways[i].Add(tamper.Fault{Do: tamper.Late, Kind: tamper.Create, Key: "/chains/", Count: 1 + c.rnd.IntN(3),
+	// A hedged request usually overtakes one that is held, so one fault in four holds them all.
+	rule := c.store.ways[i].Add(tamper.Fault{Do: tamper.Late, Kind: tamper.Create, Key: "/chains/", Count: c.rnd.IntN(4),
 		Match: func(r *http.Request) bool {
 			late = append(late, r.URL.Path)
 			return true
