@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
@@ -164,5 +165,30 @@ func TestStopLastWithoutFlush(t *testing.T) {
 		require.ErrorContains(t, err, "no majority")
 		require.ErrorContains(t, err, "in journals only")
 		hang.Release()
+	})
+}
+
+// A deletion whose outcome is unknown is proposed again, also if its caller has gone.
+func TestCloseCutsOffADeletion(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var network testcluster.Network
+		faults := blobtest.NewFaults(blobtest.NewMem())
+		store := blobstore.New(faults, blobstore.Options{})
+		n, err := node.Open(t.Context(), node.Config{Store: store, Stateless: true, Listener: network.Listen(), CloseTimeout: 2 * time.Second})
+		require.NoError(t, err)
+		client := dialInMemory(t, &network)
+		log, err := client.Create(t.Context(), "a", wpd.LogConfig{})
+		require.NoError(t, err)
+
+		silence := faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "metadata/", Hang: true})
+		ctx, cancel := context.WithCancel(t.Context())
+		var deleting sync.WaitGroup
+		defer deleting.Wait()
+		defer cancel()
+		deleting.Go(func() { assert.Error(t, client.Delete(ctx, log.Name())) })
+		require.NoError(t, silence.Wait(t.Context(), 1))
+		start := time.Now()
+		require.Error(t, n.Close())
+		require.LessOrEqual(t, time.Since(start), 2*time.Second)
 	})
 }

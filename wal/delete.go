@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -58,7 +59,7 @@ func (s *Service) proposeDelete(ctx context.Context, st chains.Location) (*fsm.L
 		return nil, err
 	}
 	// The outcome is unknown. Propose again to find out.
-	known, cancel := context.WithTimeout(context.WithoutCancel(ctx), metadata.ProposeTimeout)
+	known, cancel := retry.Detach(ctx, metadata.ProposeTimeout)
 	defer cancel()
 	r, again := s.undo.Propose(known, fsm.NewDeleteLog(st.Log.ID))
 	switch again = metadata.Refusal(again); {

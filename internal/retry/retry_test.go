@@ -53,3 +53,21 @@ func TestOutlast(t *testing.T) {
 		require.Equal(t, 70*time.Second, time.Since(began))
 	})
 }
+
+func TestDetach(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		lasts := func(ctx context.Context) time.Duration {
+			gone, leave := context.WithCancel(ctx)
+			leave()
+			began := time.Now()
+			detached, cancel := retry.Detach(gone, time.Minute)
+			defer cancel()
+			<-detached.Done()
+			return time.Since(began)
+		}
+		require.Equal(t, time.Minute, lasts(t.Context()))
+		cutoff, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Equal(t, time.Second, lasts(retry.WithCutoff(t.Context(), cutoff)))
+	})
+}

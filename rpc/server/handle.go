@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -31,7 +32,8 @@ func (s *Server) unary(handle grpc.MethodHandler) grpc.MethodHandler {
 		if c.auth.Waits() {
 			defer c.auth.Watch(c.cancel)()
 		}
-		return handle(impl, auth.With(c.withOrigin(ctx), c.auth), func(v any) error { return c.receive(ctx, decode, v) }, nil)
+		served := retry.WithCutoff(auth.With(c.withOrigin(ctx), c.auth), s.cutoff)
+		return handle(impl, served, func(v any) error { return c.receive(ctx, decode, v) }, nil)
 	}
 }
 

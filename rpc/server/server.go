@@ -59,6 +59,8 @@ type Server struct {
 
 	drained, closing context.Context // end when Drain, or Close, is called
 	drain, quit      context.CancelFunc
+	cutoff           context.Context // ends when Close aborts the remaining calls
+	abort            context.CancelFunc
 	receivers        sync.WaitGroup // of Append streams
 	closed           sync.Once
 
@@ -101,6 +103,7 @@ func New(c Config) (*Server, error) {
 	}
 	s.drained, s.drain = context.WithCancel(context.Background())
 	s.closing, s.quit = context.WithCancel(context.Background())
+	s.cutoff, s.abort = context.WithCancel(context.Background())
 	s.grpc = grpc.NewServer(
 		grpc.ForceServerCodecV2(codec{}),
 		grpc.Creds(connCredentials{}),
@@ -262,6 +265,7 @@ func (s *Server) close(ctx context.Context) (err error) {
 	stopped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(stopped)
+		s.abort()
 		s.grpc.Stop()
 	})
 	s.grpc.GracefulStop()

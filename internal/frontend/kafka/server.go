@@ -105,6 +105,7 @@ func New(c Config) *Server {
 		},
 	}
 	s.closing, s.giveUp = context.WithCancel(context.Background())
+	s.closing = retry.WithCutoff(s.closing, s.closing)
 	s.draining, s.drain = context.WithCancel(s.closing)
 
 	// Each coder decompresses or compresses up to records.BytesMax.

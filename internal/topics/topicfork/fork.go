@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/gc/retention"
 	"github.com/wpd-io/wpd/internal/gc/save"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -79,7 +80,7 @@ func (s *Service) Fork(ctx context.Context, source *topics.Topic, name string, r
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	ctx, cancel := retry.Detach(ctx, finishTimeout)
 	defer cancel()
 	if err := c.finish(ctx, fork); err != nil { // not wrapped: a client would take most errors for "nothing was done"
 		return nil, nil, fmt.Errorf("%w: the fork %q was created, but a later step failed: %v", api.ErrUncertain, name, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/trash/trashctx"
 )
 
@@ -82,7 +83,7 @@ func (s *Service) kept(ctx context.Context, change *fsm.TrashChange) {
 	if s.Node.Positions == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keepTimeout)
+	ctx, cancel := retry.Detach(ctx, keepTimeout)
 	defer cancel()
 	if err := s.Node.Positions.Keep(ctx, item); err != nil {
 		logger.Warn("keep the positions of groups and cursors in the trash", "name", item.Name(), "item", item.ID, "err", err)

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/topics"
@@ -57,7 +58,7 @@ func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Tra
 			return api.TrashRestored{}, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	ctx, cancel := retry.Detach(ctx, finishTimeout)
 	defer cancel()
 	if err := r.finish(ctx); err != nil { // not wrapped: a client would take most errors for "nothing was done"
 		err = fmt.Errorf("%w: %q is restored, but a later step failed; repeat the restore to finish it: %v", api.ErrUncertain, r.answer.Name, err)
