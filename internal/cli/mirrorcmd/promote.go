@@ -30,8 +30,8 @@ source, has an open transaction there, or no longer matches its copy. It does th
 a group has run in wpd, and so keeps its own offsets, and those are behind the source's.
 After an interruption, run it again.
 
-It also refuses if a group has not read records that are past the topic's retention, or may be, unless you
-give --accept-expired. Such records stay for an hour after the promotion.
+It also refuses if a group has not read records that are or may be past the topic's retention,
+unless you give --accept-expired. Such records stay for an hour after the promotion.
 
 If the source is lost, --without-source promotes the copies as they are. They may then
 have only a part of a transaction that the source has committed.`,
