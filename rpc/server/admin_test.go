@@ -176,8 +176,8 @@ func TestReadObject(t *testing.T) {
 		_ = requireAs[*api.LimitError](t, remote(err))
 
 		// Clients that do not read what they asked for hold what is allowed,
-		// and only for a while.
-		conn := adminv1.NewAdminServiceClient(s.conn())
+		// and only for a while. A window that grows could take in a whole object.
+		conn := adminv1.NewAdminServiceClient(s.narrow())
 		for range 10 {
 			_, err := conn.ReadObject(t.Context(), &adminv1.ReadObjectRequest{Key: "large"})
 			require.NoError(t, err)
