@@ -18,8 +18,8 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// A simulated day is short, because every fake second costs heartbeats. Cuts, cycles and
-// retention are scaled with it.
+// A simulated day is short, because every fake second costs heartbeats. Cuts, cycles, retention
+// and the trash are scaled with it.
 const (
 	simDay     = 5 * time.Second
 	simMonth   = 30 // days
@@ -89,6 +89,7 @@ func newYears(t *testing.T) *years {
 		c.Log.CutAge = simDay
 		c.GC = node.GCConfig{Interval: simDay, CompactionDelay: simDay}
 	}))
+	require.NoError(t, y.Client().SetTrashWindow(t.Context(), simDay))
 	aging := wpd.LogConfig{RetentionAge: keptDays * simDay}
 	y.create("steady-0", 0, aging)
 	y.create("steady-1", 1, aging)
