@@ -25,6 +25,9 @@ const (
 	outageSome = 200
 	// outageWait is how long anything may take that must happen.
 	outageWait = 4 * time.Minute
+	// adaptsWithin is how many answers a node may need to learn how many requests a store takes.
+	// It begins with its whole window, and lowers its limit only once for each round of requests.
+	adaptsWithin = 12
 )
 
 // outage is a store that is to be out for a while, and the node that works on it.
@@ -41,7 +44,8 @@ type outage struct {
 
 	server *stores.Server
 	proxy  *tamper.Proxy
-	bucket string // as the test sees it
+	rule   *tamper.Rule // of the fault, once it has begun
+	bucket string       // as the test sees it
 	node   *process
 	cgroup *cgroup
 
@@ -176,6 +180,12 @@ func (o *outage) suffer() error {
 	if err != nil {
 		return err
 	}
+	var refusedEarly int
+	if o.fault.Above > 0 {
+		if refusedEarly, err = o.refusedWhileAdapting(); err != nil {
+			return err
+		}
+	}
 	if !o.goesOn {
 		if err := o.silence(); err != nil {
 			return err
@@ -195,10 +205,25 @@ func (o *outage) suffer() error {
 	if err := end(); err != nil {
 		return err
 	}
-	if o.fault.Above > 0 && o.count.Hits > o.reached {
-		return fmt.Errorf("%d requests came while as many were under way as the store takes, beside %d that it answered", o.count.Hits, o.reached)
+	if refused, answered := o.count.Hits-refusedEarly, o.reached-adaptsWithin; o.fault.Above > 0 && refused > answered {
+		return fmt.Errorf("the node has not adapted: after its first %d answers the store refused %d requests, and answered %d", adaptsWithin, refused, answered)
 	}
 	return nil
+}
+
+// refusedWhileAdapting waits until the store has answered adaptsWithin requests since the fault
+// began, and returns how many it has refused in that time.
+func (o *outage) refusedWhileAdapting() (int, error) {
+	late := time.Now().Add(outageWait)
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for o.proxy.Reached()-o.reached < adaptsWithin {
+		if time.Now().After(late) {
+			return 0, fmt.Errorf("the store has answered fewer than %d requests after %v", adaptsWithin, outageWait)
+		}
+		<-tick.C
+	}
+	return o.rule.Count().Hits, nil
 }
 
 // silence waits until nothing has been acknowledged for a second: all that the store had
@@ -234,15 +259,14 @@ func (o *outage) strike() (end func() error, err error) {
 		}
 	}
 	o.proxy.SetLine(o.line)
-	var rule *tamper.Rule
 	if o.fault.Do != "" {
-		rule = o.proxy.Add(o.fault)
+		o.rule = o.proxy.Add(o.fault)
 	}
 	return func() error {
 		o.proxy.SetLine(tamper.Line{})
-		if rule != nil {
-			rule.Remove() // what hangs goes on hanging, as what a network has lost does
-			if o.count = rule.Count(); o.count.Hits == 0 {
+		if o.rule != nil {
+			o.rule.Remove() // what hangs goes on hanging, as what a network has lost does
+			if o.count = o.rule.Count(); o.count.Hits == 0 {
 				return fmt.Errorf("the fault had no effect")
 			}
 		}
