@@ -17,7 +17,7 @@ const Overhead = 152 << 20
 
 // ballast is never touched, and so takes addresses only. Go collects garbage once there is as
 // much of it as of what is in use, which is a dozen MiB in a node that has little to do, and in
-// a command that asks one. With this, so much more may gather.
+// a command that asks one. With this, so much more may gather. It is guarded by softLimit.mu.
 var ballast []byte
 
 const (
@@ -32,6 +32,8 @@ const (
 // TakeBallast allocates the ballast once. It cannot use make, which would clear it, and so touch
 // it, whenever it begins in memory that was in use before.
 func TakeBallast(bytes int) {
+	softLimit.mu.Lock()
+	defer softLimit.mu.Unlock()
 	if ballast == nil {
 		ballast = uncleared.Bytes(bytes)
 	}
