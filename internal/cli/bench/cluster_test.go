@@ -61,11 +61,12 @@ func TestBenchDrain(t *testing.T) {
 	require.LessOrEqual(t, r.P99, r.Max)
 }
 
-// TestBenchReaders follows a log at a node that was started anew.
+// TestBenchReaders follows a log at a node that was started anew. Smaller entries would come from
+// the writer's node, without a read of the store.
 func TestBenchReaders(t *testing.T) {
 	testlevel.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
-	r := benchSeveral[readersResult](t, "readers --readers 110 --rate 100 --duration 500ms")
+	r := benchSeveral[readersResult](t, "readers --readers 110 --size 32KiB --rate 20 --duration 500ms")
 	require.True(t, r.Verified)
 	require.Equal(t, 110, r.Followers)
 	require.Positive(t, r.Entries)
