@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -363,11 +362,7 @@ func TestServeIdleMemory(t *testing.T) {
 		t.Logf("this system does not tell: %v", err)
 		return
 	}
-	dir := t.TempDir()
-	binary := filepath.Join(dir, "wpd")
-	out, err := exec.Command("go", "build", "-o", binary, ".").CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	s := clitest.ServeBinary(t, binary, nil, onDir(dir)...).WaitReady()
+	s := clitest.ServeBinary(t, clitest.Built(t), nil, onDir(t.TempDir())...).WaitReady()
 	require.Equal(t, "ready\n", s.Get("/readyz"))
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Cmd.Process.Pid))
 	require.NoError(t, err)
