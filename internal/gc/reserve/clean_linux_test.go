@@ -107,7 +107,7 @@ func tableThatFitsOnce(t *testing.T, n *node.Node, dir string) {
 	require.Zero(t, r.CleanedLogs)
 	after, err := diskspace.Free(dir)
 	require.NoError(t, err)
-	require.InDelta(t, before, after, 1<<20)
+	require.Greater(t, after, before-1<<20, "free bytes") // they can rise: the cycle also packs small fragments
 	require.NoError(t, n.Ready(t.Context()))
 	require.NoError(t, update(t.Context(), log, 28_000, 5000, 1000))
 	requireKeys(t, log, 28_000)
