@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"reflect"
 	"runtime"
@@ -12,9 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
+	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -124,7 +129,7 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-// sink has one topic of each name, and takes every batch.
+// sink has one topic of each name and id, and takes every batch.
 type sink struct{ topics.Service }
 
 func (sink) Ready(string) error { return nil }
@@ -135,17 +140,44 @@ func (sink) Find(_ context.Context, name string) (*topics.Topic, error) {
 	return &topics.Topic{Name: name, Partitions: make([]topics.Partition, 2)}, nil
 }
 
+func (s sink) FindID(ctx context.Context, _ topics.ID) (*topics.Topic, error) {
+	return s.Find(ctx, "t")
+}
+
 func (sink) Append(_ context.Context, _ topics.Batch, done func(api.Ack, error)) {
 	done(api.Ack{From: 1}, nil)
 }
 
+// newCluster is the metadata of a cluster that has had no transaction.
+type newCluster struct {
+	shardlog.Meta
+	state *fsm.State
+}
+
+func (c newCluster) View(f func(*fsm.State)) { f(c.state) }
+
 // FuzzProduce feeds a connection, because Produce is decoded as it arrives.
 func FuzzProduce(f *testing.F) {
-	for _, version := range []int16{2, 3, 9} {
+	for _, version := range []int16{2, 3, 9, produceByIDSince} {
 		partitions := []kmsg.ProduceRequestTopicPartition{{Records: recordtest.Encode(0, recordtest.Values("a")...)}, {Partition: 1}}
 		f.Add(version, frameOf(&kmsg.ProduceRequest{Version: version, Acks: 1, Topics: []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: partitions}}})[4+headerBytes:])
 	}
-	s := New(Config{Topics: sink{}, Logger: slog.New(slog.DiscardHandler)})
+	const transactional = 0x10 // in a batch's attributes
+	for _, attributes := range []int16{0, transactional} {
+		b := recordtest.Batch(0, recordtest.Values("a")...)
+		b.Attributes, b.ProducerID, b.ProducerEpoch, b.FirstSequence = attributes, math.MaxInt64, 0, 0
+		req := &kmsg.ProduceRequest{Version: 9, Acks: -1}
+		req.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: recordtest.Seal(b)}}}}
+		if attributes == transactional {
+			req.TransactionID = kmsg.StringPtr("id")
+		}
+		f.Add(req.Version, frameOf(req)[4+headerBytes:])
+	}
+	state := fsm.New()
+	_, err := state.Apply(1, fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
+	require.NoError(f, err)
+	transactions := coordinator.New(f.Context(), coordinator.Config{Meta: newCluster{state: state}})
+	s := New(Config{Topics: sink{}, Transactions: transactions, Logger: slog.New(slog.DiscardHandler)})
 	f.Fuzz(func(t *testing.T, version int16, rest []byte) {
 		client, server := net.Pipe()
 		go func() {
