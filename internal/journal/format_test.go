@@ -165,6 +165,7 @@ func FuzzFile(f *testing.F) {
 	f.Add(golden[:64], golden[headerBlock:][:12*sector], true)
 	f.Add(golden[:64], golden[headerBlock+sector:][:sector], true)
 	f.Add([]byte{}, []byte{1}, false)
+	f.Add(append(slices.Clone(golden[:8]), 2), []byte{}, true) // version 2
 	f.Fuzz(func(t *testing.T, header, sectors []byte, fix bool) {
 		file := slices.Clone(golden)
 		copy(file[:sector], header)
@@ -173,7 +174,11 @@ func FuzzFile(f *testing.F) {
 			fixChecksum(file[at:])
 		}
 		held, err := journal.Scan(file, epoch)
-		require.NoError(t, err)
+		if err != nil { // damage is no error
+			require.ErrorContains(t, err, "a newer wpd wrote this journal")
+			require.Greater(t, binary.LittleEndian.Uint32(file[8:]), uint32(1), "the version")
+			return
+		}
 		for i, r := range held.Records {
 			require.Equal(t, held.Last-uint64(len(held.Records)-1-i), r.Seq)
 		}
