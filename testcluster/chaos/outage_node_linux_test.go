@@ -28,6 +28,9 @@ const (
 	// adaptsWithin is how many answers a node may need to learn how many requests a store takes.
 	// It begins with its whole window, and lowers its limit only once for each round of requests.
 	adaptsWithin = 12
+	// refusedEarlyMax is how many requests the store may refuse in that time. Rounds that begin
+	// at 12 requests and shrink by 30 % add up to 40, and the limit also grows between them.
+	refusedEarlyMax = 48
 )
 
 // outage is a store that is to be out for a while, and the node that works on it.
@@ -134,11 +137,16 @@ func (o *outage) load(l testcluster.Load) error {
 
 // acked waits until so many more entries are acknowledged.
 func (o *outage) acked(more int) error {
-	want := o.ledger.Entries(testcluster.Acknowledged) + more
+	count := func() int { return o.ledger.Entries(testcluster.Acknowledged) }
+	return o.await("entries are acknowledged", count, count()+more)
+}
+
+// await waits until count reaches want. It gives up if a load fails.
+func (o *outage) await(what string, count func() int, want int) error {
 	late := time.Now().Add(outageWait)
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for o.ledger.Entries(testcluster.Acknowledged) < want {
+	for count() < want {
 		o.mu.Lock()
 		err := o.failed
 		o.mu.Unlock()
@@ -146,7 +154,7 @@ func (o *outage) acked(more int) error {
 			return err
 		}
 		if time.Now().After(late) {
-			return fmt.Errorf("%d entries are acknowledged after %v, want %d", o.ledger.Entries(testcluster.Acknowledged), outageWait, want)
+			return fmt.Errorf("%d %s after %v, want %d", count(), what, outageWait, want)
 		}
 		<-tick.C
 	}
@@ -212,18 +220,16 @@ func (o *outage) suffer() error {
 }
 
 // refusedWhileAdapting waits until the store has answered adaptsWithin requests since the fault
-// began, and returns how many it has refused in that time.
+// began, and returns how many it has refused in that time. More than refusedEarlyMax are an error.
 func (o *outage) refusedWhileAdapting() (int, error) {
-	late := time.Now().Add(outageWait)
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for o.proxy.Reached()-o.reached < adaptsWithin {
-		if time.Now().After(late) {
-			return 0, fmt.Errorf("the store has answered fewer than %d requests after %v", adaptsWithin, outageWait)
-		}
-		<-tick.C
+	if err := o.await("requests are answered", o.proxy.Reached, o.reached+adaptsWithin); err != nil {
+		return 0, err
 	}
-	return o.rule.Count().Hits, nil
+	refused := o.rule.Count().Hits
+	if refused > refusedEarlyMax {
+		return 0, fmt.Errorf("the node adapts too slowly: the store refused %d requests during its first %d answers, want at most %d", refused, adaptsWithin, refusedEarlyMax)
+	}
+	return refused, nil
 }
 
 // silence waits until nothing has been acknowledged for a second: all that the store had
