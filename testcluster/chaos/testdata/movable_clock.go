@@ -1,6 +1,5 @@
-// TestWeatherClock adds this file to cmd/wpd. The wall clock of that binary is ahead of the
-// machine's by the seconds in the file that WPD_TEST_CLOCK names: 8 bytes that the test overwrites.
-
+// Package main is cmd/wpd, to which TestWeatherClock adds this file. The wall clock of that binary is ahead
+// of the machine's by the seconds in the file that WPD_TEST_CLOCK names: 8 bytes that the test overwrites.
 package main
 
 import (
