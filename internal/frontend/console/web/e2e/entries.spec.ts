@@ -92,8 +92,8 @@ test("binary and large entries", async ({ ui, page, cluster }) => {
 
 test("a word as the filter, and folded JSON", async ({ ui, page, cluster }) => {
   const cart = JSON.stringify({ note: "Gift Wrap", items: range(1, 30), paid: true });
-  await cluster.create("shop/carts", [...orders(1, 3), { data: Buffer.from("\xff\0gift wrap", "latin1") }, { data: cart }]);
-  await ui.open("log?name=shop/carts&format=json");
+  await cluster.create("shop/wishes", [...orders(1, 3), { data: Buffer.from("\xff\0gift wrap", "latin1") }, { data: cart }]);
+  await ui.open("log?name=shop/wishes&format=json");
   await ui.field("Filter").fill("gift wrap");
   await ui.button("Apply").click();
   await expect(ui.lsns()).toHaveText(["4", "5"]);
