@@ -139,19 +139,22 @@ func TestOutageBucketMadeAgain(t *testing.T) {
 }
 
 // TestStartWhileThrottled: a node is killed, and starts while the store refuses every
-// request of a kind and key five times before it serves one.
+// request of a kind, key and offset five times before it serves one.
 func TestStartWhileThrottled(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBlackout(t)
 		b.stop()
 		crash(t, b.w, b.p)
 
-		p, asked := b.w.Proc(), make(map[[2]any]int)
+		// Each range counts alone. A create that finds its own object reads both ends of it, and
+		// one count for the key would never let two reads in a row through.
+		p, asked := b.w.Proc(), make(map[[3]any]int)
 		refusals := p.Faults.Add(blobtest.Fault{
 			Before: &blobstore.ThrottledError{Err: errors.New("slow down")},
 			Match: func(op blobtest.Op) bool {
-				asked[[2]any{op.Kind, op.Key}]++
-				return asked[[2]any{op.Kind, op.Key}]%6 != 0
+				request := [3]any{op.Kind, op.Key, op.Offset}
+				asked[request]++
+				return asked[request]%6 != 0
 			},
 		})
 		require.NoError(t, p.Open(t.Context()))
