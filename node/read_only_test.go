@@ -502,6 +502,7 @@ func TestReadOnlyEndsWhenItsBucketIsReplaced(t *testing.T) {
 				require.Equal(t, []string{"1", "old"}, reader.get(t, "a"))
 				log := openLog(t, reader.Client(), "a")
 				writer.dead.Store(true)
+				time.Sleep(time.Minute) // a create that is still on its way would arrive in the replaced bucket
 
 				resume := reader.pause()
 				for _, key := range b.mem.Keys("") {
