@@ -1,12 +1,15 @@
 package node_test
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,15 +31,26 @@ const bucketEnv = "WPD_TEST_BUCKET"
 // outside is the way to that bucket; nil: there is none.
 var outside *stores.Outside
 
+// askedForStore says whether a test of this process has asked for a store or a bucket.
+var askedForStore atomic.Bool
+
+// noStoreNeeded is what a process prints if it had a bucket that no test asked for.
+const noStoreNeeded = "no test has used " + bucketEnv
+
 // onStore runs tests, with outside open if there is to be one.
 type onStore struct{ *testing.M }
 
 func (m onStore) Run() int {
-	if os.Getenv(bucketEnv) != "" {
-		outside = stores.NewOutside(64)
-		defer outside.Close()
+	if os.Getenv(bucketEnv) == "" {
+		return m.M.Run()
 	}
-	return m.M.Run()
+	outside = stores.NewOutside(64)
+	defer outside.Close()
+	code := m.M.Run()
+	if !askedForStore.Load() {
+		fmt.Println(noStoreNeeded)
+	}
+	return code
 }
 
 // killWithin is how long after its start a node is killed, at most: on a store
@@ -50,6 +64,7 @@ func killWithin() time.Duration {
 
 // killBucket is the URL of the bucket of a node that is killed.
 func killBucket(dir string) string {
+	askedForStore.Store(true)
 	url := os.Getenv(bucketEnv)
 	if url == "" {
 		return "file://" + filepath.Join(dir, "bucket")
@@ -86,7 +101,14 @@ const onStoreMin = 63
 
 // onlyInMemory are not run again: they make tens of thousands of requests, and so have
 // a store in memory whatever the environment names.
-var onlyInMemory = []string{"TestCutsWithoutPause", "TestScrubRaisesNoFalseAlarm"}
+var onlyInMemory = []string{
+	"TestCutsWithoutPause", "TestScrubRaisesNoFalseAlarm", "TestCommandsOutlastThrottling",
+	"TestStatelessStartsOnCloud", "TestStatelessTakeoversOnCloud", "TestStatelessAppendsOnCloud", "TestStatelessIdleCost",
+}
+
+// needNoStore has the names of the tests that ran without asking for their store. They would
+// do the same on the other kinds, which therefore skip them.
+var needNoStore sync.Map
 
 // runAllOn gives each test a process and a bucket: fake-gcs-server goes through all
 // objects of a bucket for every request.
@@ -95,23 +117,26 @@ func runAllOn(t *testing.T, newBucket func(testing.TB) string) {
 	require.NoError(t, err)
 	var with, without []string
 	for name := range strings.FieldsSeq(string(names)) {
-		if slices.Contains(onlyInMemory, name) {
+		if _, known := needNoStore.Load(name); known || slices.Contains(onlyInMemory, name) {
 			continue
 		}
 		url := newBucket(t)
-		runOn(t, url, name)
-		if used(t, url) {
+		out := runOn(t, url, name)
+		switch {
+		case used(t, url):
 			with = append(with, name)
-		} else {
+		case bytes.Contains(out, []byte(noStoreNeeded)):
+			needNoStore.Store(name, true)
+		default:
 			without = append(without, name)
 		}
 	}
-	t.Logf("%d tests used the store; these did not: %v", len(with), without)
+	t.Logf("%d tests used the store; these asked for it, and left no chain: %v", len(with), without)
 	require.GreaterOrEqual(t, len(with), onStoreMin)
 }
 
-// runOn runs one test on a bucket.
-func runOn(t *testing.T, url, name string) {
+// runOn runs one test on a bucket, and returns its output.
+func runOn(t *testing.T, url, name string) []byte {
 	t.Helper()
 	args := []string{"-test.short", "-test.timeout=10m", "-cuts=20", "-kills=3", "-every=60"}
 	if *exhaustive {
@@ -120,9 +145,11 @@ func runOn(t *testing.T, url, name string) {
 	cmd := exec.CommandContext(t.Context(), os.Args[0], append(args, "-test.run=^"+name+"$")...)
 	// Left alone, the race detector ends each process with a second of sleep.
 	cmd.Env = append(os.Environ(), bucketEnv+"="+url, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
-	if out, err := cmd.CombinedOutput(); err != nil {
+	out, err := cmd.CombinedOutput()
+	if err != nil {
 		t.Errorf("%s: %v\n%s", name, err, out)
 	}
+	return out
 }
 
 // used says whether a node has written to a bucket.

@@ -36,6 +36,7 @@ type underStore interface {
 // bucket, a part of that.
 func newStore(t testing.TB) underStore {
 	t.Helper()
+	askedForStore.Store(true)
 	if outside == nil {
 		return blobtest.NewMem()
 	}
