@@ -209,7 +209,8 @@ func TestReleaseOutcomeLost(t *testing.T) {
 			a.view.strike(func(c *fsmpb.Command) trouble {
 				if isDetach(c) && first {
 					first = false
-					go b.send(id, batch(o, 2, "two"))
+					// Fake time moves only after the detach is committed. Before that, b would refuse the batch.
+					time.AfterFunc(time.Nanosecond, func() { b.send(id, batch(o, 2, "two")) })
 					return lost
 				}
 				return none
