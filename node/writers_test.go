@@ -50,7 +50,10 @@ func dataOf(t *testing.T, log *wpd.Log, from wpd.Position, opts ...wpd.ReadOptio
 // One writer per request: no more producers are stored than writers were open at once.
 func TestWriterPerRequest(t *testing.T) {
 	const together = 20
-	rounds := testlevel.Pick(5000, 100_000)
+	rounds := 5000
+	if testlevel.Full() && !testing.Short() { // TestStores sets -short: fake-gcs-server slows down with each object
+		rounds = 100_000
+	}
 	bubble.Test(t, func(t *testing.T) {
 		w, mem := newWorld(t)
 		w.Config.Log.CutFragments = 64
