@@ -127,3 +127,8 @@ func TestDocument(t *testing.T) {
 	require.Equal(t, "Bugs\n<!-- figures -->\n"+heading+
 		"| [a](a.patch) | It forgets. | G1 | `wpd: TestB`: `LSN 3 \\| 4` | 1.2 s, 7 cases |\n| [b](b.patch) | old |\n<!-- end -->\nEnd\n", string(now))
 }
+
+func TestQuoteHasNoPathOfTheMachine(t *testing.T) {
+	failure := trial{Says: filepath.Join(os.TempDir(), "7.journal") + " is damaged"}
+	require.Equal(t, ": `"+filepath.Join("$TMPDIR", "7.journal")+" is damaged`", failure.quote())
+}

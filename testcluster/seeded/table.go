@@ -107,6 +107,7 @@ func (t trial) quote() string {
 	if says == "" {
 		return ""
 	}
+	says = strings.ReplaceAll(says, filepath.Clean(os.TempDir()), "$TMPDIR") // the table is committed
 	if len(says) > quoteMax {
 		says = strings.ToValidUTF8(says[:quoteMax], "") + "…"
 	}
