@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/fencing"
-	"github.com/wpd-io/wpd/internal/retry"
-	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

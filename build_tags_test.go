@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/buildtags"
+	"github.com/wpd-io/wpd/internal/base/buildtags"
 )
 
 // leftOut holds the beginnings of the import paths that each tag removes from package node.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -9,7 +9,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 

@@ -46,4 +46,4 @@
 // The stored format is specified in docs/internals/format.md.
 package wpd
 
-//go:generate go run ./internal/aliasdoc
+//go:generate go run ./internal/dev/aliasdoc

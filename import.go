@@ -1,8 +1,8 @@
 package wpd
 
 import (
-	"github.com/wpd-io/wpd/internal/importing"
-	"github.com/wpd-io/wpd/internal/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 )
 
 // Imports are for this module's commands, so they are no method of Client.

@@ -64,18 +64,18 @@ var bans = map[string]map[string]string{
 	"wal/internal/metadata": {
 		module + "/wal/internal/chains": "the metadata client is below the other parts of wal",
 	},
-	"internal/router": {
+	"internal/service/router": {
 		module + "/cluster":            "the router asks the metadata through its own interface",
 		module + "/node":               "node only opens and closes the router",
 		module + "/rpc/server":         "the router knows no front end",
 		module + "/internal/frontend/": "the router knows no front end",
 	},
-	"internal/router/logcall": {
-		module + "/wal":             "front ends link it, and see logs through the contract",
-		module + "/fsm":             "front ends link it, and decide nothing",
-		module + "/internal/router": "it is below the router",
+	"internal/contract/logcall": {
+		module + "/wal":                     "front ends link it, and see logs through the contract",
+		module + "/fsm":                     "front ends link it, and decide nothing",
+		module + "/internal/service/router": "it is below the router",
 	},
-	"internal/topics": {
+	"internal/contract/topics": {
 		module + "/wal": "the Kafka front end links it, and sees logs through the contract",
 		module + "/fsm": "the Kafka front end links it, and decides nothing",
 	},
@@ -230,10 +230,10 @@ var known = map[string]struct {
 	except []string
 }{
 	// testcluster's network is gRPC's own, in memory. Google's key service returns gRPC's codes.
-	"google.golang.org/grpc":    {"rpc", []string{"testcluster", "internal/keys/services"}},
+	"google.golang.org/grpc":    {"rpc", []string{"testcluster", "internal/security/keys/services"}},
 	"github.com/hashicorp/raft": {"cluster", nil},
-	"gocloud.dev":               {"blobstore", []string{"internal/keys", "internal/cloudcreds"}}, // for key services, and the AWS settings that both share
-	"cel.dev/cel-go":            {"internal/filter", nil},
+	"gocloud.dev":               {"blobstore", []string{"internal/security/keys", "internal/base/cloudcreds"}}, // for key services, and the AWS settings that both share
+	"cel.dev/cel-go":            {"internal/contract/filter", nil},
 }
 
 // TestKnownInOneRoom: a package that needs one of these libraries asks the package
@@ -299,7 +299,7 @@ func TestOnlyTheCommandLinksParquet(t *testing.T) {
 			linkers = append(linkers, pkg)
 		}
 	}
-	require.ElementsMatch(t, commandAnd("internal/cli/topiccmd", "internal/cli/exportcmd", "internal/export"), linkers)
+	require.ElementsMatch(t, commandAnd("internal/cli/topiccmd", "internal/cli/exportcmd", "internal/tools/export"), linkers)
 }
 
 // TestOnlyTheCommandLinksKeyServices: a program that embeds wpd chooses its own key service.
@@ -312,7 +312,7 @@ func TestOnlyTheCommandLinksKeyServices(t *testing.T) {
 			linkers = append(linkers, pkg)
 		}
 	}
-	require.Subset(t, commandAnd("internal/keys/services"), linkers)
+	require.Subset(t, commandAnd("internal/security/keys/services"), linkers)
 }
 
 // TestOnlyTheCommandLinksPostgreSQL keeps its driver out of the programs that import wpd.
@@ -323,7 +323,7 @@ func TestOnlyTheCommandLinksPostgreSQL(t *testing.T) {
 			linkers = append(linkers, pkg)
 		}
 	}
-	require.ElementsMatch(t, commandAnd("internal/cli/pgcmd", "internal/postgres"), linkers)
+	require.ElementsMatch(t, commandAnd("internal/cli/pgcmd", "internal/tools/postgres"), linkers)
 }
 
 // commandAnd returns the import paths of the two packages that link all of wpd's commands, and of the others.

@@ -3,7 +3,7 @@ package wpd
 import (
 	"time"
 
-	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/fencing"
+	"github.com/wpd-io/wpd/internal/contract/fencing"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/testcluster"
 )

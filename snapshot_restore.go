@@ -8,9 +8,9 @@ import (
 	"io"
 	"sync"
 
-	"github.com/wpd-io/wpd/internal/eof"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/internal/base/eof"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/chunks"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/chunks"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

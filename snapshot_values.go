@@ -5,8 +5,8 @@ import (
 	"errors"
 	"io"
 
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/largevalue"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 )
 
 // Other entries may lie between the chunks of a large value. So a value can begin before a snapshot's

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/auth/secret"
+	"github.com/wpd-io/wpd/internal/security/auth/secret"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/chunks"
-	"github.com/wpd-io/wpd/internal/fencing"
-	"github.com/wpd-io/wpd/internal/largevalue"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/chunks"
+	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 )
 
 // ValueBytesMax is the size of the largest value that Writer.AppendValue takes: 2 GiB.

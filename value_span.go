@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/largevalue"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 )
 
 // spanCloseWait bounds one attempt to close a span, and how long AppendValue waits for that.

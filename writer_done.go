@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/fencing"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/fencing"
 )
 
 // confirmWait is how long Confirm asks. It outlasts an election and a take-over.

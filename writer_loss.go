@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

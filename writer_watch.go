@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/fencing"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/fencing"
 )
 
 const (

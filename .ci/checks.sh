@@ -3,7 +3,7 @@
 # root of the repository; do not run it.
 . .ci/lib.sh
 
-released=$(tail -n 1 internal/compat/testdata/commits.txt)
+released=$(tail -n 1 internal/dev/compat/testdata/commits.txt)
 staticcheck_version=v0.8.2
 errcheck_version=v1.30.0
 errcheck_exclude=$PWD/.ci/errcheck-exclude.txt

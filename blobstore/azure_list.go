@@ -14,7 +14,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"gocloud.dev/blob"
 
-	"github.com/wpd-io/wpd/internal/gc/listsize"
+	"github.com/wpd-io/wpd/internal/base/listsize"
 )
 
 // List asks the service to start at after. A server may ignore or refuse that; then

@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/internal/arrival"
 	"github.com/wpd-io/wpd/blobstore/uncleared"
-	"github.com/wpd-io/wpd/internal/gc/listsize"
+	"github.com/wpd-io/wpd/internal/base/listsize"
 )
 
 // contentType is the content type of all objects. gocloud's Upload requires one, and it must not be guessed from the

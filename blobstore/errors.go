@@ -6,7 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/archived"
+	"github.com/wpd-io/wpd/internal/base/archived"
 )
 
 // ErrKey is what errors.Is finds in a [KeyError].

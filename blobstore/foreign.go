@@ -14,7 +14,7 @@ import (
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 
-	"github.com/wpd-io/wpd/internal/gc/listsize"
+	"github.com/wpd-io/wpd/internal/base/listsize"
 )
 
 // GoCloudBucket is gocloud's blob.Bucket, under a name that other packages can use

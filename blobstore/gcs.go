@@ -17,7 +17,7 @@ import (
 	"google.golang.org/api/googleapi"
 	gcs "google.golang.org/api/storage/v1"
 
-	"github.com/wpd-io/wpd/internal/gc/listsize"
+	"github.com/wpd-io/wpd/internal/base/listsize"
 )
 
 func init() { sdks["gs"] = sdk{open: openGCS, answer: gcsAnswer} }

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/api/option"
 	gcs "google.golang.org/api/storage/v1"
 
-	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
 // gcsParams are the parameters of gocloud's gcsblob, without grpc and zonal, because this driver uses the JSON API.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore/internal/arrival"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 // reply is the result of one request. A create has only err.

@@ -11,7 +11,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/storelog"
+	"github.com/wpd-io/wpd/internal/base/storelog"
 )
 
 // ErrURL is wrapped by errors of [Open] for URLs that can't be used.

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/gc/listsize"
+	"github.com/wpd-io/wpd/internal/base/listsize"
 )
 
 // prefixed is the part of a store whose keys start with a prefix, which it hides.

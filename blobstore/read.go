@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/blobstore/internal/arrival"
-	"github.com/wpd-io/wpd/internal/eof"
+	"github.com/wpd-io/wpd/internal/base/eof"
 )
 
 // ReadRange returns the bytes [offset, offset+length) of an object, as far as

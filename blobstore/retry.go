@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/eof"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/eof"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go/logging"
 
-	"github.com/wpd-io/wpd/internal/cloudcreds"
+	"github.com/wpd-io/wpd/internal/base/cloudcreds"
 )
 
 // s3Params are the parameters of gocloud's s3blob and aws.V2ConfigFromURLParams.

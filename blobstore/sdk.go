@@ -7,7 +7,7 @@ import (
 
 	"gocloud.dev/blob"
 
-	"github.com/wpd-io/wpd/internal/buildtags"
+	"github.com/wpd-io/wpd/internal/base/buildtags"
 )
 
 // sdk is all that the rest of the package needs of one cloud's SDK.

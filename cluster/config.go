@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/disk/diskspace"
-	"github.com/wpd-io/wpd/internal/membership/founding"
+	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/contract/membership/founding"
 )
 
 // Objects is what a member needs of the bucket.

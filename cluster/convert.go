@@ -9,8 +9,8 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/adopt"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 // A conversion is a recovery from metadata that are known to be complete. This file has the checks

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
-	"github.com/wpd-io/wpd/internal/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/disk/filelock"
 )
 
 // The files of the data directory. Only the raft subdirectory holds state: LOCK and VERSION

@@ -30,7 +30,7 @@
 // including those in synctest bubbles.
 //
 // With Config.Stateless there is neither a data directory nor Raft: package
-// internal/metalog keeps the commands in the bucket. Open fences the member that had
+// internal/storage/metalog keeps the commands in the bucket. Open fences the member that had
 // the bucket, and continues as the next boot of the same node. With Config.ReadOnly a
 // member only follows those commands.
 //

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 var (

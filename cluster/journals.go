@@ -4,7 +4,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
 var keyJournals = []byte("wpd/journals")

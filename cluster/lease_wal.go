@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/membership/probe"
+	"github.com/wpd-io/wpd/internal/contract/membership/probe"
 )
 
 // These methods implement interfaces of package wal, which does not import this package.

@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 // Member is this node's part of the cluster. Open creates one.

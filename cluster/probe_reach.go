@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/journal"
-	"github.com/wpd-io/wpd/internal/membership/probe"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/membership/probe"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
 // A renewal shows only that a node reaches the leader. The leader also checks the other

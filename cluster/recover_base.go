@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/adopt"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
 // The values of RecoveryReport.Base.

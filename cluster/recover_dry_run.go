@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftlog"
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
-	"github.com/wpd-io/wpd/internal/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/disk/filelock"
 )
 
 // openDirUnchanged is openDir for a dry run. Opening Raft's stores writes to them, so it opens a copy.

@@ -7,8 +7,8 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/adopt"
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 type (

@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/disk/filelock"
 )
 
 // process says where a boot ran. Only a recovery reads it, to find nodes that still run.

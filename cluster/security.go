@@ -5,7 +5,7 @@ import (
 	"net"
 
 	"github.com/wpd-io/wpd/cluster/internal/gossip"
-	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
 // Security protects Raft's connections and gossip. Its functions are called repeatedly, so

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftlog"
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 const (

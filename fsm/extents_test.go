@@ -138,7 +138,7 @@ func TestFrozenRunsDoNotChange(t *testing.T) {
 func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 	reviewed := []string{
 		// They need only the last two.
-		"cluster/recover_store.go", "internal/keycompact/due.go", "internal/gc/retention/retention.go", "internal/shardlog/attach.go",
+		"cluster/recover_store.go", "internal/maintenance/keycompact/due.go", "internal/maintenance/gc/retention/retention.go", "internal/service/shardlog/attach.go",
 		"wal/attach.go", "wal/fork.go", "wal/internal/reading/committed.go",
 		// They have unpacked logs.
 		"cluster/internal/adopt/logs.go", "node/recover.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",

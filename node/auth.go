@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
 // AuthConfig configures tokens and the audit log. With TLS or a root token, every call at a

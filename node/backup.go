@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 )
 
 // BackupKeepNone is the BackupConfig.Keep that ends the history of a copy, and deletes its old runs.

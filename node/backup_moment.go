@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/backup/moment"
+	"github.com/wpd-io/wpd/internal/maintenance/backup/moment"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )

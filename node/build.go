@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/buildtags"
+	"github.com/wpd-io/wpd/internal/base/buildtags"
 )
 
 // validateBuild refuses a configuration that needs what a build tag has left out.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/auth/tokenstore"
+	"github.com/wpd-io/wpd/internal/security/auth/tokenstore"
 	"github.com/wpd-io/wpd/rpc/peer"
 )
 

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/gc/survey"
-	"github.com/wpd-io/wpd/internal/router"
-	"github.com/wpd-io/wpd/internal/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
+	"github.com/wpd-io/wpd/internal/service/router"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )

@@ -6,11 +6,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/cursors"
-	"github.com/wpd-io/wpd/internal/groups"
-	"github.com/wpd-io/wpd/internal/trash"
-	"github.com/wpd-io/wpd/internal/trash/carry"
-	"github.com/wpd-io/wpd/internal/txn/coordinator"
+	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/service/carry"
+	"github.com/wpd-io/wpd/internal/service/coordinator"
+	"github.com/wpd-io/wpd/internal/service/cursors"
+	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )

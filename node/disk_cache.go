@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/cursors/positions"
-	"github.com/wpd-io/wpd/internal/disk/diskcache"
-	"github.com/wpd-io/wpd/internal/disk/diskspace"
-	"github.com/wpd-io/wpd/internal/disk/paths"
+	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/base/disk/paths"
+	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/storage/diskcache"
 	"github.com/wpd-io/wpd/segment"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/membership/voters"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/membership/voters"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"

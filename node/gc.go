@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/disk/diskspace"
-	"github.com/wpd-io/wpd/internal/gc"
-	"github.com/wpd-io/wpd/internal/gc/repack"
-	"github.com/wpd-io/wpd/internal/gc/retention"
-	"github.com/wpd-io/wpd/internal/gc/save"
-	"github.com/wpd-io/wpd/internal/keycompact"
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/maintenance/gc"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
+	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -5,11 +5,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/auth/tokenstore"
-	"github.com/wpd-io/wpd/internal/keys"
-	"github.com/wpd-io/wpd/internal/preview"
+	"github.com/wpd-io/wpd/internal/security/auth/tokenstore"
+	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/service/preview"
+	"github.com/wpd-io/wpd/internal/service/topicfork"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
-	"github.com/wpd-io/wpd/internal/topics/topicfork"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
 )

@@ -16,9 +16,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/net/netutil"
 
-	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
-	"github.com/wpd-io/wpd/internal/router"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/telemetry/profiles"
 	"github.com/wpd-io/wpd/wal/api"
 )

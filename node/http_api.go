@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )

@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/importing"
-	"github.com/wpd-io/wpd/internal/storeprofile"
+	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 	"github.com/wpd-io/wpd/node"
 )
 

@@ -8,9 +8,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/wpd-io/wpd/internal/backup"
-	"github.com/wpd-io/wpd/internal/disk/filelock"
-	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/base/disk/filelock"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
 // A recovery fences a journal by writing to its file. A node that runs does not read the file

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 

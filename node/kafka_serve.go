@@ -9,8 +9,8 @@ import (
 	"runtime"
 	"sync"
 
-	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/internal/frontend/kafka"
+	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
 const kafkaLinked = true

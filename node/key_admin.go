@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/keys"
-	"github.com/wpd-io/wpd/internal/keys/keystore"
+	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/auth/oidc"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/security/auth/oidc"
 )
 
 func (c *Config) oidcConfig() (_ oidc.Config, on bool) {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/feedslices"
-	"github.com/wpd-io/wpd/internal/router"
+	"github.com/wpd-io/wpd/internal/service/router"
+	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal"

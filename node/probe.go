@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storecheck"
+	"github.com/wpd-io/wpd/internal/storage/storecheck"
 )
 
 // UnsafeBucketError: the bucket breaks a promise that wpd rests on, or did at an earlier

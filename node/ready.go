@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/outage"
-	"github.com/wpd-io/wpd/internal/router"
+	"github.com/wpd-io/wpd/internal/base/outage"
+	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/disk/diskspace"
-	"github.com/wpd-io/wpd/internal/gc/reserve"
+	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

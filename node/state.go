@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/contract/membership/nodestate"
 )
 
 func init() {

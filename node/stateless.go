@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/outage"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/outage"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 // ErrSuperseded means that a newer instance has taken over the bucket of a stateless node. See [Node.Done].

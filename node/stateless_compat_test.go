@@ -17,8 +17,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/compat"
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/outage"
+	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/feedslices"
+	"github.com/wpd-io/wpd/internal/storage/feedslices"
 )
 
 // ErrSlow: a feed ended because its reader fell too far behind. The reader may start a new one.

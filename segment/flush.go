@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 // patienceMin is the minimum time that a small fragment waits while others are in flight, so that a fast store does not

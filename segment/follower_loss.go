@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // Compacted reports whether the cut is the result of a compaction. Then only the objects

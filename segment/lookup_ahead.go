@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // runBlocksMax bounds the index blocks that one request reads.

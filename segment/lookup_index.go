@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // Each function here reads from the index of the last of cuts, of which there must be one. If that is

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
 // peekBytes is the size of the first read of an object. It covers the head of any object, and all of most small ones.

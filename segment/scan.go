@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
 // Scanned is what a scan finds at one position of a chain.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
 // Salvaged holds the batches that were found in an object whose directory can't be read.

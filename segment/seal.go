@@ -8,7 +8,7 @@ import (
 	"log/slog"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // SealRequest says which chain to end, and what is known of it.

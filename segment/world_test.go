@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // store is a Store over a faulty one: creates go on until their ctx ends, as

@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster/second"
 )

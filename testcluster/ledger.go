@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/security/keys"
 )
 
 // Outcome is what became of an append, as its caller was told.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 // StoreHost is the name that the object store has in a cluster's network, for

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/node"
 )
 

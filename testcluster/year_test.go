@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster/bubble"

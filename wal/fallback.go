@@ -1,7 +1,7 @@
 package wal
 
 import (
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/fencing"
+	"github.com/wpd-io/wpd/internal/contract/fencing"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

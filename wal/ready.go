@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/internal/outage"
+	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

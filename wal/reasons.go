@@ -3,7 +3,7 @@ package wal
 import (
 	"errors"
 
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

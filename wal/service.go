@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/logtime"
+	"github.com/wpd-io/wpd/internal/base/logtime"
 )
 
 // LogAhead is a log whose new entries get a time in the future, because an earlier entry has it.

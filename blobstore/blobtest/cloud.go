@@ -2,7 +2,7 @@ package blobtest
 
 import (
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 )
 
 // LikeS3 wraps a store in a model of S3 Standard. A create takes 40 ms at the median and 200 ms at the 99th

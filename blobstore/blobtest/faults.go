@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 // Kind is a kind of call of a [blobstore.Raw].

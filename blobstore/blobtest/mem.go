@@ -12,7 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/gc/listsize"
+	"github.com/wpd-io/wpd/internal/base/listsize"
 )
 
 // Mem is a store in memory. Close does nothing, so that a test can close what

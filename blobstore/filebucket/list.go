@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/gc/listsize"
+	"github.com/wpd-io/wpd/internal/base/listsize"
 )
 
 // pageNames bounds the names of one directory held in memory at a time, about

@@ -19,7 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/export"
+	"github.com/wpd-io/wpd/internal/tools/export"
 )
 
 // BenchmarkExport times wpd read and wpd export of 1 GiB in turns. The server and every command

@@ -10,6 +10,6 @@ import (
 
 //go:generate go run . config docs --write ../../docs/reference/configuration.md
 //go:generate go run . command-docs ../../docs/reference/commands
-//go:generate go run ../../internal/metricdoc ../..
+//go:generate go run ../../internal/dev/metricdoc ../..
 
 func main() { os.Exit(rootcmd.Run(os.Args[1:], os.Stdout, os.Stderr)) }

@@ -19,7 +19,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/restore"
+	"github.com/wpd-io/wpd/internal/tools/restore"
 )
 
 var restoreMiB = flag.Int("restore-mib", 1024, "the size of the topic in BenchmarkRestore")

@@ -10,9 +10,9 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/importing"
-	"github.com/wpd-io/wpd/internal/importing/mirrored"
-	"github.com/wpd-io/wpd/internal/restore"
+	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
+	"github.com/wpd-io/wpd/internal/tools/restore"
 )
 
 // TestRestoreCommand restores a log of an embedded node into a server of another cluster, and into the node itself.

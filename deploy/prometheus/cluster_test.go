@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/auth/certs"
-	"github.com/wpd-io/wpd/internal/auth/oidc/oidctest"
+	"github.com/wpd-io/wpd/internal/security/auth/oidc/oidctest"
+	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )

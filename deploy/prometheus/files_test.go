@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/wpd-io/wpd/internal/postgres"
+	"github.com/wpd-io/wpd/internal/tools/postgres"
 )
 
 const runbook = "docs/operations/monitor.md"

@@ -15,7 +15,7 @@ import (
 const metricsPage = "docs/reference/metrics.md"
 
 // checkReference compares each metric that a node exports with its row in the reference, which
-// internal/metricdoc reads from the source. exported is the result of c.exported.
+// internal/dev/metricdoc reads from the source. exported is the result of c.exported.
 func (c *cluster) checkReference(t *testing.T, exported map[string][]string) {
 	page := strings.ReplaceAll(string(read(t, "../../"+metricsPage)), `\`, "")
 	family := regexp.MustCompile(`(?m)^# HELP (wpd_\w+) (.*)\n# TYPE \w+ (\w+)$`)

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 

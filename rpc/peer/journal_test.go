@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/journal"
-	"github.com/wpd-io/wpd/internal/journal/journaltest"
+	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/internal/storage/journal/journaltest"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/testcluster/bubble"

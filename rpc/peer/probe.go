@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/internal/membership/probe"
+	"github.com/wpd-io/wpd/internal/contract/membership/probe"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/wpd-io/wpd/internal/txn/upload"
+	"github.com/wpd-io/wpd/internal/contract/txn/upload"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )

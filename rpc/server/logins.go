@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )

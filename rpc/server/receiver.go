@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )

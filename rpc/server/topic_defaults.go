@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 

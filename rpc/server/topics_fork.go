@@ -3,8 +3,8 @@ package server
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 

@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"

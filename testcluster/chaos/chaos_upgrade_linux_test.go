@@ -9,9 +9,9 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/compat"
+	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
-	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // TestUpgradeFromLatestRelease upgrades a cluster of the latest release node by node, and then raises its

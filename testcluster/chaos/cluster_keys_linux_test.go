@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/keys"
-	"github.com/wpd-io/wpd/internal/keys/keystore"
+	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 )
 
 // addKeyStore gives the nodes, which are not started yet, a key store and a master key.

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 // heldMost is how many creates a proxy holds back. A load that waits for their

@@ -3,7 +3,7 @@ package chaos
 import (
 	"testing"
 
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 

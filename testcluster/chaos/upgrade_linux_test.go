@@ -19,8 +19,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/compat"
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 // TestWeatherVersions restarts a cluster under load, node by node, from the

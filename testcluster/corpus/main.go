@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 func main() {

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/journal"
-	"github.com/wpd-io/wpd/internal/journal/journaltest"
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/internal/storage/journal/journaltest"
 	"github.com/wpd-io/wpd/testcluster/crash"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/restore"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )

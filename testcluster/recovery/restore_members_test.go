@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/restore"
+	"github.com/wpd-io/wpd/internal/tools/restore"
 )
 
 func TestRestoreRemovesMembersThatReadTheDeletedTopic(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/restore"
+	"github.com/wpd-io/wpd/internal/tools/restore"
 )
 
 // pausedRead calls a function in the middle of a value.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 // trialMax bounds the run of a test. One that hits it has found nothing: its own

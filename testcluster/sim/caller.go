@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 	"github.com/wpd-io/wpd/testcluster"
 )
 

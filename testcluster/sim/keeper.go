@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/testcluster"
 )
 

@@ -3,8 +3,8 @@ package sim
 import (
 	"testing"
 
-	"github.com/wpd-io/wpd/internal/indexstore"
-	"github.com/wpd-io/wpd/internal/shardlog"
+	"github.com/wpd-io/wpd/internal/service/shardlog"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // TestMain lowers the sizes at which structures are split, so that the few logs of a seed reach them.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
 const (

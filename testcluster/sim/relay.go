@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
 

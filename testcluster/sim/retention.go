@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 const strayFences = "fences in collected keys" // a key of Result.Space

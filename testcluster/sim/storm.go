@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 // storm has everything go wrong, each at its time, and be over at its time. The events

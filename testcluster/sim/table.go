@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/keycompact/tableload"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/keycompact/tableload"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
 

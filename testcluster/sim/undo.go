@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )

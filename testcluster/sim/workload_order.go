@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
 const valuesBehindBatches = "values of a named producer behind more batches than fit in flight" // a key of Result.Space

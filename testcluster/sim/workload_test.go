@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 // TestWorkloads runs each workload alone, so that the failure of one hides no other: see the package comment.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 )
 
 func TestModelS3(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 // exchange is one request and its answer.

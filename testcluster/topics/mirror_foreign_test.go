@@ -17,10 +17,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/mirror"
-	"github.com/wpd-io/wpd/internal/mirror/check"
-	"github.com/wpd-io/wpd/internal/mirror/source"
-	"github.com/wpd-io/wpd/internal/mirror/verify"
+	"github.com/wpd-io/wpd/internal/tools/mirror"
+	"github.com/wpd-io/wpd/internal/tools/mirror/check"
+	"github.com/wpd-io/wpd/internal/tools/mirror/source"
+	"github.com/wpd-io/wpd/internal/tools/mirror/verify"
 )
 
 // foreignWorld is a mirrorWorld whose source answers as other brokers do, and whose mirrors keep their log.

@@ -15,11 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/mirror"
-	"github.com/wpd-io/wpd/internal/mirror/source"
-	"github.com/wpd-io/wpd/internal/mirror/verify"
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/tools/mirror"
+	"github.com/wpd-io/wpd/internal/tools/mirror/source"
+	"github.com/wpd-io/wpd/internal/tools/mirror/verify"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )

@@ -8,7 +8,7 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/keycompact/base"
+	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

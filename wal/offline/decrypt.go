@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
 )
 

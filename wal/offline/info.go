@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/keycompact/base"
+	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/loginfo"
 )

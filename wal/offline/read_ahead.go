@@ -5,7 +5,7 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/readahead"
+	"github.com/wpd-io/wpd/internal/maintenance/readahead"
 )
 
 // readAhead makes b read these objects ahead, until stop is called. No other goroutine may use b at either call.

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 // loadRecords replaces b.meta with what a stateless node would start from, if the bucket has one.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/segment"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/backup"
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 )
 
 // olderRuns checks the objects that only the earlier runs of a backup's history need.

@@ -9,9 +9,9 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/gc"
-	"github.com/wpd-io/wpd/internal/gc/chaintest"
+	"github.com/wpd-io/wpd/internal/maintenance/gc"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 )
 
 // JournalLogs returns the users' logs that have durability journal. Partition 0 stands for its topic.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/internal/contract/trash"
 )
 
 // restartTrashWindow gives the operator a whole window for the items, however old the metadata are.

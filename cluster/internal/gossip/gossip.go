@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftlog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/gossip"
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
-	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"

@@ -11,10 +11,10 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/entryformat"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // lastStored is how far a producer got in an earlier command.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/topics/topicio"
+	"github.com/wpd-io/wpd/internal/tools/topicio"
 )
 
 // topicAckJSON tells of acknowledged records with consecutive offsets.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/topics/topicio"
+	"github.com/wpd-io/wpd/internal/tools/topicio"
 )
 
 func TestTombstonesFindTheirKeys(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/patience"
-	"github.com/wpd-io/wpd/internal/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 )
 
 // ValueToLog is ToLog for an input that is one value of any size.

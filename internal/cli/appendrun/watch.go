@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/patience"
-	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // watch shows progress, tells when acknowledgements stay away, and gives up

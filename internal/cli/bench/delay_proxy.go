@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 // proxyIdleConns is more than any case has requests in flight.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 func TestBenchMetadata(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/node/process"
 )
 

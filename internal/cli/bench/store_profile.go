@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 )
 
 const storeProfileFlag = "store-profile"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/dirurl"
-	"github.com/wpd-io/wpd/internal/keys/keystore"
+	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 )
 
 // dirOrURL is a URL that may be given as a directory.

@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
 func (s *Settings) journalGroup() group {

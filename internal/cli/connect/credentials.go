@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 

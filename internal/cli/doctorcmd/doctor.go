@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/doctor"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storecheck"
+	"github.com/wpd-io/wpd/internal/storage/storecheck"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/node"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/export"
+	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 

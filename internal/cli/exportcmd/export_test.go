@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/export"
-	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/tools/export"
 )
 
 func exportReport(w *clitest.World, args ...string) (r export.Report) {

@@ -17,10 +17,10 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/export"
-	"github.com/wpd-io/wpd/internal/filter"
+	"github.com/wpd-io/wpd/internal/contract/filter"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
-	"github.com/wpd-io/wpd/internal/topics/topicio"
+	"github.com/wpd-io/wpd/internal/tools/export"
+	"github.com/wpd-io/wpd/internal/tools/topicio"
 )
 
 // NewTopicCommand returns wpd topic export.

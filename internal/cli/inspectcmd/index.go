@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // decodePart decodes the blocks of an index part. It reports false if the object's key is not that of a part.

@@ -16,12 +16,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/indexstore"
-	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/segment"
 )
 

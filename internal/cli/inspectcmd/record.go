@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 // recordJSON is a record of a stateless node's metadata.

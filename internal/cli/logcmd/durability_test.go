@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/compat"
+	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal"
 )

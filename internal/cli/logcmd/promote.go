@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
-	"github.com/wpd-io/wpd/internal/importing"
-	"github.com/wpd-io/wpd/internal/importing/mirrored"
+	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 )
 
 func newLogPromoteCommand() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/importing"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 )
 
 func TestLogPromote(t *testing.T) {

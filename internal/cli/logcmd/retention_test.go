@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/compat"
+	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/node"
 )
 

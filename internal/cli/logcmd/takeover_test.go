@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cursorcmd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/export"
+	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/node"
 	rpcclient "github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"

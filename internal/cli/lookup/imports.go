@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/importing"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 )
 
 // isImporting is for a warning. If the node cannot tell, the command's own calls report why.

@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/mirror/source"
+	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/node"
 )
 

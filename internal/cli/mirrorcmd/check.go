@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/mirror/check"
+	"github.com/wpd-io/wpd/internal/tools/mirror/check"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 

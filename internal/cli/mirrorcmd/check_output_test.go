@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/mirror/check"
+	"github.com/wpd-io/wpd/internal/tools/mirror/check"
 )
 
 func TestCheckPrintsTheSourcesNamesAsText(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/mirror/source"
+	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 )
 
 // NewCommand returns wpd mirror.

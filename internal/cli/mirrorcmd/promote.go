@@ -10,12 +10,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/mirror"
-	"github.com/wpd-io/wpd/internal/mirror/source"
+	"github.com/wpd-io/wpd/internal/tools/mirror"
+	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 

@@ -12,13 +12,13 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/mirror"
-	"github.com/wpd-io/wpd/internal/mirror/batches"
-	"github.com/wpd-io/wpd/internal/mirror/source"
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/tools/mirror"
+	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 )
 
 func printStatus(w io.Writer, ink output.Ink, s mirror.Status) error {

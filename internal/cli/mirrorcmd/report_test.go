@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 )
 
 func TestLargeBatchIsOverALimit(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/warn"
-	"github.com/wpd-io/wpd/internal/postgres"
+	"github.com/wpd-io/wpd/internal/tools/postgres"
 )
 
 func newPGBackupCommand() *cobra.Command {

@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/metricsserver"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/postgres"
+	"github.com/wpd-io/wpd/internal/tools/postgres"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/postgres"
+	"github.com/wpd-io/wpd/internal/tools/postgres"
 )
 
 func newPGStatusCommand() *cobra.Command {

@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/readrun"
-	"github.com/wpd-io/wpd/internal/filter"
-	"github.com/wpd-io/wpd/internal/topics/topicio"
+	"github.com/wpd-io/wpd/internal/contract/filter"
+	"github.com/wpd-io/wpd/internal/tools/topicio"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 

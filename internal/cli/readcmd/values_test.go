@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 )
 
 func TestLargeValues(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/export"
-	"github.com/wpd-io/wpd/internal/topics/topicio"
+	"github.com/wpd-io/wpd/internal/tools/export"
+	"github.com/wpd-io/wpd/internal/tools/topicio"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 

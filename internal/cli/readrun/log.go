@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // FromLog writes the entries of a log, from a server or from a node in this process. At the

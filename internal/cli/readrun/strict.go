@@ -6,11 +6,11 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/topics/topicio"
+	"github.com/wpd-io/wpd/internal/tools/topicio"
 )
 
 var (

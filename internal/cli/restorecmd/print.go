@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/restore"
+	"github.com/wpd-io/wpd/internal/tools/restore"
 )
 
 // logsShown is how many partitions the table lists. -o json has all.

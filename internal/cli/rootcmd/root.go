@@ -33,7 +33,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/trashcmd"
 	"github.com/wpd-io/wpd/internal/cli/verifycmd"
 	"github.com/wpd-io/wpd/internal/cli/versioncmd"
-	_ "github.com/wpd-io/wpd/internal/keys/services" // for --master-key-url
+	_ "github.com/wpd-io/wpd/internal/security/keys/services" // for --master-key-url
 )
 
 // Run runs one command line and returns the exit code.

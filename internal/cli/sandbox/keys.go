@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storelog"
+	"github.com/wpd-io/wpd/internal/base/storelog"
+	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 )
 
 // keyOverlay also lists what was written to it, because a node opens a new key store by listing it.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/disk/filelock"
-	"github.com/wpd-io/wpd/internal/journal"
-	"github.com/wpd-io/wpd/internal/storelog"
+	"github.com/wpd-io/wpd/internal/base/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/storelog"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/node"
 )
 

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/wpd-io/wpd/internal/auth/certs"
-	"github.com/wpd-io/wpd/internal/auth/secret"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/security/auth/secret"
+	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
 // readPassword reads a file, or stdin for "-". Without a file it asks at the terminal. No flag takes

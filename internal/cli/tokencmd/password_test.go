@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/auth/secret"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/security/auth/secret"
 )
 
 func TestInvisibleTextInAPasswordIsStrippedOrNamed(t *testing.T) {

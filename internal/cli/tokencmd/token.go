@@ -14,12 +14,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
 // NewCommand returns wpd token.

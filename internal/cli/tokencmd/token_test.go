@@ -13,10 +13,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/auth/secret"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/compat"
+	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/security/auth/secret"
 	"github.com/wpd-io/wpd/node"
 )
 

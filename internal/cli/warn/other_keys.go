@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/security/keys"
 )
 
 // Unerased is what may still read the entries after an erasure, as -o json prints it.

@@ -10,8 +10,8 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cursors"
-	"github.com/wpd-io/wpd/internal/preview"
+	"github.com/wpd-io/wpd/internal/service/cursors"
+	"github.com/wpd-io/wpd/internal/service/preview"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/frontend/localrpc"
+	"github.com/wpd-io/wpd/internal/contract/localrpc"
+	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
 // ownBodyBytesMax bounds the request of a "console/" call.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/groups"
+	"github.com/wpd-io/wpd/internal/service/groups"
 )
 
 // groupTopicsMax bounds the topics that a row names.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/auth/oidc/oidctest"
+	"github.com/wpd-io/wpd/internal/security/auth/oidc/oidctest"
 	"github.com/wpd-io/wpd/node"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/console/browse"
-	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/node"
 )
 

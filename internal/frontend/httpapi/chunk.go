@@ -11,12 +11,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/filter"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/largebatch"
+	"github.com/wpd-io/wpd/internal/base/readmem"
+	"github.com/wpd-io/wpd/internal/contract/filter"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/internal/largebatch"
-	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

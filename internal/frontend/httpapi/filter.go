@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/filter"
-	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/contract/filter"
+	"github.com/wpd-io/wpd/internal/contract/streams"
 )
 
 // chunkWork ends a filtered response, so that one without matches does not scan a whole log.

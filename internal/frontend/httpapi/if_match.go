@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/contract/streams"
 )
 
 // If-Match on an append becomes Post.IfTail, which the log's writer checks atomically with the append.

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/cursors/positions"
-	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/base/readmem"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
-	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

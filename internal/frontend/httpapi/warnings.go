@@ -10,8 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/readopts"
-	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/router/logcall"
-	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/contract/streams"
 )
 
 const (

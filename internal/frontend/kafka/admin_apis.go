@@ -5,10 +5,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/groups"
-	"github.com/wpd-io/wpd/internal/router/logcall"
-	"github.com/wpd-io/wpd/internal/topics"
-	"github.com/wpd-io/wpd/internal/txn/coordinator"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/service/coordinator"
+	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -8,12 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
 // A handler has the state of a family of APIs, and lists them. Each API also needs a rule
-// "kafka/NAME" in internal/auth/rules_kafka.go, and a row in layouts.
+// "kafka/NAME" in internal/security/auth/rules_kafka.go, and a row in layouts.
 type handler interface {
 	apis() []*endpoint
 }

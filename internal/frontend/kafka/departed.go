@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/retry"
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 )
 
 // departedFor is how long Metadata lists a broker after it has gone, which is about what Kafka takes to notice a crash.

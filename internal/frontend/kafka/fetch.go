@@ -8,11 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/largebatch"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/contract/records"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
-	"github.com/wpd-io/wpd/internal/largebatch"
-	"github.com/wpd-io/wpd/internal/router/logcall"
-	"github.com/wpd-io/wpd/internal/topics"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/groups"
-	"github.com/wpd-io/wpd/internal/groups/assignor"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/groups/assignor"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

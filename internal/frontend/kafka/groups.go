@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/groups"
-	"github.com/wpd-io/wpd/internal/txn/coordinator"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/service/coordinator"
+	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

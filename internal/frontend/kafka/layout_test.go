@@ -15,11 +15,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
-	"github.com/wpd-io/wpd/internal/shardlog"
-	"github.com/wpd-io/wpd/internal/topics"
-	"github.com/wpd-io/wpd/internal/txn/coordinator"
+	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/coordinator"
+	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -104,7 +104,7 @@ func TestLayouts(t *testing.T) {
 
 func TestEveryAPIHasARule(t *testing.T) {
 	for _, e := range New(Config{}).endpoints {
-		require.True(t, auth.HasRule(e.action), "%s has no rule in internal/auth/rules_kafka.go", e.action)
+		require.True(t, auth.HasRule(e.action), "%s has no rule in internal/security/auth/rules_kafka.go", e.action)
 	}
 }
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/records"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
-	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

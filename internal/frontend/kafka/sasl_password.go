@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/auth/scram"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/security/auth/scram"
 )
 
 func isSCRAM(mechanism string) bool { return mechanism == scram.SHA256 || mechanism == scram.SHA512 }

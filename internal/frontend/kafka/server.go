@@ -23,16 +23,16 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/contract/records"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
-	"github.com/wpd-io/wpd/internal/groups"
-	"github.com/wpd-io/wpd/internal/retry"
-	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/coordinator"
+	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
-	"github.com/wpd-io/wpd/internal/topics"
-	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

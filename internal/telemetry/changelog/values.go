@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 )
 
 // values are settings as text, by name.

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/txn/upload"
+	"github.com/wpd-io/wpd/internal/contract/txn/upload"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"

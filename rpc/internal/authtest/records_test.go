@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
-	"github.com/wpd-io/wpd/internal/topics"
-	"github.com/wpd-io/wpd/internal/topics/topicio"
+	"github.com/wpd-io/wpd/internal/contract/records"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/tools/topicio"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"

@@ -20,8 +20,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/auth/secret"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/security/auth/secret"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -52,7 +52,7 @@ func TestEveryRPCHasARule(t *testing.T) {
 	all := methods("wpd.", "grpc.health.", "grpc.reflection.")
 	require.Greater(t, len(all), 50)
 	for _, m := range all {
-		require.True(t, auth.HasRule(m.String()), "%s has no rule in internal/auth/rules.go", m)
+		require.True(t, auth.HasRule(m.String()), "%s has no rule in internal/security/auth/rules.go", m)
 	}
 }
 

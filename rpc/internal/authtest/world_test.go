@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/testcluster"
 )

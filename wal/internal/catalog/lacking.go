@@ -6,7 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/contract/topics"
 )
 
 // lackingJournals returns Layout.Lacking. live has the identities of the nodes that run, and a chain needs copies of them.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
 // Node is a node of the cluster.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 )
 
 // Plan implements readopts.Planner.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/gc/chaintest"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/wal/internal/scrub"
 )
 

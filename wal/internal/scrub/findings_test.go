@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/gc/chaintest"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 )
 
 // exported returns the problems that the metric names.

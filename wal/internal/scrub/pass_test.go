@@ -10,8 +10,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/chainmeta"
-	"github.com/wpd-io/wpd/internal/gc/chaintest"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/scrub"
 )

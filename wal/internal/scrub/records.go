@@ -3,8 +3,8 @@ package scrub
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/retry"
-	"github.com/wpd-io/wpd/internal/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
 // keepTimeout bounds each step with which the trash delays a change. The change must not fail for the trash's sake.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/importing/mirrored"
+	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 )
 
 // settleMirrored decides what a restored copy of a mirror is. A mirror finds its copies by name, so under the old name

@@ -16,10 +16,10 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/daemon"
-	"github.com/wpd-io/wpd/internal/retry"
-	"github.com/wpd-io/wpd/internal/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 	"github.com/wpd-io/wpd/node"
 )
 

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/filter"
+	"github.com/wpd-io/wpd/internal/contract/filter"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"unicode/utf8"
 
-	"github.com/wpd-io/wpd/internal/filter"
+	"github.com/wpd-io/wpd/internal/contract/filter"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

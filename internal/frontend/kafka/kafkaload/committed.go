@@ -11,8 +11,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
 )
 
 // consumeCommitted follows a partition of the transactions' topic with read_committed.

@@ -13,8 +13,8 @@ import (
 	"math"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
-	"github.com/wpd-io/wpd/internal/largebatch"
+	"github.com/wpd-io/wpd/internal/base/largebatch"
+	"github.com/wpd-io/wpd/internal/contract/records"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

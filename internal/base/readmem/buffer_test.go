@@ -1,0 +1,29 @@
+package readmem_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/base/readmem"
+)
+
+func TestBufferIsLittleLargerThanAskedFor(t *testing.T) {
+	for size := 1 << 18; size > 0; size -= size/20 + 1 {
+		b := readmem.NewBuffer(size)
+		require.Len(t, b.Bytes(), size)
+		require.LessOrEqual(t, cap(b.Bytes()), size+size/8)
+		b.Free()
+	}
+}
+
+// A stream and its caller may both free a borrowed chunk.
+func TestSecondFreeGivesNothingAway(t *testing.T) {
+	first := readmem.NewBuffer(1000)
+	first.Free()
+	second := readmem.NewBuffer(1000)
+	first.Free()
+	third := readmem.NewBuffer(1000)
+	require.NotSame(t, &second.Bytes()[0], &third.Bytes()[0])
+	require.Nil(t, first.Bytes())
+}

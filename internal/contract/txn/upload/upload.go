@@ -1,0 +1,183 @@
+// Package upload carries an atomic append that is larger than a message, from a client or between nodes.
+//
+// The first message announces the size. So the receiver refuses an oversized request at once, and reserves all
+// memory in one step: requests that are partly received cannot block each other.
+package upload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Piece is one message of a stream.
+type Piece = logv1.AppendAtomicStreamRequest
+
+const (
+	// memoryMax bounds the requests of one Receiver, and has room for the largest. A node that also stores
+	// the entries has them a second time, as batches.
+	memoryMax = 16 << 20
+	// itemMemory is what a decoded entry or header counts besides its content.
+	itemMemory = 64
+)
+
+// Split returns the messages of a request that has passed txn.CheckAtomic. They share its bytes.
+func Split(q *logv1.AppendAtomicRequest) []*Piece {
+	head := &logv1.AtomicHead{Request: &logv1.AppendAtomicRequest{Id: q.GetId(), Sequence: q.GetSequence()}}
+	pieces := []*Piece{{Head: head}}
+	for i, p := range q.GetParts() {
+		head.Request.Parts = append(head.Request.Parts, &logv1.AtomicPart{Log: p.GetLog(), LogId: p.GetLogId(), IfTail: p.GetIfTail(), Generation: p.GetGeneration()})
+		size := sizeOf(p.GetEntries()...)
+		head.Items += uint32(size.Items)
+		head.ContentBytes += uint32(size.Content)
+		pieces = append(pieces, splitPart(uint32(i), p.GetEntries())...)
+	}
+	return pieces
+}
+
+// splitPart cuts the data of entries where a piece is full. Headers stay whole, so a piece can be a little larger.
+func splitPart(part uint32, entries []*logv1.Entry) (pieces []*Piece) {
+	room := 0
+	for _, e := range entries {
+		if room <= 0 {
+			pieces = append(pieces, &Piece{Part: part})
+			room = rpc.AppendFrameBytes
+		}
+		n := min(room, len(e.GetData()))
+		start := &logv1.Entry{Headers: e.GetHeaders(), Data: e.GetData()[:n]}
+		last := pieces[len(pieces)-1]
+		last.Entries = append(last.Entries, start)
+		room -= sizeOf(start).Bytes()
+		for rest := e.GetData()[n:]; len(rest) > 0; rest = rest[n:] {
+			n = min(rpc.AppendFrameBytes, len(rest))
+			pieces = append(pieces, &Piece{Part: part, MoreData: rest[:n]})
+			room = rpc.AppendFrameBytes - n
+		}
+	}
+	return pieces
+}
+
+func sizeOf(entries ...*logv1.Entry) (s txn.Size) {
+	for _, e := range entries {
+		s.Items += 1 + len(e.GetHeaders())
+		s.Content += len(e.GetData())
+		for _, h := range e.GetHeaders() {
+			s.Content += len(h.GetKey()) + len(h.GetBinaryKey()) + len(h.GetValue())
+		}
+	}
+	return s
+}
+
+func malformed(format string, args ...any) error {
+	return fmt.Errorf("%w stream of an atomic append: %s", api.ErrInvalid, fmt.Sprintf(format, args...))
+}
+
+// Announced returns the size that the first message of a stream gives. Errors: api.ErrInvalid, *api.LimitError.
+func Announced(first *Piece) (txn.Size, error) {
+	head := first.GetHead()
+	size := txn.Size{Items: int(head.GetItems()), Content: int(head.GetContentBytes())}
+	hasEntries := len(first.GetEntries()) > 0 || len(first.GetMoreData()) > 0
+	for _, p := range head.GetRequest().GetParts() {
+		hasEntries = hasEntries || len(p.GetEntries()) > 0
+	}
+	switch {
+	case hasEntries:
+		return size, malformed("the first message has entries; want only the head")
+	case size.Items == 0:
+		return size, malformed("the first message has no head that announces items")
+	}
+	return size, size.Check()
+}
+
+// Receiver assembles requests, and bounds their memory. Safe for concurrent use.
+type Receiver struct {
+	memory   *semaphore.Weighted
+	patience time.Duration
+}
+
+// NewReceiver returns a Receiver whose requests wait so long for memory.
+func NewReceiver(patience time.Duration) *Receiver {
+	return &Receiver{memory: semaphore.NewWeighted(memoryMax), patience: patience}
+}
+
+// Receive reads a stream to its end. The caller must call release when it no longer needs the request.
+// Errors: those of Announced and of next; *api.BusyError.
+func (r *Receiver) Receive(ctx context.Context, first *Piece, next func() (*Piece, error)) (_ *logv1.AppendAtomicRequest, release func(), _ error) {
+	size, err := Announced(first)
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.patience)
+	defer cancel()
+	memory := int64(size.Content + size.Items*itemMemory)
+	if r.memory.Acquire(ctx, memory) != nil {
+		return nil, nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
+	}
+	release = func() { r.memory.Release(memory) }
+	q := first.GetHead().GetRequest()
+	if err := fill(q.GetParts(), size, next); err != nil {
+		release()
+		return nil, nil, err
+	}
+	return q, release, nil
+}
+
+// fill adds the entries of a stream to their parts.
+func fill(parts []*logv1.AtomicPart, announced txn.Size, next func() (*Piece, error)) error {
+	var have txn.Size
+	for {
+		piece, err := next()
+		ended := errors.Is(err, io.EOF)
+		if err != nil && !ended {
+			return err
+		}
+		size := sizeOf(piece.GetEntries()...)
+		have.Items += size.Items
+		have.Content += size.Content + len(piece.GetMoreData())
+		tooMuch := have.Items > announced.Items || have.Content > announced.Content
+		if tooMuch || ended && have != announced {
+			return malformed("it has %d items and %d bytes of content, but its head announces %d and %d", have.Items, have.Content, announced.Items, announced.Content)
+		}
+		if ended {
+			return nil
+		}
+		if err := add(parts, piece); err != nil {
+			return err
+		}
+	}
+}
+
+func add(parts []*logv1.AtomicPart, piece *Piece) error {
+	if piece.GetHead() != nil {
+		return malformed("it has a second head")
+	}
+	if int(piece.GetPart()) >= len(parts) {
+		return malformed("a message is for the part with index %d, but the head has %d parts", piece.GetPart(), len(parts))
+	}
+	p := parts[piece.GetPart()]
+	if more := piece.GetMoreData(); len(more) > 0 {
+		if len(p.Entries) == 0 {
+			return malformed("more_data comes before the first entry of the part with index %d", piece.GetPart())
+		}
+		last := p.Entries[len(p.Entries)-1]
+		last.Data = append(last.Data, more...)
+	}
+	for _, e := range piece.GetEntries() {
+		// Unknown fields would take memory that the head has not announced.
+		e.ProtoReflect().SetUnknown(nil)
+		for _, h := range e.GetHeaders() {
+			h.ProtoReflect().SetUnknown(nil)
+		}
+		p.Entries = append(p.Entries, e)
+	}
+	return nil
+}

@@ -1,0 +1,64 @@
+package compat_test
+
+import (
+	"bufio"
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/dev/compat"
+)
+
+// BenchmarkRead compares reads over the loopback with those of the last release. Each version has
+// its own server and client, and reads 256 MiB, more than the cache holds. They take turns.
+func BenchmarkRead(b *testing.B) {
+	releases := compat.Releases()
+	now, err := buildCurrent()
+	require.NoError(b, err)
+	for _, size := range []string{"1KiB", "64KiB"} {
+		b.Run(size, func(b *testing.B) {
+			released, current := readerOf(b, releases[len(releases)-1].Binary(b), size), readerOf(b, now, size)
+			var before, after, ratios []float64
+			for b.Loop() {
+				x, y := released(), current()
+				before, after, ratios = append(before, x), append(after, y), append(ratios, y/x)
+			}
+			for unit, v := range map[string][]float64{"released-MB/s": before, "MB/s": after, "ratio": ratios} {
+				b.ReportMetric(slices.Sorted(slices.Values(v))[len(v)/2], unit)
+			}
+		})
+	}
+}
+
+// readerOf starts a server and fills a log. The result reads that, and returns the MB/s.
+func readerOf(b *testing.B, binary, size string) func() float64 {
+	server := command(binary, nil, "serve", "--bucket", "file://"+b.TempDir(), "--data-dir", b.TempDir(), "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0",
+		"--log-level", "error")
+	out, err := server.StderrPipe()
+	require.NoError(b, err)
+	require.NoError(b, server.Start())
+	b.Cleanup(func() {
+		require.NoError(b, server.Process.Kill())
+		require.Error(b, server.Wait())
+	})
+	ready, err := bufio.NewReader(out).ReadString('\n')
+	require.NoError(b, err)
+	require.True(b, strings.HasPrefix(ready, "ready grpc="), ready)
+	addr := strings.TrimPrefix(strings.Fields(ready)[1], "grpc=")
+	var result struct {
+		Log    string  `json:"log"`
+		MBPerS float64 `json:"mb_per_s"`
+	}
+	read := func(args ...string) float64 {
+		out, err := command(binary, nil, append([]string{"bench", "read", "--addr", addr, "--rounds", "1", "-o", "json"}, args...)...).Output()
+		require.NoError(b, err)
+		require.NoError(b, json.Unmarshal(out, &result))
+		return result.MBPerS
+	}
+	read("--size", size, "--bytes", "256MiB", "--keep")
+	log := result.Log
+	return func() float64 { return read("--reuse", log) }
+}

@@ -1,0 +1,140 @@
+package compat_test
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/dev/compat"
+)
+
+// trashWindow is the longest. An older item stays too, until a cycle of collection.
+const trashWindow = 365 * 24 * time.Hour
+
+func listTrash(t *testing.T, client *wpd.Client) (items []wpd.TrashItem) {
+	t.Helper()
+	for item, err := range client.Trash(t.Context(), "") {
+		require.NoError(t, err)
+		items = append(items, item)
+	}
+	return items
+}
+
+// requireTrash requires exactly these items, and the released window.
+func requireTrash(t *testing.T, client *wpd.Client, trash []compat.Trashed) {
+	t.Helper()
+	var want []wpd.TrashItem
+	for _, item := range trash {
+		want = append(want, item.TrashItem)
+	}
+	// A recovery restarts the window, and a read-only instance may change nothing.
+	changing := cmpopts.IgnoreFields(wpd.TrashItem{}, "Expires", "MayRestore", "MayPurge")
+	require.Empty(t, cmp.Diff(want, listTrash(t, client), changing))
+	window, err := client.TrashWindow(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, trashWindow, window)
+}
+
+// restoreTrash restores each item with its positions. It removes the results, and leaves the trash empty.
+func restoreTrash(t *testing.T, s server, trash []compat.Trashed) {
+	t.Helper()
+	require.NotEmpty(t, trash)
+	client := s.dial(t)
+	for _, item := range trash {
+		name := item.Name + "-restored"
+		_, err := client.RestoreTrash(t.Context(), wpd.TrashRestore{Name: item.Name, ID: item.ID, As: name})
+		require.NoError(t, err, item.Name)
+		if item.Topic != nil {
+			topic, group := *item.Topic, item.Group
+			topic.Name = name
+			group.Topic = name
+			requireRecords(t, s, []compat.Topic{topic})
+			requireOffset(t, s.kafkaClient(t), group)
+			s.wpd(t, "topic", "delete", name, "--yes")
+			continue
+		}
+		log, err := client.Log(t.Context(), name)
+		require.NoError(t, err)
+		require.Empty(t, cmp.Diff(item.Log.Entries, readAll(t, log), cmp.Comparer(bytes.Equal)), name)
+		for _, want := range item.Log.Cursors {
+			got, err := log.Cursor(t.Context(), want.Name)
+			require.NoError(t, err, name)
+			require.Equal(t, want.Next, got.Next, name)
+		}
+		require.NoError(t, client.Delete(t.Context(), name))
+	}
+	_, err := client.EmptyTrash(t.Context())
+	require.NoError(t, err)
+}
+
+// fillTrash leaves an item for each reason, and restores a topic under its own name.
+func (r *recorder) fillTrash() {
+	require.NoError(r.t, r.client.SetTrashWindow(r.t.Context(), trashWindow))
+	r.trashLog("deleted-log", r.remove)
+	r.trashLog("trimmed-log", func(name string) {
+		r.wpd(r.t, "log", "trim", name, "--before=3", "--yes")
+		r.logs[name].First = 3
+		r.logs[name].Entries = r.logs[name].Entries[2:]
+	})
+	r.trashLog("limited-log", func(name string) {
+		r.configure(name, func(c *wpd.LogConfig) { c.RetentionAge = century })
+	})
+	r.trashLog("compacted-log", func(name string) {
+		r.configure(name, func(c *wpd.LogConfig) { c.Compaction.Enabled = true })
+		r.logs[name].Config = r.info(name).Config // with the defaults
+	})
+	r.create("purged", wpd.LogConfig{})
+	r.remove("purged")
+	r.wpd(r.t, "trash", "purge", "purged", "--yes")
+
+	client := r.kafkaClient(r.t, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer client.Close()
+	r.addReadTopic(client, "undeleted").ID = topicID(r.t, client, "undeleted")
+	r.wpd(r.t, "topic", "delete", "undeleted", "--yes")
+	r.wpd(r.t, "trash", "restore", "undeleted")
+
+	topic := *r.addReadTopic(client, "deleted-topic")
+	r.wpd(r.t, "topic", "delete", topic.Name, "--yes")
+	k := &r.acknowledged
+	r.noteTrash(compat.Trashed{Topic: &topic, Group: k.Groups[len(k.Groups)-1]})
+	k.Topics = k.Topics[:len(k.Topics)-1]
+	k.Groups = k.Groups[:len(k.Groups)-1]
+}
+
+// trashLog creates a log with a cursor, and notes the item that a change leaves.
+func (r *recorder) trashLog(name string, change func(name string)) {
+	r.create(name, wpd.LogConfig{})
+	r.append(name, 2, "")
+	r.commit(name, "reader", 4)
+	before := *r.logs[name]
+	before.Entries = slices.Clone(before.Entries)
+	change(name)
+	r.noteTrash(compat.Trashed{Log: &before})
+}
+
+// noteTrash notes the newest item.
+func (r *recorder) noteTrash(item compat.Trashed) {
+	items := listTrash(r.t, r.client)
+	require.Len(r.t, items, len(r.trash)+1)
+	item.TrashItem = items[len(items)-1]
+	r.trash = append(r.trash, item)
+}
+
+// addReadTopic creates a topic with records in two partitions, and a group of the same name.
+func (r *recorder) addReadTopic(client *kgo.Client, name string) *compat.Topic {
+	topic := r.addTopic(client, name, 2, map[string]string{})
+	for p := range topic.Partitions {
+		record := compat.Record{Millis: 1e12, Value: fmt.Append(nil, name, p)}
+		produce(r.t, client, topic, p, record, record)
+	}
+	r.commitOffset(name, name, 1)
+	return topic
+}

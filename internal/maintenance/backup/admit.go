@@ -1,0 +1,254 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// probePrefix starts the keys of temporary objects, which do not make a bucket non-empty.
+	probePrefix = "probe/"
+	// cleanupTimeout bounds the removal of a probe after the caller's context has ended.
+	cleanupTimeout = 10 * time.Second
+	// elsewhere ends most refusals.
+	elsewhere = "; back up into an empty bucket or prefix"
+)
+
+// ErrOverlap refuses a target that shares keys with the source.
+var ErrOverlap = refuse("the target is the cluster's own bucket, lies inside it or contains it" + elsewhere + " outside of it")
+
+func refuse(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", api.ErrInvalid, fmt.Sprintf(format, args...))
+}
+
+// admit checks both buckets, and returns the record that the run's first one follows.
+//
+// The target must be empty, or a copy of this incarnation of the cluster. No node starts on
+// a copy, so this also refuses the bucket of any cluster, however its URL is spelled.
+func (c *Config) admit(ctx context.Context, state *fsm.State) (*record, error) {
+	mine := state.Cluster().ID.String()
+	if err := c.checkSource(ctx, mine); err != nil {
+		return nil, err
+	}
+	last, err := usableRecord(ctx, c.Target)
+	switch {
+	case err != nil:
+		return nil, err
+	case last == nil:
+		err = c.checkEmpty(ctx, mine)
+	case !last.isCopy():
+		err = refuse("the target was a backup, but a cluster was recovered from it and uses it as its bucket" + elsewhere)
+	case last.From != nil:
+		err = refuse("the target is the new bucket of a recovery that has not ended" + elsewhere)
+	default:
+		if err = last.fits(state); err == nil {
+			err = c.checkHistory(ctx)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := c.Target.Probe(ctx); err != nil || last != nil {
+		return last, err
+	}
+	return &record{Cluster: mine, Incarnation: state.Cluster().Incarnation}, c.checkOutside(ctx)
+}
+
+// owner returns the cluster that a bucket belongs to; "" if there is none.
+func owner(ctx context.Context, store segment.Store) (string, error) {
+	b, err := read(ctx, store, fragment.ClusterKey)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	var o struct{ Cluster string }
+	if json.Unmarshal(b, &o) != nil {
+		return "", nil // the file of another program, or too damaged to name a cluster
+	}
+	return o.Cluster, nil
+}
+
+func (c *Config) checkSource(ctx context.Context, mine string) error {
+	there, err := owner(ctx, c.Source)
+	if err != nil {
+		return err
+	}
+	if there != mine {
+		return refuse("the source is not the bucket of cluster %s: its %s is missing, damaged or names another cluster", mine, fragment.ClusterKey)
+	}
+	isCopy, err := IsCopy(ctx, c.Source)
+	if isCopy {
+		return refuse("the source is a backup copy, not the bucket that cluster %s writes to", mine)
+	}
+	return err
+}
+
+func (c *Config) checkEmpty(ctx context.Context, mine string) error {
+	switch there, err := owner(ctx, c.Target); {
+	case err != nil:
+		return err
+	case there == mine:
+		return refuse("the target is the cluster's own bucket, or a copy of it that wpd backup did not make" + elsewhere)
+	case there != "":
+		return refuse("the target is the bucket of another cluster, %.64s"+elsewhere, there)
+	}
+	return c.checkNoKeys(ctx)
+}
+
+func (c *Config) checkNoKeys(ctx context.Context) error {
+	for key, err := range c.Target.List(ctx, "", "") {
+		if err != nil {
+			return fmt.Errorf("list the target: %w", err)
+		}
+		if !strings.HasPrefix(key, probePrefix) {
+			return refuse("the target is not empty and holds no backup: it has %.200q"+elsewhere, key)
+		}
+	}
+	return nil
+}
+
+// checkOutside finds out whether an empty target is a prefix inside the source. URLs cannot
+// tell, since a store has many names. So it stores a probe, and looks for it in the source.
+func (c *Config) checkOutside(ctx context.Context) (err error) {
+	probe := probePrefix + rand.Text()
+	defer func() {
+		ctx, cancel := retry.Outlast(ctx, cleanupTimeout)
+		defer cancel()
+		err = errors.Join(err, c.Target.Delete(ctx, probe))
+	}()
+	if err := c.Target.Create(ctx, probe, []byte(probe)); err != nil {
+		return fmt.Errorf("create %s in the target: %w", probe, err)
+	}
+	inside := false
+	err = eachKey(ctx, c.Source, "", func(key string) { inside = inside || strings.HasSuffix(key, probe) })
+	if inside {
+		return ErrOverlap
+	}
+	return err
+}
+
+// fits checks that a state continues the history that the copy holds. A recovery may have
+// sealed chains elsewhere or brought back what the copy has deleted, so it needs a new copy.
+func (r *record) fits(s *fsm.State) error {
+	switch c := s.Cluster(); {
+	case r.Cluster != c.ID.String():
+		return refuse("the target is a backup of another cluster, %.64s"+elsewhere, r.Cluster)
+	case r.Incarnation != c.Incarnation:
+		return refuse("the target is a backup of incarnation %d, and the cluster was restored or recovered as incarnation %d"+elsewhere, r.Incarnation, c.Incarnation)
+	case r.Backup != nil && r.Backup.Index > s.AppliedIndex():
+		return refuse("the target has newer metadata (raft index %d) than the cluster (%d)"+elsewhere, r.Backup.Index, s.AppliedIndex())
+	}
+	return nil
+}
+
+// checkHistory refuses a copy with a boot or an incarnation that the source does not have.
+// Every node and every recovery stores one before it writes or seals anything.
+func (c *Config) checkHistory(ctx context.Context) error {
+	theirs, err := historyKeys(ctx, c.Target)
+	if err != nil {
+		return err
+	}
+	ours, err := historyKeys(ctx, c.Source)
+	if err != nil {
+		return err
+	}
+	for key := range theirs {
+		same := ours[key]
+		// Two recoveries from two copies claim the same number.
+		if same && strings.HasPrefix(key, fragment.IncarnationsPrefix()) {
+			a, errA := read(ctx, c.Source, key)
+			b, errB := read(ctx, c.Target, key)
+			if err := errors.Join(errA, errB); err != nil {
+				return err
+			}
+			same = bytes.Equal(a, b)
+		}
+		if !same {
+			return refuse("the target has a history that the cluster's bucket lacks (%s): a node or a recovery has used it"+elsewhere, key)
+		}
+	}
+	return c.checkNoClone(ctx, newestBoots(theirs), newestBoots(ours))
+}
+
+// checkNoClone refuses a cluster that runs on copies of the original's bucket and data directories. Its nodes have
+// the original's identities and boot numbers, but their boots have other nonces and name another bucket.
+func (c *Config) checkNoClone(ctx context.Context, theirs, ours map[string]string) error {
+	for identity, key := range theirs {
+		copied, errCopied := readBoot(ctx, c.Target, key)
+		same, errSame := readBoot(ctx, c.Source, key)
+		newest, errNewest := readBoot(ctx, c.Source, ours[identity])
+		if err := errors.Join(errCopied, errSame, errNewest); err != nil {
+			return err
+		}
+		if copied.Nonce != "" && same.Nonce != "" && copied.Nonce != same.Nonce {
+			return refuse("the target and the cluster's bucket differ in %s, so one belongs to a clone of the other's cluster"+elsewhere, key)
+		}
+		hasDataDir := newest.Process.Dir != "" // any copy of a stateless node's bucket can be started
+		if was, is := copied.Process.Bucket, newest.Process.Bucket; was != "" && is != "" && !bucketurl.Same(was, is, hasDataDir) {
+			return refuse("the target is a backup of the cluster on %q, and this cluster runs on %q, so it may be a clone"+elsewhere, was, is)
+		}
+	}
+	return nil
+}
+
+type boot struct {
+	Nonce   string
+	Process struct {
+		Bucket string
+		Dir    string `json:"data_dir"`
+	}
+}
+
+// readBoot returns zeros for a damaged object, which says nothing about whose it is.
+func readBoot(ctx context.Context, store segment.Store, key string) (b boot, _ error) {
+	text, err := read(ctx, store, key)
+	if err != nil || json.Unmarshal(text, &b) != nil {
+		return boot{}, err
+	}
+	return b, nil
+}
+
+// newestBoots returns the key of each identity's last boot.
+func newestBoots(history map[string]bool) map[string]string {
+	newest := make(map[string]string)
+	for key := range history {
+		if identity, _, err := fragment.ParseBootKey(key); err == nil {
+			newest[identity] = max(newest[identity], key)
+		}
+	}
+	return newest
+}
+
+// historyKeys lists the boots and the incarnations of a bucket.
+func historyKeys(ctx context.Context, store segment.Store) (map[string]bool, error) {
+	all := make(map[string]bool)
+	err := eachKey(ctx, store, fragment.NodesPrefix(), func(key string) {
+		if _, _, err := fragment.ParseBootKey(key); err == nil {
+			all[key] = true
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, eachKey(ctx, store, fragment.IncarnationsPrefix(), func(key string) {
+		if _, err := fragment.ParseIncarnationKey(key); err == nil {
+			all[key] = true
+		}
+	})
+}

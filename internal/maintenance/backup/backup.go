@@ -1,0 +1,398 @@
+// Package backup copies a running cluster into another bucket, and opens such a copy.
+//
+// A backup is a snapshot of the metadata and the objects that it needs. For each unsealed
+// chain it also holds the tail: the fragments behind the last cut. So it does not depend on
+// a writer that cuts in time. A node finds the snapshot and the ends of the tails at one moment (package moment),
+// while the commits of transactions are paused. A killed backup leaves nothing to undo.
+//
+// Readers of a bucket look beyond its checkpoint, so a checkpoint alone cannot commit a
+// backup. A record in the copy does: it names the checkpoint and the end of each tail, and a
+// [View] hides everything beyond them. docs/internals/format.md specifies the records.
+//
+// A copy may keep a history of its runs. [ReadHistory] lists them, and [OpenAt] shows the copy as one has left it.
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// snapshotsMax is how often a backup starts over because collection has overtaken it.
+	snapshotsMax = 100
+	// snapshotAttempts covers an election, and another client that saves a snapshot.
+	snapshotAttempts = 8
+	// writersWait ends the attempts to get a better snapshot, each of which may wait long for a stalled writer.
+	writersWait = 12 * time.Second
+	// storeLate is from how long on Config.storeWait shows that the store had an outage.
+	storeLate = time.Second
+)
+
+// Target is the bucket that holds the copy.
+type Target interface {
+	collect.Store
+	// Probe checks that the bucket can be written, and honours conditional creates.
+	Probe(ctx context.Context) error
+}
+
+// Moment says where the unsealed chains ended when a snapshot was taken, or why that is not known.
+type Moment struct {
+	LastFragments map[uint64]uint64 // by epoch
+	Failure       string
+	Temporary     bool // another attempt may succeed
+}
+
+// Config says what is copied, and where to.
+type Config struct {
+	// Snapshot writes the metadata, with every command that was committed before the call.
+	Snapshot func(ctx context.Context, w io.Writer) error
+	// Moment is used in place of Snapshot, unless it is nil. It also says where the unsealed chains end.
+	Moment   func(ctx context.Context, w io.Writer) (Moment, error)
+	Pause    txn.Pauser // may be nil for a cluster without transactions
+	Source   segment.Store
+	Target   Target
+	Progress func(Progress) // may be nil; calls do not overlap
+	Logger   *slog.Logger
+	// Recheck opens all cuts and lists the whole target, even if that is not due.
+	Recheck bool
+	// Keep is for how long the copy keeps its runs from now on. 0 leaves the copy's rule as it is; see also KeepNone.
+	Keep time.Duration
+	// Approve is called before anything is changed if Keep shortens or ends the rule. Its error ends the run. May be nil.
+	Approve func(Plan) error
+	Now     func() time.Time // the clock for the times of runs; nil: time.Now
+
+	asOf     time.Time                // when the last snapshot was asked for; Report.Began for the first
+	previous *previous                // nil: the run rechecks
+	moment   Moment                   // of the last snapshot
+	reaches  map[fragment.Epoch]reach // of the unsealed chains of the last snapshot
+	// storeWait is how long it last took to find those in the bucket. That waits for the end of an outage.
+	storeWait time.Duration
+}
+
+// Run makes a backup. If objects of the source are damaged, it commits the rest and returns
+// the report with a *DamageError; if entries may be only in journals, with an *IncompleteError;
+// if the copy has lost earlier runs, with an ErrDamaged.
+// A target that it refuses is unchanged, and the error is an api.ErrInvalid.
+func Run(ctx context.Context, c Config) (*Report, error) {
+	report := &Report{Began: c.now()}
+	c.asOf = report.Began
+	if err := c.checkKeep(); err != nil {
+		return nil, err
+	}
+	state, err := c.state(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if state.Require(fsm.LevelCollection) != nil {
+		return nil, &api.LevelError{Need: fsm.LevelCollection, Have: state.Cluster().Feature}
+	}
+	last, err := c.admit(ctx, state)
+	if err != nil {
+		return nil, err
+	}
+	copied, err := c.copiedState(ctx, last)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkNoRollback(last, copied, state); err != nil {
+		return nil, err
+	}
+	if c.previous, err = c.loadPrevious(ctx, last, copied); err != nil {
+		return nil, err
+	}
+	begun, err := c.begin(ctx, last, state)
+	if err != nil {
+		return nil, err
+	}
+	// A copy lacks collected objects even if nothing was ever deleted from it.
+	if err := checkpoint.WriteGuard(ctx, c.Target, state.Cluster().ID); err != nil {
+		return nil, err
+	}
+	p, err := c.copy(ctx, state, begun, report)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.commit(ctx); err != nil {
+		return nil, err
+	}
+	p.fill(report)
+	if !report.OneMoment {
+		c.Logger.Warn("the backup is not of one moment: it may hold a consumer's commit without the results before it", "reason", report.OneMomentFailure)
+	}
+	var incomplete error
+	if len(report.Incomplete) > 0 {
+		incomplete = &IncompleteError{Logs: report.Incomplete}
+	}
+	damage := p.lostRunsError()
+	if report.DamagedTotal > 0 {
+		damage = errors.Join(&DamageError{Total: report.DamagedTotal, First: report.Damaged[0]}, damage)
+	}
+	if damage != nil {
+		// An earlier backup may hold the only intact copy of some entries, so nothing is deleted.
+		return report, errors.Join(damage, incomplete, p.summarize(ctx, false, 0))
+	}
+	swept, err := p.sweep(ctx)
+	if err != nil {
+		return report, errors.Join(incomplete, fmt.Errorf("the backup is committed, but its garbage was not all deleted: %w", err))
+	}
+	if err := p.summarize(ctx, true, swept); err != nil {
+		return report, errors.Join(incomplete, err)
+	}
+	return report, incomplete
+}
+
+// state returns the first snapshot that another attempt would not improve, or else the last. Attempts that
+// failed during an outage of the store do not count, up to the end of the first outage.
+func (c *Config) state(ctx context.Context) (*fsm.State, error) {
+	began := time.Now()
+	attempts := 0
+	hadOutage := false
+	for {
+		s, err := c.snapshot(ctx)
+		if err != nil || !c.moment.Temporary && len(c.incompleteLogs(s)) == 0 {
+			return s, err
+		}
+		attempts++
+		switch {
+		case c.storeWait >= storeLate && !hadOutage:
+			hadOutage = true
+			began = time.Now()
+			attempts = 0
+		case attempts == UploadAttempts || time.Since(began) >= writersWait:
+			return s, nil
+		}
+		c.asOf = c.now()
+	}
+}
+
+// oneMoment reports whether the writers have told the ends of the last snapshot's chains.
+func (c *Config) oneMoment() bool { return c.moment.Failure == "" }
+
+func (c *Config) incompleteLogs(s *fsm.State) []string {
+	if c.oneMoment() { // the writers have uploaded, even if their cuts are late
+		return []string{}
+	}
+	return IncompleteLogs(s)
+}
+
+func (c *Config) save(ctx context.Context, w io.Writer) (Moment, error) {
+	if c.Moment != nil {
+		return c.Moment(ctx, w)
+	}
+	if err := c.Snapshot(ctx, w); err != nil && !errs.Has[*IncompleteError](err) { // the state shows those logs
+		return Moment{}, err
+	}
+	return Moment{Failure: "the source of the backup lacks the method SaveMoment"}, nil
+}
+
+func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
+	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
+	for attempt := 1; ; attempt++ {
+		s, err := c.capture(ctx)
+		if err == nil {
+			return s, nil
+		}
+		temporary := errs.Has[*api.BusyError](err) || errors.Is(err, api.ErrUnavailable)
+		if !temporary || attempt == snapshotAttempts || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {
+			return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
+		}
+		c.asOf = c.now()
+	}
+}
+
+// capture takes a snapshot and finds the ends of its unsealed chains. A commit
+// in progress could leave the copy with only some of its markers.
+func (c *Config) capture(ctx context.Context) (s *fsm.State, err error) {
+	if c.Moment != nil && c.Pause != nil {
+		if s, err = c.captureMoment(ctx); s != nil || err != nil {
+			return s, err
+		}
+	}
+	take := func() (err error) {
+		var snapshot bytes.Buffer
+		if c.moment, err = c.save(ctx, &snapshot); err != nil {
+			return err
+		}
+		if s, err = fsm.RestorePacked(&snapshot); err != nil {
+			return err
+		}
+		asked := time.Now()
+		err = c.findReaches(ctx, s)
+		c.storeWait = time.Since(asked)
+		return err
+	}
+	if c.Pause != nil {
+		err = txn.BetweenCommits(ctx, c.Pause, take)
+	} else if err = take(); err == nil && s.UsesTransactions() {
+		err = fmt.Errorf("%w: the cluster has transactions, so the source of its backup needs the method PauseCommits", api.ErrInvalid)
+	}
+	return s, err
+}
+
+// copy runs passes until one is not overtaken by collection. Each keeps what the earlier ones stored.
+func (c *Config) copy(ctx context.Context, state *fsm.State, begun *record, report *Report) (*pass, error) {
+	for {
+		report.Snapshots++
+		if c.previous != nil && c.previous.state.AppliedIndex() > state.AppliedIndex() {
+			c.previous = nil // a run that began later has come first
+		}
+		p := &pass{Config: c, state: state, begun: begun, report: report}
+		err := p.run(ctx)
+		switch {
+		case !errors.Is(err, checkpoint.ErrStale):
+			return p, err
+		case report.Snapshots == snapshotsMax:
+			return nil, fmt.Errorf("collection overtook the backup %d times; run it again after wpd gc pause: %w", snapshotsMax, err)
+		}
+		c.Logger.Info("collection overtook the backup, which goes on with newer metadata", "err", err)
+		c.asOf = c.now()
+		if state, err = c.state(ctx); err != nil {
+			return nil, err
+		}
+		if err := begun.fits(state); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// firstAttempt reports whether the target was empty when the pass began.
+func (p *pass) firstAttempt() bool { return p.begun.n == 1 && p.report.Snapshots == 1 }
+
+// commit writes the checkpoint, reads it back, and writes the record that makes it the backup.
+func (p *pass) commit(ctx context.Context) error {
+	if err := p.begun.checkNewest(ctx, p.Target); err != nil {
+		return err
+	}
+	id, err := checkpoint.Write(ctx, p.Target, p.state)
+	if err != nil {
+		return err
+	}
+	if _, err := checkpoint.Read(ctx, p.Target, id); err != nil {
+		return fmt.Errorf("read back from the target: %w", err)
+	}
+	run := &contents{Index: id.Index, HighestEpoch: uint64(p.state.HighestEpoch()), Tails: p.tails, Run: p.facts()}
+	before, err := p.recounted(ctx)
+	if err != nil {
+		return err
+	}
+	if p.pruning, err = p.prune(ctx, before, run.Run, p.damagedTotal > 0 || p.lostRuns() > 0); err != nil {
+		return err
+	}
+	if p.pruning.keepsPrevious {
+		if err := p.begun.archive(ctx, p.Target); err != nil {
+			return err
+		}
+	}
+	p.committed, err = p.begun.append(ctx, p.Target, stateComplete, run, p.pruning.history)
+	return err
+}
+
+// collectionPoint returns the older of the oldest run's checkpoint and the copy's second-newest; false if there is none.
+func (p *pass) collectionPoint(ctx context.Context) (checkpoint.ID, bool, error) {
+	own := checkpoint.Of(p.state)
+	if oldest := p.pruning.oldest; p.pruning.keepsPrevious && oldest.index < own.Index {
+		return checkpoint.ID{Incarnation: own.Incarnation, Index: oldest.index}, true, nil
+	}
+	all, err := checkpoint.List(ctx, p.Target)
+	// A later run may have written checkpoints that it has not committed.
+	all = slices.DeleteFunc(all, func(id checkpoint.ID) bool { return id.Compare(own) > 0 })
+	id, hasPoint := checkpoint.Point(all)
+	return id, hasPoint, err
+}
+
+// sweep deletes from the copy what is dead at its own collection point, as a cluster would. It returns summary.Swept.
+func (p *pass) sweep(ctx context.Context) (swept uint64, err error) {
+	id, hasPoint, err := p.collectionPoint(ctx)
+	if err != nil {
+		return 0, err
+	}
+	switch {
+	case hasPoint && p.pruning.keepsPrevious && p.previous != nil && p.previous.Swept == id.Index: // no run has expired
+		swept = id.Index
+	case hasPoint:
+		switch err := p.sweepAt(ctx, id); {
+		case errs.Damaged(err):
+			p.Logger.Warn("a later run deletes the copy's garbage, because the checkpoint of an earlier backup cannot be read", "err", err)
+		case err != nil:
+			return 0, err
+		default:
+			swept = id.Index
+		}
+	case p.firstAttempt(): // it has copied nothing that is dead
+		swept = p.state.AppliedIndex()
+	case p.previous != nil:
+		swept = p.previous.Swept
+	}
+	if err := p.deleteExpiredRuns(ctx); err != nil {
+		return 0, err
+	}
+	for key := range p.suspect {
+		if err := p.Target.Delete(ctx, damagedPrefix+key); err != nil {
+			return 0, err
+		}
+	}
+	return swept, deleteWhere(ctx, p.Target, recordsPrefix, func(key string) bool { return key < p.begun.key() })
+}
+
+// sweepAt deletes what is dead in one of the target's checkpoints. Unless the run rechecks, it looks only at
+// what has changed since the previous run's sweep.
+func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID) error {
+	load := func(id checkpoint.ID) (*fsm.State, error) {
+		if p.previous != nil && checkpoint.Of(p.previous.state) == id {
+			return p.previous.state, nil
+		}
+		return checkpoint.Read(ctx, p.Target, id)
+	}
+	var collector collect.Collector
+	if p.previous != nil && p.previous.Swept > 0 {
+		switch swept, err := load(checkpoint.ID{Incarnation: id.Incarnation, Index: p.previous.Swept}); {
+		case err == nil:
+			collector.Resume(swept)
+		case !errs.Damaged(err): // a damaged one is garbage anyway, and only makes the sweep list more
+			return err
+		}
+	}
+	point, err := load(id)
+	if err != nil {
+		return err
+	}
+	deleted, err := collector.SweepChanges(ctx, upTo(p.Target, point), point, func(context.Context) error { return nil })
+	p.report.DeletedObjects, p.report.DeletedBytes = deleted.Objects, deleted.Bytes
+	return err
+}
+
+// upTo returns a target that lists nothing newer than a state. None of that is dead in the state, and in
+// a copy with a history it is the work of many runs.
+func upTo(target Target, s *fsm.State) collect.Store {
+	backup := &contents{Index: s.AppliedIndex(), HighestEpoch: uint64(s.HighestEpoch()), Tails: make(map[uint64]uint64)}
+	for c := range s.Unsealed() {
+		backup.Tails[uint64(c.Epoch)] = cutsEnd(c)
+	}
+	return olderObjects{target, &record{Incarnation: s.Cluster().Incarnation, State: stateComplete, Backup: backup}}
+}
+
+type olderObjects struct {
+	Target
+	record *record
+}
+
+func (o olderObjects) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
+	return o.record.listCommitted(ctx, o.Target, prefix, after)
+}

@@ -1,0 +1,225 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// RunCheck takes what CheckOlderRuns finds. Its calls do not overlap.
+type RunCheck struct {
+	Read func(bytes int64) // gets the size of each object that was read
+	// Damaged gets each object that cannot be used, once, with the newest run that needs it. run is zero if
+	// the object is about the history as a whole.
+	Damaged func(key string, err error, run RunInfo)
+}
+
+// CheckOlderRuns checks what the runs of a history need besides the objects of the last one. It reads each of those
+// objects once, so its work follows the size of the copy. It returns how many runs the copy has; 0 if it has no
+// history, or if the view is pinned.
+func (v *View) CheckOlderRuns(ctx context.Context, out RunCheck) (runs int, err error) {
+	if v.pinned || !v.record.Load().keepsHistory() {
+		return 0, nil
+	}
+	var newest *record
+	var keys []runKey
+	err = withRuns(ctx, v.Store, func(r *record, all []runKey) error {
+		newest, keys = r, all
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	if n := newest.missingRuns(keys[0], len(keys)); n > 0 {
+		out.Damaged(runsPrefix, &MissingRunsError{n}, RunInfo{})
+	}
+	c := &runChecker{out: out, cuts: make(map[segment.Cut]bool), objects: make(map[objectGroup]uint64), parts: make(map[string]bool)}
+	for i, k := range slices.Backward(keys) {
+		c.onlyNotes = i == len(keys)-1
+		switch err := c.checkRun(ctx, v.Store, newest, k); {
+		case errors.Is(err, ErrRunGone): // and so are the older ones
+			return len(keys) - i - 1, nil
+		case err != nil:
+			return 0, err
+		}
+	}
+	return len(keys), nil
+}
+
+// MissingRunsError means that objects which describe the runs of a history are gone.
+type MissingRunsError struct{ Runs uint64 }
+
+func (e *MissingRunsError) Error() string {
+	return fmt.Sprintf("runs of the history whose object is missing, so that they cannot be chosen: %d", e.Runs)
+}
+
+// runChecker walks the runs from the newest to the oldest. One goroutine walks, and hands the objects to workers.
+type runChecker struct {
+	out RunCheck
+	mu  sync.Mutex // held during the calls of out
+
+	// What was met in a newer run.
+	cuts    map[segment.Cut]bool
+	objects map[objectGroup]uint64 // a bit for each object
+	parts   map[string]bool        // by the key of the first copy
+
+	// Of the run that is being walked.
+	onlyNotes bool // the caller checks its objects
+	view      *View
+	cluster   fragment.ClusterID
+	workers   *errgroup.Group
+	memory    *semaphore.Weighted
+}
+
+// objectGroup is 64 objects with consecutive numbers.
+type objectGroup struct {
+	epoch fragment.Epoch
+	job   fragment.Job
+	n     uint64
+}
+
+func (c *runChecker) checkRun(ctx context.Context, store segment.Store, newest *record, k runKey) error {
+	run, err := newest.readRun(ctx, store, k)
+	if err != nil {
+		described := &contents{Index: k.index, Run: &runFacts{Number: k.number, Time: k.time}}
+		c.view = pin(store, &record{Cluster: newest.Cluster, Incarnation: newest.Incarnation, State: stateComplete, Backup: described})
+		return c.report(ctx, k.String(), err)
+	}
+	c.view = pin(store, run)
+	s, err := c.view.readCheckpoint(ctx)
+	if err != nil {
+		return c.report(ctx, run.checkpoint().Key(), err)
+	}
+	c.cluster = s.Cluster().ID
+	c.memory = semaphore.NewWeighted(bytesAtOnce)
+	c.workers, ctx = errgroup.WithContext(ctx)
+	c.workers.SetLimit(requestsAtOnce + 1)
+	c.workers.Go(func() error {
+		for chain := range s.Chains() {
+			if err := c.checkChain(ctx, chain, run.Backup.Tails[uint64(chain.Epoch)]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return c.workers.Wait()
+}
+
+// checkChain checks a chain whose tail, if it has one, ends before object tail.
+func (c *runChecker) checkChain(ctx context.Context, chain *fsm.Chain, tail uint64) error {
+	if chain.Retired {
+		return nil
+	}
+	var rest []object
+	if max(cutsEnd(chain), chain.Seal.At, tail) > 1 {
+		rest = append(rest, object{epoch: chain.Epoch, kinds: []fragment.Kind{fragment.KindOpening}})
+	}
+	if chain.State == fsm.ChainSealed {
+		rest = append(rest, object{epoch: chain.Epoch, id: fragment.ObjectID{N: chain.Seal.At}, kinds: []fragment.Kind{fragment.KindSeal}})
+	}
+	for n := cutsEnd(chain); n < tail; n++ {
+		o := dataObject(chain.Epoch, fragment.ObjectID{N: n}, nil)
+		o.size = bytesAtOnce / tailReadsAtOnce // no index tells it
+		rest = append(rest, o)
+	}
+	for _, cut := range cutsOf(chain) {
+		if err := c.checkCut(ctx, chain.Epoch, cut); err != nil {
+			return err
+		}
+	}
+	return c.checkObjects(ctx, rest)
+}
+
+func (c *runChecker) checkCut(ctx context.Context, e fragment.Epoch, cut segment.Cut) error {
+	if c.cuts[cut] || cut.Index.Key == "" {
+		return nil
+	}
+	c.cuts[cut] = true
+	x, root, err := indexstore.ReadRows(ctx, c.view, indexstore.Ref(cut.Index))
+	if err != nil {
+		if err := c.report(ctx, cut.Index.Key, err); err != nil {
+			return err
+		}
+		x = &fragment.Index{}
+	} else {
+		c.count(int64(cut.Index.Size))
+	}
+	for _, part := range root.StateParts() { // ReadRows has read the others
+		key := part.ID.Keys(e)[0]
+		met := c.parts[key]
+		c.parts[key] = true
+		if met || c.onlyNotes {
+			continue
+		}
+		if _, err := indexstore.ReadPart(ctx, c.view, e, part.ID); err != nil {
+			if err := c.report(ctx, key, err); err != nil {
+				return err
+			}
+		}
+	}
+	return c.checkObjects(ctx, objectsOf(e, cut, x))
+}
+
+func (c *runChecker) checkObjects(ctx context.Context, objects []object) error {
+	for _, o := range objects {
+		group, bit := objectGroup{o.epoch, o.id.Job, o.id.N / 64}, uint64(1)<<(o.id.N%64)
+		if o.optional || c.objects[group]&bit != 0 {
+			continue
+		}
+		c.objects[group] |= bit
+		if c.onlyNotes {
+			continue
+		}
+		weight := int64(min(o.size, bytesAtOnce))
+		if err := c.memory.Acquire(ctx, weight); err != nil {
+			return context.Cause(ctx)
+		}
+		c.workers.Go(func() error {
+			defer c.memory.Release(weight)
+			l, err := load(ctx, c.view, c.cluster, o)
+			if l.bytes != nil {
+				c.count(int64(len(l.bytes)))
+			}
+			if err := errors.Join(err, l.damage); err != nil {
+				return c.report(ctx, o.key(), err)
+			}
+			return nil
+		})
+	}
+	return nil
+}
+
+func (c *runChecker) count(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.onlyNotes {
+		c.out.Read(bytes)
+	}
+}
+
+// report passes damage on, unless the run has expired. It returns any other error.
+func (c *runChecker) report(ctx context.Context, key string, err error) error {
+	if !errs.Damaged(err) && !errs.Has[*fragment.VersionError](err) {
+		return err
+	}
+	if err := c.view.checkKept(ctx); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.onlyNotes {
+		c.out.Damaged(key, err, c.view.Run())
+	}
+	return nil
+}

@@ -1,0 +1,223 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// fenceEvery is after how many stored objects a run checks that no later one has begun.
+const fenceEvery = 256
+
+// object is an opening, fragment, gap, seal or pack, as the metadata and its index describe it.
+type object struct {
+	epoch    fragment.Epoch
+	id       fragment.ObjectID
+	kinds    []fragment.Kind // what it may be
+	rows     []row
+	size     int  // about, in bytes
+	optional bool // the source need not have it intact
+}
+
+type row struct {
+	log        fragment.LogID
+	attachment fragment.Attachment
+	fragment.Row
+}
+
+func dataObject(e fragment.Epoch, id fragment.ObjectID, rows []row) object {
+	kinds := []fragment.Kind{fragment.KindFragment, fragment.KindGap}
+	if !id.Job.IsZero() {
+		kinds = []fragment.Kind{fragment.KindPack}
+	}
+	return object{epoch: e, id: id, kinds: kinds, rows: rows}
+}
+
+func (o object) key() string { return o.id.Key(o.epoch) }
+
+// loaded is an object as it was read.
+type loaded struct {
+	object
+	bytes     []byte              // nil: it is missing
+	head      fragment.Head       // zero if the object is not what its key says
+	directory *fragment.Directory // nil if it cannot be decoded
+	damage    error
+	stored    bool // it was read from the target
+	replace   bool // the target holds a damaged version
+}
+
+func read(ctx context.Context, store segment.Store, key string) ([]byte, error) {
+	b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
+	if err != nil {
+		return nil, errs.Object("read", key, err)
+	}
+	return b, nil
+}
+
+// need has a worker copy an object, unless the target holds it.
+func (p *pass) need(ctx context.Context, have *inventory, o object) error {
+	if have.has(o.id) {
+		return nil
+	}
+	return p.spawn(ctx, o.size, func() error {
+		l, err := p.load(ctx, p.Source, o)
+		if err != nil {
+			return err
+		}
+		return p.keep(ctx, l)
+	})
+}
+
+func (p *pass) load(ctx context.Context, store segment.Store, o object) (loaded, error) {
+	return load(ctx, store, p.state.Cluster().ID, o)
+}
+
+// load reads and checks an object. It reads a damaged one twice, since the damage may have
+// happened on the way. Damage is not an error.
+func load(ctx context.Context, store segment.Store, cluster fragment.ClusterID, o object) (l loaded, err error) {
+	for range 2 {
+		l = loaded{object: o}
+		if l.bytes, err = read(ctx, store, o.key()); err == nil {
+			err = l.check(cluster)
+		}
+		if !errors.Is(err, fragment.ErrCorrupt) {
+			break
+		}
+	}
+	if errs.Damaged(err) {
+		l.damage, err = err, nil
+	}
+	return l, err
+}
+
+// check verifies every checksum of the object, that it is what its key says, and that it
+// holds the slices that its index lists.
+func (l *loaded) check(cluster fragment.ClusterID) error {
+	h, err := fragment.DecodeHead(l.bytes)
+	if err != nil {
+		return err
+	}
+	if h.Cluster != cluster || h.Epoch != l.epoch || h.N != l.id.N || h.Job() != l.id.Job || !slices.Contains(l.kinds, h.Kind) {
+		return &fragment.CorruptError{Reason: fmt.Sprintf("it is %s %d of chain %d of cluster %s", h.Kind, h.N, uint64(h.Epoch), h.Cluster)}
+	}
+	l.head = h
+	f, err := fragment.Decode(l.bytes)
+	if err != nil {
+		// The directory may be intact. In a tail, only it tells which entries are affected.
+		if offset, _ := h.Directory(); offset <= len(l.bytes) {
+			if d, err := fragment.DecodeDirectory(h, l.bytes, l.bytes[offset:]); err == nil {
+				l.directory = d
+			}
+		}
+		return err
+	}
+	l.directory = f.Directory
+	for _, r := range l.rows {
+		if r.Lost {
+			continue
+		}
+		if err := l.checkRow(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *loaded) checkRow(r row) error {
+	rest := l.bytes[min(int(r.Offset), len(l.bytes)):]
+	_, err := fragment.ReadRow(r.log, r.attachment, l.epoch, r.Row, rest[:min(int(r.Length), len(rest))])
+	return err
+}
+
+// keep stores an object that was read from the source.
+func (p *pass) keep(ctx context.Context, l loaded) error {
+	// A slow sealer may have put a false gap into a collected key.
+	if l.head.Kind == fragment.KindGap {
+		if err := p.checkFresh(ctx); err != nil {
+			return err
+		}
+	}
+	switch {
+	case l.damage == nil:
+		return p.store(ctx, l.key(), l.bytes, l.replace || p.suspect[l.key()])
+	case l.optional:
+		return nil
+	}
+	rows := l.rows
+	if rows == nil && l.directory != nil {
+		for _, s := range l.directory.Slices {
+			rows = append(rows, row{s.Log, s.Attachment, fragment.Row{
+				Offset: s.Offset, Length: s.Length, First: s.First, Count: uint64(s.End() - s.First), TimeMin: s.TimeMin, TimeMax: s.TimeMax,
+			}})
+		}
+	}
+	var affected []Range
+	for _, r := range rows {
+		if l.checkRow(r) != nil {
+			affected = p.appendLive(affected, r.log, r.attachment, r.First, r.End())
+		}
+	}
+	return p.salvage(ctx, l.key(), l.bytes, l.damage, affected)
+}
+
+// salvage reports an object of the source as damaged, unless collection explains it. It stores
+// what is left of it, because readers can use its intact slices. A mark, stored first, makes
+// every later run read the source again.
+func (p *pass) salvage(ctx context.Context, key string, left []byte, damage error, affected []Range) error {
+	if err := p.checkFresh(ctx); err != nil {
+		return err
+	}
+	reason := damage.Error()
+	if errors.Is(damage, fs.ErrNotExist) && !errors.Is(damage, fragment.ErrCorrupt) {
+		reason = "it is missing"
+	}
+	p.addDamage(Damage{Object: key, Reason: reason, Ranges: append([]Range{}, affected...)})
+	if left == nil {
+		return nil
+	}
+	err := p.Target.Create(ctx, damagedPrefix+key, []byte("\n"))
+	if err == nil {
+		err = p.Target.Create(ctx, key, left)
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("store what is left of %s: %w", key, err)
+	}
+	return nil
+}
+
+// store writes an intact object to the target, and reads it back. replace says that the
+// target may hold a damaged version.
+func (p *pass) store(ctx context.Context, key string, b []byte, replace bool) error {
+	if replace {
+		if err := p.Target.Delete(ctx, key); err != nil {
+			return fmt.Errorf("delete the damaged %s from the target: %w", key, err)
+		}
+	}
+	if err := p.Target.Create(ctx, key, b); err != nil {
+		return fmt.Errorf("create %s in the target: %w", key, err)
+	}
+	back, err := read(ctx, p.Target, key)
+	if err == nil && !bytes.Equal(back, b) {
+		// The next run takes an object that it finds for a checked one.
+		err = errors.Join(fmt.Errorf("%s has other bytes than were stored", key), p.Target.Delete(ctx, key))
+	}
+	if err != nil {
+		return fmt.Errorf("read back from the target: %w", err)
+	}
+	if p.suspect[key] {
+		if err := p.Target.Delete(ctx, damagedPrefix+key); err != nil {
+			return err
+		}
+	}
+	if p.count(1, uint64(len(b)), 0)%fenceEvery == 0 {
+		return p.begun.checkNewest(ctx, p.Target)
+	}
+	return nil
+}

@@ -1,0 +1,272 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/segment"
+)
+
+const (
+	// requestsAtOnce bounds the objects that are copied or deleted at the same time.
+	requestsAtOnce = 256
+	// bytesAtOnce bounds their size. Each is in memory twice while it is read back.
+	bytesAtOnce = 64 << 20
+)
+
+// pass copies what one snapshot of the metadata needs. One goroutine walks the chains, and
+// hands the objects to workers.
+type pass struct {
+	*Config
+	state     *fsm.State
+	begun     *record
+	committed *record // nil until commit
+	pruning   pruning // what the commit did to the history
+	// missingRuns is how many objects of kept runs the commit found missing.
+	missingRuns uint64
+
+	workers *errgroup.Group
+	memory  *semaphore.Weighted
+	suspect map[string]bool // objects that an earlier pass stored damaged; read-only
+
+	// These belong to the goroutine that walks.
+	tails     map[uint64]uint64                    // see contents.Tails
+	ends      map[fragment.Attachment]fragment.LSN // where the copy of each extent ends
+	cutEnds   map[fragment.Attachment]fragment.LSN // the same without the tails
+	latest    map[logOnChain]fragment.Attachment   // by the indexes of unsealed chains
+	sizes     map[uint64][]uint64                  // see summary.Sizes
+	tailBytes uint64                               // of the entries in the tails
+	ahead     lookahead                            // for the tail or the indexes that are being copied
+
+	mu           sync.Mutex // guards what follows
+	report       *Report
+	cuts, ofCuts uint64
+	damaged      []Damage
+	damagedTotal uint64
+}
+
+type logOnChain struct {
+	log   fragment.LogID
+	chain fragment.Epoch
+}
+
+// run returns checkpoint.ErrStale if collection has deleted something that the pass needs.
+func (p *pass) run(ctx context.Context) error {
+	p.memory = semaphore.NewWeighted(bytesAtOnce)
+	p.suspect, p.tails, p.ends = make(map[string]bool), make(map[uint64]uint64), make(map[fragment.Attachment]fragment.LSN)
+	p.latest = make(map[logOnChain]fragment.Attachment)
+	p.sizes = make(map[uint64][]uint64)
+	p.cutEnds = make(map[fragment.Attachment]fragment.LSN)
+	if p.previous != nil {
+		for a, end := range p.previous.Ends {
+			p.cutEnds[fragment.Attachment(a)] = fragment.LSN(end)
+		}
+		maps.Copy(p.ends, p.cutEnds)
+	}
+	for c := range p.state.Chains() {
+		p.ofCuts += uint64(len(cutsOf(c)))
+	}
+	err := eachKey(ctx, p.Target, damagedPrefix, func(key string) { p.suspect[strings.TrimPrefix(key, damagedPrefix)] = true })
+	if err != nil {
+		return err
+	}
+	p.workers, ctx = errgroup.WithContext(ctx)
+	p.workers.SetLimit(requestsAtOnce + 1)
+	p.workers.Go(func() error { return p.walk(ctx) })
+	return p.workers.Wait()
+}
+
+func (p *pass) walk(ctx context.Context) error {
+	// The tails come first. Their ends count only if the snapshot is still fresh afterwards,
+	// which a long copy of the cuts would make unlikely.
+	for c := range p.state.Unsealed() {
+		if err := p.copyTail(ctx, c); err != nil {
+			return err
+		}
+	}
+	if err := p.checkFresh(ctx); err != nil {
+		return err
+	}
+	// The newest chains are the next to be compacted.
+	for _, c := range slices.Backward(slices.Collect(p.state.Chains())) {
+		if err := p.copyChain(ctx, c); err != nil {
+			return err
+		}
+	}
+	p.checkEnds()
+	return p.copyHistory(ctx)
+}
+
+func (p *pass) checkFresh(ctx context.Context) error {
+	return checkpoint.CheckFresh(ctx, p.Source, checkpoint.Of(p.state))
+}
+
+// spawn has a worker run f, which holds an object of about so many bytes.
+func (p *pass) spawn(ctx context.Context, bytes int, f func() error) error {
+	weight := int64(min(bytes, bytesAtOnce))
+	if err := p.memory.Acquire(ctx, weight); err != nil {
+		return context.Cause(ctx)
+	}
+	p.workers.Go(func() error {
+		defer p.memory.Release(weight)
+		return f()
+	})
+	return nil
+}
+
+// copyHistory copies cluster.json, the boots, the incarnations and the records of cluster keys. It runs
+// after the chains are walked, so it finds the record of every key that a copied batch needs.
+func (p *pass) copyHistory(ctx context.Context) error {
+	var have, need map[string]bool
+	var there string
+	g, asking := errgroup.WithContext(ctx)
+	g.Go(func() (err error) {
+		have, err = historyAndKeyRecords(asking, p.Target)
+		return err
+	})
+	g.Go(func() (err error) {
+		need, err = historyAndKeyRecords(asking, p.Source)
+		return err
+	})
+	g.Go(func() (err error) {
+		there, err = owner(asking, p.Target)
+		return err
+	})
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	need[fragment.ClusterKey], have[fragment.ClusterKey] = true, there == p.state.Cluster().ID.String()
+	for key := range need {
+		if n, err := fragment.ParseIncarnationKey(key); err == nil && n > p.state.Cluster().Incarnation {
+			return fmt.Errorf("the cluster is being restored or recovered (%s): run the backup when that is done", key)
+		}
+		if have[key] && !p.suspect[key] {
+			continue
+		}
+		err := p.spawn(ctx, 0, func() error {
+			b, err := read(ctx, p.Source, key)
+			switch {
+			case err != nil:
+				return err
+			case !json.Valid(b):
+				return p.salvage(ctx, key, b, errors.New("it is not JSON"), nil)
+			}
+			return p.store(ctx, key, b, p.suspect[key] || key == fragment.ClusterKey)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// historyAndKeyRecords is historyKeys with the records of cluster keys.
+func historyAndKeyRecords(ctx context.Context, store segment.Store) (map[string]bool, error) {
+	all, err := historyKeys(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	return all, eachKey(ctx, store, keys.InUsePrefix, func(key string) { all[key] = true })
+}
+
+// reach notes that the copy of an extent reaches an LSN.
+func (p *pass) reach(log fragment.LogID, a fragment.Attachment, end fragment.LSN) {
+	if _, live := p.state.Floor(log, a); live {
+		p.ends[a] = max(p.ends[a], end)
+	}
+}
+
+// reachInCut is reach, for what an index says.
+func (p *pass) reachInCut(log fragment.LogID, a fragment.Attachment, end fragment.LSN) {
+	if _, live := p.state.Floor(log, a); live {
+		p.ends[a] = max(p.ends[a], end)
+		p.cutEnds[a] = max(p.cutEnds[a], end)
+	}
+}
+
+// checkEnds reports entries that the metadata know of and a tail does not hold. Nothing
+// else shows that the newest fragments of a chain are lost.
+func (p *pass) checkEnds() {
+	check := func(l *fsm.Log, e fragment.Epoch, a fragment.Attachment, first, want fragment.LSN) {
+		n, unsealed := p.tails[uint64(e)]
+		if have := max(p.ends[a], first); unsealed && have < want {
+			d := Damage{Object: fragment.ChainKey(e, n), Reason: "the chain ends here, but the metadata know of later entries", Ranges: []Range{}}
+			if want > l.First {
+				d.Ranges = append(d.Ranges, Range{Log: l.Name, First: max(have, l.First), End: want})
+			}
+			p.addDamage(d)
+		}
+	}
+	for l := range p.state.Logs("") {
+		for _, x := range l.Shared() {
+			check(l, x.Epoch, x.Attachment, x.First, x.End)
+		}
+		for _, x := range l.AllExtents() {
+			// Compaction drops a trimmed extent's rows, and keeps only a log's last state. That
+			// state proves that the chain reaches beyond the log's earlier extents.
+			if x.End <= l.First && x.Attachment < p.latest[logOnChain{l.ID, x.Epoch}] {
+				continue
+			}
+			check(l, x.Epoch, x.Attachment, x.First, cmp.Or(x.End, l.First))
+		}
+	}
+}
+
+// appendLive adds the part of a range of an extent that its log needs, that each fork does, and that only the trash does.
+func (p *pass) appendLive(all []Range, log fragment.LogID, a fragment.Attachment, first, end fragment.LSN) []Range {
+	for _, u := range trash.Uses(p.state, log, a) {
+		if u.Count(first, end) > 0 {
+			all = append(all, Range{Log: u.Log.Name, First: max(first, u.From), End: min(end, u.To)})
+		}
+	}
+	return all
+}
+
+// forBaseUsers replaces each range of a base by the cleaned parts of the logs that use it.
+func (p *pass) forBaseUsers(ranges []Range) []Range {
+	for _, r := range ranges {
+		if stored, ok := p.state.LogByName(r.Log); ok {
+			for _, l := range trash.BaseUsers(p.state, stored.ID) {
+				ranges = append(ranges, Range{Log: l.Name, First: l.Start(), End: l.First, Cleaned: true})
+			}
+		}
+	}
+	return slices.DeleteFunc(ranges, func(r Range) bool { return fsm.IsBase(r.Log) })
+}
+
+func (p *pass) addDamage(d Damage) {
+	d.Ranges = p.forBaseUsers(d.Ranges)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.damagedTotal++; len(p.damaged) < damagedKept {
+		p.damaged = append(p.damaged, d)
+	}
+}
+
+// count adds to the progress, and returns how many objects the run has stored.
+func (p *pass) count(objects, bytes, cuts uint64) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.report.CopiedObjects += objects
+	p.report.CopiedBytes += bytes
+	p.cuts += cuts
+	if p.Progress != nil {
+		p.Progress(Progress{Objects: p.report.CopiedObjects, Bytes: p.report.CopiedBytes, Cuts: p.cuts, Of: p.ofCuts})
+	}
+	return p.report.CopiedObjects
+}

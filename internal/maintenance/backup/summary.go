@@ -1,0 +1,213 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"maps"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/segment"
+)
+
+const (
+	summaryKey     = Prefix + "summary"
+	summaryVersion = 1
+	// levelSummary is the feature level from which copies have a summary.
+	levelSummary = 6
+	// recheckEvery is after how long a run checks the whole copy again.
+	recheckEvery = 7 * 24 * time.Hour
+	// sampleKeys is how many keys of each directory summary.Sample covers: one page of a listing.
+	sampleKeys = 1000
+)
+
+// summary is what a run leaves for the next, so that this opens only the cuts that are new. Without
+// it a run rechecks everything. A reader uses it only to notice that the newest record is missing.
+type summary struct {
+	Version   int       `json:"version"`
+	Record    string    `json:"record"`           // the nonce of the record that committed the run
+	Number    uint64    `json:"number,omitempty"` // of that record
+	Whole     bool      `json:"whole"`            // it found no damage, and has deleted its garbage
+	Rechecked time.Time `json:"rechecked"`        // when the last run began that opened all cuts
+	Swept     uint64    `json:"swept"`            // raft index of the checkpoint whose garbage is deleted; 0: none
+	Sample    uint32    `json:"sample"`           // see sampleOf
+	// Ends has how far the cuts reach, for each extent whose end the metadata lack or whose chain is not sealed.
+	Ends map[uint64]uint64 `json:"ends"`
+	// Sizes has, by epoch, the bytes of the entries in each of cutsOf.
+	Sizes map[uint64][]uint64 `json:"sizes,omitempty"`
+}
+
+// previous is the backup that a run builds on. The target has all objects of its cuts.
+type previous struct {
+	summary
+	state *fsm.State
+}
+
+// loadPrevious returns the backup that last has committed, or nil if the run must recheck the whole copy.
+// copied are its metadata, and may be nil.
+func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.State) (*previous, error) {
+	if c.Recheck || last.State != stateComplete || last.lost != nil || copied == nil {
+		return nil, nil
+	}
+	unusable := func(err error) (*previous, error) {
+		if !errs.Damaged(err) {
+			return nil, err
+		}
+		c.Logger.Warn("the whole copy is rechecked, because the last run's summary cannot be read", "err", err)
+		return nil, nil
+	}
+	b, err := read(ctx, c.Target, summaryKey)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return unusable(err)
+	}
+	p := &previous{state: copied}
+	if p.summary, err = decodeSummary(b); err != nil {
+		return unusable(err)
+	}
+	age := c.now().Sub(p.Rechecked)
+	describesLastRun := p.Version == summaryVersion && p.Record == last.Nonce
+	recheckDue := age < 0 || age >= recheckEvery
+	if !describesLastRun || !p.Whole || recheckDue {
+		return nil, nil
+	}
+	sample, err := last.sampleOf(ctx, c.Target)
+	if err != nil {
+		return nil, err
+	}
+	if sample != p.Sample {
+		c.Logger.Info("the whole copy is rechecked, because objects were deleted or added since the last run")
+		return nil, nil
+	}
+	return p, nil
+}
+
+func decodeSummary(b []byte) (s summary, err error) {
+	if err := verifyChecksum(summaryKey, b); err != nil {
+		return s, err
+	}
+	if err := json.Unmarshal(b, &s); err != nil {
+		return s, &fragment.CorruptError{Object: summaryKey, Reason: "it is not a backup summary: " + err.Error()}
+	}
+	return s, nil
+}
+
+// sampleOf returns a checksum of the first keys of the chains' directories, and of the kept runs. So a run
+// notices any object that was deleted from a small copy, at a cost that does not grow with a large one.
+func (r *record) sampleOf(ctx context.Context, store segment.Store) (uint32, error) {
+	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	prefixes := []string{fragment.ChainsPrefix(), "index/", fragment.PacksPrefix()}
+	if r.History != nil {
+		prefixes = append(prefixes, runsPrefix)
+	}
+	for _, prefix := range prefixes {
+		n := 0
+		for key, err := range store.List(ctx, prefix, "") {
+			if err != nil {
+				return 0, errs.Object("list", prefix, err)
+			}
+			fmt.Fprintln(sum, key)
+			n++
+			if n == sampleKeys {
+				break
+			}
+		}
+	}
+	return sum.Sum32(), nil
+}
+
+// chain returns a chain as the previous backup has it; nil if it has not. p may be nil.
+func (p *previous) chain(e fragment.Epoch) *fsm.Chain {
+	if p == nil {
+		return nil
+	}
+	c, known := p.state.Chain(e)
+	if !known {
+		return nil
+	}
+	return c
+}
+
+// copySizes sets the sizes of those cuts that the previous backup has in its chain was.
+func (p *previous) copySizes(sizes []uint64, cuts []segment.Cut, was *fsm.Chain) {
+	known := make(map[segment.Cut]uint64)
+	for i, cut := range cutsOf(was) {
+		if before := p.Sizes[uint64(was.Epoch)]; i < len(before) {
+			known[cut] = before[i]
+		}
+	}
+	for i, cut := range cuts {
+		sizes[i] = known[cut]
+	}
+}
+
+// neededEnds returns summary.Ends.
+func (p *pass) neededEnds() map[uint64]uint64 {
+	ends := make(map[uint64]uint64)
+	note := func(e fragment.Epoch, a fragment.Attachment, end fragment.LSN) {
+		if _, unsealed := p.tails[uint64(e)]; (unsealed || end == 0) && p.cutEnds[a] > 0 {
+			ends[uint64(a)] = uint64(p.cutEnds[a])
+		}
+	}
+	for l := range p.state.Logs("") {
+		for _, x := range l.Shared() {
+			note(x.Epoch, x.Attachment, x.End)
+		}
+		for _, x := range l.AllExtents() {
+			note(x.Epoch, x.Attachment, x.End)
+			if x.End > 0 && x.Attachment < p.latest[logOnChain{l.ID, x.Epoch}] { // see checkEnds
+				ends[uint64(x.Attachment)] = max(ends[uint64(x.Attachment)], uint64(trimmedEnd(l, x)))
+			}
+		}
+	}
+	return ends
+}
+
+// trimmedEnd returns the end of an extent that is all trimmed, and otherwise 0.
+func trimmedEnd(l *fsm.Log, x fsm.Extent) fragment.LSN {
+	if x.End <= l.First {
+		return x.End
+	}
+	return 0
+}
+
+// summarize replaces the summary. whole and swept are its fields.
+func (p *pass) summarize(ctx context.Context, whole bool, swept uint64) error {
+	if p.state.Require(levelSummary) != nil {
+		return nil
+	}
+	s := summary{Version: summaryVersion, Record: p.committed.Nonce, Number: p.committed.n, Whole: whole, Rechecked: p.report.Began, Swept: swept, Ends: p.neededEnds()}
+	s.Sizes = maps.Clone(p.sizes)
+	maps.DeleteFunc(s.Sizes, func(_ uint64, cuts []uint64) bool { return len(cuts) == 0 })
+	if p.previous != nil {
+		s.Rechecked = p.previous.Rechecked
+	}
+	var err error
+	if s.Sample, err = p.committed.sampleOf(ctx, p.Target); err != nil {
+		return err
+	}
+	b, err := encodeChecked(s)
+	if err != nil {
+		return err
+	}
+	if len(b) >= fragment.ObjectBytesMax {
+		p.Logger.Warn("the next run rechecks the whole copy, because the summary of so many logs does not fit into an object", "bytes", len(b))
+		return nil
+	}
+	err = p.Target.Delete(ctx, summaryKey)
+	if err == nil {
+		err = p.Target.Create(ctx, summaryKey, b)
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) { // that of a run that overlaps with this one
+		return fmt.Errorf("the backup is committed, but the next run must recheck it: replace %s: %w", summaryKey, err)
+	}
+	return nil
+}

@@ -1,0 +1,141 @@
+package gc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+)
+
+// state returns a private copy of the committed metadata.
+func (s *Service) state(ctx context.Context) (*fsm.State, error) {
+	var snapshot bytes.Buffer
+	if err := s.cfg.Meta.Snapshot(ctx, &snapshot); err != nil {
+		return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
+	}
+	return fsm.RestorePacked(&snapshot)
+}
+
+// checkpoint writes the metadata to the bucket, under an index that no checkpoint had before.
+func (s *Service) checkpoint(ctx context.Context) error {
+	if _, err := s.cfg.Meta.Propose(ctx, fsm.NewBeginCollection()); err != nil {
+		return fmt.Errorf("begin a checkpoint: %w", err)
+	}
+	state, err := s.state(ctx)
+	if err != nil {
+		return err
+	}
+	id, err := checkpoint.Write(ctx, s.cfg.Store, state)
+	if err != nil {
+		return err
+	}
+	s.recorded = id
+	return nil
+}
+
+// Checkpoint writes a checkpoint outside of any cycle. It needs only the Meta and the Store of c.
+func Checkpoint(ctx context.Context, c Config) error { return (&Service{cfg: c}).checkpoint(ctx) }
+
+// collect writes a checkpoint, and deletes what is dead in the collection point. For eager, see
+// collect.Collector.Sweep.
+func (s *Service) collect(ctx context.Context, r *Report, eager bool) error {
+	if err := s.checkpoint(ctx); err != nil {
+		return err
+	}
+	point, err := s.collectionPoint(ctx)
+	if err != nil {
+		return err
+	}
+	var swept uint64
+	var deleted collect.Result
+	if point != nil {
+		s.resume(ctx, point)
+		deleted, err = s.collector.Sweep(ctx, s.cfg.Store, point, eager, s.admitDelete)
+		s.metrics.deleted(deleted)
+		r.Deleted.Objects, r.Deleted.Bytes = r.Deleted.Objects+deleted.Objects, r.Deleted.Bytes+deleted.Bytes
+		if err == nil {
+			swept = point.AppliedIndex()
+		}
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if deleted.Objects > 0 {
+		s.cfg.Logger.Info("collected garbage", "objects", deleted.Objects, "bytes", deleted.Bytes)
+	}
+	now := fragment.Micros(time.Now().UnixMicro())
+	if _, failed := s.cfg.Meta.Propose(ctx, fsm.NewCollected(swept, now, deleted.Objects, deleted.Bytes)); failed != nil {
+		err = errors.Join(err, fmt.Errorf("record the collection: %w", failed))
+	}
+	return err
+}
+
+// collectionPoint returns the state that garbage may be deleted by: that of the checkpoint
+// before the one just written. It is nil if this incarnation has none yet.
+//
+// The order matters. The collector lists the checkpoints and then looks for a later
+// incarnation; a recovery claims its incarnation and then lists. So either the collector
+// stops, or the recovery starts from this point or a newer checkpoint. For the same reason
+// the guard is written before that check.
+func (s *Service) collectionPoint(ctx context.Context) (*fsm.State, error) {
+	all, err := checkpoint.List(ctx, s.cfg.Store)
+	if err != nil {
+		return nil, err
+	}
+	var mine fsm.Cluster
+	s.cfg.Meta.View(func(m *fsm.State) { mine = m.Cluster() })
+	i, _ := slices.BinarySearchFunc(all, s.recorded, checkpoint.ID.Compare)
+	found := i > 0 && all[i-1].Incarnation == mine.Incarnation
+	if found && !s.guarded {
+		if err := checkpoint.WriteGuard(ctx, s.cfg.Store, mine.ID); err != nil {
+			return nil, err
+		}
+		s.guarded = true
+	}
+	if err := s.cfg.Meta.CheckIncarnation(ctx); err != nil || !found {
+		return nil, err
+	}
+	id := all[i-1]
+	point, err := checkpoint.Read(ctx, s.cfg.Store, id)
+	if err != nil {
+		return nil, fmt.Errorf("read the collection point: %w", err)
+	}
+	if other := point.Cluster().ID; other != mine.ID {
+		return nil, fmt.Errorf("%s belongs to cluster %s, not to %s: nothing is deleted", id.Key(), other, mine.ID)
+	}
+	return point, nil
+}
+
+// resume lets the collector begin where another node or an earlier process has ended, if the checkpoint
+// of that sweep is still there. On a full disk strays count too, so the collector lists everything.
+func (s *Service) resume(ctx context.Context, point *fsm.State) {
+	swept := checkpoint.ID{Incarnation: point.Cluster().Incarnation, Index: s.collection().Point}
+	switch {
+	case s.Full() != nil:
+		s.collector.SearchAll()
+	case swept.Index == 0 || swept.Compare(s.collector.Point()) <= 0:
+	case swept.Index >= point.AppliedIndex():
+		s.collector.Resume(point)
+	default:
+		state, err := checkpoint.Read(ctx, s.cfg.Store, swept)
+		if err != nil {
+			s.cfg.Logger.Debug("the point of the last collection cannot be read, so this one lists more", "err", err)
+			return
+		}
+		s.collector.Resume(state)
+	}
+}
+
+func (s *Service) admitDelete(ctx context.Context) error {
+	if err := s.deletes.Wait(ctx); err != nil {
+		return err
+	}
+	return s.unlessPaused()
+}

@@ -1,0 +1,133 @@
+package collect
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment"
+)
+
+const (
+	// searchEvery is the pause between two searches for strays: dead objects that no change of the
+	// metadata points to. Only a paused writer or a compactor that has failed leaves those.
+	searchEvery = 24 * time.Hour
+	// pageKeys is how many keys one request of a listing returns on most stores.
+	pageKeys = 1000
+	// cachedMax bounds the ids in an indexCache. That is enough for a bucket that is searched often.
+	cachedMax = 1 << 15
+)
+
+// searchKeys is after how many keys a search stops at the next chain, until the next sweep. Only tests change it.
+var searchKeys = 1 << 20
+
+// Collector sweeps one bucket repeatedly, and remembers enough that a sweep's requests follow what
+// has changed. What it remembers never condemns a fragment or a pack: each such deletion rests on reads of
+// the same sweep. The zero value is ready. One sweep may run at a time.
+type Collector struct {
+	cache indexCache
+	gaps  sync.Map // keys of gaps and seals that a state showed to be dead
+
+	point checkpoint.ID                // the last state whose garbage was all deleted
+	swept map[fragment.Epoch]chainMark // in that state; nil: there is none
+
+	search   search    // the one under way
+	searched time.Time // when the last one ended
+	kept     int       // how many objects it left
+}
+
+// search is how far a listing of the whole bucket has come.
+type search struct {
+	after string // the last key that was judged; "": it has not begun
+	kept  int
+}
+
+// Point returns the last state whose garbage the collector knows to be deleted; zero if there is none.
+func (c *Collector) Point() checkpoint.ID { return c.point }
+
+// Resume tells the collector that the garbage of s is deleted. If that is wrong, it stays until a search finds it.
+func (c *Collector) Resume(s *fsm.State) {
+	c.point = checkpoint.Of(s)
+	c.swept = make(map[fragment.Epoch]chainMark)
+	var named indexCache
+	for x := range s.Chains() {
+		c.swept[x.Epoch] = markOf(x)
+		for _, ref := range indexesOf(x) {
+			if ids, ok := c.cache.needed[ref]; ok {
+				named.putNeeded(ref, ids)
+			}
+			if ids, ok := c.cache.parts[ref]; ok {
+				named.putParts(ref, ids)
+			}
+		}
+	}
+	c.cache = named
+}
+
+// SearchAll makes the next sweep list the whole bucket.
+func (c *Collector) SearchAll() {
+	c.swept = nil
+}
+
+// searchDue reports whether a sweep looks for strays. An eager one does whenever that takes few requests.
+func (c *Collector) searchDue(eager bool) bool {
+	return c.search.after != "" || time.Since(c.searched) >= searchEvery || eager && c.kept < pageKeys
+}
+
+// advance records how far a search has come without errors.
+func (c *Collector) advance(s search) {
+	c.search = s
+	if s.after == "" {
+		c.searched, c.kept = time.Now(), s.kept
+		c.search = search{}
+	}
+}
+
+// indexCache remembers what some indexes name, up to cachedMax ids.
+type indexCache struct {
+	needed map[fsm.Ref][]fragment.ObjectID // by compacted index: the objects that it keeps
+	parts  map[fsm.Ref][]indexstore.PartID // by any index
+	ids    int
+}
+
+// admit reports whether an entry with so many ids fits, and counts it then.
+func (c *indexCache) admit(ids int) bool {
+	const entryCost = 4 // of the key, in ids
+	if c.ids+entryCost+ids > cachedMax {
+		return false
+	}
+	if c.needed == nil {
+		c.needed = make(map[fsm.Ref][]fragment.ObjectID)
+		c.parts = make(map[fsm.Ref][]indexstore.PartID)
+	}
+	c.ids += entryCost + ids
+	return true
+}
+
+func (c *indexCache) putNeeded(ref fsm.Ref, ids []fragment.ObjectID) {
+	if _, known := c.needed[ref]; !known && c.admit(len(ids)) {
+		c.needed[ref] = ids
+	}
+}
+
+func (c *indexCache) putParts(ref fsm.Ref, ids []indexstore.PartID) {
+	if _, known := c.parts[ref]; !known && c.admit(len(ids)) {
+		c.parts[ref] = ids
+	}
+}
+
+// noteGap remembers an object that Inspect has kept, if it is a gap or a seal: those stay for ever.
+// A damaged fragment may be restored, so it is looked at again, as is an object whose read fails.
+func (c *Collector) noteGap(ctx context.Context, store segment.Store, key string) {
+	b, _, err := store.ReadRange(ctx, key, 0, fragment.HeadLen)
+	if err != nil {
+		return
+	}
+	if h, err := fragment.DecodeHead(b); err == nil && (h.Kind == fragment.KindGap || h.Kind == fragment.KindSeal) {
+		c.gaps.Store(key, true)
+	}
+}

@@ -1,0 +1,205 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/retry"
+)
+
+const (
+	// cutsPatience is how long a whole cycle waits for the writers. It covers a take-over.
+	cutsPatience = time.Minute
+	// compactAttempts is how often a whole cycle starts on a chain that others compact too.
+	compactAttempts = 8
+	// retiredAtOnce keeps a command far below fsm.CommandBytesMax.
+	retiredAtOnce = 4096
+)
+
+var errShort = errors.New("some objects are not compacted, because their copies would fill the bucket's disk; delete or trim logs, or free space on the disk")
+
+// background is this node's share of a cycle. A step that fails does not hold up the others.
+func (s *Service) background(ctx context.Context, r *Report) error {
+	leads, me := s.cfg.Meta.Leads(), s.cfg.Meta.Identity()
+	s.cfg.Meta.View(s.uncut.Prune)
+	errs := []error{s.expire(ctx, r, false)}
+	if leads {
+		errs = append(errs, s.expireTrash(ctx, r), s.retire(ctx, r))
+	}
+	s.compactor.Allow(s.headroom() / 2) // its copies must not stop appends
+	errs = append(errs, s.compact(ctx, r, s.purgeDue(), func(c *fsm.Chain) bool {
+		return c.State == fsm.ChainOpen && c.Node == me || c.State == fsm.ChainSealed && leads
+	}))
+	if leads {
+		errs = append(errs, s.collectPending(ctx, r))
+	}
+	return errors.Join(errs...)
+}
+
+// collectPending collects if the metadata have changed since the last collection.
+func (s *Service) collectPending(ctx context.Context, r *Report) error {
+	switch c := s.collection(); {
+	case !c.Pending() || ctx.Err() != nil:
+	case !c.Paused:
+		if err := s.collect(ctx, r, false); !errors.Is(err, ErrPaused) {
+			return err
+		}
+	case c.Changed > s.recorded.Index: // the bucket still learns of trims and deletions
+		return s.checkpoint(ctx)
+	}
+	return nil
+}
+
+// cleanAndFree is the cycle that an operator asks for. Other cycles can run while it cleans.
+func (s *Service) cleanAndFree(ctx context.Context, r *Report) error {
+	var noRoom error
+	if s.isFull() {
+		noRoom = s.inTurn(ctx, r, s.makeRoom)
+	}
+	errs := []error{s.inTurn(ctx, r, s.expireAll)}
+	if noRoom == nil && s.cleanerStaysBusy(ctx) { // what can be freed now does not wait for it
+		errs = append(errs, s.inTurn(ctx, r, s.withRoom(s.whole)))
+	}
+	errs = append(errs, s.clean(ctx, r, true))
+	if noRoom != nil && s.isFull() {
+		errs = append(errs, noRoom)
+	} else {
+		errs = append(errs, s.inTurn(ctx, r, s.withRoom(s.whole)))
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return errors.Join(errs...)
+}
+
+// whole compacts and collects all chains. It writes two checkpoints, so that the first is the
+// collection point and shows all that the cycle has released. On a short disk it takes several
+// rounds, and deletes the originals of each before the next.
+func (s *Service) whole(ctx context.Context, r *Report) error {
+	errs := []error{s.CutOpenChains(ctx), s.retire(ctx, r)}
+	for first := true; ; first = false {
+		packs := r.Compaction.Packs
+		s.compactor.Allow(s.headroom() / 2)
+		compacted := s.compact(ctx, r, true, func(*fsm.Chain) bool { return true })
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		err := s.checkpoint(ctx)
+		if err == nil {
+			err = s.collect(ctx, r, true)
+		}
+		switch {
+		case err != nil || !s.compactor.HeldBack():
+			return errors.Join(append(errs, compacted, err)...)
+		case compacted != nil, !first && r.Compaction.Packs == packs:
+			return errors.Join(append(errs, compacted, errShort)...)
+		}
+	}
+}
+
+// expireAll applies retention to all logs, and the window to the trash.
+func (s *Service) expireAll(ctx context.Context, r *Report) error {
+	return errors.Join(s.expire(ctx, r, true), s.expireTrash(ctx, r))
+}
+
+// expire applies retention. It goes on while collection is paused.
+func (s *Service) expire(ctx context.Context, r *Report, all bool) error {
+	if s.cfg.Retention == nil {
+		return nil
+	}
+	trims, err := s.cfg.Retention(ctx, all)
+	r.Trimmed += uint64(len(trims))
+	return err
+}
+
+// CutOpenChains has every writer cut what is durable, so that it can be compacted.
+func (s *Service) CutOpenChains(ctx context.Context) error { return s.cutOpenChains(ctx, cutsPatience) }
+
+func (s *Service) cutOpenChains(ctx context.Context, patience time.Duration) error {
+	if _, err := s.cfg.Meta.Propose(ctx, fsm.NewRequestCuts()); err != nil {
+		return fmt.Errorf("ask the writers to cut their chains: %w", err)
+	}
+	request := s.collection().CutsRequested
+	timeout := time.NewTimer(patience)
+	defer timeout.Stop()
+	for {
+		changed := s.cfg.Meta.Changed()
+		var late *fsm.Chain
+		s.cfg.Meta.View(func(m *fsm.State) {
+			for c := range m.Unsealed() {
+				if c.CutsDone < request {
+					late = c
+				}
+			}
+		})
+		if late == nil {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-timeout.C:
+			return fmt.Errorf("chain %d of node %s was neither cut nor sealed within %s: its newest fragments are kept for now", uint64(late.Epoch), late.Node, patience)
+		}
+	}
+}
+
+func (s *Service) retire(ctx context.Context, r *Report) error {
+	var epochs []fragment.Epoch
+	s.cfg.Meta.View(func(m *fsm.State) {
+		if !m.Collection().Paused {
+			epochs = m.Retirable()
+		}
+	})
+	for some := range slices.Chunk(epochs, retiredAtOnce) {
+		if _, err := s.cfg.Meta.Propose(ctx, fsm.NewRetireChains(some)); err != nil {
+			return fmt.Errorf("retire chains: %w", err)
+		}
+		r.Retired += uint64(len(some))
+	}
+	return nil
+}
+
+// compact compacts the chosen chains. Where another node comes first, the background leaves
+// the chain to it, and an eager cycle looks again.
+func (s *Service) compact(ctx context.Context, r *Report, eager bool, chosen func(*fsm.Chain) bool) error {
+	return s.compactChains(ctx, r, eager, s.chains(chosen))
+}
+
+func (s *Service) chains(chosen func(*fsm.Chain) bool) (epochs []fragment.Epoch) {
+	s.cfg.Meta.View(func(m *fsm.State) {
+		for c := range m.Chains() {
+			if chosen(c) {
+				epochs = append(epochs, c.Epoch)
+			}
+		}
+	})
+	return epochs
+}
+
+func (s *Service) compactChains(ctx context.Context, r *Report, eager bool, epochs []fragment.Epoch) error {
+	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
+	var errs []error
+	for _, e := range epochs {
+		for attempt := 1; ctx.Err() == nil; attempt++ {
+			stats, err := s.compactor.Chain(ctx, e, eager)
+			r.Compaction.Add(stats)
+			s.metrics.compacted(stats)
+			_, overtaken := errors.AsType[*fsm.CompactionError](err)
+			if overtaken && eager && attempt < compactAttempts && retry.Sleep(ctx, backoff.Jittered(attempt)) == nil {
+				continue
+			}
+			if !overtaken || eager {
+				errs = append(errs, err)
+			}
+			break
+		}
+	}
+	return errors.Join(errs...)
+}

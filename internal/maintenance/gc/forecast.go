@@ -1,0 +1,58 @@
+package gc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+)
+
+// Forecast returns what a survey needs: a private copy of the metadata, after the steps of a
+// whole cycle that change only them. plan returns the trims of retention; they count even if it
+// fails for some logs. With purge, the copy loses the items of the trash that EmptyTrash and the cycle
+// would remove. Forecast proposes nothing. Errors: *fsm.LevelError.
+func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge bool) (survey.Source, error) {
+	if err := s.Confirm(ctx); err != nil {
+		return survey.Source{}, err
+	}
+	trims, unplanned := plan(ctx)
+	state, err := s.state(ctx)
+	if err != nil {
+		return survey.Source{}, err
+	}
+	s.uncut.Prune(state)
+	src := survey.Source{Store: s.cfg.Store, Uncut: &s.uncut, State: state, Copied: checkpoint.Of(state)}
+	if unplanned != nil {
+		src.Skipped = []string{unplanned.Error()}
+	}
+	if purge {
+		if err := forecastPurge(ctx, state); err != nil {
+			return survey.Source{}, err
+		}
+	}
+	for some := range slices.Chunk(trims, fsm.ExpiriesMax) {
+		if err := apply(state, fsm.NewExpire(fragment.Micros(time.Now().UnixMicro()), some)); err != nil {
+			return survey.Source{}, err
+		}
+	}
+	// Even with nothing to retire, the index advances. That makes every checkpoint an old one,
+	// as the cycle would.
+	return src, apply(state, fsm.NewRetireChains(state.Retirable()))
+}
+
+func apply(private *fsm.State, c *fsmpb.Command) error {
+	r, err := private.Apply(private.AppliedIndex()+1, c)
+	if err == nil {
+		err = r.Err
+	}
+	if err != nil {
+		return fmt.Errorf("change a copy of the metadata: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,46 @@
+package gc
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+)
+
+type metrics struct {
+	metricset.Set
+	cycles, failures              prometheus.Counter
+	jobs, readBytes, writtenBytes prometheus.Counter
+	deletedObjects, deletedBytes  prometheus.Counter
+}
+
+func newMetrics() *metrics {
+	m := &metrics{Set: metricset.Set{Prefix: "wpd_gc_"}}
+	m.cycles = m.Counter("cycles_total", "Cycles of retention, compaction and collection that this node has run.")
+	m.failures = m.Counter("failures_total", "Cycles in which a step failed. If it keeps rising, space is not freed: wpd gc status says why.")
+	m.jobs = m.Counter("compactions_total", "Compactions that this node has committed.")
+	m.readBytes = m.Counter("compaction_read_bytes_total", "Bytes of fragments and packs that compaction has read.")
+	m.writtenBytes = m.Counter("compaction_written_bytes_total", "Bytes of packs and indexes that compaction has written.")
+	m.deletedObjects = m.Counter("deleted_objects_total", "Objects that this node has deleted as garbage.")
+	m.deletedBytes = m.Counter("deleted_bytes_total", "Bytes of those objects.")
+	return m
+}
+
+func (m *metrics) ended(err error) {
+	m.cycles.Inc()
+	if err != nil {
+		m.failures.Inc()
+	}
+}
+
+func (m *metrics) compacted(s repack.Stats) {
+	m.jobs.Add(float64(s.Jobs))
+	m.readBytes.Add(float64(s.ReadBytes))
+	m.writtenBytes.Add(float64(s.WrittenBytes))
+}
+
+func (m *metrics) deleted(r collect.Result) {
+	m.deletedObjects.Add(float64(r.Objects))
+	m.deletedBytes.Add(float64(r.Bytes))
+}

@@ -1,0 +1,76 @@
+package repack
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// cutIndex is the index of a cut without its state parts, which a compaction passes on as they are.
+type cutIndex struct {
+	*fragment.Index
+	root *indexstore.Root // nil: Index has the whole states
+}
+
+// readIndex reads the index of the last of cuts. Errors: those of segment.ReadIndex.
+func readIndex(ctx context.Context, store segment.Store, c segment.Chain, cuts []segment.Cut) (cutIndex, error) {
+	cut := cuts[len(cuts)-1]
+	x, root, err := indexstore.ReadRows(ctx, store, indexstore.Ref(cut.Index))
+	mustRebuild := errs.Damaged(err) && !cut.Compacted()
+	overlaps := err == nil && x.From < cut.From
+	if mustRebuild || overlaps {
+		x, err = segment.ReadIndex(ctx, store, c, cuts)
+		return cutIndex{Index: x}, err
+	}
+	return cutIndex{x, root}, err
+}
+
+// superseded reports whether a compacted cut follows the run. The producers at the run's end are then
+// never read again: only a cut that is not compacted, or the seal, is rebuilt from the cut before it.
+func (r *run) superseded() bool {
+	i := slices.IndexFunc(r.chain.Cuts, func(c fsm.Cut) bool { return c.From == r.to })
+	return i >= 0 && r.chain.Cuts[i].Compacted()
+}
+
+// dropsStateParts reports whether a job on the run would free the parts that hold its producers.
+func (j *job) dropsStateParts() bool {
+	return j.split && len(j.run.stateParts) > 0 && j.run.superseded()
+}
+
+// writeIndex stores both copies of the index, after it has made sure that they decode: the
+// fragments that the index replaces will be deleted.
+func (j *job) writeIndex(ctx context.Context, x *fragment.Index) (fsm.Ref, error) {
+	states := j.run.stateParts
+	if j.split && j.run.superseded() {
+		x.States, states = indexstore.Ends(x.States), nil
+	}
+	w := indexstore.Writer{Cluster: j.run.cluster, Epoch: j.epoch, Job: j.id, Split: j.split, Create: j.createPart, Serial: true}
+	_, o, err := w.WriteRows(ctx, x, states)
+	if err != nil {
+		return fsm.Ref{}, err
+	}
+	keys := fragment.CompactedIndexKeys(j.epoch, j.id)
+	if _, err := indexstore.Decode(keys[0], slices.Concat(o.Parts...)); err != nil {
+		return fsm.Ref{}, fmt.Errorf("encode %s: %w", keys[0], err)
+	}
+	for _, key := range keys {
+		if err := j.create(ctx, key, o); err != nil {
+			return fsm.Ref{}, err
+		}
+	}
+	return fsm.Ref{Key: keys[0], Size: uint64(o.Size), Checksum: fragment.Checksum(o.Parts...)}, nil
+}
+
+func (j *job) createPart(ctx context.Context, key string, data ...[]byte) error {
+	part := slices.Concat(data...)
+	if _, err := indexstore.DecodePart(key, part); err != nil {
+		return fmt.Errorf("encode: %w", err)
+	}
+	return j.create(ctx, key, fragment.Object{Parts: [][]byte{part}, Size: len(part)})
+}

@@ -1,0 +1,217 @@
+// Package reserve lets a bucket on a full disk free itself.
+//
+// Collection must write before it may delete: a cut, an index and two checkpoints. So each node
+// holds some of the disk in a file without a name, and gives parts of it up for those objects.
+// Space that becomes free fills the reserve again before any entries are written.
+package reserve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"math"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+)
+
+// ErrFull is wrapped by the errors of this package that report a full disk.
+var ErrFull = errors.New("the bucket's disk is full")
+
+// refusalAge is how long a refused create counts. The bucket repeats one every 2 s at most.
+const refusalAge = 5 * time.Second
+
+// Config is what a Store works with.
+type Config struct {
+	// Awaited reports whether collection waits for fragment n of a chain.
+	Awaited func(e fragment.Epoch, n uint64) bool
+	// HoldsBase reports whether a chain holds only the output of a cleaning.
+	HoldsBase func(fragment.Epoch) bool
+	// The node takes no appends while DataDir has less than MinFree bytes free. It may be on the bucket's disk.
+	DataDir string
+	MinFree int64
+	Logger  *slog.Logger
+}
+
+// Store is a bucket's store with a reserve. Safe for concurrent use.
+type Store struct {
+	blobstore.Raw
+	cfg     Config
+	ballast *ballast // nil: the bucket is no directory
+	backlog backlog
+
+	mu      sync.Mutex
+	refused map[string]refusal // by key: the creates that are being repeated
+}
+
+type refusal struct {
+	at  time.Time
+	err error
+}
+
+// Wrap returns a view of b that keeps a reserve, if b is a directory, and notices a full disk in any
+// case. The caller calls Release.
+func Wrap(b *blobstore.Bucket, c Config) (*blobstore.Bucket, *Store) {
+	s := &Store{cfg: c, refused: make(map[string]refusal)}
+	if u, err := url.Parse(b.URL()); err == nil && u.Scheme == "file" {
+		s.ballast = &ballast{dir: filepath.FromSlash(u.Path), log: c.Logger}
+	}
+	return b.Through(func(raw blobstore.Raw) blobstore.Raw {
+		s.Raw = raw
+		return s
+	}), s
+}
+
+// Release gives the reserve up for good.
+func (s *Store) Release() error {
+	if s.ballast == nil {
+		return nil
+	}
+	return s.ballast.close()
+}
+
+// Full returns an error that wraps ErrFull while entries cannot be written for lack of space.
+func (s *Store) Full() error {
+	if s.ballast != nil {
+		if err := s.ballast.check(); err != nil {
+			return fmt.Errorf("%w: %w", ErrFull, err)
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.refused, func(_ string, r refusal) bool { return time.Since(r.at) > refusalAge })
+	for _, r := range s.refused {
+		return fmt.Errorf("%w: %w", ErrFull, r.err)
+	}
+	return nil
+}
+
+// Spare returns how many bytes a collector can write, those of the reserve included.
+func (s *Store) Spare() int64 {
+	if s.ballast == nil {
+		return 0
+	}
+	return s.ballast.spare()
+}
+
+// ForBases returns how many bytes a cleaning can write on a full disk, to a chain of its own.
+func (s *Store) ForBases() int64 {
+	if s.ballast == nil {
+		return 0
+	}
+	return s.ballast.forBases()
+}
+
+// Headroom returns how many bytes can be written before appends stop; math.MaxInt64 if that is not known.
+func (s *Store) Headroom() int64 {
+	if s.ballast == nil {
+		return math.MaxInt64
+	}
+	bytes := s.ballast.headroom()
+	if bytes != math.MaxInt64 && diskspace.Same(s.ballast.dir, s.cfg.DataDir) {
+		return max(bytes-s.cfg.MinFree, 0)
+	}
+	return bytes
+}
+
+// Create implements blobstore.Raw.
+func (s *Store) Create(ctx context.Context, key string, parts [][]byte) (err error) {
+	create := func() error { return s.Raw.Create(ctx, key, parts) }
+	c, _ := ctx.Value(callKey{}).(*call)
+	if s.ballast == nil {
+		err = create()
+	} else {
+		err = s.createOnDisk(c, objectOf(key, parts), create)
+	}
+	if c != nil {
+		if noSpace(err) {
+			c.refuse(fmt.Errorf("%w: %w", ErrFull, err))
+		}
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if delete(s.refused, key); noSpace(err) {
+		s.refused[key] = refusal{time.Now(), err}
+	}
+	return err
+}
+
+// object is what a create stores.
+type object struct {
+	key     string
+	size    int64
+	entries bool          // it is a fragment
+	head    fragment.Head // of a fragment
+}
+
+func objectOf(key string, parts [][]byte) object {
+	o := object{key: key}
+	head := make([]byte, 0, fragment.HeadLen)
+	for _, p := range parts {
+		o.size += int64(len(p))
+		head = append(head, p[:min(len(p), fragment.HeadLen-len(head))]...)
+	}
+	if strings.HasPrefix(key, fragment.ChainsPrefix()) {
+		h, err := fragment.DecodeHead(head)
+		o.head, o.entries = h, err == nil && h.Kind == fragment.KindFragment
+	}
+	return o
+}
+
+// createOnDisk runs create on the space beside the reserve, or else on that of the reserve.
+func (s *Store) createOnDisk(c *call, o object, create func() error) error {
+	var earlier int64
+	if o.entries {
+		earlier = s.backlog.add(o.head, o.size)
+	}
+	err := s.ballast.fill()
+	if err == nil && earlier > 0 && s.ballast.lacks(earlier+o.size) {
+		err = fmt.Errorf("earlier fragments of its chain need the space that is left: %w", syscall.ENOSPC)
+	}
+	if err == nil {
+		err = create()
+	}
+	if noSpace(err) {
+		err = s.borrow(c, o, create, err)
+	}
+	if o.entries && (err == nil || errors.Is(err, fs.ErrExist)) {
+		s.backlog.stored(o.head)
+	}
+	return err
+}
+
+// borrow repeats a create on space of the reserve, if the object may use it. Otherwise it returns refused.
+func (s *Store) borrow(c *call, o object, create func() error, refused error) error {
+	if strings.HasPrefix(o.key, rawlimit.ScratchPrefix) {
+		return refused
+	}
+	isPack := strings.HasPrefix(o.key, fragment.PacksPrefix())
+	if isPack && (c == nil || !c.packs) {
+		return refused
+	}
+	if strings.HasPrefix(o.key, checkpoint.InterimPrefix) { // it lets nothing be deleted
+		return refused
+	}
+	appended := o.entries && !s.cfg.HoldsBase(o.head.Epoch)
+	if appended && !s.cfg.Awaited(o.head.Epoch, o.head.N) {
+		return refused
+	}
+	return s.ballast.lend(o.size, appended, create, refused)
+}
+
+func noSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}

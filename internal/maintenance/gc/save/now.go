@@ -1,0 +1,117 @@
+package save
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+)
+
+// interimBurst is how many interim checkpoints SaveNow writes in a row. After that it keeps the pace of Run.
+const interimBurst = 10
+
+// ErrDeferred means that SaveNow has left the changes to the leader's Run.
+var ErrDeferred = fmt.Errorf("the next checkpoint may take %v; wpd gc run writes it now, and wpd cluster upgrade ends such delays", ordinaryEvery)
+
+// limits bound the checkpoints that a node writes between cycles.
+type limits struct {
+	ordinary *rate.Limiter // below checkpoint.LevelInterim
+	interim  *rate.Limiter // of SaveNow
+	// turn is held by the call of SaveNow that writes. The calls behind it share the next checkpoint.
+	turn chan struct{}
+}
+
+func newLimits() *limits {
+	return &limits{
+		ordinary: rate.NewLimiter(rate.Every(ordinaryEvery), ordinaryBurst),
+		interim:  rate.NewLimiter(rate.Every(lookEvery), interimBurst),
+		turn:     make(chan struct{}, 1),
+	}
+}
+
+func (s *Saver) limits() *limits {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.limiters == nil {
+		s.limiters = newLimits()
+	}
+	return s.limiters
+}
+
+// SaveNow returns once a checkpoint has all changes that this node has applied. It is for a call, such as the fork
+// of a topic, whose result a recovery cannot find in the chains.
+//
+// It prefers an ordinary checkpoint, which offline commands read too. But any two of those make a backup start over,
+// so it writes only a few between two collections, and interim ones after that. Below checkpoint.LevelInterim
+// it returns ErrDeferred instead.
+func (s *Saver) SaveNow(ctx context.Context) error {
+	urgent := s.Meta.LastUrgent()
+	cluster, collection := s.current()
+	if err := s.saveChanges(ctx, cluster, collection); err != nil {
+		return err
+	}
+	if urgent <= collection.Changed { // so Run does not count the same change against the limit
+		s.saved.Store(urgent)
+	}
+	return nil
+}
+
+func (s *Saver) saveChanges(ctx context.Context, cluster fsm.Cluster, collection fsm.Collection) error {
+	want := checkpoint.ID{Incarnation: cluster.Incarnation, Index: collection.Changed}
+	limits := s.limits()
+	select {
+	case limits.turn <- struct{}{}:
+		defer func() { <-limits.turn }()
+	case <-ctx.Done():
+		return fmt.Errorf("wait for another checkpoint: %w", ctx.Err())
+	}
+
+	store := reserve.FailFast(s.Store)
+	ordinary, err := checkpoint.List(ctx, store)
+	if err != nil || reaches(ordinary, want) {
+		return err
+	}
+	if cluster.Feature < checkpoint.LevelInterim {
+		if !limits.ordinary.Allow() {
+			return ErrDeferred
+		}
+		return s.write(ctx, store)
+	}
+	if sinceCollection(ordinary, cluster, collection) < ordinaryBurst {
+		return s.write(ctx, store)
+	}
+	interim, err := checkpoint.List(ctx, checkpoint.Interim(store))
+	if err != nil || reaches(interim, want) {
+		return err
+	}
+	limits.interim.SetLimit(rate.Every(s.pause()))
+	slot := limits.interim.Reserve()
+	if err := retry.Sleep(ctx, slot.Delay()); err != nil {
+		slot.Cancel()
+		return fmt.Errorf("wait for the next checkpoint: %w", err)
+	}
+	return s.save(ctx, want, true)
+}
+
+// sinceCollection counts the checkpoints that are newer than the point of the last collection. The bucket is
+// the count's only state, so it holds for all nodes together, and across restarts.
+func sinceCollection(all []checkpoint.ID, cluster fsm.Cluster, collection fsm.Collection) (n int) {
+	point := checkpoint.ID{Incarnation: cluster.Incarnation, Index: collection.Point}
+	for _, id := range all {
+		if id.Compare(point) > 0 {
+			n++
+		}
+	}
+	return n
+}
+
+// pause is the time between two checkpoints while changes keep coming.
+func (s *Saver) pause() time.Duration {
+	return max(lookEvery, copyShare*time.Duration(s.copyTime.Load()))
+}

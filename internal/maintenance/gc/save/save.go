@@ -1,0 +1,230 @@
+// Package save writes the metadata to the bucket between the cycles of garbage collection: soon
+// after a change that protects data, and when a node stops.
+package save
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+)
+
+const (
+	// lookEvery is the pause between two looks for an urgent change. A look makes no request.
+	lookEvery = 2 * time.Second
+	// copyShare lengthens that pause for large metadata, to a multiple of the time for copying them.
+	copyShare = 10
+	// retryAfter is the pause after a failure.
+	retryAfter = 10 * time.Second
+	// catchUpTimeout bounds a stopping node's wait for the leader.
+	catchUpTimeout = time.Second
+
+	// Below checkpoint.LevelInterim, an urgent change needs an ordinary checkpoint. Two of those
+	// make a slow reader of the bucket start over, so only short bursts are allowed.
+	ordinaryBurst = 6
+	ordinaryEvery = 5 * time.Minute
+
+	// How many checkpoints are kept. Two are needed. The other ordinary ones leave a collector on
+	// another node the time to read its collection point.
+	ordinaryKept = 8
+	leastKept    = 2
+)
+
+// Meta is the replicated metadata. The contracts are those of cluster.Member.
+type Meta interface {
+	View(func(*fsm.State))
+	Confirm(ctx context.Context) error
+	FreezeApplied() (*fsm.Frozen, error)
+	LastUrgent() uint64
+	CheckIncarnation(ctx context.Context) error
+	Leads() bool
+}
+
+// Saver writes the checkpoints of one node. Safe for concurrent use.
+type Saver struct {
+	Store  collect.Store
+	Meta   Meta
+	Full   func() error // see reserve.Store
+	Logger *slog.Logger
+
+	copyTime atomic.Int64  // of the last copy of the metadata, as a time.Duration
+	saved    atomic.Uint64 // an urgent index that a checkpoint has reached
+
+	mu       sync.Mutex
+	lastErr  error
+	limiters *limits // nil until the first use
+}
+
+// Err says why the last attempt to save an urgent change failed; nil if this node has none left to save.
+func (s *Saver) Err() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lastErr
+}
+
+func (s *Saver) setErr(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastErr = err
+}
+
+// Run saves urgent changes while this node leads, until ctx ends. Every node notes them, so a
+// new leader saves what the old one did not.
+func (s *Saver) Run(ctx context.Context) {
+	ordinary := s.limits().ordinary
+	delayed := false
+	for pause := lookEvery; retry.Sleep(ctx, pause) == nil; {
+		pause = lookEvery
+		urgent := s.Meta.LastUrgent()
+		cluster, _ := s.current()
+		if urgent <= s.saved.Load() || !s.Meta.Leads() || cluster.Feature < fsm.LevelCollection {
+			s.setErr(nil)
+			continue
+		}
+		interim := cluster.Feature >= checkpoint.LevelInterim
+		if !interim && !ordinary.Allow() {
+			if !delayed {
+				s.Logger.Warn("the latest holds, forks and settings reach the bucket late; wpd gc run saves them now, and wpd cluster upgrade ends such delays", "within", ordinaryEvery)
+			}
+			delayed = true
+			continue
+		}
+		delayed = false
+		err := s.SaveUrgent(ctx)
+		switch {
+		case err == nil:
+			s.setErr(nil)
+			pause = s.pause()
+		case ctx.Err() == nil:
+			s.Logger.Warn("the latest holds, forks and settings are not in the bucket yet", "err", err)
+			s.setErr(fmt.Errorf("checkpoint: the latest holds, forks and settings are not in the bucket: %w", err))
+			pause = retryAfter
+		}
+	}
+}
+
+// SaveUrgent makes sure that a checkpoint has the last urgent change.
+func (s *Saver) SaveUrgent(ctx context.Context) error {
+	urgent := s.Meta.LastUrgent()
+	cluster, _ := s.current()
+	interim := cluster.Feature >= checkpoint.LevelInterim
+	if err := s.save(ctx, checkpoint.ID{Incarnation: cluster.Incarnation, Index: urgent}, interim); err != nil {
+		return err
+	}
+	s.saved.Store(urgent)
+	return nil
+}
+
+// Final writes a checkpoint, unless the bucket has all changes. It needs no majority, because
+// what a node has applied is committed. Of the nodes that stop, the leader has applied the most.
+func (s *Saver) Final(ctx context.Context) error {
+	catchUp, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	if err := s.Meta.Confirm(catchUp); err != nil {
+		s.Logger.Debug("no leader answers; saving the metadata as this node has applied them", "err", err)
+	}
+	cluster, collection := s.current()
+	if cluster.Feature < fsm.LevelCollection {
+		return nil
+	}
+	if err := s.save(ctx, checkpoint.ID{Incarnation: cluster.Incarnation, Index: collection.Changed}, false); err != nil {
+		return fmt.Errorf("save the metadata in the bucket (their latest changes may be only in the data directories): %w", err)
+	}
+	return nil
+}
+
+func (s *Saver) current() (cluster fsm.Cluster, collection fsm.Collection) {
+	s.Meta.View(func(m *fsm.State) { cluster, collection = m.Cluster(), m.Collection() })
+	return cluster, collection
+}
+
+// save makes sure that the bucket has a checkpoint that is at least as new as want.
+func (s *Saver) save(ctx context.Context, want checkpoint.ID, interim bool) error {
+	var store checkpoint.Store = reserve.FailFast(s.Store)
+	all, err := checkpoint.List(ctx, store)
+	if err != nil || reaches(all, want) {
+		return err
+	}
+	if interim {
+		store = checkpoint.Interim(store)
+		all, err = checkpoint.List(ctx, store)
+		if err != nil || reaches(all, want) {
+			return err
+		}
+	}
+	if err := s.write(ctx, store); err != nil {
+		return err
+	}
+	_, collection := s.current()
+	switch {
+	case interim: // also while collection is paused, since they come so often
+		err = s.prune(ctx, checkpoint.InterimPrefix, all, leastKept-1)
+	case collection.Paused:
+	case s.Full() != nil: // the collector needs the reserve
+		err = s.prune(ctx, "", all, leastKept-1)
+	default:
+		err = s.prune(ctx, "", all, ordinaryKept-1)
+	}
+	if err != nil && ctx.Err() == nil {
+		s.Logger.Warn("old checkpoints stay until the next garbage collection", "err", err)
+	}
+	return nil
+}
+
+func reaches(all []checkpoint.ID, want checkpoint.ID) bool {
+	return len(all) > 0 && all[len(all)-1].Compare(want) >= 0
+}
+
+func (s *Saver) write(ctx context.Context, store checkpoint.Store) error {
+	if err := s.Meta.CheckIncarnation(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	frozen, err := s.Meta.FreezeApplied()
+	if err != nil {
+		return err
+	}
+	var snapshot bytes.Buffer
+	if _, err := frozen.WriteTo(&snapshot); err != nil {
+		return err
+	}
+	state, err := fsm.RestorePacked(&snapshot)
+	if err != nil {
+		return err
+	}
+	s.copyTime.Store(int64(time.Since(began)))
+	_, err = checkpoint.Write(ctx, store, state)
+	return err
+}
+
+// prune deletes what is older than the newest keep of the listed checkpoints. Manifests go first,
+// so that no checkpoint exists without its parts.
+func (s *Saver) prune(ctx context.Context, root string, listed []checkpoint.ID, keep int) error {
+	if len(listed) <= keep {
+		return nil
+	}
+	oldest := listed[len(listed)-keep]
+	for _, prefix := range []string{checkpoint.Prefix, checkpoint.PartsPrefix} {
+		for key, err := range s.Store.List(ctx, root+prefix, "") {
+			if err != nil {
+				return err
+			}
+			if id, ok := checkpoint.ParseKey(key); !ok || id.Compare(oldest) >= 0 {
+				continue
+			}
+			if err := s.Store.Delete(ctx, key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,265 @@
+// Package gc gives space back. It runs these steps on a node, in the background and when an
+// operator asks:
+//
+//   - Retention trims logs to their limits: package gc/retention.
+//   - The trash loses the items that have outlived its window.
+//   - Cleaning compacts logs by key: package internal/maintenance/keycompact.
+//   - Compaction copies a chain's live batches into packs: package gc/repack.
+//   - Collection deletes the objects that are dead: package gc/collect.
+//
+// Beside them, gc/survey forecasts what a cycle would delete, gc/reserve keeps disk space for
+// a cycle, and gc/save writes checkpoints between cycles.
+//
+// In the background each node trims the logs and compacts the chains that it writes. The
+// leader also trims the logs that have no writer, purges the trash, compacts and retires sealed
+// chains, writes checkpoints and deletes garbage. That division only avoids double work: every
+// step is safe on any node, beside any other.
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
+	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Meta is the replicated metadata. The contracts are those of cluster.Member.
+type Meta interface {
+	repack.Meta
+	Changed() <-chan struct{}
+	Snapshot(ctx context.Context, w io.Writer) error
+	CheckIncarnation(ctx context.Context) error
+	Identity() string
+	Leads() bool
+}
+
+// Config is what a Service works with.
+type Config struct {
+	Store collect.Store
+	Meta  Meta
+	// Space is the disk under Store; nil: it is never full.
+	Space Space
+	// Interval is the pause between two background cycles; it must be positive.
+	Interval time.Duration
+	// DeletesPerSec bounds the deletions; 0: no limit.
+	DeletesPerSec int
+	// Retention trims logs to their limits: all logs, or this node's share. It returns the
+	// trims. nil: nothing is trimmed.
+	Retention func(ctx context.Context, all bool) ([]fsm.Expiry, error)
+	// Cleaner compacts logs by key; nil: none is.
+	Cleaner *keycompact.Cleaner
+	// Unsaved says why the checkpoints between cycles fail, as save.Saver.Err does; nil: none are written.
+	Unsaved func() error
+	// Compaction is passed on; its Store, Meta and Logger are filled in.
+	Compaction repack.Config
+	Logger     *slog.Logger // nil: silent
+}
+
+// ErrPaused refuses a cycle while collection is paused.
+var ErrPaused = api.ErrGCPaused
+
+// Report says what a cycle did.
+type Report struct {
+	Trimmed    uint64 // logs, by retention
+	Cleaning   keycompact.Stats
+	Compaction repack.Stats
+	Retired    uint64 // chains
+	Deleted    collect.Result
+
+	PurgedItems uint64 // of the trash
+}
+
+// firstCycle is the longest wait for the first cycle, so that a process that is restarted
+// often frees space too.
+const firstCycle = time.Minute
+
+// Service frees space for one node. Safe for concurrent use.
+type Service struct {
+	cfg     Config
+	deletes *rate.Limiter
+	metrics *metrics
+	uncut   repack.Uncut // for surveys
+
+	store *countingStore
+	// cleaning holds one while the Cleaner runs. That can take hours, so it does not take the turn.
+	cleaning chan struct{}
+
+	turn      chan struct{}     // holds one while a cycle runs
+	compactor *repack.Compactor // belongs to that cycle
+	collector collect.Collector // as does this
+	recorded  checkpoint.ID     // and this: the last checkpoint written here
+	guarded   bool              // and this: the guard is in the bucket
+	purged    time.Time         // and this: see purgeDue
+
+	// stayedFull is Collection.Changed at the last attempt to make room, if the disk is full ever since; otherwise 0.
+	stayedFull atomic.Uint64
+
+	mu      sync.Mutex
+	lastErr error
+}
+
+// New returns a Service. It does nothing in the background before Run.
+func New(c Config) *Service {
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	store := &countingStore{Store: reserve.FailFast(c.Store)}
+	c.Store = store
+	c.Compaction.Store, c.Compaction.Meta, c.Compaction.Logger = c.Store, c.Meta, c.Logger
+	limit := rate.Inf
+	if c.DeletesPerSec > 0 {
+		limit = rate.Limit(c.DeletesPerSec)
+	}
+	return &Service{
+		cfg: c, deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(),
+		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1), compactor: repack.New(c.Compaction),
+	}
+}
+
+// Collectors returns the metrics, for the caller to register.
+func (s *Service) Collectors() []prometheus.Collector {
+	set := metricset.Set{All: slices.Clip(s.metrics.All)}
+	set.Flag("wpd_gc_paused", "1 while compaction and deletion are paused. No space is freed until wpd gc resume.", func() bool { return s.collection().Paused })
+	set.Flag("wpd_gc_checkpoint_failing", "1 while this node leads and cannot write the latest holds, forks and settings to the bucket. wpd status says why.", func() bool { return s.unsaved() != nil })
+	set.GaugeFunc("wpd_trash_items", "Items in the trash. wpd du says how much space they keep.", func() float64 {
+		items, _ := s.Trash()
+		return float64(items)
+	})
+	set.GaugeFunc("wpd_trash_window_seconds", "How long the trash keeps an item. 0 means that it is off.", func() float64 {
+		_, window := s.Trash()
+		return window.Seconds()
+	})
+	return set.All
+}
+
+// Run does a cycle every Interval, until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	var cleaner sync.WaitGroup
+	defer cleaner.Wait()
+	wake := make(chan struct{}, 1)
+	cleaner.Go(func() { s.runCleaner(ctx, wake) })
+	for pause := min(s.cfg.Interval, firstCycle); s.sleep(ctx, pause) == nil; pause = s.cfg.Interval {
+		if s.require() != nil {
+			continue
+		}
+		err := s.inTurn(ctx, &Report{}, s.withRoom(s.background))
+		s.record(ctx, err)
+		if err != nil && ctx.Err() == nil {
+			s.cfg.Logger.Warn("garbage collection", "err", err)
+		}
+		if s.staysFull() && len(wake) == 0 {
+			wake <- struct{}{}
+		}
+	}
+}
+
+// Collect does a whole cycle for the whole cluster now, and returns when the space is free. Unless the
+// disk is full, it leaves the items of the trash that are within the window; see EmptyTrash.
+// Errors: *fsm.LevelError, ErrPaused, and what went wrong on the way; the report is valid then too.
+func (s *Service) Collect(ctx context.Context) (Report, error) {
+	if err := s.CanCollect(ctx); err != nil {
+		return Report{}, err
+	}
+	var r Report
+	err := s.cleanAndFree(ctx, &r)
+	s.record(ctx, err)
+	return r, err
+}
+
+// CanCollect returns the error with which Collect would refuse to begin.
+func (s *Service) CanCollect(ctx context.Context) error {
+	if err := s.Confirm(ctx); err != nil {
+		return err
+	}
+	return s.unlessPaused()
+}
+
+// Confirm brings this node's metadata up to date. Errors: *fsm.LevelError.
+func (s *Service) Confirm(ctx context.Context) error {
+	if err := s.cfg.Meta.Confirm(ctx); err != nil {
+		return err
+	}
+	return s.require()
+}
+
+// SetPaused pauses or resumes compaction and deletion on all nodes. Requests that are
+// under way complete. Errors: *fsm.LevelError.
+func (s *Service) SetPaused(ctx context.Context, paused bool) error {
+	if err := s.Confirm(ctx); err != nil {
+		return err
+	}
+	_, err := s.cfg.Meta.Propose(ctx, fsm.NewPauseCollection(paused))
+	return err
+}
+
+// Status says whether a cycle or a cleaning runs on this node, and why its last one
+// or its last checkpoint failed.
+func (s *Service) Status() (running bool, lastErr error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if lastErr = s.lastErr; lastErr == nil && s.cfg.Cleaner != nil {
+		lastErr = s.cfg.Cleaner.Err()
+	}
+	return len(s.turn) > 0 || len(s.cleaning) > 0, errors.Join(lastErr, s.unsaved())
+}
+
+func (s *Service) unsaved() error {
+	if s.cfg.Unsaved == nil {
+		return nil
+	}
+	return s.cfg.Unsaved()
+}
+
+// inTurn runs steps once no other cycle does.
+func (s *Service) inTurn(ctx context.Context, r *Report, steps func(context.Context, *Report) error) error {
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	return steps(ctx, r)
+}
+
+// record notes the outcome of a cycle, unless ctx has ended it.
+func (s *Service) record(ctx context.Context, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	s.metrics.ended(err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastErr = err
+}
+
+func (s *Service) require() (err error) {
+	s.cfg.Meta.View(func(m *fsm.State) { err = m.Require(fsm.LevelCollection) })
+	return err
+}
+
+func (s *Service) collection() (c fsm.Collection) {
+	s.cfg.Meta.View(func(m *fsm.State) { c = m.Collection() })
+	return c
+}
+
+func (s *Service) unlessPaused() error {
+	if s.collection().Paused {
+		return ErrPaused
+	}
+	return nil
+}

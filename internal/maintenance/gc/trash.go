@@ -1,0 +1,112 @@
+package gc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
+)
+
+// EmptyTrash removes all items of the trash before a cycle that an operator asks for, and returns their number.
+// It removes none if Collect would refuse to begin, and leaves those that ctx spares.
+func (s *Service) EmptyTrash(ctx context.Context) (uint64, error) {
+	if err := s.CanCollect(ctx); err != nil {
+		return 0, err
+	}
+	items := s.trashItems()
+	if trashctx.Spared(ctx) {
+		items = slices.DeleteFunc(items, func(item *fsm.TrashItem) bool { return uint64(item.ID) > trashctx.PurgesThrough(ctx) })
+	}
+	return s.purgeTrash(ctx, items, "a cycle was asked for", changelog.Caller(ctx)...)
+}
+
+// expireTrash removes the items that have outlived the window.
+func (s *Service) expireTrash(ctx context.Context, r *Report) error {
+	var expired []*fsm.TrashItem
+	s.cfg.Meta.View(func(m *fsm.State) { expired = expiredTrash(m) })
+	n, err := s.purgeTrash(ctx, expired, "its window has passed")
+	r.PurgedItems += n
+	return err
+}
+
+// expiredTrash returns the items that a cycle removes by their age. While collection is paused, that would
+// free nothing. While a recovery has paused retention, the operator has yet to decide about what it brought back.
+func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
+	if m.Collection().Paused {
+		return nil
+	}
+	now := fragment.Micros(time.Now().UnixMicro())
+	for item := range m.Trash() {
+		if m.TrashWindow() == 0 || m.TrashExpiry(item) <= now {
+			expired = append(expired, item)
+		}
+	}
+	if slices.ContainsFunc(expired, m.TrashRecovered) && retention.PausedLogs(m) > 0 {
+		return slices.DeleteFunc(expired, m.TrashRecovered)
+	}
+	return expired
+}
+
+// purgeForRoom removes the oldest items because the disk is full, at most so many. It returns their number.
+func (s *Service) purgeForRoom(ctx context.Context, r *Report, most int) (int, error) {
+	items := s.trashItems()
+	if len(items) == 0 || trashctx.Spared(ctx) || s.unlessPaused() != nil {
+		return 0, nil
+	}
+	oldest := items[:min(most, len(items))]
+	s.cfg.Logger.Warn("the bucket's disk is full, so the trash loses its oldest items early", "items", len(oldest), "left", len(items)-len(oldest))
+	n, err := s.purgeTrash(ctx, oldest, "the bucket's disk is full")
+	r.PurgedItems += n
+	if err != nil {
+		return 0, err
+	}
+	return len(oldest), nil
+}
+
+func (s *Service) trashItems() (items []*fsm.TrashItem) {
+	s.cfg.Meta.View(func(m *fsm.State) { items = slices.Collect(m.Trash()) })
+	return items
+}
+
+// purgeTrash is given the attributes of a caller who has asked for it.
+func (s *Service) purgeTrash(ctx context.Context, items []*fsm.TrashItem, why string, caller ...any) (uint64, error) {
+	n, err := trash.Purge(ctx, s.cfg.Meta, s.cfg.Logger, items, why, caller...)
+	if err != nil {
+		return 0, fmt.Errorf("remove items from the trash: %w", err)
+	}
+	return uint64(n), nil
+}
+
+// Trash returns the number of items in the trash, and its window.
+func (s *Service) Trash() (items uint64, window time.Duration) {
+	s.cfg.Meta.View(func(m *fsm.State) {
+		window = time.Duration(m.TrashWindow()) * time.Microsecond
+		for range m.Trash() {
+			items++
+		}
+	})
+	return items, window
+}
+
+// forecastPurge removes the items from a private copy of the metadata that an operator's cycle would remove.
+func forecastPurge(ctx context.Context, private *fsm.State) error {
+	items := slices.Collect(private.Trash())
+	if trashctx.Spared(ctx) {
+		items = expiredTrash(private)
+	}
+	if len(items) == 0 {
+		return nil
+	}
+	var ids []fragment.LogID
+	for _, item := range items {
+		ids = append(ids, item.ID)
+	}
+	return apply(private, fsm.NewPurgeTrash(ids))
+}

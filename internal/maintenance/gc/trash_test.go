@@ -1,0 +1,146 @@
+package gc
+
+import (
+	"errors"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+const day = 24 * time.Hour
+
+// withTrash returns a service on a sealed chain of logs that each have a large fragment, and a window of a day.
+func withTrash(t *testing.T, count int, c Config) (w *chaintest.World, s *Service, logs []fragment.LogID) {
+	w = chaintest.New(t)
+	w.Must(fsm.NewSetTrashWindow(fragment.Micros(day.Microseconds())))
+	for range count {
+		log := w.Log(fsm.LogConfig{})
+		w.Fragments(1, 1<<20, log)
+		logs = append(logs, log)
+	}
+	w.Seal()
+	c.Store, c.Meta, c.Interval = w.Store, w, interval
+	return w, New(c), logs
+}
+
+func deleteToTrash(w *chaintest.World, logs ...fragment.LogID) {
+	for _, log := range logs {
+		c := fsm.NewDeleteLog(log)
+		fsm.KeepInTrash(c, &fsmpb.KeepInTrash{TimeMicros: time.Now().UnixMicro()})
+		w.Must(c)
+	}
+}
+
+func logsInTrash(s *Service) (logs []fragment.LogID) {
+	for _, item := range s.trashItems() {
+		logs = append(logs, item.Logs[0].ID)
+	}
+	return logs
+}
+
+func TestTrashExpires(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, s, logs := withTrash(t, 4, Config{})
+		runInBackground(t, s)
+		deleteToTrash(w, logs[0])
+		time.Sleep(day / 2)
+		deleteToTrash(w, logs[1])
+		time.Sleep(3 * interval)
+
+		requests, changed := allRequests(w), w.Changed()
+		time.Sleep(day/2 - 4*interval)
+		require.Equal(t, requests, allRequests(w), "items that wait cost no request")
+		require.Equal(t, changed, w.Changed(), "and no command")
+		require.Equal(t, 4, fragmentsLeft(w))
+
+		time.Sleep(4 * interval)
+		require.Equal(t, logs[1:2], logsInTrash(s))
+		require.Equal(t, 3, fragmentsLeft(w), "the compaction looks at the chain again")
+
+		require.NoError(t, s.SetPaused(t.Context(), true))
+		time.Sleep(2 * day)
+		require.Equal(t, logs[1:2], logsInTrash(s))
+		require.NoError(t, s.SetPaused(t.Context(), false))
+
+		deleteToTrash(w, logs[2])
+		w.Must(fsm.NewSetTrashWindow(0))
+		time.Sleep(3 * interval)
+		require.Empty(t, logsInTrash(s))
+		require.Equal(t, 1, fragmentsLeft(w))
+		w.RequireWhole()
+	})
+}
+
+func TestOnlyEmptyTrashPurgesEarly(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, s, logs := withTrash(t, 3, Config{})
+		deleteToTrash(w, logs[0])
+		time.Sleep(day)
+		deleteToTrash(w, logs[1])
+		r, err := s.Collect(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, 1, r.PurgedItems)
+
+		require.NoError(t, s.SetPaused(t.Context(), true))
+		_, err = s.EmptyTrash(t.Context())
+		require.ErrorIs(t, err, ErrPaused)
+		require.NoError(t, s.SetPaused(t.Context(), false))
+		_, err = s.EmptyTrash(trashctx.Spare(t.Context()))
+		require.NoError(t, err)
+		require.Equal(t, logs[1:2], logsInTrash(s))
+
+		purged, err := s.EmptyTrash(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, 1, purged)
+	})
+}
+
+// diskOfFragments is full while the chain has more than so many fragments.
+type diskOfFragments struct {
+	w    *chaintest.World
+	most int
+}
+
+var errDiskFull = errors.New("the disk is full")
+
+func (d *diskOfFragments) Full() error {
+	if fragmentsLeft(d.w) > d.most {
+		return errDiskFull
+	}
+	return nil
+}
+
+func (*diskOfFragments) Spare() int64    { return math.MaxInt32 }
+func (*diskOfFragments) Headroom() int64 { return math.MaxInt32 }
+
+func TestFullDiskPurgesTheOldestItems(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		disk := &diskOfFragments{most: 2}
+		w, s, logs := withTrash(t, 5, Config{Space: disk})
+		disk.w = w
+		deleteToTrash(w, logs...)
+
+		_, err := s.Collect(trashctx.Spare(t.Context()))
+		require.ErrorIs(t, err, errDiskFull)
+		refuse := w.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Before: blobtest.ErrFault})
+		_, err = s.Collect(t.Context())
+		require.ErrorContains(t, err, blobtest.ErrFault.Error())
+		require.Equal(t, logs, logsInTrash(s), "a purge that can free nothing is not made")
+		refuse.Remove()
+
+		runInBackground(t, s)
+		time.Sleep(interval / 2)
+		require.NoError(t, disk.Full())
+		require.Equal(t, logs[3:], logsInTrash(s))
+	})
+}

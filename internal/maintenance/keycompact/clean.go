@@ -1,0 +1,252 @@
+package keycompact
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Logs is this node's logs. The contracts are those of wal.Service.
+type Logs interface {
+	retention.Logs
+	Take(ctx context.Context, log fragment.LogID) error
+	Release(ctx context.Context, log fragment.LogID) error
+}
+
+// Config is what a Cleaner works with.
+type Config struct {
+	Meta   retention.Meta
+	Logs   Logs
+	Router logcall.Logs // appends to bases, which may move like any log
+	// TopicSettings returns the Kafka settings of a log, by name.
+	TopicSettings func(fragment.LogID) (map[string]string, error)
+	// Interval is that of garbage collection. It scales how long the background lets small amounts wait.
+	Interval time.Duration
+	// Alone says that no other node cleans, so the bases that an earlier process has left unfinished stay so.
+	Alone bool
+	// MemoryBytes bounds the key maps and buffers of all runs together. A single run may add its buffers.
+	MemoryBytes int64
+	// BytesPerSec bounds what is read and written together; 0: no limit.
+	BytesPerSec int64
+	// Disk is the one under the bucket.
+	Disk Disk
+	// Scratch returns a directory for a temporary file, and how large that may be.
+	Scratch func() (dir string, bytes int64)
+	Logger  *slog.Logger
+}
+
+// Stats counts what a pass did.
+type Stats struct{ Logs, Removed, ReadBytes, WrittenBytes uint64 }
+
+// Add adds o to s.
+func (s *Stats) Add(o Stats) {
+	s.Logs += o.Logs
+	s.Removed += o.Removed
+	s.ReadBytes += o.ReadBytes
+	s.WrittenBytes += o.WrittenBytes
+}
+
+// Pass says what a call of Run cleans. The zero value is a pass of the background: it handles the logs that
+// this node writes and, on the leader, those that no node writes.
+type Pass struct {
+	// Eager handles every log, and waits for nothing to accumulate.
+	Eager bool
+	// OnReserve is for a full disk. It handles every log that would shrink, and writes to the disk's reserve.
+	// The caller must have had the chains cut, or the reserve may be too small to free the input afterwards.
+	OnReserve bool
+}
+
+const (
+	logsAtOnce = 8
+	// attemptsMax is how often an eager pass starts on a log that changes under it.
+	attemptsMax = 8
+	// abandonedAge is far more than a base stays without a writer while its cleaner lives.
+	abandonedAge = time.Minute
+)
+
+// Cleaner cleans logs on one node. Only one Run may be active at a time.
+type Cleaner struct {
+	cfg     Config
+	limiter *rate.Limiter
+	memory  *semaphore.Weighted
+	metrics metrics
+	started time.Time
+	large   chan struct{} // holds one while a run writes a base that is large for the disk
+
+	unused map[fragment.LogID]time.Time // since when a base has had neither a user nor a writer
+
+	mu   sync.Mutex
+	logs map[fragment.LogID]known
+}
+
+// New returns a Cleaner. It does nothing by itself.
+func New(cfg Config) *Cleaner {
+	c := &Cleaner{
+		cfg: cfg, limiter: rate.NewLimiter(cmp.Or(rate.Limit(cfg.BytesPerSec), rate.Inf), fragment.ObjectBytesMax),
+		memory: semaphore.NewWeighted(cfg.MemoryBytes), large: make(chan struct{}, 1), logs: map[fragment.LogID]known{},
+		started: time.Now(),
+	}
+	c.metrics.init(c)
+	return c
+}
+
+// Run cleans the logs that are due. A log that fails does not hold up the others.
+func (c *Cleaner) Run(ctx context.Context, p Pass) (total Stats, _ error) {
+	swept := c.sweep(ctx, p.Eager)
+	var g errgroup.Group
+	g.SetLimit(logsAtOnce)
+	for _, id := range c.choose(p.Eager || p.OnReserve) {
+		g.Go(func() error {
+			s := c.visit(ctx, id, p)
+			c.metrics.add(s)
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			total.Add(s)
+			return context.Cause(ctx)
+		})
+	}
+	stopped := g.Wait()
+	return total, errors.Join(swept, stopped, c.Err())
+}
+
+// Err says why logs of the last pass cannot be cleaned; nil if all can.
+func (c *Cleaner) Err() (err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	failed := 0
+	for _, k := range c.logs {
+		if k.err != nil {
+			failed++
+			err = k.err
+		}
+	}
+	if failed == 0 {
+		return nil
+	}
+	return fmt.Errorf("compaction by key: logs that could not be cleaned: %d, among them %w", failed, err)
+}
+
+// choose returns the logs of a pass, and forgets the others.
+func (c *Cleaner) choose(all bool) (ids []fragment.LogID) {
+	leads, me := c.cfg.Meta.Leads(), c.cfg.Meta.Identity()
+	chosen := map[fragment.LogID]bool{}
+	c.cfg.Meta.View(func(m *fsm.State) {
+		for l := range m.Logs("") {
+			if !l.Config.Compaction.Enabled {
+				continue
+			}
+			ours := leads // the leader handles the logs without a writer
+			if _, chain, attached := m.Attached(l); attached {
+				ours = chain.Node == me
+			}
+			if all || ours {
+				ids = append(ids, l.ID)
+				chosen[l.ID] = true
+			}
+		}
+	})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.logs, func(id fragment.LogID, _ known) bool { return !chosen[id] })
+	return ids
+}
+
+// visit cleans a log if that is due, and records the outcome.
+func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) Stats {
+	c.mu.Lock()
+	v := &visit{Cleaner: c, id: id, pass: p, eager: p.Eager || p.OnReserve, known: c.logs[id]}
+	c.mu.Unlock()
+	err := v.clean(ctx)
+	for n := 1; v.eager && n < attemptsMax && overtaken(err); n++ {
+		err = v.clean(ctx)
+	}
+	switch {
+	case err == nil, err == errNoGain:
+		v.err = nil
+		v.dueSince = time.Time{}
+		v.lacked = 0
+	case ctx.Err() != nil, errors.Is(err, api.ErrGCPaused), err == errBackoff, overtaken(err) && !p.Eager:
+		// This is no new failure, and a later pass tries again.
+	default:
+		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
+			err = fmt.Errorf("%w; put the object back if a backup has it, or give up all keys that were last written before LSN %d by trimming the log there", err, loss.To)
+		}
+		v.lacked = v.lackedBy(err)
+		v.err = fmt.Errorf("log %q: %w", v.log.Name, err)
+		v.failed = time.Now()
+		v.dueSince = cmp.Or(v.dueSince, time.Now())
+		c.metrics.failures.Inc()
+	}
+	v.publish()
+	return v.stats
+}
+
+// overtaken reports whether a run failed because its log was trimmed, held, configured, cleaned or deleted meanwhile.
+func overtaken(err error) bool {
+	if errs.Has[*api.DataLossError](err) {
+		return false
+	}
+	proposalRefused := errs.Has[*fsm.StaleError](err) || errs.Has[*fsm.HeldError](err) || errs.Has[*fsm.NotFoundError](err)
+	inputGone := errs.Has[*api.TrimmedError](err) || errors.Is(err, api.ErrDeleted)
+	return proposalRefused || inputGone || errors.Is(err, errChanged)
+}
+
+// sweep deletes the bases that cleaners have left unfinished. A mistake only fails the run that writes one.
+func (c *Cleaner) sweep(ctx context.Context, eager bool) (err error) {
+	leads, me := c.cfg.Meta.Leads(), c.cfg.Meta.Identity()
+	unused := map[fragment.LogID]time.Time{}
+	var abandoned []fragment.LogID
+	c.cfg.Meta.View(func(m *fsm.State) {
+		for l := range m.Logs(fsm.BasePrefix) {
+			ours := leads || eager // if it has no writer
+			if chain, written := m.Owner(l.ID); written {
+				ours = chain.Node == me
+			}
+			if !ours || m.InUse(l.ID) {
+				continue
+			}
+			since := cmp.Or(c.unused[l.ID], time.Now())
+			if created := time.UnixMicro(int64(l.Created)); c.cfg.Alone && created.Before(c.started) {
+				since = created // this process may not last for abandonedAge
+			}
+			unused[l.ID] = since
+			if eager || time.Since(since) >= abandonedAge {
+				abandoned = append(abandoned, l.ID)
+			}
+		}
+	})
+	c.unused = unused
+	for _, id := range abandoned {
+		_, failed := c.discard(ctx, id)
+		err = cmp.Or(err, failed)
+	}
+	return err
+}
+
+// discard deletes a base, unless a log uses it. gone says that it was deleted before.
+func (c *Cleaner) discard(ctx context.Context, id fragment.LogID) (gone bool, _ error) {
+	_, err := c.cfg.Meta.Propose(ctx, fsm.NewDeleteLog(id))
+	switch {
+	case errs.Has[*fsm.NotFoundError](err):
+		return true, nil
+	case err == nil, errs.Has[*fsm.InvalidError](err): // deleted, or in use
+		return false, nil
+	}
+	return false, fmt.Errorf("delete the unfinished base, log %d: %w", id, err)
+}

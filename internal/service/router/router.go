@@ -1,0 +1,275 @@
+// Package router takes each call of a front end to the node that can serve it. What only a
+// log's writer can do is forwarded there, through hand-overs and take-overs; everything else is
+// done locally. A call that another node has forwarded is answered here, or with an
+// *api.ElsewhereError: it is never forwarded again.
+package router
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/peer"
+	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Starting is why a node can do nothing before Start.
+const Starting = "the node is starting"
+
+// Meta is the replicated metadata. The contracts are those of cluster.Member.
+type Meta interface {
+	View(func(*fsm.State))
+	Changed() <-chan struct{}
+	Confirm(ctx context.Context) error
+	Place(ctx context.Context, log fragment.LogID) (identity string, err error)
+	Identity() string
+	Ages(identity string) (time.Duration, bool)
+}
+
+// Config configures a Router.
+type Config struct {
+	Draining context.Context // ends when the node begins to close
+	Closing  context.Context // ends when the node stops waiting for calls
+	LeaseTTL time.Duration
+	Zone     string
+	Logger   *slog.Logger
+	// Superseded says why a newer instance or a recovery has replaced the node, and returns nil before that.
+	// It is called only after Start, and may be nil.
+	Superseded func() error
+}
+
+// Router implements logcall.Logs. Calls wait for Start. Safe for concurrent use.
+type Router struct {
+	cfg     Config
+	meta    Meta
+	peers   *peer.Client // nil on a single node, where every call goes straight to logs
+	logs    *wal.Service
+	started chan struct{} // closed once logs and history are set
+
+	serving context.Context // ends with Refuse, whose error is its cause
+	refuse  context.CancelCauseFunc
+
+	history     positions.History
+	incarnation uint64 // the id of the current one
+
+	streams *Streams
+	topics  *Topics
+	remotes remotes
+	routes  routes
+	queues  queues
+	txns    transacting
+	trash   trashing
+}
+
+// New returns the router of a single node. Its listeners need it before the node's other
+// parts exist, so those are added by SetPeers, SetMeta and Start.
+func New(c Config) *Router {
+	s := &Router{cfg: c, started: make(chan struct{})}
+	s.serving, s.refuse = context.WithCancelCause(context.Background())
+	s.streams = &Streams{router: s, calls: make(chan struct{}, forwardedCallsMax), waits: make(chan struct{}, forwardedWaitsMax)}
+	s.topics = &Topics{router: s}
+	s.topics.queues.init()
+	s.topics.joining.init()
+	return s
+}
+
+// SetPeers makes the node one of several. Call it before SetMeta, and Close in the end.
+func (s *Router) SetPeers(peers *peer.Client, dialer rpc.Dialer) {
+	s.peers = peers
+	s.remotes.init(s.cfg.Closing, client.Config{Forwarded: true, Zone: s.cfg.Zone, Dialer: dialer, Logger: s.cfg.Logger})
+	s.routes.init(s.remotes.drop)
+	s.queues.init()
+}
+
+// SetMeta must be called before gRPC calls arrive, and before Start.
+func (s *Router) SetMeta(m Meta) { s.meta = m }
+
+// Start lets calls through to the node's logs.
+func (s *Router) Start(logs *wal.Service, history positions.History) {
+	s.logs = logs
+	s.history = history
+	s.incarnation = history.Current()
+	s.topics.own = topics.Extend(logs.Topics())
+	s.streams.digester = logs.Streams().(streams.Digester)
+	logs.SetSettle(s.txns.settle)
+	logs.SetTrashNode(s.trash.node)
+	s.topics.start(func() { close(s.started) })
+}
+
+// Refuse makes all further calls fail with err, and ends the reads at other nodes.
+func (s *Router) Refuse(err error) { s.refuse(err) }
+
+// Close ends the calls to other nodes. No new call may arrive.
+func (s *Router) Close() error {
+	err := s.remotes.close()
+	s.queues.wait()
+	s.topics.queues.wait()
+	s.topics.joining.wait()
+	return err
+}
+
+func (s *Router) single() bool { return s.peers == nil }
+
+// Streams returns the calls of the HTTP API.
+func (s *Router) Streams() *Streams { return s.streams }
+
+// Remote returns the log service of the node at addr. It needs SetPeers.
+func (s *Router) Remote(ctx context.Context, addr string) (*client.Service, error) {
+	return s.remotes.at(ctx, addr)
+}
+
+// Local returns the node's own logs, or nil before Start. Until then the node's other
+// parts must not be used either, except the metadata by gRPC calls.
+func (s *Router) Local() *wal.Service {
+	select {
+	case <-s.started:
+		return s.logs
+	default:
+		return nil
+	}
+}
+
+// AwaitLocal is Local, but waits for Start.
+func (s *Router) AwaitLocal(ctx context.Context) (*wal.Service, error) {
+	if s.serving.Err() != nil {
+		return nil, context.Cause(s.serving)
+	}
+	if logs := s.Local(); logs != nil {
+		return logs, nil
+	}
+	select {
+	case <-s.started:
+		return s.logs, nil
+	case <-s.cfg.Draining.Done():
+		return nil, api.ErrClosed
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: %s: %w", api.ErrUnavailable, Starting, ctx.Err())
+	}
+}
+
+// writerOf returns the address of a log's writer, which the leader chooses if there is
+// none; empty: this node. The sender of a forwarded call has asked already. But it may not
+// know yet of a hand-over, which it must not undo, so the log's last writer asks again.
+func (s *Router) writerOf(ctx context.Context, log fragment.LogID) (addr string, err error) {
+	if addr, ok := s.knownWriter(ctx, log); ok {
+		return addr, nil
+	}
+	identity, addr := s.OwnerOf(log)
+	if identity == "" {
+		ctx, cancel := withLeaderTimeout(ctx)
+		defer cancel()
+		if identity, err = s.meta.Place(ctx, log); err != nil {
+			return "", fmt.Errorf("%w: choose a node to write log %d: %w", api.ErrUnavailable, log, err)
+		}
+		addr = s.AddressOf(identity)
+	}
+	switch {
+	case identity == s.meta.Identity():
+		return "", nil
+	case rpc.Forwarded(ctx):
+		return "", &api.ElsewhereError{Node: identity, Addr: addr}
+	case addr == "":
+		return "", fmt.Errorf("%w: node %s, which writes log %d, has no address", api.ErrUnavailable, identity, log)
+	}
+	return addr, nil
+}
+
+// leaderTimeout bounds a forwarded call's wait for the leader. Its sender may reach a
+// leader that this node does not, and learn of another writer.
+const leaderTimeout = 5 * time.Second
+
+// withLeaderTimeout bounds a question to the leader, if the call was forwarded.
+func withLeaderTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if !rpc.Forwarded(ctx) {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, leaderTimeout)
+}
+
+// knownWriter is writerOf without asking the leader. False: no writer or address is known.
+func (s *Router) knownWriter(ctx context.Context, log fragment.LogID) (addr string, ok bool) {
+	identity, addr := s.OwnerOf(log)
+	if identity == s.meta.Identity() || rpc.Forwarded(ctx) && (identity != "" || !s.wroteLast(log)) {
+		return "", true
+	}
+	return addr, addr != ""
+}
+
+// awaitMove pauses after attempt n, which found that the log has moved, or returns the error
+// to give up with. A forwarded call is retried once, with current metadata.
+func (s *Router) awaitMove(ctx context.Context, n int, err error) error {
+	switch {
+	case rpc.Forwarded(ctx) && n > 0:
+		return err
+	case rpc.Forwarded(ctx): // its sender may know more than this node did
+		ctx, cancel := withLeaderTimeout(ctx)
+		defer cancel()
+		if unsure := s.meta.Confirm(ctx); unsure != nil {
+			return err
+		}
+		return nil
+	}
+	t := time.NewTimer(logcall.AtWriter.Pause(n))
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-s.cfg.Closing.Done():
+		return api.ErrClosed
+	case <-ctx.Done():
+		return fmt.Errorf("%w: the log is being handed over: %w", api.ErrUnavailable, ctx.Err())
+	}
+}
+
+// route calls try with the address of a log's writer, and again whenever the log has moved.
+func (s *Router) route(ctx context.Context, log fragment.LogID, try func(addr string) error) error {
+	return logcall.AtWriter.Do(func(int) error {
+		addr, err := s.writerOf(ctx, log)
+		if err != nil {
+			return logcall.Final(err)
+		}
+		return try(addr)
+	}, func(n int, err error) error { return s.awaitMove(ctx, n, err) })
+}
+
+// writer is the calls that only a log's writer serves: a *wal.Service or a *client.Service.
+type writer interface {
+	api.Service
+	api.Writers
+	api.ProducerDeleter
+}
+
+// atWriter calls f with a log's writer. If that is another node and the log is taken over
+// from it meanwhile, a repeatable f is called again with the next writer.
+func (s *Router) atWriter(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, writer) error) error {
+	logs, err := s.AwaitLocal(ctx)
+	if err != nil {
+		return err
+	}
+	if s.single() {
+		return s.Explain(f(ctx, logs))
+	}
+	err = s.route(ctx, log, func(addr string) error {
+		if addr == "" {
+			return f(ctx, logs)
+		}
+		return s.untilTakeover(ctx, addr, repeatable, func(ctx context.Context) error {
+			at, err := s.remotes.at(ctx, addr)
+			if err != nil {
+				return err
+			}
+			return f(ctx, at)
+		})
+	})
+	return s.Explain(err)
+}

@@ -1,0 +1,330 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/telemetry/changelog"
+	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
+	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// queuedTimeout bounds a Kafka batch's wait for its log. It outlasts a take-over, and ends
+	// before the clients' own timeouts.
+	queuedTimeout = 8 * time.Second
+	// deletesAtOnce is how many partitions' writers are told of a deletion at a time.
+	deletesAtOnce = 16
+)
+
+// Topics implements topics.Service. Kafka clients find a partition's writer themselves, so Append
+// forwards no batch.
+type Topics struct {
+	router  *Router
+	own     topics.Extended // this node's; set by Router.Start
+	queues  queues
+	joining queues // see queueOf
+	refused refusedBatches
+	atLevel atomic.Bool // the feature level never falls
+	asSent  atomic.Bool // likewise
+
+	mu             sync.Mutex
+	address, named string // guarded by mu; empty until Advertise
+}
+
+var _ topics.Service = (*Topics)(nil)
+
+// Topics returns the calls of the Kafka front end.
+func (s *Router) Topics() *Topics { return s.topics }
+
+// Advertise makes this node a broker at an address, as soon as the cluster's feature level allows
+// it. The arguments are those of topics.Extended.AdvertiseListeners. It does not wait. Call it at most once.
+func (t *Topics) Advertise(address, named string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.address, t.named = address, named
+	if logs := t.router.Local(); logs != nil {
+		topics.Extend(logs.Topics()).AdvertiseListeners(address, named)
+	}
+}
+
+// start opens the router, so that exactly one of it and Advertise passes the address on.
+func (t *Topics) start(open func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	open()
+	if t.address != "" || t.named != "" {
+		t.own.AdvertiseListeners(t.address, t.named)
+	}
+}
+
+// local returns this node's topics, once it has started and the cluster has them.
+func (t *Topics) local() (topics.Local, error) {
+	logs := t.router.Local()
+	if logs == nil {
+		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, Starting)
+	}
+	if !t.atLevel.Load() {
+		if err := logs.Topics().CheckLevel(); err != nil {
+			return nil, err
+		}
+		t.atLevel.Store(true)
+	}
+	return logs.Topics(), nil
+}
+
+// Ready implements topics.Service.
+func (t *Topics) Ready(listener string) error {
+	l, err := t.local()
+	if err != nil {
+		return err
+	}
+	if listener == topics.DefaultListener {
+		return l.Advertised()
+	}
+	return t.own.ListenersAdvertised()
+}
+
+// CheckListenerLevel returns an error if the cluster's feature level is too low for a Kafka listener.
+// It may be called only after Start.
+func (t *Topics) CheckListenerLevel(listener string) (err error) {
+	level := fsm.LevelListeners
+	if listener == topics.DefaultListener {
+		level = fsm.LevelTopics
+	}
+	t.router.meta.View(func(m *fsm.State) { err = m.Require(level) })
+	return err
+}
+
+// Create implements topics.Admin.
+func (t *Topics) Create(ctx context.Context, name string, partitions int, c topics.Config, checkOnly bool) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) {
+		return l.Topics().Create(ctx, name, partitions, c, checkOnly)
+	})
+}
+
+// Grow implements topics.Admin.
+func (t *Topics) Grow(ctx context.Context, name string, partitions int, checkOnly bool) (_ *topics.Topic, outcome error) {
+	if !checkOnly {
+		defer t.logGrowth(ctx, name, partitions)(&outcome)
+	}
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Grow(ctx, name, partitions, checkOnly) })
+}
+
+// Configure implements topics.Admin.
+func (t *Topics) Configure(ctx context.Context, name string, change func(*topics.Config) error, checkOnly bool) (*topics.Topic, error) {
+	configure := func(change func(*topics.Config) error) (*topics.Topic, error) {
+		return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Configure(ctx, name, change, checkOnly) })
+	}
+	if checkOnly {
+		return configure(change)
+	}
+	return t.logSettings(ctx, name, change, configure)
+}
+
+// Describe implements topics.Admin.
+func (t *Topics) Describe(ctx context.Context, name string) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Describe(ctx, name) })
+}
+
+// List implements topics.Admin.
+func (t *Topics) List(ctx context.Context) ([]*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) ([]*topics.Topic, error) { return l.Topics().List(ctx) })
+}
+
+// Find implements topics.Service.
+func (t *Topics) Find(ctx context.Context, name string) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Find(ctx, name) })
+}
+
+// FindID implements topics.Service.
+func (t *Topics) FindID(ctx context.Context, id topics.ID) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().FindID(ctx, id) })
+}
+
+// Producers implements topics.Service.
+func (t *Topics) Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error) {
+	return locally(ctx, t.router, func(*wal.Service) ([]*fragment.KafkaProducer, error) {
+		return t.own.Producers(ctx, log)
+	})
+}
+
+// Layout implements topics.Service.
+func (t *Topics) Layout(logs []fragment.LogID) topics.Layout {
+	if l := t.router.Local(); l != nil {
+		return l.Topics().Layout(logs)
+	}
+	layout := topics.Layout{Self: topics.NoBroker}
+	for range logs {
+		layout.Leaders = append(layout.Leaders, topics.NoBroker)
+	}
+	return layout
+}
+
+// Watch implements topics.Service. It may be called only after Start.
+func (t *Topics) Watch() topics.Watcher { return t.own.Watch() }
+
+// NewFollower implements topics.Service. It may be called only after Start.
+func (t *Topics) NewFollower() topics.Follower { return t.own.NewFollower() }
+
+// Delete implements topics.Admin. Once it has returned nil, no node acknowledges a later append.
+func (t *Topics) Delete(ctx context.Context, name string) (outcome error) {
+	defer t.logDeletion(ctx, name)(&outcome)
+	log, err := topics.LogName(name)
+	if err != nil {
+		return err
+	}
+	if _, err := t.router.AwaitLocal(ctx); err != nil {
+		return err
+	}
+	return t.router.betweenCommits(ctx, log, func() error { return t.delete(ctx, name) })
+}
+
+func (t *Topics) delete(ctx context.Context, name string) error {
+	s := t.router
+	writers, err := locally(ctx, s, func(l *wal.Service) (map[fragment.LogID]*api.ElsewhereError, error) {
+		return l.Topics().Drop(ctx, name)
+	})
+	if err != nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(deletesAtOnce)
+	for log, writer := range writers {
+		g.Go(func() error {
+			if len(s.unsealedAt(writer.Addr)) == 0 {
+				return nil // it was taken over meanwhile
+			}
+			err := s.untilTakeover(ctx, writer.Addr, true, func(ctx context.Context) error {
+				at, err := s.remotes.at(ctx, writer.Addr)
+				if err != nil {
+					return fmt.Errorf("%w: %v", api.ErrUncertain, err) // so that a take-over is waited for
+				}
+				return at.Delete(ctx, log)
+			})
+			if errors.Is(err, api.ErrNotFound) || errors.Is(err, api.ErrMoved) {
+				return nil
+			}
+			return fmt.Errorf("%w: topic %q is deleted, but node %s, which wrote to it, may not know that yet: %v", api.ErrUncertain, name, writer.Node, err)
+		})
+	}
+	return g.Wait()
+}
+
+// Erase implements topics.Service.
+func (t *Topics) Erase(ctx context.Context, topic *topics.Topic) (outcome error) {
+	defer t.router.logOutcome(ctx, topic.Partitions[0].Log, changelog.Erased)(&outcome)
+	_, err := locally(ctx, t.router, func(l *wal.Service) (nothing, error) {
+		return nothing{}, l.EraseAfter(ctx, topic.Partitions[0].Log, func() error { return t.Delete(ctx, topic.Name) })
+	})
+	return err
+}
+
+// StoresAsSent implements topics.Service.
+func (t *Topics) StoresAsSent() (ok bool) {
+	if ok = t.asSent.Load(); !ok && t.router.Local() != nil {
+		t.router.meta.View(func(m *fsm.State) { ok = m.Require(fsm.LevelKafkaBatches) == nil })
+		t.asSent.CompareAndSwap(false, ok)
+	}
+	return ok
+}
+
+// Append implements topics.Service.
+func (t *Topics) Append(ctx context.Context, b topics.Batch, done func(api.Ack, error)) {
+	log, producer := b.Log, b.Producer // a refusal that waits for its confirmation must not keep the records
+	givesUp := b.GivesUp
+	resumes := func() bool { return t.refused.isOldest(log, producer) }
+	answer := func(ack api.Ack, err error) {
+		switch {
+		case err == nil:
+		case givesUp != nil && givesUp(err):
+			t.refused.forget(log, producer)
+		default:
+			t.refused.note(log, producer)
+		}
+		done(ack, err)
+	}
+	if err := t.append(ctx, b, resumes, answer); err != nil {
+		answer(api.Ack{}, notStored(err))
+	}
+}
+
+func (t *Topics) append(ctx context.Context, b topics.Batch, resumes func() bool, done func(api.Ack, error)) error {
+	l, err := t.local()
+	if err != nil {
+		return err
+	}
+	size, err := b.Size()
+	if err != nil {
+		return err
+	}
+	queues, key := t.queueOf(b)
+	if !queues.has(key) {
+		if tried, err := l.AppendNow(ctx, b, resumes, done); tried {
+			return err
+		}
+	}
+	deadline := time.Now().Add(queuedTimeout)
+	return queues.put(ctx, key, size, func() {
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		err := t.place(ctx, l, b.Log)
+		if err == nil {
+			err = l.Append(ctx, b, resumes, done)
+		}
+		if err != nil {
+			done(api.Ack{}, notStored(err))
+		}
+	})
+}
+
+// notStored returns the error for a batch that no chain has taken.
+func notStored(err error) error {
+	if errors.Is(err, api.ErrUncertain) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+	}
+	return err
+}
+
+// place lets this node attach a log that has no writer, unless it takes no logs or has just
+// handed that one over. Then the leader's choice attaches it, so that clients are told of that node.
+func (t *Topics) place(ctx context.Context, l topics.Local, log fragment.LogID) error {
+	s := t.router
+	if s.single() {
+		return nil
+	}
+	free, handedOver := false, false
+	s.meta.View(func(m *fsm.State) {
+		x, exists := m.Log(log)
+		if _, owned := m.Owner(log); exists && !owned {
+			last, _ := x.Last()
+			c, ok := m.Chain(last.Epoch)
+			free, handedOver = true, ok && c.State == fsm.ChainOpen && c.Node == s.meta.Identity()
+		}
+	})
+	if !free || !handedOver && l.MayAttach() {
+		return nil
+	}
+	identity, err := s.meta.Place(ctx, log)
+	if err != nil {
+		return fmt.Errorf("%w: choose a node to write log %d: %v", api.ErrUnavailable, log, err)
+	}
+	if identity == s.meta.Identity() {
+		return nil
+	}
+	addr := s.AddressOf(identity)
+	if _, err := s.peers.Take(ctx, addr, &peerv1.TakeRequest{LogId: uint64(log)}); err != nil && !errors.Is(err, api.ErrMoved) {
+		return fmt.Errorf("%w: have node %s write log %d: %v", api.ErrUnavailable, identity, log, err)
+	}
+	return &api.ElsewhereError{Node: identity, Addr: addr}
+}

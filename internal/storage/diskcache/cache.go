@@ -1,0 +1,242 @@
+// Package diskcache keeps byte strings in a directory, one checksummed file each, up to a
+// total size. The least recently used file is evicted first; after a restart, files count
+// as used when they were written.
+//
+// No disk fault reaches the caller: a bad file is a miss, and a failed write is dropped.
+// Both are counted and logged. Nothing is synced, because the checksum exposes a file that
+// a crash has torn. One goroutine makes all changes to the directory.
+package diskcache
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/base/disk/filelock"
+	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
+)
+
+// The range and the default of Config.Bytes.
+const (
+	BytesMin     = 1 << 20
+	BytesMax     = 2 << 40
+	BytesDefault = 10 << 30
+)
+
+const (
+	// filesMax bounds the memory for the list of files (about 40 MB) and the time to open.
+	filesMax = 250_000
+	// queueBytesMax bounds the data that waits to be written. It holds one reader's prefetch.
+	queueBytesMax = 64 << 20
+)
+
+// Config says where a Cache is and how large it may grow.
+type Config struct {
+	Dir   string
+	Bytes int64 // each file counts as a multiple of 4 KiB
+	// Spare returns how many more bytes the disk can spare. If that is negative, the
+	// next write evicts as much. nil: the disk has room.
+	Spare  func() int64
+	Logger *slog.Logger
+}
+
+// Cache is an open cache directory. Safe for concurrent use.
+type Cache struct {
+	cfg      Config
+	lock     *os.File // the directory; nil if it could not be made
+	unusable error    // why lock is nil
+	disk     disk
+	filesMax int
+
+	queue   chan pending
+	abandon atomic.Bool   // Close has given up on the queue
+	done    chan struct{} // closed when the writer has ended and unlocked the directory
+
+	metrics           metrics
+	readLog, writeLog loglimit.Limiter
+
+	mu      sync.Mutex
+	closed  bool
+	entries map[id]*list.Element
+	order   list.List // of *entry, the most recently used first
+	bytes   int64     // of entries, in blocks
+	queued  int64     // of queue and the write in progress, in blocks
+}
+
+// entry is one file. It stays until the file is gone, so that Cache.bytes is never too low.
+type entry struct {
+	id      id
+	size    int64
+	invalid bool // damaged, or being removed; guarded by Cache.mu
+}
+
+// Open makes the directory if needed, locks it, and lists the files of earlier runs. A disk
+// that is full or read-only is no error.
+func Open(cfg Config) (*Cache, error) { return open(cfg, osDisk) }
+
+func open(cfg Config, d disk) (*Cache, error) {
+	c := &Cache{
+		cfg: cfg, disk: d, filesMax: filesMax, metrics: newMetrics(), entries: make(map[id]*list.Element),
+		queue: make(chan pending, queueBytesMax/blockBytes), done: make(chan struct{}),
+	}
+	err := d.mkdir(cfg.Dir, 0o700)
+	switch {
+	case errors.Is(err, syscall.EROFS), errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		c.unusable, err = err, nil
+		cfg.Logger.Warn("the disk cache is off until the next start, because its directory cannot be made", "err", c.unusable)
+	case err == nil:
+		err = c.lockAndList()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cache directory %s: %w", cfg.Dir, err)
+	}
+	go c.run()
+	return c, nil
+}
+
+// lockAndList locks the directory itself, which also works on a read-only disk.
+func (c *Cache) lockAndList() error {
+	dir, err := os.Open(c.cfg.Dir)
+	if err != nil {
+		return err
+	}
+	locked, err := filelock.Try(dir)
+	if err == nil && !locked {
+		err = errors.New("another node is using it; give each node its own")
+	}
+	if err != nil {
+		return errors.Join(err, dir.Close())
+	}
+	c.lock = dir
+	found, err := listFiles(dir)
+	if err != nil {
+		return errors.Join(err, c.unlock())
+	}
+	for _, e := range found {
+		c.add(e)
+	}
+	return nil
+}
+
+func (c *Cache) unlock() error {
+	if c.lock == nil {
+		return nil
+	}
+	return errors.Join(filelock.Unlock(c.lock), c.lock.Close())
+}
+
+// Close writes what is queued, as long as ctx allows, and unlocks the directory. If the
+// disk hangs, Close returns a second after ctx has ended, and the lock ends with the write.
+func (c *Cache) Close(ctx context.Context) {
+	c.mu.Lock()
+	if !c.closed {
+		c.closed = true
+		close(c.queue)
+	}
+	c.mu.Unlock()
+	select {
+	case <-c.done:
+		return
+	case <-ctx.Done():
+		c.abandon.Store(true)
+	}
+	select {
+	case <-c.done:
+	case <-time.After(time.Second):
+		c.cfg.Logger.Warn("a write to the disk cache has not returned", "dir", c.cfg.Dir)
+	}
+}
+
+// Scope is a part of a Cache with keys of its own. It implements segment.DiskCache.
+type Scope struct {
+	c    *Cache
+	name string
+}
+
+// Scope returns the part with the given name. Files of other scopes are never served
+// from it, and are evicted like any others.
+func (c *Cache) Scope(name string) Scope { return Scope{c, name} }
+
+// Has reports whether there is a file for key. It does no I/O.
+func (s Scope) Has(key string) bool { return s.c.use(idOf(s.name, key)) != nil }
+
+// Get passes the bytes under key to accept, and reports whether they were found and
+// accepted. A file that is damaged or refused is not read again.
+func (s Scope) Get(key string, accept func(data []byte) error) bool {
+	c := s.c
+	if e := c.use(idOf(s.name, key)); e != nil {
+		data, err := readFile(c.cfg.Dir, e)
+		if err == nil {
+			err = accept(data)
+		}
+		if err == nil {
+			c.metrics.hits.Inc()
+			return true
+		}
+		if c.invalidate(e) {
+			c.metrics.readErrors.Inc()
+			c.warn(&c.readLog, "a file of the disk cache is unusable; reading from the bucket", "file", e.id.path(c.cfg.Dir), "key", key, "err", err)
+		}
+	}
+	c.metrics.misses.Inc()
+	return false
+}
+
+// Put queues data to be written, or drops it if the queue is full. It never waits for the
+// disk. data must not change afterwards.
+func (s Scope) Put(key string, data []byte) {
+	c, p := s.c, pending{idOf(s.name, key), data}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || p.blocks() > c.cfg.Bytes || c.queued+p.blocks() > queueBytesMax {
+		c.metrics.dropped.Inc()
+		return
+	}
+	c.queued += p.blocks()
+	c.queue <- p // has room: each entry counts as at least one block
+}
+
+// use returns the valid entry for id, or nil, and marks it as used.
+func (c *Cache) use(id id) *entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	el, ok := c.entries[id]
+	if !ok || el.Value.(*entry).invalid {
+		return nil
+	}
+	c.order.MoveToFront(el)
+	return el.Value.(*entry)
+}
+
+// invalidate takes an entry out of use and makes it the next to be evicted. It reports
+// whether the entry was valid: a read that lost a race with eviction has found no fault.
+func (c *Cache) invalidate(e *entry) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e.invalid {
+		return false
+	}
+	e.invalid = true
+	c.order.MoveToBack(c.entries[e.id])
+	return true
+}
+
+func (c *Cache) add(e *entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.entries[e.id] = c.order.PushFront(e)
+	c.bytes += inBlocks(e.size)
+}
+
+func (c *Cache) warn(l *loglimit.Limiter, msg string, args ...any) {
+	if skipped, ok := l.Allow(); ok {
+		c.cfg.Logger.Warn(msg, append(args, "skipped", skipped)...)
+	}
+}

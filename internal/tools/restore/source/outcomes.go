@@ -1,0 +1,84 @@
+package source
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/txn"
+)
+
+// outcomes knows which transactions of some reads were committed. A log's state tells that, except for its oldest
+// transactions if it has aborted many, and for those that it shares as a fork. The markers of those take a scan of their own.
+type outcomes struct {
+	run     *Run
+	reads   []Read
+	markers []*txn.Lookahead // by read; nil until a batch needs its marker
+}
+
+func newOutcomes(r *Run, reads []Read) *outcomes { return &outcomes{run: r, reads: reads} }
+
+// committed returns a part of a read without its batch, unless a reader is to see that.
+func (o *outcomes) committed(ctx context.Context, read int, part Part) (Part, error) {
+	if part.Batch.Len() == 0 {
+		return part, nil
+	}
+	l, first := o.reads[read].Log, part.Batch.Txn()
+	outcome, object := txn.OutcomeOf(part.Batch, l.txns, l.Fork), fragment.ChainsPrefix()
+	switch {
+	case outcome == txn.Forgotten:
+		if err := o.findMarkers(ctx); err != nil {
+			return Part{}, err
+		}
+		outcome, object = o.markers[read].Final(first, part.From, part.From < l.Fork.Start())
+	case outcome != txn.Wait:
+	case slices.Contains(l.committed, first):
+		outcome = txn.Show
+	case l.txns.IsOpen(first):
+		outcome = txn.Skip
+	default: // the state that knew the transaction is lost
+		outcome = txn.Lost
+	}
+	switch outcome {
+	case txn.Show:
+		return part, nil
+	case txn.Skip:
+		return Part{From: part.From, To: part.To}, nil
+	}
+	return part.lost(l.ID, object, txn.ErrMarkerLost), nil
+}
+
+// findMarkers scans all reads at once, because the partitions of a topic share their objects.
+func (o *outcomes) findMarkers(ctx context.Context) error {
+	if o.markers != nil {
+		return nil
+	}
+	cursors := make([]*cursor, len(o.reads))
+	o.markers = make([]*txn.Lookahead, len(o.reads))
+	for i, read := range o.reads {
+		from := max(read.From, read.Log.First)
+		cursors[i] = newCursor(read.Log.Log, from, read.Log.markersEnd(from))
+		o.markers[i] = txn.NewLookahead(from)
+	}
+	// The scan that waits for this one may hold all of the run's memory.
+	return o.run.scan(ctx, semaphore.NewWeighted(aheadBytes), cursors, func(p *piece) error {
+		return o.run.eachPart(ctx, o.reads[p.read].Log.ID, p, func(part Part) error {
+			if part.Lost != nil {
+				o.markers[p.read].Lose(part.Lost)
+			} else {
+				o.markers[p.read].See(part.Batch, part.To)
+			}
+			return nil
+		})
+	})
+}
+
+// markersEnd returns the LSN before which all markers lie that the entries from an LSN on need, and the state does not tell.
+func (l *Log) markersEnd(from fragment.LSN) fragment.LSN {
+	if l.txns != nil && l.txns.Floor > 0 {
+		return max(from, l.txns.Version)
+	}
+	return max(from, l.Fork.Start())
+}

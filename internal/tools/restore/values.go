@@ -1,0 +1,47 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// bringValueSpans tells the restored logs where their large values lie, so that no trim cuts through one.
+func (r *restore) bringValueSpans(ctx context.Context) error {
+	for p, l := range r.logs {
+		if len(l.ValueSpans) == 0 {
+			continue
+		}
+		err := importing.Retry(ctx, func() error { return r.bringValueSpansOf(ctx, p) })
+		if errs.Has[*api.LevelError](err) || errors.Is(err, api.ErrInvalid) {
+			r.note("a trim of %s can cut a large value that has other entries between its chunks, because the cluster is below feature level 7", r.targetName(p))
+		} else if err != nil {
+			return fmt.Errorf("protect the large values of %s from trims: %w", r.targetName(p), err)
+		}
+	}
+	return nil
+}
+
+func (r *restore) bringValueSpansOf(ctx context.Context, p int) error {
+	spans, err := largevalue.SpansOf(r.Client)
+	if err != nil {
+		return err
+	}
+	target := r.targets[p]
+	tail, err := target.Tail(ctx, wpd.Linearizable())
+	if err != nil {
+		return err
+	}
+	for _, x := range r.logs[p].SpansBefore(tail) {
+		if err := spans.SetValueSpan(ctx, largevalue.Span{Log: target.ID(), First: x.First, Last: x.Last}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
