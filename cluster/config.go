@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
-	"github.com/wpd-io/wpd/internal/contract/membership/founding"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
+	"github.com/wpd-io/wpd/internal/contract/membership"
 )
 
 // Objects is what a member needs of the bucket.
@@ -200,14 +200,14 @@ func (c Config) validate() (Config, error) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.MinFree == 0 {
-		c.MinFree = diskspace.MinFreeDefault
+		c.MinFree = localdisk.MinFreeDefault
 	}
 	c.MinFree = max(c.MinFree, 0)
 	if err := c.validateStateless(); err != nil {
 		return c, err
 	}
 	if c.FreeSpace == nil && c.Dir != "" {
-		c.FreeSpace = diskspace.Free
+		c.FreeSpace = localdisk.Free
 	}
 	if c.Write == nil {
 		c.Write = func(write func() error) error { return write() }
@@ -233,7 +233,7 @@ func (c *Config) validateGroup() (err error) {
 	if c.Autopilot.RemoveDeadAfter == 0 {
 		c.Autopilot.RemoveDeadAfter = deadDefault
 	}
-	if c.Autopilot.Voters, err = founding.Voters(c.Autopilot.Voters, c.Expect, c.Bootstrap); err != nil {
+	if c.Autopilot.Voters, err = membership.Voters(c.Autopilot.Voters, c.Expect, c.Bootstrap); err != nil {
 		return err
 	}
 	if c.Network == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
-	"github.com/wpd-io/wpd/internal/base/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // The files of the data directory. Only the raft subdirectory holds state: LOCK and VERSION
@@ -132,7 +132,7 @@ func lockDir(path string) (*os.File, error) {
 	if err != nil {
 		return nil, &DataDirError{Dir: path, Reason: "can't be locked", Err: err}
 	}
-	ok, err := filelock.Try(f)
+	ok, err := localdisk.TryLock(f)
 	if err == nil && !ok {
 		err = &LockedError{Dir: path, PID: readPID(f)}
 	} else if err == nil {
@@ -211,7 +211,7 @@ func openStores(d *dataDir, noSync bool, logger hclog.Logger) (*raftstore.Stores
 	return s, err
 }
 
-func (d *dataDir) close() error { return errors.Join(filelock.Unlock(d.lock), d.lock.Close()) }
+func (d *dataDir) close() error { return errors.Join(localdisk.Unlock(d.lock), d.lock.Close()) }
 
 // syncDir makes the names in a directory durable.
 func syncDir(path string) error {

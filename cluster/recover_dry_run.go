@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftlog"
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
-	"github.com/wpd-io/wpd/internal/base/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // openDirUnchanged is openDir for a dry run. Opening Raft's stores writes to them, so it opens a copy.
@@ -54,7 +54,7 @@ func lockUnchanged(path string) (*dataDir, error) {
 	if err != nil {
 		return nil, &DataDirError{Dir: path, Reason: "can't be locked", Err: err}
 	}
-	locked, err := filelock.Try(f)
+	locked, err := localdisk.TryLock(f)
 	switch {
 	case err != nil:
 		err = &DataDirError{Dir: path, Reason: "can't be locked", Err: err}

@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // process says where a boot ran. Only a recovery reads it, to find nodes that still run.
@@ -119,12 +119,12 @@ func (r *Recovery) holder(p process) (int, error) {
 	if readPID(f) != p.PID {
 		return 0, nil
 	}
-	free, err := filelock.Try(f)
+	free, err := localdisk.TryLock(f)
 	switch {
 	case err != nil:
 		return 0, err
 	case free:
-		return 0, filelock.Unlock(f)
+		return 0, localdisk.Unlock(f)
 	}
 	return p.PID, nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -150,12 +150,12 @@ func TestSpaceUnknown(t *testing.T) {
 
 // The operating system knows how much space there is, where we know how to ask.
 func TestFreeSpace(t *testing.T) {
-	free, err := diskspace.Free(t.TempDir())
+	free, err := localdisk.Free(t.TempDir())
 	if errors.Is(err, errors.ErrUnsupported) {
 		return
 	}
 	require.NoError(t, err)
 	require.Positive(t, free)
-	_, err = diskspace.Free(t.TempDir() + "/none")
+	_, err = localdisk.Free(t.TempDir() + "/none")
 	require.ErrorIs(t, err, os.ErrNotExist)
 }

@@ -10,8 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
-	"github.com/wpd-io/wpd/internal/base/disk/paths"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/storage/diskcache"
 	"github.com/wpd-io/wpd/segment"
@@ -23,7 +22,7 @@ func (c *Config) validateDiskCache() error {
 		return errors.New("CacheDirBytes is set, but the disk cache has no directory: set CacheDir too")
 	case size != 0 && (size < diskcache.BytesMin || size > diskcache.BytesMax):
 		return fmt.Errorf("CacheDirBytes is %d, want 1 MiB to 2 TiB, or 0 for the default", size)
-	case paths.Inside(c.CacheDir, c.bucketDir()):
+	case localdisk.Inside(c.CacheDir, c.bucketDir()):
 		return fmt.Errorf("cache directory %s is inside the bucket %s, where its files would be taken for objects: choose one outside", c.CacheDir, c.bucketDir())
 	}
 	return nil
@@ -54,7 +53,7 @@ func (n *Node) openMemberAndDiskCache(ctx context.Context) (segment.DiskCache, e
 	if c.CacheDir == "" {
 		return nil, open()
 	}
-	inDataDir := paths.Inside(c.CacheDir, c.DataDir)
+	inDataDir := localdisk.Inside(c.CacheDir, c.DataDir)
 	if inDataDir {
 		if err := open(); err != nil {
 			return nil, err
@@ -87,20 +86,20 @@ func (n *Node) openMemberAndDiskCache(ctx context.Context) (segment.DiskCache, e
 // the node refuse appends.
 func (c *Config) cacheSpare() int64 { return c.spare(c.CacheDir, 2*c.minFree()) }
 
-func (c *Config) minFree() int64 { return max(cmp.Or(c.MinFree, diskspace.MinFreeDefault), 0) }
+func (c *Config) minFree() int64 { return max(cmp.Or(c.MinFree, localdisk.MinFreeDefault), 0) }
 
 // spare returns the free bytes at path, less reserve on the disk of the data directory or of a file:// bucket.
 func (c *Config) spare(path string, reserve int64) int64 {
 	freeSpace := c.FreeSpace
 	if freeSpace == nil {
-		freeSpace = diskspace.Free
+		freeSpace = localdisk.Free
 	}
 	free, err := freeSpace(path)
 	if err != nil {
 		return math.MaxInt64 // the write itself reports a disk that fails
 	}
 	spare := int64(min(free, math.MaxInt64))
-	if slices.ContainsFunc([]string{c.DataDir, c.bucketDir()}, func(dir string) bool { return diskspace.Same(path, dir) }) {
+	if slices.ContainsFunc([]string{c.DataDir, c.bucketDir()}, func(dir string) bool { return localdisk.SameDevice(path, dir) }) {
 		spare -= reserve
 	}
 	return spare

@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/disk/paths"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
@@ -80,9 +80,9 @@ func (c *Config) validateEncryption() error {
 		return fmt.Errorf("the key store %s and the bucket %s overlap, so copies of the bucket would keep erased keys: choose a place apart from it", shown, blobstore.Redact(c.Bucket))
 	case strings.HasPrefix(e.KeyStore, "mem:") && !strings.HasPrefix(c.Bucket, "mem:"):
 		return errors.New("the key store mem:// would lose all keys at exit: it needs the bucket mem://")
-	case paths.Inside(dir, c.DataDir), paths.Inside(dir, c.CacheDir), paths.Inside(dir, c.JournalDir):
+	case localdisk.Inside(dir, c.DataDir), localdisk.Inside(dir, c.CacheDir), localdisk.Inside(dir, c.JournalDir):
 		return fmt.Errorf("the key store %s is inside a directory of the node, and would be lost with it: choose one outside", shown)
-	case paths.Inside(e.MasterKeyFile, dir), paths.Inside(e.MasterKeyFile, bucketurl.Dir(c.Bucket)):
+	case localdisk.Inside(e.MasterKeyFile, dir), localdisk.Inside(e.MasterKeyFile, bucketurl.Dir(c.Bucket)):
 		return fmt.Errorf("the master key file %s is inside the key store or the bucket, whose readers it must keep out: move it elsewhere", e.MasterKeyFile)
 	}
 	return nil

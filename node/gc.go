@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
@@ -91,7 +91,7 @@ func (n *Node) scratchSpace() (dir string, bytes int64) {
 	}
 	freeSpace := n.cfg.FreeSpace
 	if freeSpace == nil {
-		freeSpace = diskspace.Free
+		freeSpace = localdisk.Free
 	}
 	free, err := freeSpace(n.cfg.DataDir)
 	if err != nil {

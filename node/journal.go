@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/disk/paths"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -31,7 +31,7 @@ func (c *Config) validateJournals() error {
 		return fmt.Errorf("JournalBytes is %d, want 128 MiB to 4 GiB, or 0 for the default", size)
 	case c.JournalDir != "" && c.DataDir == "":
 		return errors.New("a journal directory needs a data directory: journals are of no use without the node's own state")
-	case paths.Inside(c.JournalDir, c.bucketDir()):
+	case localdisk.Inside(c.JournalDir, c.bucketDir()):
 		return fmt.Errorf("journal directory %s is inside the bucket %s, where its files would be taken for objects: choose one outside", c.JournalDir, c.bucketDir())
 	}
 	return nil

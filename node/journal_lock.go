@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/wpd-io/wpd/internal/base/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
@@ -25,14 +25,14 @@ func (n *Node) lockJournals(dir string) error {
 	if err != nil {
 		return err
 	}
-	ok, err := filelock.Try(f)
+	ok, err := localdisk.TryLock(f)
 	if err == nil && !ok {
 		err = fmt.Errorf("another process uses %s", dir)
 	}
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	n.closers = append(n.closers, func(context.Context) error { return errors.Join(filelock.Unlock(f), f.Close()) })
+	n.closers = append(n.closers, func(context.Context) error { return errors.Join(localdisk.Unlock(f), f.Close()) })
 	return nil
 }
 
@@ -104,9 +104,9 @@ func lockedByOther(path string, own fs.FileInfo) (bool, error) {
 	if info, err := f.Stat(); err != nil || os.SameFile(info, own) {
 		return false, err
 	}
-	free, err := filelock.Try(f)
+	free, err := localdisk.TryLock(f)
 	if free {
-		err = filelock.Unlock(f)
+		err = localdisk.Unlock(f)
 	}
 	return !free && err == nil, err
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -34,7 +34,7 @@ func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 }
 
 // minFree returns how many bytes must stay free in the data directory.
-func (n *Node) minFree() int64 { return max(cmp.Or(n.cfg.MinFree, diskspace.MinFreeDefault), 0) }
+func (n *Node) minFree() int64 { return max(cmp.Or(n.cfg.MinFree, localdisk.MinFreeDefault), 0) }
 
 // holdsBase reports whether a chain is dedicated to the output of a cleaning.
 func (n *Node) holdsBase(e fragment.Epoch) (holds bool) {

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/contract/membership/founding"
+	"github.com/wpd-io/wpd/internal/contract/membership"
 )
 
 // Validate reports settings that contradict each other, a malformed bucket URL, and
@@ -25,7 +25,7 @@ func (c Config) Validate() error {
 		}
 	}
 	if x := c.Cluster; x.on() {
-		if _, err := founding.Voters(x.Voters, x.Expect, x.Bootstrap); err != nil {
+		if _, err := membership.Voters(x.Voters, x.Expect, x.Bootstrap); err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,7 @@ package node
 import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/membership/suffrage"
+	"github.com/wpd-io/wpd/internal/contract/membership"
 )
 
 // majorityZone returns the zone that holds a majority of the voters, if any, and the number of
@@ -23,7 +23,7 @@ func (n *Node) majorityZone() (zone string, zones int) {
 			}
 		}
 	})
-	return suffrage.MajorityZone(voters), len(seen)
+	return membership.MajorityZone(voters), len(seen)
 }
 
 // zonesAtRisk is false for a cluster that was put into a single zone on purpose.

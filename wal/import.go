@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -39,7 +38,7 @@ func (i *importState) apply(m *fsm.Log) {
 
 // refuseAppends returns why an importing log takes no ordinary append.
 func refuseAppends(m *fsm.Log) error {
-	if !mirrored.Is(m.Import.Source) {
+	if !importing.IsMirrored(m.Import.Source) {
 		return metadata.Refusal(m.RefuseImporting())
 	}
 	topic, _ := fsm.SplitPartition(m.Name)
@@ -143,7 +142,7 @@ func (i importer) Create(ctx context.Context, spec importing.Spec) (importing.Cr
 }
 
 // SetMirrorState implements importing.MirrorStates.
-func (i importer) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s mirrored.State) error {
+func (i importer) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error {
 	return i.s.topics.SetMirrorState(ctx, first, version, s)
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/logtime"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -88,7 +88,7 @@ func (l *log) use(c *chains.Chain, m *fsm.Log, a streams.Attributes, renew bool)
 		s.used, s.usedIn, s.expired = min(now, stored+a.RenewalStep()), l.attachment, false
 	}
 	appended := l.time
-	if logtime.Ahead(appended, now) {
+	if retention.TimeAhead(appended, now) {
 		appended = now - fragment.Micros(time.Since(l.load.at).Microseconds())
 	}
 	at = a.Expiry(max(s.used, appended))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/logtime"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 )
 
 // LogAhead is a log whose new entries get a time in the future, because an earlier entry has it.
@@ -25,7 +25,7 @@ func (s *Service) LogsAhead() (ahead []LogAhead) {
 	defer s.mu.RUnlock()
 	for _, l := range s.logs {
 		l.mu.Lock()
-		if logtime.Ahead(l.time, now) && !fsm.Internal(l.name) {
+		if retention.TimeAhead(l.time, now) && !fsm.Internal(l.name) {
 			ahead = append(ahead, LogAhead{l.name, time.UnixMicro(int64(l.time))})
 		}
 		l.mu.Unlock()

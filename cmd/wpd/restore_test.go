@@ -11,7 +11,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 )
 
@@ -74,12 +73,12 @@ func TestRestoreSaysWhatBecomesOfAMirrorsCopy(t *testing.T) {
 	imports, err := importing.ServiceOf(c)
 	require.NoError(t, err)
 	create := func(name string) importing.Created {
-		created, err := imports.Create(t.Context(), importing.Spec{Name: name, Source: mirrored.SourcePrefix + "c", First: []wpd.LSN{1, 1}, Topic: true})
+		created, err := imports.Create(t.Context(), importing.Spec{Name: name, Source: importing.MirrorSourcePrefix + "c", First: []wpd.LSN{1, 1}, Topic: true})
 		require.NoError(t, err)
 		return created
 	}
 	create("running")
-	stop := mirrored.State{StopCause: "diverged", StopReason: "the source has other records"}
+	stop := importing.MirrorState{StopCause: "diverged", StopReason: "the source has other records"}
 	require.NoError(t, importing.SetMirrorState(t.Context(), imports, create("stopped").Logs[0], 1, stop))
 	require.NoError(t, imports.Promote(t.Context(), create("promoted").Logs[0]))
 	w.OK("backup", "--to", copied)

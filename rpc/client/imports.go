@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -106,7 +105,7 @@ func (i imports) Promote(ctx context.Context, log fragment.LogID) error {
 func mirrorsOf(c *conn) logv1.MirrorServiceClient { return logv1.NewMirrorServiceClient(c.ClientConn) }
 
 // SetMirrorState implements importing.MirrorStates.
-func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s mirrored.State) error {
+func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error {
 	q := &logv1.SetMirrorStateRequest{
 		LogId: uint64(first), ConfigVersion: version,
 		State: &logv1.MirrorState{Overrides: s.Overrides, StopCause: s.StopCause, StopReason: s.StopReason},

@@ -7,7 +7,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/largebatch"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/rpc"
@@ -93,7 +92,7 @@ func (s *mirrorService) SetMirrorState(ctx context.Context, r *logv1.SetMirrorSt
 		return nil, err
 	}
 	given := r.GetState()
-	state := mirrored.State{Overrides: given.GetOverrides(), StopCause: given.GetStopCause(), StopReason: given.GetStopReason()}
+	state := importing.MirrorState{Overrides: given.GetOverrides(), StopCause: given.GetStopCause(), StopReason: given.GetStopReason()}
 	return &logv1.SetMirrorStateResponse{}, importing.SetMirrorState(ctx, s.imports, log, r.GetConfigVersion(), state)
 }
 

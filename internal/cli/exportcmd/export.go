@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
@@ -153,7 +154,7 @@ func (c *exportCommand) parse(cmd *cobra.Command, parseColumns func(string) ([]e
 	cfg.Where = c.where
 	cfg.SkipLost = c.skipLost
 	cfg.AcceptRecovery = c.acceptRecovery
-	c.to, err = export.URL(c.to)
+	c.to, err = destinationURL(c.to)
 	return cfg, err
 }
 
@@ -343,4 +344,12 @@ func printWithColumns(w io.Writer, ink output.Ink, fields [][2]string, columns [
 	}
 	fmt.Fprintln(w)
 	return output.Table(w, ink, titles, rows)
+}
+
+// destinationURL checks a directory or a bucket URL, and returns it as a URL.
+func destinationURL(to string) (string, error) {
+	if strings.HasPrefix(to, "mem:") {
+		return "", fmt.Errorf("%w: an export into mem:// would be gone at once; want a directory, s3://, gs:// or azblob://", wpd.ErrInvalid)
+	}
+	return dirurl.Parse(to)
 }

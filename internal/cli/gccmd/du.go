@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/cli/cost"
+	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
@@ -34,15 +34,15 @@ type duRow struct {
 }
 
 type duResult struct {
-	Bucket             string            `json:"bucket"`
-	Prices             string            `json:"prices,omitempty"`
-	Logs               []duRow           `json:"logs"`
-	Total              duRow             `json:"total"`
-	ReclaimableObjects uint64            `json:"reclaimable_objects"`
-	Requests           cost.RequestRates `json:"requests_per_hour"`
-	Skipped            []string          `json:"skipped,omitempty"`
-	TrashBytes         uint64            `json:"trash_bytes"`
-	Trash              []duItem          `json:"trash"`
+	Bucket             string              `json:"bucket"`
+	Prices             string              `json:"prices,omitempty"`
+	Logs               []duRow             `json:"logs"`
+	Total              duRow               `json:"total"`
+	ReclaimableObjects uint64              `json:"reclaimable_objects"`
+	Requests           notice.RequestRates `json:"requests_per_hour"`
+	Skipped            []string            `json:"skipped,omitempty"`
+	TrashBytes         uint64              `json:"trash_bytes"`
+	Trash              []duItem            `json:"trash"`
 
 	trashDollars float64
 }
@@ -85,7 +85,7 @@ that a cycle would delete.`,
   wpd du --prices gs,storage=0.023 -o json | jq .total`,
 		Args: cobra.MaximumNArgs(1),
 	}
-	cost.AddPricesFlag(cmd, &prices)
+	notice.AddPricesFlag(cmd, &prices)
 	return onCluster(cmd, new(true), func(ctx context.Context, c *wpd.Client, args []string) error {
 		prefix := ""
 		if len(args) > 0 {
@@ -109,7 +109,7 @@ that a cycle would delete.`,
 }
 
 func duOf(u wpd.Usage, p *price.List) *duResult {
-	row := func(name string, s wpd.Space, requests cost.RequestRates) duRow {
+	row := func(name string, s wpd.Space, requests notice.RequestRates) duRow {
 		r := duRow{Name: name, Bytes: s.Bytes, LiveBytes: s.LiveBytes, ReclaimableBytes: s.ReclaimableBytes, Objects: s.Objects, RequestsPerHour: output.Round(requests.Sum())}
 		if p != nil {
 			r.storage, r.requests = p.StoragePerMonth(s.Bytes), requests.DollarsPerMonth(p)
@@ -117,7 +117,7 @@ func duOf(u wpd.Usage, p *price.List) *duResult {
 		}
 		return r
 	}
-	all := cost.RequestRates(u.Requests)
+	all := notice.RequestRates(u.Requests)
 	r := &duResult{Bucket: u.Bucket, Logs: []duRow{}, Total: row("", u.Space, all), ReclaimableObjects: u.ReclaimableObjects, Requests: all.Rounded(), Skipped: u.Skipped}
 	if p != nil {
 		r.Prices = p.Source
@@ -129,7 +129,7 @@ func duOf(u wpd.Usage, p *price.List) *duResult {
 		r.Trash = append(r.Trash, duItem(item))
 	}
 	for _, l := range u.Logs {
-		x := row(l.Name, l.Space, cost.RequestRates{Create: l.CreatesPerHour})
+		x := row(l.Name, l.Space, notice.RequestRates{Create: l.CreatesPerHour})
 		if l.Compacted {
 			x.UncleanedBytes, x.UncleanedShare = &l.UncleanedBytes, new(float64(l.UncleanedBytes)/float64(max(l.LiveBytes, 1)))
 		}
@@ -174,7 +174,7 @@ func (r *duResult) print(w io.Writer, ink output.Ink) error {
 	if err := r.printTrash(w, ink); err != nil {
 		return err
 	}
-	note := cost.NoPrices
+	note := notice.NoPrices
 	if r.Prices != "" {
 		note = fmt.Sprintf("per month: %s for storage, %s for requests (list prices without traffic: %s)", price.Text(r.Total.storage), price.Text(r.Total.requests), r.Prices)
 	}

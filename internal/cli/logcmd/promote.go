@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 )
 
 func newLogPromoteCommand() *cobra.Command {
@@ -57,7 +56,7 @@ rest. This command does neither, so it asks. Without a terminal it then requires
 // confirmMirrored asks before a mirror's copy is promoted without a look at its source.
 func confirmMirrored(ctx context.Context, cmd *cobra.Command, log *wpd.Log, topic string) error {
 	info, err := log.Info(ctx)
-	if err != nil || !info.Importing || !mirrored.Is(info.ImportSource) {
+	if err != nil || !info.Importing || !importing.IsMirrored(info.ImportSource) {
 		return err
 	}
 	what := topic + " is a mirror's copy, which wpd mirror promote would check and complete; this command gives up the records and offsets that are not copied yet"

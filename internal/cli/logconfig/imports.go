@@ -1,13 +1,13 @@
 package logconfig
 
-import "github.com/wpd-io/wpd/internal/contract/importing/mirrored"
+import "github.com/wpd-io/wpd/internal/contract/importing"
 
 // ImportFields is the line of wpd log show and wpd topic show about an import, if one has created the log.
-func ImportFields(importing bool, source string) [][2]string {
+func ImportFields(active bool, source string) [][2]string {
 	switch {
-	case importing && mirrored.Is(source):
+	case active && importing.IsMirrored(source):
 		return [][2]string{{"mirror", "of " + source + "; it may be behind, and takes no other appends until wpd mirror promote"}}
-	case importing:
+	case active:
 		return [][2]string{{"importing", "from " + source + "; it may be incomplete, and takes no other appends"}}
 	case source != "":
 		return [][2]string{{"imported", "from " + source}}
@@ -16,8 +16,8 @@ func ImportFields(importing bool, source string) [][2]string {
 }
 
 // MirrorFields is the lines about what a mirror has stored in a copy that is not promoted.
-func MirrorFields(importing bool, stopped string, overrides []string) (fields [][2]string) {
-	if !importing {
+func MirrorFields(active bool, stopped string, overrides []string) (fields [][2]string) {
+	if !active {
 		return nil
 	}
 	if stopped != "" {
@@ -30,13 +30,13 @@ func MirrorFields(importing bool, stopped string, overrides []string) (fields []
 }
 
 // MarkImporting returns the last cell of a listing's row, with a mark if the log or topic is importing.
-func MarkImporting(cell string, importing bool, source, stopped string) string {
+func MarkImporting(cell string, active bool, source, stopped string) string {
 	switch {
-	case importing && stopped != "":
+	case active && stopped != "":
 		return cell + "  (mirror, stopped)"
-	case importing && mirrored.Is(source):
+	case active && importing.IsMirrored(source):
 		return cell + "  (mirror, not promoted)"
-	case importing:
+	case active:
 		return cell + "  (importing, may be incomplete)"
 	}
 	return cell

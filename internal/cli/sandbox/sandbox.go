@@ -15,7 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/base/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/storelog"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/node"
@@ -96,14 +96,14 @@ func lock(dir string) (unlock func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	ok, err := filelock.Try(f)
+	ok, err := localdisk.TryLock(f)
 	if err == nil && !ok {
 		err = &cluster.LockedError{Dir: dir}
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return func() error { return errors.Join(filelock.Unlock(f), f.Close()) }, nil
+	return func() error { return errors.Join(localdisk.Unlock(f), f.Close()) }, nil
 }
 
 // copyState copies what a node needs of its directory, which may also hold a large cache.

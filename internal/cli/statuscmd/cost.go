@@ -3,7 +3,7 @@ package statuscmd
 import (
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/cli/cost"
+	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
@@ -12,11 +12,11 @@ import (
 
 // requestCost is what a node's requests to the bucket would cost if their rate stayed as it is.
 type requestCost struct {
-	Requests cost.RequestRates `json:"requests_per_hour"`
-	Prices   string            `json:"prices,omitempty"`
-	Dollars  *float64          `json:"request_dollars_per_month,omitempty"` // nil: no price is known
-	Budget   int               `json:"request_budget,omitempty"`
-	Warning  string            `json:"warning,omitempty"`
+	Requests notice.RequestRates `json:"requests_per_hour"`
+	Prices   string              `json:"prices,omitempty"`
+	Dollars  *float64            `json:"request_dollars_per_month,omitempty"` // nil: no price is known
+	Budget   int                 `json:"request_budget,omitempty"`
+	Warning  string              `json:"warning,omitempty"`
 }
 
 // costOf compares two looks at a node. It is nil if the node does not count its requests.
@@ -26,7 +26,7 @@ func costOf(from, to *adminv1.Stats, p *price.List, budget int, mode requestcost
 		return nil
 	}
 	hours := max(float64(to.GetNowMicros()-from.GetNowMicros()), 1) / 3600e6
-	r := cost.RequestRates{
+	r := notice.RequestRates{
 		Create: float64(b.GetCreate()-a.GetCreate()) / hours,
 		Read:   float64(b.GetRead()-a.GetRead()) / hours,
 		List:   float64(b.GetList()-a.GetList()) / hours,
@@ -46,7 +46,7 @@ func (c *requestCost) text(ink output.Ink) string {
 		rate += fmt.Sprintf(" with a budget of $%d", c.Budget)
 	}
 	if c.Dollars == nil {
-		return rate + "  " + ink.Dim(cost.NoPrices)
+		return rate + "  " + ink.Dim(notice.NoPrices)
 	}
 	return fmt.Sprintf("%s, %s a month at this rate  %s", rate, price.Text(*c.Dollars), ink.Dim("(list prices of requests: "+c.Prices+")"))
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/cost"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
@@ -127,7 +126,7 @@ It also gives the age of the cluster's last good backup.`,
 		},
 	}
 	connect.AddServerFlags(cmd)
-	cost.AddPricesFlag(cmd, &prices)
+	notice.AddPricesFlag(cmd, &prices)
 	return cmd
 }
 

@@ -18,7 +18,6 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -60,11 +59,11 @@ type MirrorStates interface {
 	// It needs feature level 7. To remove an override, or to store one that differs from the topic's setting, it needs
 	// admin. Errors: *api.StaleError (the copy has another version, also through an earlier try), api.ErrInvalid,
 	// api.ErrDeleted, *api.LevelError.
-	SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s mirrored.State) error
+	SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s MirrorState) error
 }
 
 // SetMirrorState calls the MirrorStates of a Service or a Local.
-func SetMirrorState(ctx context.Context, imports Local, first fragment.LogID, version uint64, s mirrored.State) error {
+func SetMirrorState(ctx context.Context, imports Local, first fragment.LogID, version uint64, s MirrorState) error {
 	states, ok := imports.(MirrorStates)
 	if !ok {
 		return fmt.Errorf("%w: the service %T stores no state of a mirror", api.ErrInvalid, imports)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -104,7 +104,7 @@ type Topic struct {
 	// Importing and ImportSource are those of api.LogInfo.
 	Importing    bool
 	ImportSource string
-	Mirror       *mirrored.State // nil unless a mirror has stored it
+	Mirror       *importing.MirrorState // nil unless a mirror has stored it
 }
 
 // Partition is the log of one partition. The offset of a record is its LSN - 1.

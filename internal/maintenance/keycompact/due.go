@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/logtime"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -280,7 +280,7 @@ func (v *visit) timeAt(ctx context.Context, lsn fragment.LSN) (fragment.Micros, 
 func (v *visit) cutoff() fragment.Micros {
 	c := v.log.Config.Compaction
 	lag := c.MinLag
-	if !v.eager && !logtime.Ahead(v.oldest, v.now) {
+	if !v.eager && !retention.TimeAhead(v.oldest, v.now) {
 		grace := min(micros(graceMax), micros(v.cfg.Interval), v.enoughAge, cmp.Or(c.MaxLag, noCutoff))
 		lag = max(lag, grace)
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
@@ -41,7 +40,7 @@ func (i imports) Create(ctx context.Context, spec importing.Spec) (importing.Cre
 }
 
 // SetMirrorState implements importing.MirrorStates.
-func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s mirrored.State) error {
+func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error {
 	_, err := locally(ctx, i.router, func(l *wal.Service) (struct{}, error) {
 		return struct{}{}, importing.SetMirrorState(ctx, l.Imports(), first, version, s)
 	})

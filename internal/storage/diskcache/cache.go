@@ -19,7 +19,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/base/disk/filelock"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 )
 
@@ -107,7 +107,7 @@ func (c *Cache) lockAndList() error {
 	if err != nil {
 		return err
 	}
-	locked, err := filelock.Try(dir)
+	locked, err := localdisk.TryLock(dir)
 	if err == nil && !locked {
 		err = errors.New("another node is using it; give each node its own")
 	}
@@ -129,7 +129,7 @@ func (c *Cache) unlock() error {
 	if c.lock == nil {
 		return nil
 	}
-	return errors.Join(filelock.Unlock(c.lock), c.lock.Close())
+	return errors.Join(localdisk.Unlock(c.lock), c.lock.Close())
 }
 
 // Close writes what is queued, as long as ctx allows, and unlocks the directory. If the

@@ -11,19 +11,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
 )
-
-// URL checks a directory or a bucket URL, and returns it as a URL.
-func URL(to string) (string, error) {
-	if strings.HasPrefix(to, "mem:") {
-		return "", fmt.Errorf("%w: an export into mem:// would be gone at once; want a directory, s3://, gs:// or azblob://", wpd.ErrInvalid)
-	}
-	return dirurl.Parse(to)
-}
 
 // Open opens a destination, and makes its directory if it is missing. It refuses a place in the
 // bucket of the cluster, where verification would report the files as foreign. It also refuses to

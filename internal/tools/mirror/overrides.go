@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -120,17 +120,17 @@ func (t *topic) previewSettings(ctx context.Context, copied *logv1.Topic, settin
 // it is then. If wpd refuses to store the overrides, they hold only for this run.
 func (t *topic) storeOverrides(ctx context.Context, s sides, a *attachment) (*logv1.Topic, error) {
 	var want topics.Values
-	copied, refusal := t.changeState(ctx, a, s.copy, func(copied *logv1.Topic, state *mirrored.State) error {
+	copied, refusal := t.changeState(ctx, a, s.copy, func(copied *logv1.Topic, state *importing.MirrorState) error {
 		want = t.wantedOverrides(s, a, copied)
 		hadOwnRetention := copied.GetMirror() == nil || overridesRetention(storedOverrides(copied))
 		a.mayHaveKept = a.mayHaveKept || hadOwnRetention && !a.isNew()
-		*state = mirrored.State{Overrides: mirrored.FormatOverrides(want)}
+		*state = importing.MirrorState{Overrides: importing.FormatOverrides(want)}
 		return t.m.cfg.checkStop(copied)
 	})
 	err := refusal
 	if copied != nil && errors.Is(refusal, wpd.ErrNotAllowed) {
-		copied, err = t.changeState(ctx, a, copied, func(copied *logv1.Topic, state *mirrored.State) error {
-			*state = mirrored.State{Overrides: mirrored.FormatOverrides(withoutChange(want, copied))}
+		copied, err = t.changeState(ctx, a, copied, func(copied *logv1.Topic, state *importing.MirrorState) error {
+			*state = importing.MirrorState{Overrides: importing.FormatOverrides(withoutChange(want, copied))}
 			return t.m.cfg.checkStop(copied)
 		})
 	}
@@ -174,7 +174,7 @@ func (c Config) changeOverrides(overrides topics.Values) topics.Values {
 
 // storedOverrides returns a map that the caller may change.
 func storedOverrides(copied *logv1.Topic) topics.Values {
-	return mirrored.ParseOverrides(copied.GetMirror().GetOverrides())
+	return importing.ParseOverrides(copied.GetMirror().GetOverrides())
 }
 
 // guessOverrides is for a copy without a state, which may have got overrides from an earlier release or below

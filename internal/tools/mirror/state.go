@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -104,9 +103,9 @@ func (p *partition) storeStop(ctx context.Context, stop error) {
 	p.a.stopCause = cause
 	if err == nil {
 		reason := printable(fmt.Sprintf("partition %d: %v", p.id.Number, stop))
-		_, err = p.t.changeState(ctx, p.a, nil, func(copied *logv1.Topic, s *mirrored.State) error {
+		_, err = p.t.changeState(ctx, p.a, nil, func(copied *logv1.Topic, s *importing.MirrorState) error {
 			if copied.GetMirror() == nil {
-				s.Overrides = mirrored.FormatOverrides(withoutChange(p.t.overrides(), copied))
+				s.Overrides = importing.FormatOverrides(withoutChange(p.t.overrides(), copied))
 			}
 			if outranks(cause, s.StopCause) {
 				s.StopCause, s.StopReason = cause, reason
@@ -136,13 +135,13 @@ func printable(reason string) string {
 
 // changeState stores what change makes of a copy's state, and returns the copy as it is then. known may be nil, outdated
 // or another topic. change is called again if another call has changed the copy in between.
-func (t *topic) changeState(ctx context.Context, a *attachment, known *logv1.Topic, change func(*logv1.Topic, *mirrored.State) error) (_ *logv1.Topic, err error) {
+func (t *topic) changeState(ctx context.Context, a *attachment, known *logv1.Topic, change func(*logv1.Topic, *importing.MirrorState) error) (_ *logv1.Topic, err error) {
 	for copied := known; ; copied = nil {
 		if copied, err = t.describeCopy(ctx, a, copied); err != nil {
 			return nil, err
 		}
 		old := copied.GetMirror()
-		state := mirrored.State{Overrides: slices.Clone(old.GetOverrides()), StopCause: old.GetStopCause(), StopReason: old.GetStopReason()}
+		state := importing.MirrorState{Overrides: slices.Clone(old.GetOverrides()), StopCause: old.GetStopCause(), StopReason: old.GetStopReason()}
 		if err := change(copied, &state); err != nil {
 			return copied, err
 		}

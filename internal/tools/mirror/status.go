@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 )
@@ -84,7 +83,7 @@ func (m *Mirror) topicsIn(state State) []*topic {
 func (t *topic) status() TopicStatus {
 	t.mu.Lock()
 	s := TopicStatus{Name: t.name, State: t.state, Records: t.records, Bytes: t.bytes, Warnings: slices.Clone(t.warnings), Err: t.err}
-	s.Overrides = mirrored.FormatOverrides(t.known.values)
+	s.Overrides = importing.FormatOverrides(t.known.values)
 	a := t.attached
 	t.mu.Unlock()
 	if s.Err != nil {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/internal/tools/mirror/topicconfig"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -65,7 +65,7 @@ func (v *view) next(ctx context.Context) *view {
 type origin struct{ cluster, topic string }
 
 const (
-	originPrefix = mirrored.SourcePrefix
+	originPrefix = importing.MirrorSourcePrefix
 	originTopic  = ", topic id "
 	// noID stands for the id of a topic before Kafka 2.8.
 	noID = "none"

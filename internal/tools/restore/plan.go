@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
@@ -141,7 +140,7 @@ func (r *restore) noteDifferences() {
 			r.note(format, someOf(names))
 		}
 	}
-	if first.Import.Active() && mirrored.Is(first.Import.Source) {
+	if first.Import.Active() && importing.IsMirrored(first.Import.Source) {
 		r.noteMirror(first.Log)
 	} else {
 		note(func(l *source.Log) bool { return l.Import.Active() },

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
@@ -158,7 +158,7 @@ func (c *Catalog) topicOf(s *fsm.State, first *fsm.Log) (*topics.Topic, error) {
 	if first.Import != nil {
 		t.Importing, t.ImportSource = first.Import.Active(), first.Import.Source
 	}
-	t.Mirror = (*mirrored.State)(first.Mirror)
+	t.Mirror = (*importing.MirrorState)(first.Mirror)
 	cluster := s.Cluster().ID
 	copy(t.ID[:8], cluster[:])
 	binary.BigEndian.PutUint64(t.ID[8:], uint64(cmp.Or(first.FormerID, first.ID)))

@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -36,7 +35,7 @@ func (c *Catalog) CreateImport(ctx context.Context, spec importing.Spec) (import
 	switch found, err := c.findImport(spec); {
 	case err != nil:
 		return found, err
-	case found.Existed && !found.Promoted && mirrored.Is(spec.Source) && len(found.Logs) < len(spec.First):
+	case found.Existed && !found.Promoted && importing.IsMirrored(spec.Source) && len(found.Logs) < len(spec.First):
 		return c.growMirrored(ctx, spec)
 	case found.Existed:
 		return found, c.holdAgain(ctx, found.Logs, spec.Hold)

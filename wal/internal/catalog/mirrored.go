@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -17,7 +16,7 @@ import (
 )
 
 // isMirroring reports whether a log belongs to a mirror's copy that is not promoted.
-func isMirroring(l *fsm.Log) bool { return l.Import.Active() && mirrored.Is(l.Import.Source) }
+func isMirroring(l *fsm.Log) bool { return l.Import.Active() && importing.IsMirrored(l.Import.Source) }
 
 // growMirrored gives a mirror's copy the partitions of spec, and describes it again. Grow refuses such a copy, because
 // it could never lose a partition that its source lacks.
@@ -51,7 +50,7 @@ var errCopyChanged = fmt.Errorf("%w: another call has changed the topic meanwhil
 // refuseTrashedPromotion keeps a mirror from giving the name of a promoted and deleted topic to a new copy. That would
 // lack all records since the promotion, and stand in the way of the restore.
 func (c *Catalog) refuseTrashedPromotion(spec importing.Spec) (err error) {
-	if !mirrored.Is(spec.Source) {
+	if !importing.IsMirrored(spec.Source) {
 		return nil
 	}
 	c.Meta.View(func(s *fsm.State) {
@@ -68,7 +67,7 @@ func (c *Catalog) refuseTrashedPromotion(spec importing.Spec) (err error) {
 }
 
 // SetMirrorState is that of importing.MirrorStates.
-func (c *Catalog) SetMirrorState(ctx context.Context, id fragment.LogID, version uint64, state mirrored.State) error {
+func (c *Catalog) SetMirrorState(ctx context.Context, id fragment.LogID, version uint64, state importing.MirrorState) error {
 	if err := c.Meta.Writable(); err != nil {
 		return err
 	}
@@ -89,7 +88,7 @@ func (c *Catalog) SetMirrorState(ctx context.Context, id fragment.LogID, version
 		return fmt.Errorf("%w: %q is promoted, or no mirror has created it", api.ErrInvalid, first.Name)
 	}
 	overrides := make(topics.Values)
-	for name, value := range mirrored.ParseOverrides(state.Overrides) {
+	for name, value := range importing.ParseOverrides(state.Overrides) {
 		if err := overrides.Set(name, value); err != nil {
 			return err
 		}
@@ -97,7 +96,7 @@ func (c *Catalog) SetMirrorState(ctx context.Context, id fragment.LogID, version
 	if err := c.allowOverrides(ctx, first, overrides); err != nil {
 		return err
 	}
-	state.Overrides = mirrored.FormatOverrides(overrides)
+	state.Overrides = importing.FormatOverrides(overrides)
 	_, err = c.Meta.Propose(ctx, fsm.NewSetMirrorState(id, version, fsm.MirrorState(state)))
 	return metadata.Refusal(err)
 }
@@ -112,7 +111,7 @@ func (c *Catalog) allowOverrides(ctx context.Context, first *fsm.Log, overrides 
 	}
 	var stored map[string]string
 	if first.Mirror != nil {
-		stored = mirrored.ParseOverrides(first.Mirror.Overrides)
+		stored = importing.ParseOverrides(first.Mirror.Overrides)
 	}
 	present := topics.ValuesOf(t.Config)
 	for _, s := range topics.Settings {

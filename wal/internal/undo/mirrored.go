@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 )
 
 // settleMirrored decides what a restored copy of a mirror is. A mirror finds its copies by name, so under the old name
@@ -12,7 +12,7 @@ import (
 // fork does. It can be repeated.
 func (r *restore) settleMirrored(ctx context.Context) error {
 	was := r.item.Logs[0].Import
-	if !was.Active() || !mirrored.Is(was.Source) {
+	if !was.Active() || !importing.IsMirrored(was.Source) {
 		return nil
 	}
 	if r.answer.Name == r.item.Name() {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/logtime"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 )
 
 // need is what a log and its forks need of one stay. The zero value needs nothing.
@@ -57,10 +57,10 @@ func (n need) lasting(row fragment.Row, now fragment.Micros) bool {
 }
 
 // dates reports whether retention needs a row's fragment to tell the age of entries whose time
-// is in the future (see package logtime). A short age limit keeps every such fragment. A long one
+// is in the future (see retention.TimeAhead). A short age limit keeps every such fragment. A long one
 // would keep too many, so it keeps only a sample: the entries before one expire with it.
 func (n need) dates(row fragment.Row, now fragment.Micros, sample bool) bool {
-	return row.Job.IsZero() && logtime.Ahead(row.TimeMax, now) && slices.ContainsFunc(n.uses, func(u fsm.Use) bool {
+	return row.Job.IsZero() && retention.TimeAhead(row.TimeMax, now) && slices.ContainsFunc(n.uses, func(u fsm.Use) bool {
 		age := u.Log.Config.RetentionAge
 		return age > 0 && u.Count(row.First, row.End()) > 0 && (sample || age <= soon)
 	})

@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 const (
@@ -52,7 +52,7 @@ func (b *ballast) fill() error {
 
 // free is 0 if the system does not tell, so that the whole reserve is held.
 func (b *ballast) free() (bytes int64, known bool) {
-	free, err := diskspace.Free(b.dir)
+	free, err := localdisk.Free(b.dir)
 	return int64(min(free, math.MaxInt64/2)), err == nil
 }
 
@@ -98,7 +98,7 @@ func (b *ballast) fillLocked(free int64) error {
 
 func (b *ballast) grow(free int64) error {
 	if b.want == 0 {
-		total, err := diskspace.Size(b.dir)
+		total, err := localdisk.Size(b.dir)
 		if err != nil {
 			return err
 		}

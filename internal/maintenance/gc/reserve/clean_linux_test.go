@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -99,13 +99,13 @@ func TestFullDiskIsCleanedInTheBackground(t *testing.T) {
 func tableThatFitsOnce(t *testing.T, n *node.Node, dir string) {
 	log := table(t, n, wpd.LogConfig{})
 	require.NoError(t, update(t.Context(), log, 28_000, 30_000, 1000))
-	before, err := diskspace.Free(dir)
+	before, err := localdisk.Free(dir)
 	require.NoError(t, err)
 
 	r, err := n.Client().RunGC(t.Context())
 	require.ErrorContains(t, err, `log "table": its cleaned part needs`)
 	require.Zero(t, r.CleanedLogs)
-	after, err := diskspace.Free(dir)
+	after, err := localdisk.Free(dir)
 	require.NoError(t, err)
 	require.Greater(t, after, before-1<<20, "free bytes") // they can rise: the cycle also packs small fragments
 	require.NoError(t, n.Ready(t.Context()))
@@ -136,7 +136,7 @@ func TestTableThatShrinksIsCleanedOnAShortDisk(t *testing.T) {
 	log := table(t, n, wpd.LogConfig{})
 	require.NoError(t, update(t.Context(), log, 4000, 36_000, 1000))
 	cleanNow(t)(n)
-	free, err := diskspace.Free(dir)
+	free, err := localdisk.Free(dir)
 	require.NoError(t, err)
 	require.Greater(t, free, uint64(diskBytes/2))
 	requireKeys(t, log, 4000)

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -178,7 +178,7 @@ func TestWaitingFragmentsOfADeletedLog(t *testing.T) {
 	awaitFull(t, n, true)
 	deleteAndCollect(t, n, disk)
 
-	free, err := diskspace.Free(dir)
+	free, err := localdisk.Free(dir)
 	require.NoError(t, err)
 	require.Greater(t, free, uint64(disk/2))
 	_, err = writer(t, n, "next", wpd.DurabilityBucket).Append(t.Context(), data)
@@ -226,7 +226,7 @@ func TestDiskThatAnotherProgramHasFilled(t *testing.T) {
 	require.ErrorIs(t, os.WriteFile(filepath.Join(dir, "other"), make([]byte, diskBytes), 0o600), syscall.ENOSPC)
 	awaitFull(t, n, true)
 	deleteAndCollect(t, n, 8<<20)
-	free, err := diskspace.Free(dir)
+	free, err := localdisk.Free(dir)
 	require.NoError(t, err)
 	require.Greater(t, free, uint64(7<<20))
 }

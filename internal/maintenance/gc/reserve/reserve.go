@@ -23,7 +23,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -120,7 +120,7 @@ func (s *Store) Headroom() int64 {
 		return math.MaxInt64
 	}
 	bytes := s.ballast.headroom()
-	if bytes != math.MaxInt64 && diskspace.Same(s.ballast.dir, s.cfg.DataDir) {
+	if bytes != math.MaxInt64 && localdisk.SameDevice(s.ballast.dir, s.cfg.DataDir) {
 		return max(bytes-s.cfg.MinFree, 0)
 	}
 	return bytes

@@ -6,14 +6,13 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/logtime"
 )
 
 // undatedMax bounds how many fragments without a usable time one search reads.
 const undatedMax = 64
 
 // byStoredTime is byAge for a log whose entries from t.oldest on have a time in the future (see
-// package logtime). They expire by the times of their fragments. An entry in a pack, or in a
+// TimeAhead). They expire by the times of their fragments. An entry in a pack, or in a
 // fragment that the wrong clock has dated too, expires with the next fragment.
 //
 // It never runs for times in the past. There the fragment's time may be the wrong one, from a
@@ -49,7 +48,7 @@ func (s *storedSearch) search(ctx context.Context, lo, hi fragment.LSN) error {
 		switch end := min(row.End(), hi); {
 		case err != nil:
 			return err
-		case stored == 0 || logtime.Ahead(stored, s.now): // either side may hold the answer
+		case stored == 0 || TimeAhead(stored, s.now): // either side may hold the answer
 			s.undated++
 			if err := s.search(ctx, end, hi); err != nil || s.oldest > mid {
 				return err

@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/logtime"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -72,7 +71,7 @@ func (t *trimmer) point(ctx context.Context) (fragment.LSN, error) {
 func (t *trimmer) byLimits(ctx context.Context) (fragment.LSN, error) {
 	first, limit := t.log.Start(), t.log.Config.RetentionBytes
 	// A remembered time in the future is from a pass during which the clock was wrong.
-	aged := t.cutoff > 0 && (first < t.oldest || t.oldestTime < t.cutoff || logtime.Ahead(t.oldestTime, t.now))
+	aged := t.cutoff > 0 && (first < t.oldest || t.oldestTime < t.cutoff || TimeAhead(t.oldestTime, t.now))
 	hold, held := t.log.TrimLimit()
 	if !aged && limit == 0 || held && hold.From == first {
 		return first, nil
@@ -133,7 +132,7 @@ func (t *trimmer) byAge(ctx context.Context, tail fragment.LSN) (fragment.LSN, e
 		}
 		break
 	}
-	if logtime.Ahead(t.oldestTime, t.now) {
+	if TimeAhead(t.oldestTime, t.now) {
 		return t.byStoredTime(ctx, tail)
 	}
 	return t.oldest, nil

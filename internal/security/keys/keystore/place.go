@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/disk/paths"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // Overlap reports whether one of two bucket URLs lies within the other.
@@ -21,7 +21,7 @@ func Overlap(a, b string) bool {
 		return false
 	}
 	if x.Scheme == "file" {
-		return paths.Inside(bucketurl.Dir(a), bucketurl.Dir(b)) || paths.Inside(bucketurl.Dir(b), bucketurl.Dir(a))
+		return localdisk.Inside(bucketurl.Dir(a), bucketurl.Dir(b)) || localdisk.Inside(bucketurl.Dir(b), bucketurl.Dir(a))
 	}
 	p, q := x.Query(), y.Query()
 	for _, server := range []string{"endpoint", "storage_account"} { // where only one URL has it, the environment may say the same

@@ -22,7 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/importing/mirrored"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
@@ -313,7 +313,7 @@ func (r *run) compareSettings(ctx context.Context) error {
 			t.add(Incomplete, nil, "the settings are not compared: %v", want.Err)
 			continue
 		}
-		overrides := mirrored.ParseOverrides(t.copy.GetMirror().GetOverrides())
+		overrides := importing.ParseOverrides(t.copy.GetMirror().GetOverrides())
 		maps.Copy(overrides, r.Settings)
 		for _, name := range slices.Sorted(maps.Keys(overrides)) {
 			if have[name] != overrides[name] {

@@ -1,6 +1,6 @@
 //go:build darwin || freebsd || linux
 
-package diskspace
+package localdisk
 
 import (
 	"fmt"
@@ -16,8 +16,8 @@ func Free(dir string) (uint64, error) {
 	return uint64(max(s.Bavail, 0)) * uint64(s.Bsize), nil
 }
 
-// Same reports whether two paths exist and are on one file system.
-func Same(a, b string) bool {
+// SameDevice reports whether two paths exist and are on one file system.
+func SameDevice(a, b string) bool {
 	var x, y syscall.Stat_t
 	return syscall.Stat(a, &x) == nil && syscall.Stat(b, &y) == nil && x.Dev == y.Dev
 }

@@ -1,5 +1,4 @@
-// Package paths compares paths that may not exist yet.
-package paths
+package localdisk
 
 import "path/filepath"
 

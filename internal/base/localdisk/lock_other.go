@@ -1,12 +1,12 @@
 //go:build !(darwin || dragonfly || freebsd || linux || netbsd || openbsd)
 
-package filelock
+package localdisk
 
 import "os"
 
-// Try takes no lock on this system. A data directory is still guarded by the lock that
+// TryLock takes no lock on this system. A data directory is still guarded by the lock that
 // bbolt takes on its own file.
-func Try(*os.File) (bool, error) { return true, nil }
+func TryLock(*os.File) (bool, error) { return true, nil }
 
 // Unlock does nothing on this system.
 func Unlock(*os.File) error { return nil }

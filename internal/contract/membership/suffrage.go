@@ -1,6 +1,6 @@
-// Package suffrage decides which members of the Raft group vote: as many as are configured,
-// alive, and spread over the zones.
-package suffrage
+// Package membership checks the settings that say how a cluster is created, and decides which members
+// of the Raft group vote: as many as are configured, alive, and spread over the zones.
+package membership
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package suffrage
+package membership
 
 import (
 	"fmt"

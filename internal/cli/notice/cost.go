@@ -1,5 +1,4 @@
-// Package cost has what wpd du and wpd status share to price requests to the bucket.
-package cost
+package notice
 
 import (
 	"github.com/spf13/cobra"

@@ -1,5 +1,6 @@
-// Package diskspace tells how much space is free on a local disk.
-package diskspace
+// Package localdisk tells how much space is free on a local disk, takes advisory locks on open files and
+// directories, and compares paths.
+package localdisk
 
 // MinFreeDefault is how many bytes a node keeps free in its data directory by default:
 // several times what the metadata of a hundred thousand logs and their snapshots take.

@@ -1,6 +1,4 @@
-// Package founding checks the settings that say how a cluster is created. Package cluster
-// applies them, and package node checks them before it opens anything.
-package founding
+package membership
 
 import (
 	"fmt"
@@ -12,7 +10,8 @@ import (
 const ExpectMax = 5
 
 // Voters returns the number of voters, which follows from expect if voters is 0. It returns
-// an *fsm.InvalidError if the settings contradict each other.
+// an *fsm.InvalidError if the settings contradict each other. Package cluster applies them, and package
+// node checks them before it opens anything.
 func Voters(voters, expect int, bootstrap bool) (int, error) {
 	if voters == 0 {
 		voters = 3

@@ -1,2 +1,0 @@
-// Package filelock takes advisory locks on open files and directories.
-package filelock

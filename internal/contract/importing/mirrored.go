@@ -1,0 +1,37 @@
+package importing
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// MirrorSourcePrefix begins the import source of every copy that a mirror creates. docs/internals/format.md specifies the rest.
+const MirrorSourcePrefix = "Kafka cluster "
+
+// IsMirrored reports whether an import source is a mirror's.
+func IsMirrored(source string) bool { return strings.HasPrefix(source, MirrorSourcePrefix) }
+
+// MirrorState is fsm.MirrorState.
+type MirrorState struct {
+	Overrides             []string
+	StopCause, StopReason string
+}
+
+// ParseOverrides returns the values of MirrorState.Overrides by name, in a map that the caller may change.
+func ParseOverrides(pairs []string) map[string]string {
+	values := make(map[string]string)
+	for _, pair := range pairs {
+		name, value, _ := strings.Cut(pair, "=")
+		values[name] = value
+	}
+	return values
+}
+
+// FormatOverrides reverses ParseOverrides.
+func FormatOverrides(values map[string]string) (pairs []string) {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		pairs = append(pairs, name+"="+values[name])
+	}
+	return pairs
+}
