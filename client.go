@@ -2,12 +2,15 @@ package wpd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
 	"reflect"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -176,4 +179,163 @@ func serviceAs[S any](c *Client) (S, error) {
 		return s, fmt.Errorf("%w: the service %T does not implement %v", ErrInvalid, c.service, reflect.TypeFor[S]())
 	}
 	return s, c.check()
+}
+
+const (
+	// createOrOpenTries bounds how often CreateOrOpen loses to a creation that is followed by a deletion. A name
+	// that belongs to a topic of several logs looks the same for ever.
+	createOrOpenTries = 8
+	// deletionCheckWait bounds the check for a recent deletion, so that a log can be opened without a leader.
+	deletionCheckWait = time.Second
+)
+
+// CreateOrOpen returns the handle of a log, and creates the log with config if there is none. Of concurrent
+// callers one creates it, and all get the same log. An existing log needs no permission to create.
+//
+// An existing log keeps its configuration, even if config differs: Log.Info shows it, and Log.Configure changes
+// it. Only encryption cannot be added later, so with config.Encrypt an unencrypted log is ErrInvalid.
+// Errors: those of Create, with ErrExists if the name belongs to a topic of several logs. The call may be
+// repeated after any error.
+func (c *Client) CreateOrOpen(ctx context.Context, name string, config LogConfig) (*Log, error) {
+	for try := 1; ; try++ {
+		log, missing := c.openExisting(ctx, name, config)
+		if !errors.Is(missing, ErrNotFound) {
+			return log, missing
+		}
+		log, err := c.Create(ctx, name, config)
+		mayExist := errors.Is(err, ErrExists) || errors.Is(err, ErrUncertain)
+		if !mayExist || ctx.Err() != nil {
+			return log, err
+		}
+		if try == createOrOpenTries {
+			return nil, fmt.Errorf("%w, and it cannot be opened: %v", err, missing)
+		}
+	}
+}
+
+// openExisting is Client.Log for CreateOrOpen. A node that lags may still find a deleted log by its name,
+// so it makes a second call that the leader confirms.
+func (c *Client) openExisting(ctx context.Context, name string, config LogConfig) (*Log, error) {
+	log, err := c.Log(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if config.Encrypt {
+		info, err := log.Info(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if !info.Config.Encrypt {
+			return nil, fmt.Errorf("%w: log %q exists and is not encrypted; only a new log can be, so choose another name", ErrInvalid, name)
+		}
+		return log, nil
+	}
+	// Unlike Info, this does not read all the log's indexes. Any other error says nothing about the log.
+	ctx, cancel := context.WithTimeout(ctx, deletionCheckWait)
+	defer cancel()
+	if _, err := c.service.Tail(ctx, log.id, api.Level{Linearizable: true}); errors.Is(err, ErrDeleted) {
+		return nil, err
+	}
+	return log, nil
+}
+
+// Shutdown is Close with a time limit: when ctx ends, appends without an answer are given
+// up, and the error Is ErrUncertain and ctx.Err().
+//
+// It reports only on appends that were under way when it was called. The error of an
+// earlier AppendAsync stays with its Pending and with Writer.Close.
+func (c *Client) Shutdown(ctx context.Context) error {
+	return c.close(func(w *Writer) error { return w.shutdown(ctx) })
+}
+
+// close closes the open writers concurrently, and then the service.
+func (c *Client) close(closeWriter func(*Writer) error) error {
+	c.mu.Lock()
+	c.closed = true
+	var writers []*Writer
+	for w := range c.writers {
+		writers = append(writers, w)
+	}
+	c.mu.Unlock()
+
+	errs := make([]error, len(writers))
+	var wg sync.WaitGroup
+	for i, w := range writers {
+		wg.Go(func() { errs[i] = closeWriter(w) })
+	}
+	wg.Wait()
+	c.endReads()
+	c.watched.wg.Wait()
+	return errors.Join(append(errs, c.closeService())...)
+}
+
+// closeAll calls closers, the last one first.
+func closeAll(closers []func() error) error {
+	var errs []error
+	for _, closer := range slices.Backward(closers) {
+		errs = append(errs, closer())
+	}
+	return errors.Join(errs...)
+}
+
+// shutdown closes the writer, and returns the first failure of the batches that were under way.
+func (w *Writer) shutdown(ctx context.Context) error {
+	w.mu.Lock()
+	closing := errors.Is(w.err, ErrClosed) // Close was called already, or the service is closed
+	w.stopLocked(ErrClosed)
+	w.batcher.closeBatch()
+	underWay := slices.DeleteFunc(slices.Concat(w.pipeline.flight, w.batcher.queue), func(b *batch) bool { return b.settled })
+	w.mu.Unlock()
+
+	// Close also gives the producer back, which is not worth waiting for beyond ctx.
+	closed := w.ended
+	if !closing {
+		closed = make(chan struct{})
+		go func() {
+			defer close(closed)
+			_ = w.Close() // it keeps its error for the writer's owner
+		}()
+	}
+	select {
+	case <-closed:
+	case <-ctx.Done():
+		w.cancel()
+		<-w.ended
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, b := range underWay {
+		// A refusal of a blocking append has reached its caller.
+		if b.err != nil && !errors.Is(b.err, ErrStored) && (b.async || errors.Is(b.err, ErrUncertain)) {
+			err := fmt.Errorf("close a writer of log %q: %w", w.handle.name, b.err)
+			if ctx.Err() != nil {
+				return fmt.Errorf("%w: %w", err, ctx.Err())
+			}
+			return err
+		}
+	}
+	return nil
+}
+
+// pages yields the items of a listing that is paged by a key, such as the name. It ends after an error.
+func pages[T, K any](page func(after K) ([]T, error), key func(T) K) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		var after K
+		for {
+			items, err := page(after)
+			if err != nil {
+				yield(*new(T), err)
+			}
+			if err != nil || len(items) == 0 {
+				return
+			}
+			for _, item := range items {
+				if !yield(item, nil) {
+					return
+				}
+			}
+			after = key(items[len(items)-1])
+		}
+	}
 }

@@ -4,8 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
+	"maps"
+	"math"
+	"sync"
 
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -189,5 +194,198 @@ func (l *Log) Read(ctx context.Context, p Position, opts ...ReadOption) iter.Seq
 		}
 		defer r.Close()
 		r.each(ctx, yield)
+	}
+}
+
+// logReads is what a Log knows of the readers that were opened through it. Safe for concurrent use.
+type logReads struct {
+	mu sync.Mutex
+	// reached has the highest position of a reader in each incarnation of the cluster. It stays
+	// empty for an embedded node, which does not outlive its incarnation.
+	reached   map[uint64]LSN
+	restorers map[*restorer]struct{} // of the open readers
+}
+
+func newLog(c *Client, name string, id LogID) *Log {
+	return &Log{client: c, name: name, id: id, reads: &logReads{}}
+}
+
+// noteReached tells the reader's Log that the program may have the entries before next.
+func (r *Reader) noteReached(next LSN) {
+	if r.remote == nil || r.warner.options.AsStored {
+		return
+	}
+	incarnation := r.remote.Incarnation()
+	reads := r.warner.log.reads
+	reads.mu.Lock()
+	defer reads.mu.Unlock()
+	if reads.reached == nil {
+		reads.reached = map[uint64]LSN{}
+	}
+	reads.reached[incarnation] = max(reads.reached[incarnation], next)
+}
+
+// checkReadsKept fails if readers of l have got entries before next that a recovery has lost since.
+// next must not be beyond the tail. The handle cannot tell whether the program has discarded those
+// entries, so it never forgets them.
+func (l *Log) checkReadsKept(ctx context.Context, next LSN) error {
+	l.reads.mu.Lock()
+	reached := maps.Clone(l.reads.reached)
+	l.reads.mu.Unlock()
+	for incarnation, position := range reached {
+		_, err := l.awaitTail(ctx, api.Level{AtLeast: min(next, position) - 1, Incarnation: incarnation})
+		if isOtherHistory(err) {
+			return fmt.Errorf("%w: this Log has read entries from before a recovery of the cluster; "+
+				"get a new one from Client.Log, and build the state anew: %w", ErrOtherLog, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *logReads) addRestorer(x *restorer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.restorers == nil {
+		s.restorers = map[*restorer]struct{}{}
+	}
+	s.restorers[x] = struct{}{}
+}
+
+func (s *logReads) removeRestorer(x *restorer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.restorers, x)
+}
+
+// noteValueError tells the readers with Restore if a trim has kept the program from reading the value at lsn.
+func (s *logReads) noteValueError(lsn LSN, err error) {
+	trimmed, ok := errors.AsType[*TrimmedError](err)
+	if !ok {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for x := range s.restorers {
+		x.noteTrimmedValue(lsn, trimmed)
+	}
+}
+
+// ErrNoEntry is the error of Log.Get for an LSN within the log that has no entry. Compaction by key has
+// removed it, or it belongs to a transaction's marker, to an aborted transaction, or to a chunk of a large value.
+var ErrNoEntry = errors.New("no entry")
+
+// Get returns the entry at an LSN, in memory of its own. It takes only the options for freshness: AtLeast,
+// Linearizable and MaxLag. Errors: *TrimmedError; *BeyondTailError (the log has not reached the LSN);
+// ErrNoEntry; *OpenTransactionError (AtLeast(lsn) waits for the transaction instead); *DataLossError;
+// *LargeValueError (OpenValue reads those too); ErrInvalid (LSN 0, or another option); ErrUnavailable; ErrDeleted.
+func (l *Log) Get(ctx context.Context, lsn LSN, opts ...ReadOption) (Entry, error) {
+	o := makeOptions(opts)
+	level := o.Request.Level
+	if o != (readopts.Options{Request: api.ReadRequest{Level: level}}) {
+		return Entry{}, fmt.Errorf("%w: Get takes only AtLeast, Linearizable and MaxLag", ErrInvalid)
+	}
+	return l.getEntry(ctx, lsn, o)
+}
+
+// getEntry is Get for options that may also have LargeValues.
+func (l *Log) getEntry(ctx context.Context, lsn LSN, given readopts.Options) (Entry, error) {
+	e, err := l.get(ctx, lsn, given)
+	if !errors.Is(err, io.EOF) {
+		return e, err
+	}
+	// The LSN is at this node's tail, but the node may lag. A read beyond its tail makes it catch up.
+	r, err := l.Reader(ctx, From(lsn+1), To(lsn+1))
+	if err == nil {
+		err = r.Close()
+	}
+	if err == nil || errs.Has[*TrimmedError](err) {
+		e, err = l.get(ctx, lsn, given)
+	}
+	if errors.Is(err, io.EOF) || errs.Has[*BeyondTailError](err) {
+		return Entry{}, &BeyondTailError{LSN: lsn, Tail: lsn}
+	}
+	return e, err
+}
+
+// get is one try of Get. It returns io.EOF if the LSN is the node's tail.
+func (l *Log) get(ctx context.Context, lsn LSN, given readopts.Options) (Entry, error) {
+	var open error
+	noteOpen := func(warning error) {
+		if errs.Has[*OpenTransactionError](warning) { // the other warnings concern only whole tables
+			open = warning
+		}
+	}
+	r, err := l.Reader(ctx, From(lsn), func(o *readopts.Options) {
+		*o = given
+		o.Request.To = min(lsn, math.MaxUint64-1) + 1
+		o.OnWarning = &noteOpen
+	})
+	if err != nil {
+		return Entry{}, err
+	}
+	defer r.Close()
+	e, err := r.Next(ctx)
+	switch {
+	case !errors.Is(err, io.EOF):
+		return e, err
+	case open != nil:
+		return Entry{}, open
+	case r.Position() == lsn:
+		return Entry{}, io.EOF
+	case r.values.run.Load() != nil:
+		return Entry{}, fmt.Errorf("%w at LSN %d of log %q: it belongs to a chunk of a large value", ErrNoEntry, lsn, l.name)
+	case r.warner.cleanedTo > lsn:
+		return Entry{}, fmt.Errorf("%w at LSN %d of log %q: compaction by key has removed it", ErrNoEntry, lsn, l.name)
+	}
+	return Entry{}, fmt.Errorf("%w at LSN %d of log %q: it belongs to a transaction's marker, or was aborted", ErrNoEntry, lsn, l.name)
+}
+
+// Durability says when a log's appends are acknowledged, and what an Ack rests on:
+// [DurabilityBucket] or [DurabilityJournal].
+//
+// Its definition:
+//
+//	type Durability uint8
+//
+//	func (d Durability) String() string
+type Durability = api.Durability
+
+const (
+	// DurabilityBucket acknowledges an entry once it is in the bucket. It is the default.
+	DurabilityBucket = api.DurabilityBucket
+	// DurabilityJournal acknowledges an entry once it is synced on the disks of two of three
+	// nodes, or of a single node that is configured so. The entry reaches the bucket about a
+	// second later. See docs/use/guarantees.md for what each level survives.
+	DurabilityJournal = api.DurabilityJournal
+)
+
+// ParseDurability returns the durability of a name: bucket or journal. Errors: ErrInvalid.
+func ParseDurability(name string) (Durability, error) { return api.ParseDurability(name) }
+
+// WaitUploaded waits until the entry at an LSN, and all before it, are in the bucket. It
+// starts their upload at once, which costs a request to the bucket. If the entry is not
+// appended yet, it waits for that too. Errors: *DataLossError (the entry is lost), ErrInvalid
+// (LSN 0), ErrDeleted; ErrUnavailable or *BeyondTailError when ctx ends.
+func (l *Log) WaitUploaded(ctx context.Context, lsn LSN) error {
+	if err := l.client.check(); err != nil {
+		return err
+	}
+	if lsn == 0 {
+		return fmt.Errorf("%w: LSN 0: the first is 1", ErrInvalid)
+	}
+	_, err := l.awaitTail(ctx, api.Level{AtLeast: lsn, Uploaded: true})
+	return err
+}
+
+// Durability says what the entry's acknowledgement rests on, once Wait has returned without an error.
+func (p *Pending) Durability() Durability {
+	select {
+	case <-p.batch.done:
+		return p.batch.ack.Durability
+	default:
+		return DurabilityBucket
 	}
 }

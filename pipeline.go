@@ -1,6 +1,10 @@
 package wpd
 
 import (
+	"context"
+	"fmt"
+	"time"
+
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -86,5 +90,124 @@ func (p *pipeline) unsent() *batch {
 			return b
 		}
 	}
+	return nil
+}
+
+// Pending is the future outcome of one AppendAsync or AppendBatchAsync. Safe for concurrent use.
+type Pending struct {
+	batch *batch
+	index int // of the append's first entry in the batch
+	count int // of its entries
+}
+
+// Done is closed once the outcome is known, that is, once Wait won't block.
+// Entries that share a batch share the channel.
+func (p *Pending) Done() <-chan struct{} { return p.batch.done }
+
+// Wait returns the entry's LSN, or the first of a batch, once it is durable. Errors: those of
+// Writer.Append; one that Is ErrUncertain and ctx.Err() if ctx ends first,
+// after which Wait may be called again.
+func (p *Pending) Wait(ctx context.Context) (LSN, error) { return p.batch.wait(ctx, p.index) }
+
+// Ack is Wait, but returns the LSNs of all the append's entries, with their time and durability.
+func (p *Pending) Ack(ctx context.Context) (Ack, error) {
+	from, err := p.Wait(ctx)
+	if err != nil {
+		return Ack{}, err
+	}
+	ack := p.batch.ack
+	return Ack{From: from, To: from + LSN(p.count), Time: timeOf(ack.Time), Durability: ack.Durability}, nil
+}
+
+// failed returns the Pending of an append that was refused before it joined a batch.
+func failed(err error) *Pending {
+	b := &batch{done: make(chan struct{}), err: err, settled: true}
+	close(b.done)
+	return &Pending{batch: b}
+}
+
+// batch tracks one batch from its first entry to its outcome. Writer.mu guards it. Once done is
+// closed, ack and err may be read without the lock.
+type batch struct {
+	builder fragment.BatchBuilder // the entries, until the batch is first sent
+	ifTail  LSN
+	count   int  // entries
+	cost    int  // bytes that it counts against the writer's budget
+	async   bool // it has entries of asynchronous appends, whose errors Flush reports
+
+	abandoned bool   // a caller has stopped waiting for it, so Flush reports its error too
+	round     uint64 // see failures
+
+	// turn is set in a batch without entries that keeps the place of an atomic append: see atomic.go.
+	turn chan struct{}
+
+	trace *batchTrace // nil: the writer does not trace
+
+	// These are set when the batch gets its sequence numbers. Within one producer epoch, no number
+	// is used twice.
+	meta       fragment.BatchMeta
+	encoded    fragment.Batch // as sent last; a retry sends the same bytes, unstamped
+	renumbered bool           // meta has changed, so the batch must be encoded again
+
+	sent         time.Time // when the last attempt began
+	answer       error     // of the last attempt, if it was not acknowledged
+	unknown      bool      // an attempt may have stored it, or may still
+	submitted    bool      // it was passed to the service at least once
+	awaitsReopen bool      // refused, but an earlier attempt could still be stored until the epoch is raised
+	stored       bool      // the log has it, and it is sent again only to learn its LSNs
+	settled      bool      // it has its final outcome
+
+	done chan struct{} // closed when settled
+	ack  api.Ack
+	err  error
+}
+
+func (b *batch) conditional() bool { return b.ifTail != 0 }
+
+func (b *batch) lastSeq() uint64 { return b.meta.FirstSeq + uint64(b.count) - 1 }
+
+// wait returns the LSN of entry i once the batch is settled.
+func (b *batch) wait(ctx context.Context, i int) (LSN, error) {
+	select {
+	case <-b.done:
+	default:
+		select {
+		case <-b.done:
+		case <-ctx.Done():
+			return 0, fmt.Errorf("append: %w: %w", ErrUncertain, ctx.Err())
+		}
+	}
+	if b.err != nil {
+		return 0, b.err
+	}
+	return b.ack.From + LSN(i), nil
+}
+
+// encode prepares the bytes of the next attempt. The first attempt takes them from the builder. A
+// retry copies them, because the service owns the bytes of earlier attempts. A renumbered batch is
+// encoded again.
+func (b *batch) encode(limits fragment.Limits) error {
+	switch {
+	case b.encoded.Len() == 0:
+		b.encoded = b.builder.Finish(b.meta)
+	case !b.renumbered:
+		b.encoded = b.encoded.Unstamped()
+	default:
+		entries, err := b.encoded.Entries()
+		if err != nil {
+			return err
+		}
+		builder := fragment.BatchBuilder{Limits: limits}
+		for e, ok := entries.Next(); ok; e, ok = entries.Next() {
+			if err := builder.Add(e.Headers, e.Data); err != nil {
+				return err
+			}
+		}
+		if err := entries.Err(); err != nil {
+			return err
+		}
+		b.encoded = builder.Finish(b.meta)
+	}
+	b.renumbered = false
 	return nil
 }

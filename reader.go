@@ -374,3 +374,173 @@ func (r *Reader) each(ctx context.Context, yield func(Entry, error) bool) {
 		}
 	}
 }
+
+// Position says where a read starts. The zero Position is Earliest.
+type Position struct {
+	from  api.From
+	value uint64
+	time  time.Time
+}
+
+// The two ends of a log.
+var (
+	Earliest = Position{}                   // the first entry left
+	Tail     = Position{from: api.FromTail} // the durable tail: what is appended from now on
+)
+
+// From starts at an LSN; 0 is ErrInvalid.
+func From(lsn LSN) Position { return Position{from: api.FromLSN, value: uint64(lsn)} }
+
+// Last starts n entries before the durable tail, or at the first entry left.
+func Last(n uint64) Position { return Position{from: api.FromLast, value: n} }
+
+// At starts at the first entry that was appended at t or later. If t is in the future,
+// a reader that follows skips what is appended before t.
+func At(t time.Time) Position { return Position{from: api.FromTime, time: t} }
+
+// OnCaughtUp calls f once, when the reader has returned all entries that the log had when the reader was opened.
+// With Follow, a replica can so replay a log, begin to serve, and keep following in one loop. With Linearizable,
+// those entries include all that were acknowledged before. The reader then waits for transactions that were open,
+// and passes their markers. Otherwise it has caught up at the first open transaction, unless AtLeast asks for more.
+//
+// Next and NextBatch call f before they return or wait for a further entry, so the caller has processed the earlier
+// ones. f gets the reader's Position. It is also called if there is nothing to return, as in an empty log, but not
+// if the read ends earlier. Opening the reader takes one more call to the service, or two with Linearizable.
+func OnCaughtUp(f func(next LSN)) ReadOption {
+	return func(o *readopts.Options) { o.OnCaughtUp = &f }
+}
+
+// catchUp is a call of OnCaughtUp that a reader has yet to make.
+type catchUp struct {
+	notify func(LSN) // nil: there is none
+	tail   LSN       // the entries before it must have been returned
+	// afterMarkers is past the markers of the transactions that were open at tail. It is 0 until they have ended.
+	afterMarkers LSN
+}
+
+// newCatchUp must run before the stream is opened, or a read without Follow could end before the tail that it gets.
+func newCatchUp(ctx context.Context, l *Log, o readopts.Options) (catchUp, error) {
+	if o.OnCaughtUp == nil || *o.OnCaughtUp == nil {
+		return catchUp{}, nil
+	}
+	c := catchUp{notify: *o.OnCaughtUp}
+	level := o.Request.Level
+	c.tail = level.AtLeast + 1
+	if level.Linearizable {
+		var err error
+		if c.tail, err = l.awaitTail(ctx, level); err != nil {
+			return catchUp{}, err
+		}
+	}
+	level.Stable = true
+	stable, err := l.awaitTail(ctx, level)
+	if !level.Linearizable {
+		c.tail = max(c.tail, stable)
+		c.afterMarkers = c.tail
+	} else if stable >= c.tail {
+		c.afterMarkers = stable
+	}
+	return c, err
+}
+
+// noteCaughtUp makes the call if it is due. Streams also cover the LSNs that have no entry for the reader, so
+// pos gets there without a further append.
+func (r *Reader) noteCaughtUp(ctx context.Context) error {
+	c := &r.catchUp
+	if c.notify == nil || r.pos < c.tail {
+		return nil
+	}
+	if c.afterMarkers == 0 {
+		stable, err := r.warner.log.awaitTail(ctx, api.Level{Linearizable: true, Stable: true})
+		if err != nil {
+			return err
+		}
+		c.afterMarkers = stable
+	}
+	if r.pos >= c.afterMarkers {
+		r.notifyCaughtUp()
+	}
+	return nil
+}
+
+// endWith ends the read. One that has returned all entries has caught up, even if it ends before a marker.
+func (r *Reader) endWith(err error) error {
+	r.done = err
+	if errors.Is(err, io.EOF) && r.catchUp.notify != nil && r.pos >= r.catchUp.tail {
+		r.notifyCaughtUp()
+	}
+	return err
+}
+
+func (r *Reader) notifyCaughtUp() {
+	notify := r.catchUp.notify
+	r.catchUp = catchUp{}
+	notify(r.pos)
+}
+
+// ReplacedValuesError says that To or Until has ended a read inside the part of a log that compaction by
+// key has cleaned, before or during the read. The read lacks the keys that have a newer value after its
+// end. It is a warning, unless the read has Strict or Restore.
+type ReplacedValuesError struct {
+	LSN       LSN // where the read has ended
+	CleanedTo LSN // the end of the cleaned part
+}
+
+func (e *ReplacedValuesError) Error() string {
+	return fmt.Sprintf("the read ends at LSN %d, in the cleaned part, so it may lack keys whose values were replaced later; read on to LSN %d or further", e.LSN, e.CleanedTo)
+}
+
+// notePassed takes how many LSNs a response covers, and how many entries those have.
+func (w *warner) notePassed(lsns LSN, entries uint64, part api.CleanedPart) {
+	if entries < uint64(lsns) {
+		w.cleanedTo = max(w.cleanedTo, part.To)
+	}
+}
+
+// checkEnd is for a reader whose stream has ended. A read that has reached its limit is not taken for a whole table.
+func (r *Reader) checkEnd(ctx context.Context) error {
+	w := &r.warner
+	request := w.options.Request
+	limited := request.Limit != 0 && r.filter != nil && r.Counts().Matched >= request.Limit
+	if w.callerChecksEnd || limited {
+		return nil
+	}
+	// Until ends a stream before the removed entries that come last, so no response tells of those.
+	if request.Until != 0 && r.pos != r.tail && r.pos != request.To && w.cleanedTo <= r.pos {
+		if err := r.probeEnd(ctx); err != nil {
+			return w.warn(replacedValues, fmt.Errorf("find out whether the read ends in the cleaned part: %w", err))
+		}
+	}
+	if w.cleanedTo <= r.pos {
+		return nil
+	}
+	return w.warn(replacedValues, &ReplacedValuesError{LSN: r.pos, CleanedTo: w.cleanedTo})
+}
+
+// probeEnd notes whether the entry at the reader's position is removed. Log.Info would read all the log's indexes.
+func (r *Reader) probeEnd(ctx context.Context) error {
+	request := api.ReadRequest{Log: r.warner.log.id, From: api.FromLSN, Value: uint64(r.pos), To: r.pos + 1, KafkaBatches: true, Sparse: true}
+	c, err := whileOpen(ctx, r.client, func(ctx context.Context) (api.Chunk, error) {
+		stream, err := r.client.service.Read(ctx, request)
+		if err != nil {
+			return api.Chunk{}, err
+		}
+		defer stream.Close()
+		return stream.Next(ctx)
+	})
+	if errors.Is(err, io.EOF) || errs.Has[*DataLossError](err) || errs.Has[*TrimmedError](err) {
+		return nil // these concern only what follows the read
+	}
+	r.warner.notePassed(c.To-c.From, c.Count(), c.Cleaned)
+	return err
+}
+
+// finish returns the error for a reader whose stream has ended. If checkEnd fails, the next call repeats it.
+func (r *Reader) finish(ctx context.Context, atTransaction bool) error {
+	if !atTransaction { // no cleaning passes an open transaction
+		if err := r.checkEnd(ctx); err != nil {
+			return err
+		}
+	}
+	return r.endWith(r.warner.end(r.pos, atTransaction))
+}

@@ -1,15 +1,20 @@
 package wpd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -105,4 +110,102 @@ func (c *Client) pausedLogs(ctx context.Context) (map[LogID]string, error) {
 		return nil, fmt.Errorf("%w: retention is paused for %d logs, of which the caller may list %d", ErrNotAllowed, status.RetentionPaused, listed)
 	}
 	return paused, nil
+}
+
+// valueSpans remembers where the large values of an exclusive writer lie, so that its own trims do not
+// cut through one. A snapshot's boundary may lie between the chunks of a value that it does not include.
+// Each new value drops the spans that are trimmed, so their number follows the log's content.
+// Safe for concurrent use.
+type valueSpans struct {
+	mu    sync.Mutex
+	spans []*valueSpan // in the order in which the appends began
+}
+
+// valueSpan is guarded by valueSpans.mu. A span with final 0 covers nothing.
+type valueSpan struct {
+	first LSN // of the first chunk, or lower while the append goes on
+	final LSN // of the final entry; the highest LSN while the append goes on
+}
+
+// begin adds the span of a value whose chunks are about to be appended to a log.
+func (s *valueSpans) begin(log LogInfo) *valueSpan {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.spans) > 0 && s.spans[0].final < log.First {
+		s.spans[0] = nil
+		s.spans = s.spans[1:]
+	}
+	span := &valueSpan{first: log.Tail, final: math.MaxUint64}
+	s.spans = append(s.spans, span)
+	return span
+}
+
+// end gives a span its LSNs; final is 0 if the value is not stored. span may be nil.
+func (s *valueSpans) end(span *valueSpan, first, final LSN) {
+	if span == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	span.first, span.final = first, final
+}
+
+// trimPoint returns the highest LSN up to before at which a trim leaves each value whole or drops it.
+func (s *valueSpans) trimPoint(before LSN) LSN {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	latestFirst := slices.SortedFunc(slices.Values(s.spans), func(a, b *valueSpan) int { return cmp.Compare(b.first, a.first) })
+	for _, span := range latestFirst {
+		if span.first < before && before <= span.final {
+			before = span.first
+		}
+	}
+	return before
+}
+
+// Trim is Log.Trim for an exclusive writer: it trims only if the writer is not fenced. Once a successor's
+// Log.Writer has returned, no trim of this writer takes effect, however long it was delayed. It needs feature
+// level 6. Errors: *FencedError (it ends the writer), *BeyondTailError, *HeldError, *LevelError,
+// ErrInvalid (the writer is not exclusive, or the node is of an earlier release), ErrUnavailable, ErrUncertain,
+// and the error that has ended the writer.
+//
+// If the trim would cut through a large value, it ends before the first chunk of that value.
+func (w *Writer) Trim(ctx context.Context, before LSN) error {
+	generation, err := w.exclusiveGeneration("Trim")
+	if err != nil {
+		return err
+	}
+	if err := w.awaitAppendsBefore(ctx, before); err != nil {
+		return fmt.Errorf("trim: %w", err)
+	}
+	err = w.handle.trimFenced(ctx, generation, w.values.trimPoint(before))
+	w.endIfFenced(ctx, err)
+	return err
+}
+
+// endIfFenced ends the writer after a trim or a snapshot was refused. It asks the service, because a
+// *FencedError may also come from the source of a snapshot's data, and concern another writer.
+func (w *Writer) endIfFenced(ctx context.Context, err error) {
+	if errs.Has[*FencedError](err) {
+		_ = w.Confirm(ctx) // the caller has the first error
+	}
+}
+
+func (l *Log) trimFenced(ctx context.Context, g fragment.Generation, before LSN) error {
+	trimmer, err := serviceAs[api.FencedTrimmer](l.client)
+	if err != nil {
+		return err
+	}
+	return trimmer.TrimFenced(ctx, l.id, g, before)
+}
+
+// exclusiveGeneration returns the generation by which the metadata fence a method of this writer.
+// They do not know the epochs of producers, which fence other writers.
+func (w *Writer) exclusiveGeneration(method string) (fragment.Generation, error) {
+	if !w.exclusive {
+		return 0, fmt.Errorf("%w: Writer.%s needs a writer with Exclusive or ExclusiveAt; Log.%[2]s needs none", ErrInvalid, method)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.pipeline.generation, w.err
 }

@@ -3,13 +3,16 @@ package wpd
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // LargeValue reports whether the entry stands for a large value, and the value's size in bytes. Such
@@ -113,4 +116,147 @@ func (v *ValueReader) Close() error {
 		return nil
 	}
 	return v.chunks.Close()
+}
+
+// LargeValues returns each large value as one entry without Data: see Entry.LargeValue. Without this
+// option, a read ends before the first large value with a *LargeValueError, so that no program takes
+// it for an empty entry. With it, Last first reads the end of the log, to leave chunks out of its count.
+func LargeValues() ReadOption { return func(o *readopts.Options) { o.LargeValues = true } }
+
+// LargeValueError ends a read without the option LargeValues at a large value. The reader's position
+// stays at the value.
+type LargeValueError struct {
+	LSN  LSN
+	Size int64 // in bytes
+}
+
+func (e *LargeValueError) Error() string {
+	return fmt.Sprintf("the entry at LSN %d is a large value of %d bytes, which this reader does not expect; "+
+		"wpd read reads it (Go: the option LargeValues, and Log.OpenValue)", e.LSN, e.Size)
+}
+
+var errLastCountsChunks = errors.New("the read may have fewer entries than Last asked for, because the chunks of a large value were counted; read with the option LargeValues")
+
+// valueState is what a Reader knows of large values.
+type valueState struct {
+	// lastEnd is the LSN up to which the service has counted entries for Last, at least; 0 if chunks do not matter there.
+	lastEnd LSN
+	// run is the newest run of consecutive chunks that the reader has passed. CursorReader.CommitTo reads it.
+	run atomic.Pointer[lsnRange]
+}
+
+type lsnRange struct{ from, to LSN }
+
+// withholds reports whether the entry at lsn is not for the caller. It has then moved the reader
+// past a chunk, or ended the read at a large value.
+func (r *Reader) withholds(lsn LSN, headers []Header) bool {
+	if r.warner.options.AsStored {
+		return false
+	}
+	err := r.unexpectedValue(lsn, headers)
+	if err == nil && !largevalue.IsChunk(headers) {
+		return false
+	}
+	if err == nil && lsn < r.values.lastEnd {
+		r.values.lastEnd = 0
+		err = r.warner.warn(chunksCounted, errLastCountsChunks)
+	}
+	if err != nil {
+		r.pos = lsn
+		r.end = 0
+		r.done = err
+		return true
+	}
+	r.pos = lsn + 1
+	run := lsnRange{lsn, lsn + 1}
+	if before := r.values.run.Load(); before != nil && before.to == lsn {
+		run.from = before.from
+	}
+	r.values.run.Store(&run)
+	return true
+}
+
+// unexpectedValue returns a *LargeValueError if an entry is a large value and the caller has not asked for those.
+func (r *Reader) unexpectedValue(lsn LSN, headers []Header) error {
+	o := &r.warner.options
+	if o.LargeValues || o.AsStored {
+		return nil
+	}
+	if v, large := largevalue.Of(headers); large {
+		return &LargeValueError{LSN: lsn, Size: v.Bytes}
+	}
+	return nil
+}
+
+// limitCountsChunks reports whether the stream has a limit that chunks have used up in part.
+func (r *Reader) limitCountsChunks() bool { return r.unlimited != nil && r.values.run.Load() != nil }
+
+// endPageAtValue ends a filtered read before the first match that the caller must not get.
+func (r *Reader) endPageAtValue() {
+	page := &r.filter.page
+	for i, m := range page.Matches {
+		err := r.unexpectedValue(m.LSN, m.Headers)
+		if largevalue.IsChunk(m.Headers) { // such a node has also counted it as a match
+			err = fmt.Errorf("%w: the node is too old to filter a log with large values, such as at LSN %d", ErrInvalid, m.LSN)
+		}
+		if err == nil {
+			continue
+		}
+		page.Matches = page.Matches[:i]
+		page.Next = m.LSN
+		if i == 0 {
+			r.pos = m.LSN
+		}
+		r.done = err
+		return
+	}
+}
+
+// beforeChunks returns the start of the run of chunks that next lies in or ends, and else next. A
+// cursor that holds back retention from there keeps the value whole.
+func (v *valueState) beforeChunks(next LSN) LSN {
+	if run := v.run.Load(); run != nil && run.from < next && next <= run.to {
+		return run.from
+	}
+	return next
+}
+
+// openCountingValues is openReader for a caller to whom chunks are no entries.
+func openCountingValues(ctx context.Context, l *Log, p Position, o readopts.Options) (*Reader, error) {
+	countsEntries := p.from == api.FromLast && !o.AsStored
+	if countsEntries && o.LargeValues && p.value > 0 {
+		start, err := largevalue.Last(p.value, func(n uint64, visit func(LSN, []Header)) error {
+			return l.scanLast(ctx, n, o.Request.Level, visit)
+		})
+		if err != nil {
+			return nil, err
+		}
+		if start != 0 {
+			p = From(start)
+		}
+	}
+	r, err := openReader(ctx, l, p, o)
+	if err == nil && countsEntries && !o.LargeValues && r.pos > 1 {
+		r.values.lastEnd = r.pos + LSN(p.value)
+	}
+	return r, err
+}
+
+// scanLast is a largevalue.Scan. It passes over losses, which the read that follows reports.
+func (l *Log) scanLast(ctx context.Context, n uint64, level api.Level, visit func(LSN, []Header)) error {
+	r, err := l.storedReader(ctx, Last(n), Limit(n), func(o *readopts.Options) { o.Request.Level = level })
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	for {
+		switch e, err := r.Next(ctx); {
+		case err == nil:
+			visit(e.LSN, e.Headers)
+		case errors.Is(err, io.EOF):
+			return nil
+		case !errs.Has[*DataLossError](err):
+			return err
+		}
+	}
 }
