@@ -1,4 +1,4 @@
-package wpd_test
+package repocheck
 
 import (
 	"os/exec"
@@ -10,7 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const module = "github.com/wpd-io/wpd"
+const (
+	module = "github.com/wpd-io/wpd"
+	root   = "../../.." // of the module
+)
 
 // bans lists, per room, what its code must not reach, directly or not, and
 // why. A ban ends in a slash where everything below is meant too.
@@ -357,7 +360,9 @@ func listAll(t *testing.T, field string) map[string][]string {
 
 func lines(t *testing.T, format, pkg string) []string {
 	t.Helper()
-	out, err := exec.Command("go", "list", "-f", format, pkg).CombinedOutput()
+	list := exec.Command("go", "list", "-f", format, pkg)
+	list.Dir = root
+	out, err := list.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return strings.Split(string(out), "\n")
 }

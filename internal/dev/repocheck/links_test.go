@@ -1,4 +1,4 @@
-package wpd_test
+package repocheck
 
 import (
 	"cmp"
@@ -30,7 +30,7 @@ var (
 
 // TestLinks checks that every relative link in the Markdown files leads to a file and an anchor.
 func TestLinks(t *testing.T) {
-	require.Empty(t, brokenLinks(t, os.DirFS(".")))
+	require.Empty(t, brokenLinks(t, os.DirFS(root)))
 
 	require.Equal(t, []string{"d/a.md: gone.md", "d/a.md: ../b.md#comment", "d/a.md: #one"}, brokenLinks(t, fstest.MapFS{
 		"b.md": {Data: []byte("# One, `two`\n# One, two\n<a id=\"old\"></a>\n```sh\n# comment\n```\n")},
@@ -42,7 +42,7 @@ func TestLinks(t *testing.T) {
 // TestMentionsOfDocs checks the pages, anchors and sections that any file names by their path from the
 // root: in help, errors, comments, alerts, the chart and the console's source.
 func TestMentionsOfDocs(t *testing.T) {
-	require.Empty(t, brokenMentions(t, os.DirFS(".")), "these name no page of the manual, or no section of it")
+	require.Empty(t, brokenMentions(t, os.DirFS(root)), "these name no page of the manual, or no section of it")
 
 	require.Equal(t, []string{"a.go: docs/gone.md", "a.go: docs/b.md#two", `a.go: docs/b.md, "Two"`, "a.go: docs/old/002", "a.yaml: docs/b"},
 		brokenMentions(t, fstest.MapFS{
@@ -56,7 +56,7 @@ func TestMentionsOfDocs(t *testing.T) {
 
 // TestEveryPageIsNearTheIndex checks that at most two links lead from docs/README.md to each page.
 func TestEveryPageIsNearTheIndex(t *testing.T) {
-	require.Empty(t, farPages(t, os.DirFS(".")), "link these from docs/README.md, or from a page that it links")
+	require.Empty(t, farPages(t, os.DirFS(root)), "link these from docs/README.md, or from a page that it links")
 
 	require.Equal(t, []string{"docs/alone.md", "docs/three.md"}, farPages(t, fstest.MapFS{
 		"docs/README.md":   {Data: []byte("[a](one.md#x) [a](folder/)")},
@@ -162,7 +162,7 @@ func brokenMentions(t *testing.T, root fs.FS) (broken []string) {
 	for _, name := range r.files(".", "") {
 		text := r.read(name)
 		binary := strings.Contains(text, "\x00")
-		if binary || name == "links_test.go" { // this file's examples are broken on purpose
+		if binary || name == "internal/dev/repocheck/links_test.go" { // this file's examples are broken on purpose
 			continue
 		}
 		for line := range strings.Lines(text) {

@@ -1,4 +1,4 @@
-package wpd_test
+package repocheck
 
 import (
 	"os/exec"
@@ -52,7 +52,9 @@ func TestBuildTags(t *testing.T) {
 // linksWith returns a function that reports whether pkg, built with the tags, links a package with a prefix.
 func linksWith(t *testing.T, tags, pkg string) func(prefix string) bool {
 	t.Helper()
-	out, err := exec.Command("go", "list", "-deps", "-tags="+tags, "-f", "{{.ImportPath}}", pkg).CombinedOutput()
+	list := exec.Command("go", "list", "-deps", "-tags="+tags, "-f", "{{.ImportPath}}", pkg)
+	list.Dir = root
+	out, err := list.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	deps := strings.Fields(string(out))
 	return func(prefix string) bool {
