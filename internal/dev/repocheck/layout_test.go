@@ -353,7 +353,9 @@ func listAll(t *testing.T, field string) map[string][]string {
 	all := make(map[string][]string)
 	for _, line := range lines(t, `{{.ImportPath}} {{join .`+field+` " "}}`, "./...") {
 		pkg, values, _ := strings.Cut(line, " ")
-		all[pkg] = strings.Fields(values)
+		if pkg != "" { // the output ends with a newline
+			all[pkg] = strings.Fields(values)
+		}
 	}
 	return all
 }

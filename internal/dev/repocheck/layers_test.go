@@ -1,0 +1,115 @@
+package repocheck
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// layers is the order of docs/internals/architecture.md, lowest first. A package belongs to the layer
+// that names its longest parent. A subject stays in one folder even if its packages differ in their
+// layer, so a few packages are named apart from their parent.
+var layers = []struct {
+	name    string
+	folders []string
+}{
+	{"formats", []string{"fragment", "fsm/fsmpb", "rpc/wpdpb"}},
+	{"base", []string{"internal/base", "internal/security/certs", "internal/telemetry/metricset"}},
+	{"metadata and buckets", []string{"fsm", "wal/api", "blobstore"}},
+	{"telemetry", []string{"internal/telemetry"}},
+	{"security", []string{"internal/security"}},
+	{"wire", []string{"rpc"}},
+	{"contract", []string{"internal/contract", "internal/telemetry/changelog"}},
+	{"client", []string{".", "rpc/client"}},
+	{"storage", []string{"internal/storage"}},
+	{"one chain", []string{"segment"}},
+	{"maintenance", []string{"internal/maintenance"}},
+	{"engine", []string{"wal", "cluster", "rpc/server", "rpc/peer"}},
+	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics"}},
+	{"frontend", []string{"internal/frontend"}},
+	{"node", []string{"node"}},
+	{"tools", []string{"internal/tools"}},
+	{"cli", []string{"internal/cli", "cmd"}},
+	{"dev", []string{
+		"internal/dev", "testcluster", "examples", "deploy",
+		"blobstore/blobtest", "internal/maintenance/gc/chaintest",
+		"internal/frontend/kafka/kafkatest", "internal/frontend/kafka/kafkaload",
+	}},
+}
+
+// TestLayers checks that no package imports one of a higher layer. Tests may.
+func TestLayers(t *testing.T) {
+	imports := listAll(t, "Imports")
+	require.Contains(t, imports[module+"/node"], module+"/wal")
+	require.Empty(t, layerViolations(imports))
+
+	require.Equal(t, []string{
+		"internal/base/errs (base) imports segment (one chain): move the shared part down, or pass it in",
+		"internal/misc is in no layer: put it into one of the folders of docs/internals/architecture.md",
+	}, layerViolations(map[string][]string{
+		module + "/internal/base/errs": {"errors", module + "/fragment", module + "/segment"},
+		module + "/internal/misc":      {module + "/node"},
+		module + "/node":               {module, module + "/internal/misc"},
+	}))
+}
+
+// TestLayersNameFolders keeps the table free of folders that have moved.
+func TestLayersNameFolders(t *testing.T) {
+	for _, layer := range layers {
+		for _, folder := range layer.folders {
+			_, err := os.Stat(path.Join(root, folder))
+			require.NoError(t, err, "layer %s", layer.name)
+		}
+	}
+}
+
+func layerViolations(imports map[string][]string) (violations []string) {
+	for importer, all := range imports {
+		from, _ := folderOf(importer)
+		own := layerOf(from)
+		if own < 0 {
+			violations = append(violations, from+" is in no layer: put it into one of the folders of docs/internals/architecture.md")
+			continue
+		}
+		for _, imported := range all {
+			to, ours := folderOf(imported)
+			if !ours {
+				continue
+			}
+			if other := layerOf(to); other > own {
+				violations = append(violations, fmt.Sprintf("%s (%s) imports %s (%s): move the shared part down, or pass it in",
+					from, layers[own].name, to, layers[other].name))
+			}
+		}
+	}
+	slices.Sort(violations)
+	return violations
+}
+
+// folderOf returns the folder of an import path, and whether it belongs to the module.
+func folderOf(pkg string) (string, bool) {
+	if pkg == module {
+		return ".", true
+	}
+	return strings.CutPrefix(pkg, module+"/")
+}
+
+// layerOf returns the index of a folder's layer, or -1. The root package is not the parent of others.
+func layerOf(folder string) int {
+	for {
+		for i, layer := range layers {
+			if slices.Contains(layer.folders, folder) {
+				return i
+			}
+		}
+		folder = path.Dir(folder)
+		if folder == "." {
+			return -1
+		}
+	}
+}
