@@ -1,8 +1,0 @@
-package errs
-
-import "errors"
-
-// ErrArchived is for an object in an archive storage class. Both blobstore and the packages that must not
-// import it test for it. It has the remedy in its text, because many clients see only that.
-var ErrArchived = errors.New("the object is archived, not lost: restore it (S3: RestoreObject; Azure: set its tier to Hot), " +
-	"and remove the lifecycle rule that archived it")
