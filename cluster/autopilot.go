@@ -48,8 +48,8 @@ func (p *autopilotDelegate) NotifyState(s *autopilot.State) {
 func (p *autopilotDelegate) FetchServerStats(_ context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
 	out := make(map[raft.ServerID]*autopilot.ServerStats, len(servers))
 	for id := range servers {
-		stats := &autopilot.ServerStats{LastContact: p.m.silence(id), LastTerm: p.m.raft.CurrentTerm()}
-		if c, ok := p.m.contact(id); ok {
+		stats := &autopilot.ServerStats{LastContact: p.m.group.silence(id), LastTerm: p.m.group.raft.CurrentTerm()}
+		if c, ok := p.m.group.contact(id); ok {
 			stats.LastIndex = c.last
 		}
 		out[id] = stats
@@ -61,8 +61,8 @@ func (p *autopilotDelegate) FetchServerStats(_ context.Context, servers map[raft
 func (p *autopilotDelegate) KnownServers() map[raft.ServerID]*autopilot.Server {
 	m := p.m
 	out := make(map[raft.ServerID]*autopilot.Server)
-	for _, s := range m.servers() {
-		n := m.roster.node(string(s.ID))
+	for _, s := range m.group.servers() {
+		n := m.group.roster.node(string(s.ID))
 		if n != nil && n.Removed {
 			continue // reconcileServers removes it from Raft's configuration
 		}
@@ -73,7 +73,7 @@ func (p *autopilotDelegate) KnownServers() map[raft.ServerID]*autopilot.Server {
 		if n != nil {
 			server.Version = n.Version
 		}
-		if m.silence(s.ID) > m.config.Autopilot.RemoveDeadAfter && m.config.Autopilot.RemoveDeadAfter > 0 {
+		if m.group.silence(s.ID) > m.config.Autopilot.RemoveDeadAfter && m.config.Autopilot.RemoveDeadAfter > 0 {
 			server.NodeStatus = autopilot.NodeFailed
 		}
 		out[s.ID] = server
@@ -106,16 +106,16 @@ type promoter struct {
 func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopilot.State) (changes autopilot.RaftChanges) {
 	m := p.m
 	var members []membership.Member
-	for _, server := range m.servers() {
+	for _, server := range m.group.servers() {
 		x := membership.Member{ID: string(server.ID), Voter: server.Suffrage == raft.Voter, Leader: string(server.ID) == m.me.Identity}
 		known := s.Servers[server.ID]
 		if known == nil || known.HasVotingRights() != x.Voter {
 			return changes // autopilot has not seen the last change yet
 		}
-		if n := m.roster.node(x.ID); n != nil {
+		if n := m.group.roster.node(x.ID); n != nil {
 			x.Zone = n.Zone
 		}
-		if x.Healthy, x.For = known.Health.Healthy, m.silence(server.ID); x.Healthy {
+		if x.Healthy, x.For = known.Health.Healthy, m.group.silence(server.ID); x.Healthy {
 			x.For = time.Since(known.Health.StableSince)
 		}
 		members = append(members, x)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
 // Timings of a single node without a network. It waits for no votes, so an election ends as
@@ -27,118 +29,154 @@ const (
 // snapshot. Raft adds a random delay of up to the same length.
 const snapshotInterval = 10 * time.Second
 
+// openRaft takes the steps that the package comment lists.
+func (m *Member) openRaft(ctx context.Context) error {
+	g := m.group
+	if err := g.openDisk(); err != nil {
+		return err
+	}
+	var reach func(context.Context) []string
+	if m.prober != nil {
+		reach = m.prober.reachedVoters
+	}
+	if err := g.openNetwork(reach); err != nil {
+		return err
+	}
+	if m.config.networked() {
+		m.gossiped = g.gossipedGRPC
+	}
+	if err := g.claim(ctx); err != nil {
+		return err
+	}
+	if err := g.startRaft(); err != nil {
+		return err
+	}
+	m.spawn(func() { g.watchLeadership(m.notifyLeadership) })
+	m.startLeases()
+	if m.config.networked() {
+		m.View(g.roster.refresh)
+		if m.config.Serve != nil {
+			m.config.Serve(m)
+		}
+		g.streams.Start()
+	}
+	if n := len(g.servers()); !m.config.networked() && n > 1 {
+		return &GroupError{Dir: m.config.Dir, Members: n}
+	}
+	if err := m.awaitMembership(ctx); err != nil {
+		return err
+	}
+	err := m.register(ctx)
+	if errs.Has[*OverError](err) { // a conversion explains that better than a recovery
+		return cmp.Or(g.refuseStatelessBucket(ctx), err)
+	}
+	return err
+}
+
 // openDisk locks the data directory, opens Raft's stores, and loads the node's identity and
 // last boot.
-func (m *Member) openDisk() (err error) {
-	if m.config.Dir == "" {
-		m.stores = raftstore.InMemory()
+func (g *raftBackend) openDisk() (err error) {
+	if g.config.Dir == "" {
+		g.stores = raftstore.InMemory()
 	} else {
-		if m.dir, err = openDataDir(m.config.Dir); err != nil {
+		if g.dir, err = openDataDir(g.config.Dir); err != nil {
 			return err
 		}
-		if m.stores, err = openStores(m.dir, m.config.NoSync, raftlog.New(m.logger)); err != nil {
+		if g.stores, err = openStores(g.dir, g.config.NoSync, raftlog.New(g.logger)); err != nil {
 			return err
 		}
 	}
-	if m.config.wrap != nil {
-		m.config.wrap(m.stores)
+	if g.config.wrap != nil {
+		g.config.wrap(g.stores)
 	}
 	return raftstore.Guard(func() error {
-		if err := checkRecovered(m.stores.Stable, m.config.Dir); err != nil {
+		if err := checkRecovered(g.stores.Stable, g.config.Dir); err != nil {
 			return err
 		}
-		m.me, err = loadSelf(m.stores.Stable, m.config)
+		g.me, err = loadSelf(g.stores.Stable, g.config)
 		if err != nil {
 			return err
 		}
-		m.boot, err = loadBoot(m.stores.Stable, m.config.Dir)
+		g.boot, err = loadBoot(g.stores.Stable, g.config.Dir)
 		return err
 	})
 }
 
 // openNetwork binds the Raft and gossip addresses. They are not announced yet, and incoming
-// connections wait until Raft has started.
-func (m *Member) openNetwork() (err error) {
-	if !m.config.networked() {
+// connections wait until Raft has started. reach is raftstream.Config.Reach.
+func (g *raftBackend) openNetwork(reach func(context.Context) []string) (err error) {
+	if !g.config.networked() {
 		return nil
 	}
-	l, err := m.config.Network.Listen(m.config.Listen)
+	l, err := g.config.Network.Listen(g.config.Listen)
 	if err != nil {
-		return fmt.Errorf("listen for raft at %s: %w", m.config.Listen, err)
+		return fmt.Errorf("listen for raft at %s: %w", g.config.Listen, err)
 	}
-	at, err := gossip.Advertised(m.config.Advertise, l.Addr())
+	at, err := gossip.Advertised(g.config.Advertise, l.Addr())
 	if err != nil {
 		return errors.Join(fmt.Errorf("listen for raft: %w", err), l.Close())
 	}
-	m.verifier = newPeerVerifier(m)
-	var reach func(context.Context) []string
-	if m.prober != nil {
-		reach = m.prober.reachedVoters
-	}
-	m.streams = raftstream.New(raftstream.Config{
-		Listener: m.config.Security.listener(l), Dial: m.config.Security.dialer(m.config.Network.Dial),
-		Addr:     raftstream.Addr{Identity: m.me.Identity, HostPort: at},
-		Verifier: m.verifier, Logger: m.config.Logger, OnRefuse: m.metrics.refused.Inc, Reach: reach,
+	g.verifier = newPeerVerifier(g)
+	g.streams = raftstream.New(raftstream.Config{
+		Listener: g.config.Security.listener(l), Dial: g.config.Security.dialer(g.config.Network.Dial),
+		Addr:     raftstream.Addr{Identity: g.me.Identity, HostPort: at},
+		Verifier: g.verifier, Logger: g.config.Logger, OnRefuse: g.metrics.refused.Inc, Reach: reach,
 	})
-	m.gossiped = func(identity string) string {
-		n, _ := m.gossip.Node(identity)
-		return n.GRPC
-	}
-	m.gossip, err = gossip.Open(gossip.Config{
-		Network: m.config.Network, Listen: m.config.GossipListen, Advertise: m.config.GossipAdvertise,
-		Join: m.config.Join, Heartbeat: m.config.Heartbeat, Logger: m.config.Logger, Encryption: m.config.Security.gossip(),
+	g.gossip, err = gossip.Open(gossip.Config{
+		Network: g.config.Network, Listen: g.config.GossipListen, Advertise: g.config.GossipAdvertise,
+		Join: g.config.Join, Heartbeat: g.config.Heartbeat, Logger: g.config.Logger, Encryption: g.config.Security.gossip(),
 	})
 	return err
 }
 
 // claim checks that the bucket belongs to this node's cluster, and claims a boot number in it.
 // It runs before Raft starts, because a copied data directory must never vote.
-func (m *Member) claim(ctx context.Context) error {
-	fresh, err := m.stores.Empty()
+func (g *raftBackend) claim(ctx context.Context) error {
+	fresh, err := g.stores.Empty()
 	if err == nil {
-		m.startIndex, err = m.stores.LastIndex()
+		g.startIndex, err = g.stores.LastIndex()
 	}
 	if err != nil {
 		return fmt.Errorf("look at raft's store: %w", err)
 	}
 	if fresh {
-		if err := m.refuseStatelessBucket(ctx); err != nil {
+		if err := g.refuseStatelessBucket(ctx); err != nil {
 			return err
 		}
 	}
 	switch {
-	case fresh && m.config.networked():
-		m.founders, err = m.form(ctx)
+	case fresh && g.config.networked():
+		g.founders, err = g.form(ctx)
 	case fresh:
-		m.founders, err = m.foundAlone(ctx)
+		g.founders, err = g.foundAlone(ctx)
 	default:
-		err = claimBucket(ctx, m.config, m.me, false)
+		err = claimBucket(ctx, g.config, g.me, false)
 	}
 	if err != nil {
 		return err
 	}
-	if m.me.BucketURL != m.config.BucketURL {
-		m.me.BucketURL = m.config.BucketURL
-		if err := setJSON(m.stores.Stable, keySelf, m.me); err != nil {
+	if g.me.BucketURL != g.config.BucketURL {
+		g.me.BucketURL = g.config.BucketURL
+		if err := setJSON(g.stores.Stable, keySelf, g.me); err != nil {
 			return err
 		}
 	}
-	return m.claimBoot(ctx)
+	return g.claimBoot(ctx)
 }
 
 // foundAlone creates a single-node cluster without a network. It refuses a data directory that
 // has already begun to join or found a larger cluster.
-func (m *Member) foundAlone(ctx context.Context) ([]founder, error) {
-	me := []founder{{Identity: m.me.Identity}}
-	if m.me.Joined {
-		return nil, &GroupError{Dir: m.config.Dir}
+func (g *raftBackend) foundAlone(ctx context.Context) ([]founder, error) {
+	me := []founder{{Identity: g.me.Identity}}
+	if g.me.Joined {
+		return nil, &GroupError{Dir: g.config.Dir}
 	}
-	if err := claimBucket(ctx, m.config, m.me, true); err != nil {
+	if err := claimBucket(ctx, g.config, g.me, true); err != nil {
 		return nil, err
 	}
-	there, err := readClusterObject(ctx, m.config.Bucket)
+	there, err := readClusterObject(ctx, g.config.Bucket)
 	if err == nil && len(there.Founders) > 1 {
-		err = &GroupError{Dir: m.config.Dir, Members: len(there.Founders)}
+		err = &GroupError{Dir: g.config.Dir, Members: len(there.Founders)}
 	}
 	return me, err
 }
@@ -146,70 +184,59 @@ func (m *Member) foundAlone(ctx context.Context) ([]founder, error) {
 // claimBoot increments the boot number and creates its object in the bucket. If the previous
 // start did not claim its number, that claim is repeated first. So a copied data directory
 // fails at the same number on every start, instead of moving on to a free one.
-func (m *Member) claimBoot(ctx context.Context) (err error) {
-	if m.boot.Number > 0 && !m.boot.Claimed {
-		if err := createBoot(ctx, m.config, m.me, m.boot); err != nil {
+func (g *raftBackend) claimBoot(ctx context.Context) (err error) {
+	if g.boot.Number > 0 && !g.boot.Claimed {
+		if err := createBoot(ctx, g.config, g.me, g.boot); err != nil {
 			return err
 		}
 	}
-	if m.boot, err = m.boot.increment(m.stores.Stable, m.process()); err != nil {
+	if g.boot, err = g.boot.increment(g.stores.Stable, g.config.process(g.dir)); err != nil {
 		return err
 	}
-	if err := createBoot(ctx, m.config, m.me, m.boot); err != nil {
+	if err := createBoot(ctx, g.config, g.me, g.boot); err != nil {
 		return err
 	}
-	if err := checkBoots(ctx, m.config, m.me, m.boot); err != nil {
+	if err := checkBoots(ctx, g.config, g.me, g.boot); err != nil {
 		return err
 	}
-	m.boot.Claimed = true
-	return setJSON(m.stores.Stable, keyBoot, m.boot)
+	g.boot.Claimed = true
+	return setJSON(g.stores.Stable, keyBoot, g.boot)
 }
 
 // startRaft starts Raft. A founder first bootstraps it, unless that was done before.
-func (m *Member) startRaft() error {
-	conf := m.raftConfig()
-	m.openTransport()
-	watched := raftstore.NewFailStop(m.stores, m.config.Write, m.logBusy.begin, m.fail, m.closing)
-	if err := raftstore.Guard(func() error { return m.bootstrap(conf) }); err != nil {
+func (g *raftBackend) startRaft() error {
+	conf := g.raftConfig()
+	g.openTransport()
+	watched := raftstore.NewFailStop(g.stores, g.config.Write, g.logBusy.begin, g.fail, g.closing)
+	if err := raftstore.Guard(func() error { return g.bootstrap(conf) }); err != nil {
 		return fmt.Errorf("bootstrap raft: %w", err)
 	}
-	err := m.newRaft(conf, watched)
+	err := g.newRaft(conf, watched)
 	// An unreadable snapshot fails the member even if Raft has fallen back to an older one.
-	if failed := m.Err(); failed != nil {
+	if failed := g.failure(); failed != nil {
 		err = failed
 	}
 	if err != nil {
 		if _, ok := errors.AsType[*fsm.CorruptError](err); ok {
-			err = &DataDirError{Dir: m.config.Dir, Reason: "has a damaged snapshot", Err: err}
+			err = &DataDirError{Dir: g.config.Dir, Reason: "has a damaged snapshot", Err: err}
 		}
 		return fmt.Errorf("start raft: %w", err)
 	}
-	close(m.ready)
-	m.startLeases()
-	if m.config.networked() {
-		m.View(m.roster.refresh)
-		if m.config.Serve != nil {
-			m.config.Serve(m)
-		}
-		m.streams.Start()
-	}
-	if n := len(m.servers()); !m.config.networked() && n > 1 {
-		return &GroupError{Dir: m.config.Dir, Members: n}
-	}
+	close(g.ready)
 	return nil
 }
 
 // newRaft creates the Raft instance. It does so in a goroutine, because after a store failure
 // raft.NewRaft blocks until the member closes.
-func (m *Member) newRaft(conf *raft.Config, watched *raftstore.FailStop) error {
+func (g *raftBackend) newRaft(conf *raft.Config, watched *raftstore.FailStop) error {
 	done := make(chan error, 1)
-	started := m.spawn(func() {
+	started := g.spawn(func() {
 		done <- raftstore.Guard(func() (err error) {
-			snaps, err := raftstore.Superseding(m.stores.Snapshots, watched, m.covered.raise)
+			snaps, err := raftstore.Superseding(g.stores.Snapshots, watched, g.covered.raise)
 			if err != nil {
 				return err
 			}
-			m.raft, err = raft.NewRaft(conf, watchedMachine{m.machine, &m.workBusy}, watched, watched, snaps, newQuietTransport(persistentTransport{m.followers.watch(m.transport), m}, m))
+			g.raft, err = raft.NewRaft(conf, watchedMachine{g.machine, &g.workBusy}, watched, watched, snaps, newQuietTransport(persistentTransport{g.followers.watch(g.transport), g}, g))
 			return err
 		})
 	})
@@ -219,36 +246,36 @@ func (m *Member) newRaft(conf *raft.Config, watched *raftstore.FailStop) error {
 	select {
 	case err := <-done:
 		return err
-	case <-m.failed:
-		return m.Err()
+	case <-g.failed:
+		return g.failure()
 	}
 }
 
 // openTransport creates Raft's transport.
-func (m *Member) openTransport() {
-	if !m.config.networked() {
-		_, m.transport = raft.NewInmemTransport(raft.ServerAddress(m.me.Identity))
+func (g *raftBackend) openTransport() {
+	if !g.config.networked() {
+		_, g.transport = raft.NewInmemTransport(raft.ServerAddress(g.me.Identity))
 		return
 	}
-	if p, ok := m.config.Peers.(Introducer); ok {
-		p.Introduce(m.me.cluster, m.me.Identity)
+	if p, ok := g.config.Peers.(Introducer); ok {
+		p.Introduce(g.me.cluster, g.me.Identity)
 	}
-	in := newInbox(m, newGroupTransport(m, m.streams))
-	m.transport = in
-	m.spawn(in.run)
+	in := newInbox(g, newGroupTransport(g, g.streams))
+	g.transport = in
+	g.spawn(in.run)
 }
 
-func (m *Member) raftConfig() *raft.Config {
+func (g *raftBackend) raftConfig() *raft.Config {
 	conf := raft.DefaultConfig()
-	conf.LocalID = raft.ServerID(m.me.Identity)
+	conf.LocalID = raft.ServerID(g.me.Identity)
 	conf.HeartbeatTimeout = heartbeatTimeout
 	conf.ElectionTimeout = electionTimeout
 	conf.LeaderLeaseTimeout = leaderLeaseTimeout
-	if m.config.networked() {
-		conf.HeartbeatTimeout = m.config.Heartbeat
-		conf.ElectionTimeout = m.config.Heartbeat
-		conf.LeaderLeaseTimeout = m.config.Heartbeat
-		conf.CommitTimeout = m.config.Heartbeat / 12 // Raft's default of 50 ms at the default heartbeat
+	if g.config.networked() {
+		conf.HeartbeatTimeout = g.config.Heartbeat
+		conf.ElectionTimeout = g.config.Heartbeat
+		conf.LeaderLeaseTimeout = g.config.Heartbeat
+		conf.CommitTimeout = g.config.Heartbeat / 12 // Raft's default of 50 ms at the default heartbeat
 	}
 	// Raft must keep running on a removed member, which then fails with a *RemovedError.
 	conf.ShutdownOnRemove = false
@@ -256,33 +283,33 @@ func (m *Member) raftConfig() *raft.Config {
 	// A restart replays the log since the last snapshot, so snapshots are checked for often.
 	// Each takes at most a second, and is made only after thousands of commands.
 	conf.SnapshotInterval = snapshotInterval
-	if n := m.config.SnapshotEntries; n > 0 {
+	if n := g.config.SnapshotEntries; n > 0 {
 		conf.SnapshotThreshold, conf.TrailingLogs = n, n
 	}
 	conf.NoLegacyTelemetry = true
-	conf.Logger = raftlog.New(m.logger)
+	conf.Logger = raftlog.New(g.logger)
 	return conf
 }
 
 // bootstrap writes Raft's first configuration, if this node is a founder and Raft has none.
 // All founders write the same one.
-func (m *Member) bootstrap(conf *raft.Config) error {
-	empty, err := m.stores.Empty()
-	if err != nil || !empty || len(m.founders) == 0 {
+func (g *raftBackend) bootstrap(conf *raft.Config) error {
+	empty, err := g.stores.Empty()
+	if err != nil || !empty || len(g.founders) == 0 {
 		return err
 	}
 	// A bootstrap that crashed halfway has set only the term, which Raft would take for
 	// existing state. Resetting the term is safe, because the node has never voted.
-	if err := m.stores.Stable.SetUint64(raftstore.KeyTerm, 0); err != nil {
+	if err := g.stores.Stable.SetUint64(raftstore.KeyTerm, 0); err != nil {
 		return err
 	}
 	var first raft.Configuration
-	for _, f := range m.founders {
+	for _, f := range g.founders {
 		s := raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(f.Identity), Address: raft.ServerAddress(f.Identity)}
 		if f.Raft != "" {
 			s.Address = raftstream.Addr{Identity: f.Identity, HostPort: f.Raft}.Server()
 		}
 		first.Servers = append(first.Servers, s)
 	}
-	return raft.BootstrapCluster(conf, m.stores.Logs, m.stores.Stable, m.stores.Snapshots, m.transport, first)
+	return raft.BootstrapCluster(conf, g.stores.Logs, g.stores.Stable, g.stores.Snapshots, g.transport, first)
 }

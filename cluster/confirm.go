@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -37,9 +34,6 @@ func confirmError(err error) error {
 
 // confirmOnce runs one round of Member.confirms.
 func (m *Member) confirmOnce(ctx context.Context) (index uint64, err error) {
-	if m.follower != nil {
-		return 0, m.confirmFollower(ctx)
-	}
 	err = m.atLeader(ctx, func() error {
 		_, err := m.leaderChecks.do(ctx)
 		return err
@@ -71,103 +65,6 @@ func (m *Member) confirmHere(ctx context.Context) (term uint64, err error) {
 		return 0, err
 	}
 	return m.leaderChecks.do(ctx)
-}
-
-// confirm runs one round of Member.leaderChecks.
-func (m *Member) confirm(ctx context.Context) (term uint64, err error) {
-	switch {
-	case m.owner != nil:
-		began := time.Now()
-		m.lastConfirm.Store(&began)
-		return m.boot.Number, m.failIfSuperseded(m.owner.Confirm(ctx))
-	case m.follower != nil:
-		return 0, ErrReadOnly
-	}
-	for {
-		// A leader does not know the commit index until it has committed an entry of its own
-		// term, here a barrier (Raft thesis, 6.4).
-		term = m.raft.CurrentTerm()
-		switch {
-		case !m.leads():
-			err = m.confirmRaftError(raft.ErrNotLeader)
-		case m.barrierTerm.Load() == term:
-			err = m.verify(ctx, term)
-		default:
-			err = m.barrier(term)
-		}
-		if err != nil || m.raft.CurrentTerm() == term {
-			return term, err
-		}
-	}
-}
-
-// verify confirms that this member still leads in a term in which it has committed a barrier.
-// It then waits until all earlier commits are applied.
-func (m *Member) verify(ctx context.Context, term uint64) error {
-	commit, since := m.raft.CommitIndex(), m.followers.lastSent()
-	if err := m.raft.VerifyLeader().Error(); err != nil {
-		return m.confirmRaftError(err)
-	}
-	// VerifyLeader is not enough (see followerTracker), but it has triggered the heartbeats
-	// whose responses are awaited here.
-	err := m.whileLeading(ctx, term, func() (bool, <-chan struct{}) {
-		servers := m.raft.GetConfiguration().Configuration().Servers
-		return m.followers.majority(servers, raft.ServerID(m.me.Identity), term, since)
-	})
-	if err != nil {
-		return err
-	}
-	// The watermark reaches the commit index, because every entry after the barrier raises it:
-	// commands, configurations and further barriers.
-	return m.whileLeading(ctx, term, func() (bool, <-chan struct{}) {
-		applied, raised := m.machine.applied.load()
-		return applied >= commit, raised
-	})
-}
-
-// whileLeading waits until done returns true. It calls done again whenever the channel that
-// done returned is closed. It fails if this member stops leading in the term.
-func (m *Member) whileLeading(ctx context.Context, term uint64, done func() (bool, <-chan struct{})) error {
-	for {
-		changed := m.leadership.wait()
-		yes, progress := done()
-		if err := m.Err(); yes || err != nil {
-			return err
-		}
-		if !m.leads() || m.raft.CurrentTerm() != term {
-			return &NotLeaderError{}
-		}
-		select {
-		case <-progress:
-		case <-changed:
-		case <-m.closing:
-			return ErrClosed
-		case <-m.failed:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-}
-
-// barrier commits an empty entry, and waits until all earlier entries are applied.
-func (m *Member) barrier(term uint64) error {
-	future := m.raft.Barrier(enqueueTimeout)
-	if err := future.Error(); err != nil {
-		return m.confirmRaftError(err)
-	}
-	m.machine.applied.raise(future.(raft.IndexFuture).Index())
-	if m.raft.CurrentTerm() == term {
-		m.barrierTerm.Store(term)
-	}
-	return m.Err()
-}
-
-// confirmRaftError converts a Raft error for a confirmation, which is always safe to repeat.
-func (m *Member) confirmRaftError(err error) error {
-	if errors.Is(err, raft.ErrLeadershipLost) {
-		return &NotLeaderError{}
-	}
-	return confirmError(m.raftError(err))
 }
 
 // CheckRaftIndex compares the metadata with what an object's header records about its writer:

@@ -24,11 +24,11 @@ func TestConfirmOldAnswers(t *testing.T) {
 		g.net.setKind(x.identity, lead.identity, "raft", slow)
 		g.net.setKind(y.identity, lead.identity, "raft", slow)
 		time.Sleep(time.Second)
-		lead.raft.VerifyLeader() // sends heartbeats, which are there at once
+		lead.group.raft.VerifyLeader() // sends heartbeats, which are there at once
 		time.Sleep(time.Millisecond)
 		g.net.setKind(lead.identity, x.identity, "raft", etherFault{lost: true})
 		g.net.setKind(lead.identity, y.identity, "raft", etherFault{lost: true})
-		require.NoError(t, y.transport.TimeoutNow(raft.ServerID(x.identity), raft.ServerAddress(x.identity), &raft.TimeoutNowRequest{
+		require.NoError(t, y.group.transport.TimeoutNow(raft.ServerID(x.identity), raft.ServerAddress(x.identity), &raft.TimeoutNowRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(y.identity), Addr: []byte(y.identity)},
 		}, &raft.TimeoutNowResponse{}))
 		g.await(100*time.Millisecond, x.leads)
@@ -37,7 +37,7 @@ func TestConfirmOldAnswers(t *testing.T) {
 		require.True(t, lead.leads(), "it knows nothing yet")
 
 		verified := make(chan error, 1)
-		go func() { verified <- lead.raft.VerifyLeader().Error() }()
+		go func() { verified <- lead.group.raft.VerifyLeader().Error() }()
 		_, err = lead.confirmHere(t.Context())
 		require.ErrorIs(t, err, ErrNotLeader)
 		require.NoError(t, <-verified, "raft believes it")

@@ -230,7 +230,7 @@ func TestChangedWhileDown(t *testing.T) {
 	dir, b := t.TempDir(), newBucket()
 	m := open(t, dir, b)
 	propose(t, m, "a")
-	require.NoError(t, m.raft.Snapshot().Error())
+	require.NoError(t, m.group.raft.Snapshot().Error())
 	propose(t, m, "b")
 	require.NoError(t, m.Close())
 	files := 0

@@ -27,7 +27,7 @@ func TestUnreadableDir(t *testing.T) {
 func TestLockEndsWithClose(t *testing.T) {
 	dir, b := t.TempDir(), newBucket()
 	m := open(t, dir, b)
-	child, err := syscall.Dup(int(m.dir.lock.Fd()))
+	child, err := syscall.Dup(int(m.group.dir.lock.Fd()))
 	require.NoError(t, err)
 	defer syscall.Close(child) //nolint:errcheck // it was only held
 	require.NoError(t, m.Close())

@@ -36,7 +36,7 @@ func (m *Member) Demote(ctx context.Context, identity string) error {
 	var leaving, last []raft.ServerID
 	var staying []raft.Server
 	healthy := 0
-	for _, s := range m.servers() {
+	for _, s := range m.backend.servers() {
 		switch id := string(s.ID); {
 		case s.Suffrage != raft.Voter:
 		case id == identity:
@@ -56,11 +56,11 @@ func (m *Member) Demote(ctx context.Context, identity string) error {
 		return &QuorumError{Identity: identity, Well: healthy, Voters: len(staying)}
 	}
 	if draining[m.me.Identity] {
-		return errors.Join(&NotLeaderError{}, m.run(ctx, func() error { return m.transfer(staying) }))
+		return errors.Join(&NotLeaderError{}, m.run(ctx, func() error { return m.group.transfer(staying) }))
 	}
 	for _, id := range append(leaving, last...) {
-		if err := m.run(ctx, func() error { return m.raft.DemoteVoter(id, 0, enqueueTimeout).Error() }); err != nil {
-			return fmt.Errorf("demote node %s: %w", id, m.raftError(err))
+		if err := m.run(ctx, func() error { return m.group.raft.DemoteVoter(id, 0, enqueueTimeout).Error() }); err != nil {
+			return fmt.Errorf("demote node %s: %w", id, m.group.raftError(err))
 		}
 		m.logger.Info("a draining node no longer votes", "identity", id)
 	}

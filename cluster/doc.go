@@ -32,7 +32,8 @@
 // With Config.Stateless there is neither a data directory nor Raft: package
 // internal/storage/metalog keeps the commands in the bucket. Open fences the member that had
 // the bucket, and continues as the next boot of the same node. With Config.ReadOnly a
-// member only follows those commands.
+// member only follows those commands. The three are implementations of the interface
+// backend, and chooseBackend picks one.
 //
 // # Using the metadata
 //

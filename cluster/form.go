@@ -29,7 +29,7 @@ const (
 // that finds itself among them bootstraps Raft with exactly that list, even after crashes. So
 // safety does not depend on which nodes saw each other in gossip.
 type bootstrapper struct {
-	m            *Member
+	g            *raftBackend
 	began        time.Time
 	unresolvedAt time.Time       // when a host name of Config.Join last failed to resolve
 	loggedAt     time.Time       // when it last logged that it is waiting
@@ -38,13 +38,13 @@ type bootstrapper struct {
 
 // form returns the founders if this node is one of them, and nil if it must join an existing
 // cluster.
-func (m *Member) form(ctx context.Context) ([]founder, error) {
-	if err := m.createProbe(ctx); err != nil {
+func (g *raftBackend) form(ctx context.Context) ([]founder, error) {
+	if err := g.createProbe(ctx); err != nil {
 		return nil, err
 	}
-	b := bootstrapper{m: m, began: time.Now(), loggedAt: time.Now(), checked: make(map[string]bool)}
+	b := bootstrapper{g: g, began: time.Now(), loggedAt: time.Now(), checked: make(map[string]bool)}
 	for {
-		changed := m.gossip.Changed()
+		changed := g.gossip.Changed()
 		founders, done, err := b.step(ctx)
 		if done || err != nil {
 			return founders, err
@@ -59,62 +59,68 @@ func (m *Member) form(ctx context.Context) ([]founder, error) {
 }
 
 // createProbe creates this node's probe object, and only then announces the node by gossip.
-func (m *Member) createProbe(ctx context.Context) (err error) {
+func (g *raftBackend) createProbe(ctx context.Context) (err error) {
 	var nonce fragment.Nonce
-	if m.me, nonce, err = m.me.probe(m.stores.Stable); err != nil {
+	if g.me, nonce, err = g.me.probe(g.stores.Stable); err != nil {
 		return err
 	}
-	key := fragment.ProbeKey(m.me.Identity)
-	err = createJSON(ctx, m.config.Bucket, key, probeObject{Version: recordVersion, Identity: m.me.Identity, Nonce: nonce.String()})
+	key := fragment.ProbeKey(g.me.Identity)
+	err = createJSON(ctx, g.config.Bucket, key, probeObject{Version: recordVersion, Identity: g.me.Identity, Nonce: nonce.String()})
 	if errors.Is(err, fs.ErrExist) {
-		return &CopiedError{Dir: m.config.Dir, Identity: m.me.Identity, Key: key}
+		return &CopiedError{Dir: g.config.Dir, Identity: g.me.Identity, Key: key}
 	}
 	if err != nil {
 		return fmt.Errorf("create %s: %w", key, err)
 	}
-	return m.announce(ctx, gossip.Meta{Expect: m.config.Expect, Probe: nonce})
+	return g.announce(ctx, gossip.Meta{Expect: g.config.Expect, Probe: nonce})
 }
 
 // announce starts gossip, which publishes this node and discovers the others.
-func (m *Member) announce(ctx context.Context, mine gossip.Meta) error {
-	ctx, cancel := context.WithTimeout(ctx, resolvePatienceFactor*m.config.Patience)
+func (g *raftBackend) announce(ctx context.Context, mine gossip.Meta) error {
+	ctx, cancel := context.WithTimeout(ctx, resolvePatienceFactor*g.config.Patience)
 	defer cancel()
-	if err := m.gossip.AwaitName(ctx); err != nil {
+	if err := g.gossip.AwaitName(ctx); err != nil {
 		return err
 	}
-	mine.GRPC, mine.Raft = m.config.Info.GRPC, m.streams.Self().HostPort
-	if err := m.gossip.Start(m.me.Identity, mine); err != nil {
+	mine.GRPC, mine.Raft = g.config.Info.GRPC, g.streams.Self().HostPort
+	if err := g.gossip.Start(g.me.Identity, mine); err != nil {
 		return err
 	}
-	m.spawn(func() { m.gossip.Discover(m.gossipAddresses) })
+	g.spawn(func() { g.gossip.Discover(g.gossipAddresses) })
 	return nil
 }
 
 // gossipAddresses returns where the members that the metadata knows listened
 // for gossip.
-func (m *Member) gossipAddresses() (addrs []string) {
-	for _, n := range m.roster.all() {
-		if !n.Removed && n.Gossip != "" && n.Identity != m.me.Identity {
+func (g *raftBackend) gossipAddresses() (addrs []string) {
+	for _, n := range g.roster.all() {
+		if !n.Removed && n.Gossip != "" && n.Identity != g.me.Identity {
 			addrs = append(addrs, n.Gossip)
 		}
 	}
 	return addrs
 }
 
+// gossipedGRPC returns a node's gRPC address according to gossip, or "".
+func (g *raftBackend) gossipedGRPC(identity string) string {
+	n, _ := g.gossip.Node(identity)
+	return n.GRPC
+}
+
 // step checks the bucket and gossip once, and founds the cluster if this node should.
 func (b *bootstrapper) step(ctx context.Context) (founders []founder, done bool, err error) {
-	m := b.m
-	nodes := m.gossip.Nodes()
+	g := b.g
+	nodes := g.gossip.Nodes()
 	// The bucket is read after gossip. A node gossips a cluster id only after cluster.json
 	// exists, so a missing object then proves that the bucket is not shared.
-	there, err := readClusterObject(ctx, m.config.Bucket)
+	there, err := readClusterObject(ctx, g.config.Bucket)
 	switch {
 	case err != nil:
 		return nil, false, err
 	case !there.id.IsZero():
 		return b.resolveCluster(there, nodes)
-	case m.me.Joined:
-		return nil, false, &OtherClusterError{Dir: m.config.Dir, BucketURL: m.config.BucketURL, Mine: m.me.cluster, WasURL: m.me.BucketURL}
+	case g.me.Joined:
+		return nil, false, &OtherClusterError{Dir: g.config.Dir, BucketURL: g.config.BucketURL, Mine: g.me.cluster, WasURL: g.me.BucketURL}
 	}
 	for _, n := range nodes {
 		if !n.Cluster.IsZero() {
@@ -122,12 +128,12 @@ func (b *bootstrapper) step(ctx context.Context) (founders []founder, done bool,
 		}
 	}
 	switch {
-	case m.config.Bootstrap, m.config.Expect == 1:
+	case g.config.Bootstrap, g.config.Expect == 1:
 		founders = []founder{b.self()}
-	case m.config.Expect > 1:
+	case g.config.Expect > 1:
 		founders, err = b.expectedFounders(ctx, nodes)
 	default:
-		b.logWaiting("waiting for a cluster to join", "join", m.config.Join)
+		b.logWaiting("waiting for a cluster to join", "join", g.config.Join)
 	}
 	if len(founders) == 0 || err != nil {
 		return nil, false, err
@@ -139,60 +145,60 @@ func (b *bootstrapper) step(ctx context.Context) (founders []founder, done bool,
 }
 
 func (b *bootstrapper) self() founder {
-	return founder{Identity: b.m.me.Identity, Raft: b.m.streams.Self().HostPort}
+	return founder{Identity: b.g.me.Identity, Raft: b.g.streams.Self().HostPort}
 }
 
 func (b *bootstrapper) unshared(key, writer string) error {
-	return &UnsharedBucketError{BucketURL: b.m.config.BucketURL, Key: key, Writer: writer, Reader: b.m.me.Identity}
+	return &UnsharedBucketError{BucketURL: b.g.config.BucketURL, Key: key, Writer: writer, Reader: b.g.me.Identity}
 }
 
 func (b *bootstrapper) logWaiting(msg string, args ...any) {
 	if time.Since(b.loggedAt) >= waitLogEvery {
 		b.loggedAt = time.Now()
-		b.m.logger.Info(msg, args...)
+		b.g.logger.Info(msg, args...)
 	}
 }
 
 // resolveCluster decides whether this node founds or joins the cluster that cluster.json
 // names. done is false while it must wait for a member to appear.
 func (b *bootstrapper) resolveCluster(there clusterObject, nodes []gossip.Node) (founders []founder, done bool, err error) {
-	m := b.m
+	g := b.g
 	switch {
-	case there.founded(m.me.Identity):
+	case there.founded(g.me.Identity):
 		founders, done = there.Founders, true
-	case there.id == m.me.cluster && !m.me.Joined:
+	case there.id == g.me.cluster && !g.me.Joined:
 		// This node founded the cluster before it had a network.
 		founders, done = []founder{b.self()}, true
 	case slices.ContainsFunc(nodes, func(n gossip.Node) bool { return n.Member && n.Cluster == there.id }):
 		done = true
-	case len(m.config.Join) == 0 || b.timedOut():
-		return nil, false, &NoGroupError{BucketURL: m.config.BucketURL, Cluster: there.id, Join: m.config.Join}
+	case len(g.config.Join) == 0 || b.timedOut():
+		return nil, false, &NoGroupError{BucketURL: g.config.BucketURL, Cluster: there.id, Join: g.config.Join}
 	default:
-		b.logWaiting("waiting for a member of the cluster", "cluster", there.id, "join", m.config.Join)
+		b.logWaiting("waiting for a member of the cluster", "cluster", there.id, "join", g.config.Join)
 		return nil, false, nil
 	}
-	if m.me, err = m.me.adopt(m.stores.Stable, there.id); err != nil {
+	if g.me, err = g.me.adopt(g.stores.Stable, there.id); err != nil {
 		return nil, false, err
 	}
-	m.gossip.Update(func(t *gossip.Meta) { t.Cluster = there.id })
+	g.gossip.Update(func(t *gossip.Meta) { t.Cluster = there.id })
 	return founders, true, nil
 }
 
 // timedOut reports whether this node has looked for a member long enough. The wait is
 // extended, up to a limit, while a host name of Config.Join does not resolve.
 func (b *bootstrapper) timedOut() bool {
-	if b.m.gossip.Unresolved() {
+	if b.g.gossip.Unresolved() {
 		b.unresolvedAt = time.Now()
 	}
-	patience := b.m.config.Patience
+	patience := b.g.config.Patience
 	return time.Since(b.began) > patience && time.Since(b.unresolvedAt) > patience || time.Since(b.began) > resolvePatienceFactor*patience
 }
 
 // createCluster tries to create cluster.json. Another node may have been first; the next step
 // reads the result.
 func (b *bootstrapper) createCluster(ctx context.Context, founders []founder) error {
-	err := createJSON(ctx, b.m.config.Bucket, fragment.ClusterKey, clusterObject{
-		Version: recordVersion, Cluster: b.m.me.Cluster, Founders: founders,
+	err := createJSON(ctx, b.g.config.Bucket, fragment.ClusterKey, clusterObject{
+		Version: recordVersion, Cluster: b.g.me.Cluster, Founders: founders,
 	})
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("create %s: %w", fragment.ClusterKey, err)
@@ -204,13 +210,13 @@ func (b *bootstrapper) createCluster(ctx context.Context, founders []founder) er
 // the lowest identity. Any founder could safely create cluster.json; choosing one saves the
 // others a request. None of nodes belongs to a cluster yet.
 func (b *bootstrapper) expectedFounders(ctx context.Context, nodes []gossip.Node) ([]founder, error) {
-	m := b.m
-	fresh := []gossip.Node{{Identity: m.me.Identity, Meta: gossip.Meta{Raft: m.streams.Self().HostPort}}}
+	g := b.g
+	fresh := []gossip.Node{{Identity: g.me.Identity, Meta: gossip.Meta{Raft: g.streams.Self().HostPort}}}
 	for _, n := range nodes {
 		if err := b.checkProbe(ctx, n); err != nil {
 			return nil, err
 		}
-		if n.Expect == m.config.Expect {
+		if n.Expect == g.config.Expect {
 			fresh = append(fresh, n)
 		}
 	}
@@ -218,15 +224,15 @@ func (b *bootstrapper) expectedFounders(ctx context.Context, nodes []gossip.Node
 	if ok, err := b.distinctNames(fresh); !ok {
 		return nil, err
 	}
-	if len(fresh) < m.config.Expect {
-		b.logWaiting("waiting for other new nodes", "expect", m.config.Expect, "found", identities(fresh))
+	if len(fresh) < g.config.Expect {
+		b.logWaiting("waiting for other new nodes", "expect", g.config.Expect, "found", identities(fresh))
 		return nil, nil
 	}
-	founders := make([]founder, 0, m.config.Expect)
-	for _, n := range fresh[:m.config.Expect] {
+	founders := make([]founder, 0, g.config.Expect)
+	for _, n := range fresh[:g.config.Expect] {
 		founders = append(founders, founder{Identity: n.Identity, Raft: n.Raft})
 	}
-	if fresh[0].Identity != m.me.Identity {
+	if fresh[0].Identity != g.me.Identity {
 		return nil, nil
 	}
 	return founders, nil
@@ -251,7 +257,7 @@ func (b *bootstrapper) distinctNames(nodes []gossip.Node) (bool, error) {
 			holders[name] = n.Identity
 			continue
 		}
-		if n.Identity == b.m.me.Identity && time.Since(b.began) > b.m.config.Patience {
+		if n.Identity == b.g.me.Identity && time.Since(b.began) > b.g.config.Patience {
 			return false, &NameTakenError{Name: name, Holder: holder, New: true}
 		}
 		b.logWaiting("two new nodes have one name", "name", name, "identities", []string{holder, n.Identity})
@@ -268,7 +274,7 @@ func (b *bootstrapper) checkProbe(ctx context.Context, n gossip.Node) error {
 	}
 	key := fragment.ProbeKey(n.Identity)
 	var p probeObject
-	_, err := readJSON(ctx, b.m.config.Bucket, key, &p)
+	_, err := readJSON(ctx, b.g.config.Bucket, key, &p)
 	_, invalid := errors.AsType[*BucketError](err)
 	switch {
 	case err != nil && !invalid:

@@ -125,7 +125,7 @@ func (u *truth) disturb() {
 	case 5, 6:
 		if !x.down && x.leads() {
 			m := x.Member
-			u.wg.Go(func() { _ = m.raft.LeadershipTransfer().Error() })
+			u.wg.Go(func() { _ = m.group.raft.LeadershipTransfer().Error() })
 		}
 	case 7:
 		if x.down {

@@ -82,7 +82,7 @@ func TestServe(t *testing.T) {
 		_, err = x.Standings(t.Context())
 		notLeader(t, lead, err)
 
-		last := lead.raft.LastIndex()
+		last := lead.group.raft.LastIndex()
 		for name, bad := range map[string][]byte{
 			"empty":    nil,
 			"garbage":  {1, 2, 3},
@@ -93,7 +93,7 @@ func TestServe(t *testing.T) {
 			require.ErrorIs(t, err, ErrRefused, name)
 			require.NotErrorIs(t, err, fsm.ErrStop, name)
 		}
-		require.Equal(t, last, lead.raft.LastIndex(), "raft has seen nothing")
+		require.Equal(t, last, lead.group.raft.LastIndex(), "raft has seen nothing")
 		index, err := lead.ServePropose(t.Context(), command)
 		require.NoError(t, err)
 		require.Equal(t, last+1, index)
@@ -213,7 +213,7 @@ func TestForwardPassed(t *testing.T) {
 		lead := g.leader()
 		x := g.others(lead)[0]
 		truncating := raft.ReloadableConfig{SnapshotInterval: time.Hour, SnapshotThreshold: 1 << 20, HeartbeatTimeout: time.Second, ElectionTimeout: time.Second}
-		require.NoError(t, lead.raft.ReloadConfig(truncating))
+		require.NoError(t, lead.group.raft.ReloadConfig(truncating))
 		g.net.setKind(lead.identity, x.identity, "raft", etherFault{delay: 200 * time.Millisecond}) // what is lost would depose the leader
 		g.net.setKind(x.identity, lead.identity, "raft", etherFault{lost: true})
 		g.net.setKind(lead.identity, x.identity, "raft", etherFault{lost: true})
@@ -223,7 +223,7 @@ func TestForwardPassed(t *testing.T) {
 			errs <- err
 		}()
 		g.await(time.Second, func() bool { return len(logNames(lead.Member)) == 1 })
-		require.NoError(t, lead.raft.Snapshot().Error())
+		require.NoError(t, lead.group.raft.Snapshot().Error())
 		g.net.setKind(x.identity, lead.identity, "raft", etherFault{})
 		g.net.setKind(lead.identity, x.identity, "raft", etherFault{})
 		err := <-errs

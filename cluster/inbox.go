@@ -9,14 +9,14 @@ import "github.com/hashicorp/raft"
 // its successor's term, and those are never replaced. See docs/internals/decisions/011.
 type inbox struct {
 	raftTransport
-	m          *Member
+	g          *raftBackend
 	calls      chan raft.RPC // read by Raft's main loop
 	heartbeats chan raft.RPC // holds an answered heartbeat until the main loop takes it
 }
 
-// newInbox wraps t, which must deliver no request before m.raft is set.
-func newInbox(m *Member, t raftTransport) *inbox {
-	in := &inbox{raftTransport: t, m: m, calls: make(chan raft.RPC), heartbeats: make(chan raft.RPC, 1)}
+// newInbox wraps t, which must deliver no request before g.raft is set.
+func newInbox(g *raftBackend, t raftTransport) *inbox {
+	in := &inbox{raftTransport: t, g: g, calls: make(chan raft.RPC), heartbeats: make(chan raft.RPC, 1)}
 	t.SetHeartbeatHandler(in.heartbeat)
 	return in
 }
@@ -32,12 +32,12 @@ func (in *inbox) SetHeartbeatHandler(func(raft.RPC)) {}
 // says that this member has not voted in a later term, and Raft raises its term before it
 // votes.
 func (in *inbox) heartbeat(call raft.RPC) {
-	term := in.m.raft.CurrentTerm()
+	term := in.g.raft.CurrentTerm()
 	if beat, ok := call.Command.(*raft.AppendEntriesRequest); !ok || beat.Term != term {
 		in.deliver(call)
 		return
 	}
-	call.Respond(&raft.AppendEntriesResponse{RPCHeader: in.m.rpcHeader(), Term: term, LastLog: in.m.raft.LastIndex(), Success: true}, nil)
+	call.Respond(&raft.AppendEntriesResponse{RPCHeader: in.g.rpcHeader(), Term: term, LastLog: in.g.raft.LastIndex(), Success: true}, nil)
 	select {
 	case in.heartbeats <- withoutReply(call.Command):
 	default:
@@ -52,7 +52,7 @@ func (in *inbox) run() {
 			in.deliver(call)
 		case call := <-in.raftTransport.Consumer():
 			in.dispatch(call)
-		case <-in.m.closing:
+		case <-in.g.closing:
 			return
 		}
 	}
@@ -64,14 +64,14 @@ func (in *inbox) dispatch(call raft.RPC) {
 	case *raft.RequestPreVoteRequest:
 		in.forgetLeader()
 	case *raft.AppendEntriesRequest:
-		covered, _ := in.m.covered.load()
+		covered, _ := in.g.covered.load()
 		skipCovered(r, covered)
 	case *raft.InstallSnapshotRequest:
 		if in.hasApplied(r) {
 			in.skipSnapshot(call, r)
 			return
 		}
-		in.m.metrics.installs.Inc()
+		in.g.metrics.installs.Inc()
 	}
 	in.deliver(call)
 }
@@ -81,8 +81,8 @@ func (in *inbox) dispatch(call raft.RPC) {
 // gone, so the candidate would refuse pre-votes forever. TimeoutNow clears the leader, and
 // does not start another election on a candidate.
 func (in *inbox) forgetLeader() {
-	if _, leader := in.m.raft.LeaderWithID(); leader != "" && in.m.raft.State() == raft.Candidate {
-		in.deliver(withoutReply(&raft.TimeoutNowRequest{RPCHeader: in.m.rpcHeader()}))
+	if _, leader := in.g.raft.LeaderWithID(); leader != "" && in.g.raft.State() == raft.Candidate {
+		in.deliver(withoutReply(&raft.TimeoutNowRequest{RPCHeader: in.g.rpcHeader()}))
 	}
 }
 
@@ -91,7 +91,7 @@ func (in *inbox) forgetLeader() {
 func (in *inbox) deliver(call raft.RPC) {
 	select {
 	case in.calls <- call:
-	case <-in.m.closing:
+	case <-in.g.closing:
 	}
 }
 
@@ -101,6 +101,6 @@ func withoutReply(command any) raft.RPC {
 }
 
 // rpcHeader returns the header of the Raft messages that this member builds itself.
-func (m *Member) rpcHeader() raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(m.me.Identity), Addr: []byte(m.streams.Self().String())}
+func (g *raftBackend) rpcHeader() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.me.Identity), Addr: []byte(g.streams.Self().String())}
 }

@@ -28,12 +28,12 @@ func (in *inbox) hasApplied(r *raft.InstallSnapshotRequest) bool {
 	// Once the main loop has taken this heartbeat, it has finished the previous request, so
 	// AppliedIndex is current.
 	in.deliver(withoutReply(&raft.AppendEntriesRequest{RPCHeader: r.RPCHeader, Term: r.Term}))
-	return r.LastLogIndex <= in.m.raft.AppliedIndex()
+	return r.LastLogIndex <= in.g.raft.AppliedIndex()
 }
 
 // skipSnapshot discards a snapshot, and responds as if it had been installed.
 func (in *inbox) skipSnapshot(call raft.RPC, r *raft.InstallSnapshotRequest) {
 	_, err := io.Copy(io.Discard, call.Reader)
-	term := in.m.raft.CurrentTerm()
-	call.Respond(&raft.InstallSnapshotResponse{RPCHeader: in.m.rpcHeader(), Term: term, Success: r.Term >= term}, err)
+	term := in.g.raft.CurrentTerm()
+	call.Respond(&raft.InstallSnapshotResponse{RPCHeader: in.g.rpcHeader(), Term: term, Success: r.Term >= term}, err)
 }

@@ -39,8 +39,8 @@ func (w *town) trio(change ...func(*Config)) (leader, second, third *townNode) {
 
 // heartbeat gives a member a heartbeat in another's name, whatever the network does.
 func heartbeat(t *testing.T, from, to *Member, term uint64) (answer raft.AppendEntriesResponse) {
-	require.NoError(t, to.transport.AppendEntries(raft.ServerID(to.Identity()), to.streams.Self().Server(),
-		&raft.AppendEntriesRequest{RPCHeader: from.rpcHeader(), Term: term}, &answer))
+	require.NoError(t, to.group.transport.AppendEntries(raft.ServerID(to.Identity()), to.group.streams.Self().Server(),
+		&raft.AppendEntriesRequest{RPCHeader: from.group.rpcHeader(), Term: term}, &answer))
 	return answer
 }
 
@@ -50,12 +50,12 @@ func TestDeposedLeaderWritesNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old, next, _ := newTown(t).trio()
 		m := old.m()
-		term, last := m.raft.CurrentTerm(), m.raft.LastIndex()
+		term, last := m.group.raft.CurrentTerm(), m.group.raft.LastIndex()
 		old.isolate(true)
 		require.True(t, heartbeat(t, next.m(), m, term+1).Success)
-		require.Error(t, m.raft.Barrier(0).Error())
+		require.Error(t, m.group.raft.Barrier(0).Error())
 		var entry raft.Log
-		require.NoError(t, old.stores.Logs.GetLog(m.raft.LastIndex(), &entry))
+		require.NoError(t, old.stores.Logs.GetLog(m.group.raft.LastIndex(), &entry))
 		require.Equal(t, term, entry.Term)
 		require.Equal(t, last, entry.Index)
 	})
@@ -69,7 +69,7 @@ func TestElectionAfterSlowHandOver(t *testing.T) {
 		old, heir, third := w.trio(disks.install)
 		disks[heir.name].next.Store(int64(2 * time.Second))
 		require.ErrorContains(t, old.m().TransferLeader(t.Context(), heir.m().Identity()), "timeout")
-		require.Equal(t, raft.Candidate, heir.m().raft.State())
+		require.Equal(t, raft.Candidate, heir.m().group.raft.State())
 		proposeAt(t, old, "last")
 		old.close()
 		require.Same(t, third, w.leader(heir, third))
@@ -84,12 +84,12 @@ func TestElectionAfterHandOverToCandidate(t *testing.T) {
 		old, heir, third := w.trio()
 		m := heir.m()
 		heir.isolate(true)
-		w.eventually(func() bool { return m.raft.State() == raft.Candidate })
-		require.NoError(t, m.transport.TimeoutNow(raft.ServerID(m.Identity()), m.streams.Self().Server(),
-			&raft.TimeoutNowRequest{RPCHeader: old.m().rpcHeader()}, &raft.TimeoutNowResponse{}))
-		heartbeat(t, old.m(), m, m.raft.CurrentTerm())
+		w.eventually(func() bool { return m.group.raft.State() == raft.Candidate })
+		require.NoError(t, m.group.transport.TimeoutNow(raft.ServerID(m.Identity()), m.group.streams.Self().Server(),
+			&raft.TimeoutNowRequest{RPCHeader: old.m().group.rpcHeader()}, &raft.TimeoutNowResponse{}))
+		heartbeat(t, old.m(), m, m.group.raft.CurrentTerm())
 		w.eventually(func() bool { return m.Leader() == old.m().Identity() })
-		require.Equal(t, raft.Candidate, m.raft.State())
+		require.Equal(t, raft.Candidate, m.group.raft.State())
 		proposeAt(t, old, "last")
 		old.close()
 		heir.isolate(false)
@@ -104,25 +104,25 @@ func TestHeartbeatsPassSlowDisks(t *testing.T) {
 		w, disks := newTown(t), slowDisks{}
 		leader, second, third := w.trio(disks.install)
 		m := leader.m()
-		term := m.raft.CurrentTerm()
+		term := m.group.raft.CurrentTerm()
 		disks[second.name].next.Store(int64(4 * time.Second))
 		disks[third.name].next.Store(int64(4 * time.Second))
 		written := make(chan error, 1)
-		go func() { written <- m.barrier(term) }()
+		go func() { written <- m.group.barrier(term) }()
 		time.Sleep(3 * time.Second)
 		_, err := m.confirmHere(t.Context())
 		require.NoError(t, err)
-		require.Positive(t, min(second.m().logBusy.elapsed(), third.m().logBusy.elapsed()), "both still write")
+		require.Positive(t, min(second.m().group.logBusy.elapsed(), third.m().group.logBusy.elapsed()), "both still write")
 		require.NoError(t, <-written)
 		time.Sleep(10 * time.Second)
-		require.Equal(t, term, m.raft.CurrentTerm())
+		require.Equal(t, term, m.group.raft.CurrentTerm())
 	})
 }
 
 func TestHeartbeatOfEarlierTerm(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, second, third := newTown(t).trio()
-		term := second.m().raft.CurrentTerm()
+		term := second.m().group.raft.CurrentTerm()
 		answer := heartbeat(t, third.m(), second.m(), term-1)
 		require.False(t, answer.Success)
 		require.Equal(t, term, answer.Term)

@@ -17,7 +17,7 @@ import (
 func compact(t *testing.T, nodes ...*townNode) {
 	t.Helper()
 	for _, n := range nodes {
-		r := n.m().raft
+		r := n.m().group.raft
 		c := r.ReloadableConfig()
 		c.TrailingLogs = 0
 		require.NoError(t, r.ReloadConfig(c))
@@ -27,7 +27,7 @@ func compact(t *testing.T, nodes ...*townNode) {
 
 func newestSnapshot(t *testing.T, n *townNode) *raft.SnapshotMeta {
 	t.Helper()
-	all, err := n.m().stores.Snapshots.List()
+	all, err := n.m().group.stores.Snapshots.List()
 	require.NoError(t, err)
 	require.NotEmpty(t, all, "%s has no snapshot", n.name)
 	return all[0]
@@ -49,7 +49,7 @@ func (w *town) byInstall(change ...func(*Config)) (leader, behind *townNode) {
 // committed, and the leader of the two others, who have a snapshot in place of those entries.
 func (w *town) deposed(commands int) (old, leader *townNode) {
 	old, second, third := w.trio()
-	before := old.m().raft.LastIndex()
+	before := old.m().group.raft.LastIndex()
 	old.isolate(true)
 	var wg sync.WaitGroup
 	for i := range commands {
@@ -59,7 +59,7 @@ func (w *town) deposed(commands int) (old, leader *townNode) {
 		})
 	}
 	wg.Wait()
-	require.Equal(w.t, before+uint64(commands), old.m().raft.LastIndex())
+	require.Equal(w.t, before+uint64(commands), old.m().group.raft.LastIndex())
 	leader = w.leader(second, third)
 	proposeAt(w.t, leader, "a")
 	w.eventually(func() bool { return second.m().Applied() == third.m().Applied() })
@@ -71,7 +71,7 @@ func (w *town) deposed(commands int) (old, leader *townNode) {
 		next = third
 	}
 	to := next.m()
-	require.NoError(w.t, leader.m().raft.LeadershipTransferToServer(raft.ServerID(to.Identity()), to.streams.Self().Server()).Error())
+	require.NoError(w.t, leader.m().group.raft.LeadershipTransferToServer(raft.ServerID(to.Identity()), to.group.streams.Self().Server()).Error())
 	return old, w.leader(next)
 }
 
@@ -93,12 +93,12 @@ func TestInstallOverUncommitted(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			w := newTown(t)
 			old, leader := w.deposed(commands)
-			ends[int(old.m().raft.LastIndex())-int(newestSnapshot(t, leader).Index)] = true
+			ends[int(old.m().group.raft.LastIndex())-int(newestSnapshot(t, leader).Index)] = true
 			old.isolate(false)
 			w.eventually(func() bool { return old.m().Leader() == leader.m().Identity() })
 			proposeAt(t, old, "b")
 			require.Equal(t, []string{"a", "b"}, logNames(old.m()))
-			for i := range old.m().raft.LastIndex() {
+			for i := range old.m().group.raft.LastIndex() {
 				var entry raft.Log
 				if old.stores.Logs.GetLog(i+1, &entry) == nil {
 					require.NotContains(t, string(entry.Data), "never-", "entry %d", i+1)
@@ -115,10 +115,10 @@ func TestEntriesAgainAfterInstall(t *testing.T) {
 		leader, behind := newTown(t).byInstall()
 		from, to, s := leader.m(), behind.m(), newestSnapshot(t, behind)
 		var first raft.Log
-		require.NoError(t, from.stores.Logs.GetLog(s.Index+1, &first))
+		require.NoError(t, from.group.stores.Logs.GetLog(s.Index+1, &first))
 		var answer raft.AppendEntriesResponse
-		require.NoError(t, from.transport.AppendEntries(raft.ServerID(to.Identity()), to.streams.Self().Server(), &raft.AppendEntriesRequest{
-			RPCHeader: from.rpcHeader(), Term: from.raft.CurrentTerm(), PrevLogEntry: s.Index, PrevLogTerm: s.Term, Entries: []*raft.Log{&first},
+		require.NoError(t, from.group.transport.AppendEntries(raft.ServerID(to.Identity()), to.group.streams.Self().Server(), &raft.AppendEntriesRequest{
+			RPCHeader: from.group.rpcHeader(), Term: from.group.raft.CurrentTerm(), PrevLogEntry: s.Index, PrevLogTerm: s.Term, Entries: []*raft.Log{&first},
 		}, &answer))
 		require.True(t, answer.Success)
 	})
@@ -129,13 +129,13 @@ func TestLateSnapshot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		leader, behind := newTown(t).byInstall()
 		from, to := leader.m(), behind.m()
-		term := from.raft.CurrentTerm()
+		term := from.group.raft.CurrentTerm()
 		for _, sent := range []uint64{term, term - 1} {
-			s, data, err := from.stores.Snapshots.Open(newestSnapshot(t, leader).ID)
+			s, data, err := from.group.stores.Snapshots.Open(newestSnapshot(t, leader).ID)
 			require.NoError(t, err)
 			var answer raft.InstallSnapshotResponse
-			require.NoError(t, from.transport.InstallSnapshot(raft.ServerID(to.Identity()), to.streams.Self().Server(), &raft.InstallSnapshotRequest{
-				RPCHeader: from.rpcHeader(), SnapshotVersion: s.Version, Term: sent, LastLogIndex: s.Index, LastLogTerm: s.Term,
+			require.NoError(t, from.group.transport.InstallSnapshot(raft.ServerID(to.Identity()), to.group.streams.Self().Server(), &raft.InstallSnapshotRequest{
+				RPCHeader: from.group.rpcHeader(), SnapshotVersion: s.Version, Term: sent, LastLogIndex: s.Index, LastLogTerm: s.Term,
 				Configuration: raft.EncodeConfiguration(s.Configuration), ConfigurationIndex: s.ConfigurationIndex, Size: s.Size,
 			}, &answer, data))
 			require.Equal(t, sent == term, answer.Success)
@@ -153,8 +153,8 @@ func TestStartWithSuperseded(t *testing.T) {
 			dir, b := t.TempDir(), newBucket()
 			m := open(t, dir, b)
 			propose(t, m, "a")
-			require.NoError(t, m.raft.Snapshot().Error())
-			covered, _ := m.covered.load()
+			require.NoError(t, m.group.raft.Snapshot().Error())
+			covered, _ := m.group.covered.load()
 			for _, log := range after {
 				propose(t, m, log)
 			}
@@ -163,7 +163,7 @@ func TestStartWithSuperseded(t *testing.T) {
 
 			m = open(t, dir, b)
 			require.Equal(t, append([]string{"a"}, after...), logNames(m))
-			first, err := m.stores.Logs.FirstIndex()
+			first, err := m.group.stores.Logs.FirstIndex()
 			require.NoError(t, err)
 			require.Equal(t, covered+1, first)
 		})
@@ -174,8 +174,8 @@ func TestStartWithSuperseded(t *testing.T) {
 func TestOwnSnapshotKeepsLog(t *testing.T) {
 	m := open(t, t.TempDir(), newBucket())
 	propose(t, m, "a")
-	require.NoError(t, m.raft.Snapshot().Error())
-	require.NoError(t, m.stores.Logs.GetLog(1, new(raft.Log)))
+	require.NoError(t, m.group.raft.Snapshot().Error())
+	require.NoError(t, m.group.stores.Logs.GetLog(1, new(raft.Log)))
 }
 
 func TestSkipCovered(t *testing.T) {

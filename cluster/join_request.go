@@ -30,10 +30,10 @@ func (m *Member) awaitMembership(ctx context.Context) error {
 	if err := m.openGroup(ctx); err != nil {
 		return err
 	}
-	j := joiner{m: m, began: time.Now()}
+	j := joiner{g: m.group, began: time.Now()}
 	for {
 		leader, changed := m.leader()
-		if leader != "" && m.isMember() {
+		if leader != "" && m.group.isMember() {
 			return m.Confirm(ctx)
 		}
 		if err := j.step(ctx, leader); err != nil {
@@ -55,45 +55,37 @@ func (m *Member) openGroup(ctx context.Context) error {
 	if !m.config.networked() {
 		return nil
 	}
-	if !m.gossip.Started() {
-		if err := m.announce(ctx, gossip.Meta{Cluster: m.me.cluster, Boot: m.boot.Number}); err != nil {
+	if !m.group.gossip.Started() {
+		if err := m.group.announce(ctx, gossip.Meta{Cluster: m.me.cluster, Boot: m.boot.Number}); err != nil {
 			return err
 		}
 	}
-	m.spawn(m.watchMembership)
+	m.spawn(m.group.watchMembership)
 	m.spawn(m.leaderLoop)
-	m.spawn(m.watchdog)
-	return m.electSelf()
+	m.spawn(m.group.watchdog)
+	return m.group.electSelf()
 }
 
 // electSelf starts an election at once if this member is the only server. Raft would otherwise
 // wait for a full election timeout.
-func (m *Member) electSelf() error {
-	servers := m.servers()
-	if len(servers) != 1 || string(servers[0].ID) != m.me.Identity {
+func (g *raftBackend) electSelf() error {
+	servers := g.servers()
+	if len(servers) != 1 || string(servers[0].ID) != g.me.Identity {
 		return nil
 	}
-	header := m.rpcHeader()
-	return m.transport.TimeoutNow(servers[0].ID, m.streams.Self().Server(),
+	header := g.rpcHeader()
+	return g.transport.TimeoutNow(servers[0].ID, g.streams.Self().Server(),
 		&raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{RPCHeader: header})
 }
 
-// servers returns raft's latest configuration.
-func (m *Member) servers() []raft.Server {
-	if m.raft == nil {
-		return []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(m.statelessNode())}}
-	}
-	return m.raft.GetConfiguration().Configuration().Servers
-}
-
-func (m *Member) isMember() bool {
-	return slices.ContainsFunc(m.servers(), func(s raft.Server) bool { return string(s.ID) == m.me.Identity })
+func (g *raftBackend) isMember() bool {
+	return slices.ContainsFunc(g.servers(), func(s raft.Server) bool { return string(s.ID) == g.me.Identity })
 }
 
 // joiner sends join requests while a starting node waits for a leader. A new node asks to
 // become a member, and a former member finds out whether it still is one.
 type joiner struct {
-	m        *Member
+	g        *raftBackend
 	began    time.Time
 	loggedAt time.Time
 	askedAt  time.Time // when it last sent a request
@@ -102,14 +94,14 @@ type joiner struct {
 }
 
 func (j *joiner) step(ctx context.Context, leader string) error {
-	m := j.m
-	if !m.config.networked() || time.Since(j.askedAt) < joinInterval {
+	g := j.g
+	if !g.config.networked() || time.Since(j.askedAt) < joinInterval {
 		return nil
 	}
-	if m.isMember() && time.Since(j.began) < 3*m.config.Heartbeat {
+	if g.isMember() && time.Since(j.began) < 3*g.config.Heartbeat {
 		return nil // an election takes a while
 	}
-	answer, err := m.requestJoin(ctx)
+	answer, err := g.requestJoin(ctx)
 	if err == nil {
 		j.askedAt = time.Now()
 		if answer.Refusal == RefusalNone && leader == "" {
@@ -117,10 +109,10 @@ func (j *joiner) step(ctx context.Context, leader string) error {
 		}
 		return j.refused(answer)
 	}
-	m.dialMembers()
+	g.dialMembers()
 	j.askedAt = time.Now()
 	if j.logDue() {
-		m.logger.Info("waiting for the cluster", "member", m.isMember(), "leader", leader, "seen", identities(m.gossip.Nodes()), "err", err)
+		g.logger.Info("waiting for the cluster", "member", g.isMember(), "leader", leader, "seen", identities(g.gossip.Nodes()), "err", err)
 	}
 	return nil
 }
@@ -131,8 +123,8 @@ func (j *joiner) warnIfNotContacted() {
 		j.acceptedAt = time.Now()
 	}
 	if time.Since(j.acceptedAt) >= waitLogEvery && j.logDue() {
-		j.m.logger.Warn("the leader has accepted this node, but has not contacted it: check that the other nodes reach its Raft address",
-			"addr", j.m.streams.Self().HostPort)
+		j.g.logger.Warn("the leader has accepted this node, but has not contacted it: check that the other nodes reach its Raft address",
+			"addr", j.g.streams.Self().HostPort)
 	}
 }
 
@@ -148,45 +140,45 @@ func (j *joiner) logDue() bool {
 // refused turns a refusal into an error. A taken name is retried for Config.Patience, because
 // it becomes free when the lease of a dead holder expires.
 func (j *joiner) refused(answer Joined) error {
-	m := j.m
+	g := j.g
 	switch answer.Refusal {
 	case RefusalNone:
 		return nil
 	case RefusalRemoved:
-		return m.removedError()
+		return g.removedError()
 	case RefusalBucket:
-		return &UnsharedBucketError{BucketURL: m.config.BucketURL, Key: fragment.BootKey(m.me.Identity, m.boot.Number), Writer: m.me.Identity}
+		return &UnsharedBucketError{BucketURL: g.config.BucketURL, Key: fragment.BootKey(g.me.Identity, g.boot.Number), Writer: g.me.Identity}
 	case RefusalLevel:
 		return ErrTooOld
 	case RefusalName:
-		if time.Since(j.began) < m.config.Patience {
+		if time.Since(j.began) < g.config.Patience {
 			return nil
 		}
-		return &NameTakenError{Name: m.me.Name, Holder: answer.Holder}
+		return &NameTakenError{Name: g.me.Name, Holder: answer.Holder}
 	}
 	return fmt.Errorf("the leader does not take this node, for reason %d that this version of wpd does not know", answer.Refusal)
 }
 
-func (m *Member) removedError() error {
-	return &RemovedError{Identity: m.me.Identity, Dir: m.config.Dir}
+func (g *raftBackend) removedError() error {
+	return &RemovedError{Identity: g.me.Identity, Dir: g.config.Dir}
 }
 
 // removed fails this member because it was removed.
-func (m *Member) removed() { m.fail(m.removedError()) }
+func (g *raftBackend) removed() { g.fail(g.removedError()) }
 
 var errNoMembers = errors.New("no member is known")
 
 // requestJoin sends a join request to each known member in turn, until the leader answers.
-func (m *Member) requestJoin(ctx context.Context) (Joined, error) {
+func (g *raftBackend) requestJoin(ctx context.Context) (Joined, error) {
 	r := JoinRequest{
-		Identity: m.me.Identity, Name: m.me.Name, Raft: m.streams.Self().HostPort,
-		Boot: m.boot.Number, Nonce: m.boot.nonce, FeatureLevelMax: fsm.FeatureLevel,
+		Identity: g.me.Identity, Name: g.me.Name, Raft: g.streams.Self().HostPort,
+		Boot: g.boot.Number, Nonce: g.boot.nonce, FeatureLevelMax: fsm.FeatureLevel,
 	}
 	err := errNoMembers
-	for _, addr := range m.memberAddresses() {
+	for _, addr := range g.memberAddresses() {
 		ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 		var answer Joined
-		answer, err = m.config.Peers.Join(ctx, addr, r)
+		answer, err = g.config.Peers.Join(ctx, addr, r)
 		cancel()
 		if err == nil {
 			return answer, nil
@@ -198,12 +190,12 @@ func (m *Member) requestJoin(ctx context.Context) (Joined, error) {
 // dialMembers completes Raft's handshake with each member and closes the connection. If this
 // node was removed, the handshake says so even when no leader can be reached. Raft itself
 // never dials from a non-voter.
-func (m *Member) dialMembers() {
-	for _, s := range m.servers() {
-		if string(s.ID) == m.me.Identity || m.Err() != nil {
+func (g *raftBackend) dialMembers() {
+	for _, s := range g.servers() {
+		if string(s.ID) == g.me.Identity || g.failure() != nil {
 			continue
 		}
-		if c, err := m.streams.Dial(m.raftAddress(string(s.ID)), raftstream.HelloTimeout); err == nil {
+		if c, err := g.streams.Dial(g.raftAddress(string(s.ID)), raftstream.HelloTimeout); err == nil {
 			_ = c.Close()
 		}
 	}
@@ -211,18 +203,18 @@ func (m *Member) dialMembers() {
 
 // memberAddresses returns where other members serve gRPC, as gossip and the
 // metadata have it.
-func (m *Member) memberAddresses() (addrs []string) {
+func (g *raftBackend) memberAddresses() (addrs []string) {
 	add := func(identity, addr string) {
-		if identity != m.me.Identity && addr != "" && !slices.Contains(addrs, addr) {
+		if identity != g.me.Identity && addr != "" && !slices.Contains(addrs, addr) {
 			addrs = append(addrs, addr)
 		}
 	}
-	for _, n := range m.gossip.Nodes() {
-		if n.Member && n.Cluster == m.me.cluster {
+	for _, n := range g.gossip.Nodes() {
+		if n.Member && n.Cluster == g.me.cluster {
 			add(n.Identity, n.GRPC)
 		}
 	}
-	for _, n := range m.roster.all() {
+	for _, n := range g.roster.all() {
 		if !n.Removed {
 			add(n.Identity, n.GRPC)
 		}
@@ -232,19 +224,19 @@ func (m *Member) memberAddresses() (addrs []string) {
 
 // raftAddress returns a member's Raft address: the one that its latest boot announced, or else
 // the one in Raft's configuration.
-func (m *Member) raftAddress(identity string) raft.ServerAddress {
-	if identity == m.me.Identity {
-		return m.streams.Self().Server()
+func (g *raftBackend) raftAddress(identity string) raft.ServerAddress {
+	if identity == g.me.Identity {
+		return g.streams.Self().Server()
 	}
-	if at := m.latestRaftAddress(identity); at != "" {
+	if at := g.latestRaftAddress(identity); at != "" {
 		return raftstream.Addr{Identity: identity, HostPort: at}.Server()
 	}
 	select {
-	case <-m.ready: // Raft's goroutines may call this just before m.raft is set
-	case <-m.closing: // Open has failed, and m.raft is never set
+	case <-g.ready: // Raft's goroutines may call this just before g.raft is set
+	case <-g.closing: // Open has failed, and g.raft is never set
 		return raft.ServerAddress(identity)
 	}
-	for _, s := range m.servers() {
+	for _, s := range g.servers() {
 		if string(s.ID) == identity {
 			return s.Address
 		}
@@ -254,9 +246,9 @@ func (m *Member) raftAddress(identity string) raft.ServerAddress {
 
 // latestRaftAddress returns the raft address of a member's latest boot that gossip or the
 // metadata know of; empty if neither does.
-func (m *Member) latestRaftAddress(identity string) string {
-	gossiped, _ := m.gossip.Node(identity)
-	n := m.roster.node(identity)
+func (g *raftBackend) latestRaftAddress(identity string) string {
+	gossiped, _ := g.gossip.Node(identity)
+	n := g.roster.node(identity)
 	if n != nil && n.Raft != "" && (gossiped.Raft == "" || gossiped.Boot != 0 && gossiped.Boot < n.Boot) {
 		return n.Raft
 	}

@@ -46,7 +46,7 @@ func (m *Member) ServeJoin(ctx context.Context, r JoinRequest) (Joined, error) {
 	if answer, err := m.admitJoin(ctx, term, r); answer.Refusal != RefusalNone || err != nil {
 		return answer, err
 	}
-	return Joined{}, m.addServer(ctx, r.Identity, r.Raft)
+	return Joined{}, m.group.addServer(ctx, r.Identity, r.Raft)
 }
 
 func checkJoin(r JoinRequest) error {
@@ -86,10 +86,10 @@ func (m *Member) admitJoin(ctx context.Context, term uint64, r JoinRequest) (Joi
 	if !shown {
 		return Joined{Refusal: RefusalBucket}, nil
 	}
-	if m.tooOldToJoin(r) {
+	if m.group.tooOldToJoin(r) {
 		return Joined{Refusal: RefusalLevel}, nil
 	}
-	for _, holder := range m.sameName(r, name) {
+	for _, holder := range m.group.sameName(r, name) {
 		switch alive, err := m.alive(term, holder); {
 		case err != nil:
 			return Joined{}, err
@@ -106,24 +106,24 @@ func (m *Member) admitJoin(ctx context.Context, term uint64, r JoinRequest) (Joi
 
 // tooOldToJoin reports whether a new node does not know the cluster's feature level, and logs that. Such a node would
 // stop at the first command that it does not know, after it had become a member or had replaced one.
-func (m *Member) tooOldToJoin(r JoinRequest) bool {
-	member := slices.ContainsFunc(m.servers(), func(s raft.Server) bool { return string(s.ID) == r.Identity })
+func (g *raftBackend) tooOldToJoin(r JoinRequest) bool {
+	member := slices.ContainsFunc(g.servers(), func(s raft.Server) bool { return string(s.ID) == r.Identity })
 	var level uint64
-	m.View(func(s *fsm.State) { level = s.Cluster().Feature })
+	g.machine.view(func(s *fsm.State) { level = s.Cluster().Feature })
 	if member || r.FeatureLevelMax == 0 || r.FeatureLevelMax >= level {
 		return false
 	}
-	m.logger.Warn("refused a node whose version does not know the cluster's feature level: upgrade it", "identity", r.Identity, "feature_level", level)
+	g.logger.Warn("refused a node whose version does not know the cluster's feature level: upgrade it", "identity", r.Identity, "feature_level", level)
 	return true
 }
 
 // sameName returns the other members with the joining node's name: the one in the metadata,
 // and any in Raft's configuration that never registered a boot.
-func (m *Member) sameName(r JoinRequest, registered string) (out []string) {
+func (g *raftBackend) sameName(r JoinRequest, registered string) (out []string) {
 	if registered != "" && registered != r.Identity {
 		out = append(out, registered)
 	}
-	for _, s := range m.servers() {
+	for _, s := range g.servers() {
 		id := string(s.ID)
 		if id != registered && id != r.Identity && nameOf(id) == r.Name {
 			out = append(out, id)
@@ -145,14 +145,14 @@ func (m *Member) alive(term uint64, identity string) (alive bool, err error) {
 		alive = t.aliveLocked(identity, now) || now-t.since < t.ttl
 		return nil
 	})
-	return alive || m.silence(raft.ServerID(identity)) < m.config.TTL, err
+	return alive || m.group.silence(raft.ServerID(identity)) < m.config.TTL, err
 }
 
 // addServer adds a server to Raft's configuration as a non-voter, or updates its address.
-func (m *Member) addServer(ctx context.Context, identity, at string) error {
+func (g *raftBackend) addServer(ctx context.Context, identity, at string) error {
 	id, address := raft.ServerID(identity), raftstream.Addr{Identity: identity, HostPort: at}.Server()
-	add := m.raft.AddNonvoter
-	for _, s := range m.servers() {
+	add := g.raft.AddNonvoter
+	for _, s := range g.servers() {
 		if s.ID != id {
 			continue
 		}
@@ -160,13 +160,13 @@ func (m *Member) addServer(ctx context.Context, identity, at string) error {
 			return nil
 		}
 		if s.Suffrage == raft.Voter {
-			add = m.raft.AddVoter // for a voter, this only changes the address
+			add = g.raft.AddVoter // for a voter, this only changes the address
 		}
 	}
-	m.logger.Info("a node is put into the raft group", "identity", identity, "addr", at)
-	return m.run(ctx, func() error {
+	g.logger.Info("a node is put into the raft group", "identity", identity, "addr", at)
+	return g.run(ctx, func() error {
 		if err := add(id, address, 0, enqueueTimeout).Error(); err != nil {
-			return m.raftError(err)
+			return g.raftError(err)
 		}
 		return nil
 	})

@@ -24,7 +24,7 @@ type journalList struct {
 func (r journalRegistry) Load() ([]fragment.Epoch, error) {
 	var list journalList
 	err := raftstore.Guard(func() error {
-		_, err := getJSON(r.m.stores.Stable, keyJournals, &list)
+		_, err := getJSON(r.m.group.stores.Stable, keyJournals, &list)
 		return err
 	})
 	if err == nil && list.Version > recordVersion {
@@ -34,7 +34,7 @@ func (r journalRegistry) Load() ([]fragment.Epoch, error) {
 }
 
 func (r journalRegistry) Save(chains []fragment.Epoch) error {
-	save := func() error { return setJSON(r.m.stores.Stable, keyJournals, journalList{recordVersion, chains}) }
+	save := func() error { return setJSON(r.m.group.stores.Stable, keyJournals, journalList{recordVersion, chains}) }
 	if write := r.m.config.Write; write != nil {
 		return write(save)
 	}
@@ -47,10 +47,10 @@ func AnswersRaft(m *Member, identity string) bool {
 	if identity == m.me.Identity {
 		return true
 	}
-	if m.streams == nil {
+	if !m.config.networked() {
 		return false
 	}
-	c, err := m.streams.Dial(m.raftAddress(identity), raftstream.HelloTimeout)
+	c, err := m.group.streams.Dial(m.group.raftAddress(identity), raftstream.HelloTimeout)
 	if err == nil {
 		_ = c.Close() // nothing was sent but the handshake
 	}

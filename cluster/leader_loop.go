@@ -17,7 +17,7 @@ import (
 func (m *Member) leaderLoop() {
 	tick := time.NewTicker(m.config.Autopilot.Interval)
 	defer tick.Stop()
-	ap := autopilot.New(m.raft, &autopilotDelegate{m},
+	ap := autopilot.New(m.group.raft, &autopilotDelegate{m},
 		autopilot.WithLogger(raftlog.New(m.logger)),
 		autopilot.WithPromoter(&promoter{m: m}),
 		autopilot.WithUpdateInterval(m.config.Autopilot.Interval),
@@ -29,16 +29,16 @@ func (m *Member) leaderLoop() {
 		changed := m.leadership.wait()
 		term := uint64(0)
 		if m.leads() {
-			term = m.raft.CurrentTerm()
+			term = m.group.raft.CurrentTerm()
 		}
 		if term != ledTerm { // a new term restarts autopilot, even if no loss of leadership was seen
 			if ledTerm != 0 {
 				<-ap.Stop()
-				m.ledSince.Store(nil)
+				m.group.ledSince.Store(nil)
 			}
 			if ledTerm = term; ledTerm != 0 {
 				now := time.Now()
-				m.ledSince.Store(&now)
+				m.group.ledSince.Store(&now)
 				ap.Start(ctx)
 			}
 		}
@@ -54,28 +54,28 @@ func (m *Member) leaderLoop() {
 			return
 		}
 		if ledTerm != 0 {
-			m.reconcileServers()
+			m.group.reconcileServers()
 		}
 	}
 }
 
 // reconcileServers makes raft's configuration agree with the metadata. It finishes the
 // removals of an earlier leader and updates changed addresses.
-func (m *Member) reconcileServers() {
-	servers := m.servers()
-	m.followers.retain(servers)
+func (g *raftBackend) reconcileServers() {
+	servers := g.servers()
+	g.followers.retain(servers)
 	for _, s := range servers {
-		n := m.roster.node(string(s.ID))
+		n := g.roster.node(string(s.ID))
 		var err error
 		switch {
 		case n == nil:
 		case n.Removed:
-			err = m.run(m.life, func() error { return m.removeServer(n.Identity) })
-		case n.Raft != "" && n.Raft == m.latestRaftAddress(n.Identity) && s.Address != raftstream.Addr{Identity: n.Identity, HostPort: n.Raft}.Server():
-			err = m.addServer(m.life, n.Identity, n.Raft)
+			err = g.run(g.life, func() error { return g.removeServer(n.Identity) })
+		case n.Raft != "" && n.Raft == g.latestRaftAddress(n.Identity) && s.Address != raftstream.Addr{Identity: n.Identity, HostPort: n.Raft}.Server():
+			err = g.addServer(g.life, n.Identity, n.Raft)
 		}
 		if err != nil {
-			m.logger.Info("the raft group could not be changed, trying again", "identity", s.ID, "err", err)
+			g.logger.Info("the raft group could not be changed, trying again", "identity", s.ID, "err", err)
 			return
 		}
 	}
@@ -83,8 +83,8 @@ func (m *Member) reconcileServers() {
 
 // leaderSince returns when this member became leader, or the current time if leaderLoop
 // has not noticed yet.
-func (m *Member) leaderSince() time.Time {
-	if t := m.ledSince.Load(); t != nil {
+func (g *raftBackend) leaderSince() time.Time {
+	if t := g.ledSince.Load(); t != nil {
 		return *t
 	}
 	return time.Now()
@@ -92,9 +92,9 @@ func (m *Member) leaderSince() time.Time {
 
 // silence returns the time since a member last responded, or since this member became leader
 // if that is later.
-func (m *Member) silence(id raft.ServerID) time.Duration {
-	since := m.leaderSince()
-	if c, ok := m.contact(id); ok && c.at.After(since) {
+func (g *raftBackend) silence(id raft.ServerID) time.Duration {
+	since := g.leaderSince()
+	if c, ok := g.contact(id); ok && c.at.After(since) {
 		since = c.at
 	}
 	return time.Since(since)

@@ -26,19 +26,10 @@ func (l *leadership) fire() {
 	l.changed.Fire()
 }
 
-// watchLeadership turns Raft's observations into signals until the member closes or fails.
-// Raft drops observations if the channel is full. No change is missed, because the queued ones
-// still cause a signal afterwards.
-func (m *Member) watchLeadership() {
-	if m.raft == nil { // its leadership ends only with the member
-		m.notifyLeadership()
-		select {
-		case <-m.failed:
-		case <-m.closing:
-		}
-		m.notifyLeadership()
-		return
-	}
+// watchLeadership turns Raft's observations into calls of changed until the member closes or
+// fails. Raft drops observations if the channel is full. No change is missed, because the queued
+// ones still cause a call afterwards.
+func (g *raftBackend) watchLeadership(changed func()) {
 	seen := make(chan raft.Observation, 16)
 	observer := raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -47,19 +38,19 @@ func (m *Member) watchLeadership() {
 		}
 		return false
 	})
-	m.raft.RegisterObserver(observer)
-	defer m.raft.DeregisterObserver(observer)
+	g.raft.RegisterObserver(observer)
+	defer g.raft.DeregisterObserver(observer)
 	for over := false; !over; {
-		m.notifyLeadership()
+		changed()
 		select {
 		case <-seen:
-		case <-m.failed:
+		case <-g.failed:
 			over = true
-		case <-m.closing:
+		case <-g.closing:
 			over = true
 		}
 	}
-	m.notifyLeadership()
+	changed()
 }
 
 // notifyLeadership updates the metric and wakes all that wait for a change of leadership.
@@ -80,28 +71,7 @@ func (m *Member) leader() (identity string, changed <-chan struct{}) {
 	if !m.started() {
 		return "", changed
 	}
-	if m.raft == nil {
-		return m.statelessNode(), changed
-	}
-	_, id := m.raft.LeaderWithID()
-	return string(id), changed
+	return m.backend.leader(), changed
 }
 
-// started reports whether Raft is running. Calls from other nodes can arrive earlier.
-func (m *Member) started() bool {
-	select {
-	case <-m.ready:
-		return true
-	default:
-		return false
-	}
-}
-
-// leads reports whether Raft considers this member the leader. It may be deposed already; only
-// a confirmation proves that it is not.
-func (m *Member) leads() bool {
-	if m.config.inBucket() {
-		return m.started() && m.owner != nil
-	}
-	return m.started() && m.raft.State() == raft.Leader
-}
+func (m *Member) leads() bool { return m.backend.leads() }

@@ -66,7 +66,7 @@ func (m *Member) leadingTerm(ctx context.Context) (uint64, error) {
 	t.mu.Lock()
 	term := t.term
 	t.mu.Unlock()
-	if term == m.raft.CurrentTerm() {
+	if term == m.group.raft.CurrentTerm() {
 		return term, nil
 	}
 	return m.confirmHere(ctx)
@@ -84,10 +84,10 @@ func (m *Member) proposeSeals(term uint64, orders []sealOrder) bool {
 			m.logger.Error("have a chain sealed", "chain", o.epoch, "err", err)
 			continue
 		}
-		if m.raft.CurrentTerm() != term {
+		if m.group.raft.CurrentTerm() != term {
 			break
 		}
-		futures[i] = m.raft.Apply(data, enqueueTimeout)
+		futures[i] = m.group.raft.Apply(data, enqueueTimeout)
 	}
 	leads, committed := true, false
 	for i, f := range futures {
@@ -99,7 +99,7 @@ func (m *Member) proposeSeals(term uint64, orders []sealOrder) bool {
 			committed = true
 			err = f.Response().(response).proposalErr()
 		} else {
-			err = m.raftError(err)
+			err = m.group.raftError(err)
 			leads = leads && !errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrUncertain)
 		}
 		m.metrics.proposed(begin, err)

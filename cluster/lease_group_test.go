@@ -91,19 +91,20 @@ func (x *mate) start() {
 	m.gossiped = func(identity string) string { return "grpc-" + identity }
 	x.Member, x.down = m, false
 	x.boot++
-	m.stores = x.stores
+	m.group.stores = x.stores
 	m.me = self{Identity: x.identity, Name: x.identity[:2], cluster: x.g.cluster}
 	m.boot.Number, m.boot.nonce = x.boot, fragment.Nonce{byte(x.boot)}
 	_, inmem := raft.NewInmemTransportWithTimeout(raft.ServerAddress(x.identity), 500*time.Millisecond)
-	m.transport = &etherLink{InmemTransport: inmem, net: x.g.net, from: x.identity}
-	conf := m.raftConfig()
+	m.group.transport = &etherLink{InmemTransport: inmem, net: x.g.net, from: x.identity}
+	conf := m.group.raftConfig()
 	if x.boot == 1 {
-		require.NoError(t, raft.BootstrapCluster(conf, x.stores.Logs, x.stores.Stable, x.stores.Snapshots, m.transport, x.first))
+		require.NoError(t, raft.BootstrapCluster(conf, x.stores.Logs, x.stores.Stable, x.stores.Snapshots, m.group.transport, x.first))
 	}
 	x.g.net.join(x.identity, m, inmem)
-	m.raft, err = raft.NewRaft(conf, &tapped{m.machine, x}, x.stores.Logs, x.stores.Stable, x.stores.Snapshots, m.followers.watch(m.transport))
+	m.group.raft, err = raft.NewRaft(conf, &tapped{m.machine, x}, x.stores.Logs, x.stores.Stable, x.stores.Snapshots, m.group.followers.watch(m.group.transport))
 	require.NoError(t, err)
 	close(m.ready)
+	m.spawn(func() { m.group.watchLeadership(m.notifyLeadership) })
 	m.startLeases()
 }
 

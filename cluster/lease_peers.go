@@ -49,7 +49,7 @@ func skewOf(sent, received instant, remote time.Time) time.Duration {
 // everything that was committed that long ago, regardless of any lease. ok is false if the
 // leader did not report the node, as for a dead node after a change of leader.
 func (m *Member) Ages(identity string) (age time.Duration, ok bool) {
-	if m.follower != nil {
+	if m.config.ReadOnly {
 		return time.Since(m.Following().Confirmed), identity == m.me.Identity
 	}
 	h := m.leaseHolder

@@ -1,9 +1,7 @@
 package cluster
 
-// initLeases creates the state for leases, confirmations and probes.
+// initLeases creates the state for leases and probes.
 func (m *Member) initLeases() {
-	m.confirms = rounds{m: m, run: m.confirmOnce}
-	m.leaderChecks = rounds{m: m, run: m.confirm}
 	m.leaseHolder = newLeaseHolder(&m.config, m.metrics.lease)
 	m.renewer = newRenewer(m)
 	m.leaseTable = newLeaseTable(m.leaseHolder.clock, m.config.TTL)
@@ -15,9 +13,8 @@ func (m *Member) initLeases() {
 	m.prober = newProber(m)
 }
 
-// startLeases starts the background loops for leases. Raft must be running.
+// startLeases starts the background loops for leases. The backend must have started.
 func (m *Member) startLeases() {
-	m.spawn(m.watchLeadership)
 	if !m.config.networked() {
 		m.metrics.members.Set(1) // autopilot, which sets these otherwise, does not run
 		m.metrics.membersHealthy.Set(1)
@@ -26,9 +23,9 @@ func (m *Member) startLeases() {
 	m.spawn(m.renewer.run)
 	m.spawn(m.leaseExpiryLoop)
 	m.spawn(m.watchRenewals)
-	m.spawn(m.propagateCommits)
+	m.spawn(m.group.propagateCommits)
 	if m.prober != nil {
-		m.streams.OnBreak(m.prober.suspect)
+		m.group.streams.OnBreak(m.prober.suspect)
 		m.spawn(m.prober.watchReach)
 	}
 }

@@ -207,3 +207,10 @@ func persist(f *fsm.Frozen, sink raft.SnapshotSink) (bytes int64, err error) {
 
 // Release implements raft.FSMSnapshot.
 func (*snapshot) Release() {}
+
+// lastUrgent returns the index of the last command that has protected data.
+func (m *machine) lastUrgent() uint64 {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.urgent
+}

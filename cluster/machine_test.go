@@ -27,7 +27,7 @@ func TestUnknownCommandStops(t *testing.T) {
 			if data == nil {
 				data = breach(t, m)
 			}
-			require.NoError(t, m.raft.Apply(data, 0).Error())
+			require.NoError(t, m.group.raft.Apply(data, 0).Error())
 			<-m.Failed()
 			require.ErrorIs(t, m.Err(), ErrFailed)
 			require.ErrorIs(t, m.Err(), fsm.ErrStop)
@@ -36,11 +36,11 @@ func TestUnknownCommandStops(t *testing.T) {
 			require.ErrorIs(t, err, ErrFailed)
 			require.ErrorIs(t, m.Confirm(t.Context()), ErrFailed)
 			// What was under way is committed, but not applied.
-			future := m.raft.Apply(data, 0)
+			future := m.group.raft.Apply(data, 0)
 			require.NoError(t, future.Error())
 			require.Error(t, future.Response().(response).err)
 			require.Equal(t, applied, m.Applied())
-			require.Error(t, m.raft.Snapshot().Error(), "a snapshot would skip the command")
+			require.Error(t, m.group.raft.Snapshot().Error(), "a snapshot would skip the command")
 			require.NoError(t, m.Close())
 
 			_, err = Open(t.Context(), Config{Dir: dir, Bucket: b})
@@ -107,11 +107,11 @@ func TestSnapshots(t *testing.T) {
 		TrailingLogs: 0, SnapshotInterval: raft.DefaultConfig().SnapshotInterval, SnapshotThreshold: 1 << 20,
 		HeartbeatTimeout: heartbeatTimeout, ElectionTimeout: electionTimeout,
 	}
-	require.NoError(t, m.raft.ReloadConfig(truncating))
+	require.NoError(t, m.group.raft.ReloadConfig(truncating))
 	propose(t, m, "a")
-	require.NoError(t, m.raft.Snapshot().Error())
+	require.NoError(t, m.group.raft.Snapshot().Error())
 	propose(t, m, "b")
-	require.NoError(t, m.raft.Snapshot().Error())
+	require.NoError(t, m.group.raft.Snapshot().Error())
 	propose(t, m, "c")
 	applied := m.Applied()
 	require.NoError(t, m.Close())

@@ -49,28 +49,22 @@ func (m *Member) Leads() bool { return m.leads() }
 // Members returns the members in this node's Raft configuration, in the order in which they
 // were added.
 func (m *Member) Members() []MemberInfo {
-	leader, last := m.Leader(), m.lastIndex()
+	leader := m.Leader()
+	own, _ := m.backend.contact(raft.ServerID(m.me.Identity)) // always known
+	last := own.last
 	var out []MemberInfo
-	for _, s := range m.servers() {
+	for _, s := range m.backend.servers() {
 		identity := string(s.ID)
 		i := MemberInfo{Identity: identity, Name: nameOf(identity), Role: roleOf(s), Leader: identity == leader}
 		if a, ok := raftstream.ParseAddr(s.Address); ok {
 			i.Raft = a.HostPort
 		}
-		if c, ok := m.contact(s.ID); ok {
+		if c, ok := m.backend.contact(s.ID); ok {
 			i.Contact, i.Index, i.Trails = c.at, c.last, last-min(last, c.last)
 		}
 		out = append(out, i)
 	}
 	return out
-}
-
-// lastIndex returns the index of the last entry in this member's log.
-func (m *Member) lastIndex() uint64 {
-	if m.raft == nil {
-		return m.Applied()
-	}
-	return m.raft.LastIndex()
 }
 
 func roleOf(s raft.Server) Role {
@@ -83,18 +77,6 @@ func roleOf(s raft.Server) Role {
 	return RoleStaging
 }
 
-// contact returns a member's last response. For other members it reports false unless this one
-// leads.
-func (m *Member) contact(id raft.ServerID) (followerStatus, bool) {
-	if string(id) == m.me.Identity {
-		return followerStatus{at: time.Now(), last: m.lastIndex()}, true
-	}
-	if !m.leads() {
-		return followerStatus{}, false
-	}
-	return m.followers.get(id)
-}
-
 // healthyHeartbeats times Config.Heartbeat is how long a member may be silent and still count
 // as healthy. A healthy member responds five to ten times per Config.Heartbeat.
 const healthyHeartbeats = 2
@@ -102,7 +84,7 @@ const healthyHeartbeats = 2
 // healthy reports whether a member responds to this leader. A member that is known to have
 // crashed is not healthy, however recent its last response.
 func (m *Member) healthy(id raft.ServerID) bool {
-	c, ok := m.contact(id)
+	c, ok := m.backend.contact(id)
 	return ok && time.Since(c.at) < healthyHeartbeats*m.config.Heartbeat && !m.leaseTable.crashed(string(id))
 }
 
@@ -137,11 +119,4 @@ func (m *Member) FreezeApplied() (*fsm.Frozen, error) {
 // LastUrgent returns an applied raft index after which no command has protected data, as a hold
 // or a fork does. The bucket should soon have a checkpoint that reaches it. The bucket has all
 // commands of a stateless member, so there it only bounds the records that a start must read.
-func (m *Member) LastUrgent() uint64 {
-	if m.owner != nil {
-		return m.owner.CheckpointDue()
-	}
-	m.machine.mu.RLock()
-	defer m.machine.mu.RUnlock()
-	return m.machine.urgent
-}
+func (m *Member) LastUrgent() uint64 { return m.backend.lastUrgent() }

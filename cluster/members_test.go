@@ -217,14 +217,14 @@ func TestPreVote(t *testing.T) {
 		if isolated == leader {
 			isolated = nodes[1]
 		}
-		term := leader.m().raft.CurrentTerm()
+		term := leader.m().group.raft.CurrentTerm()
 		isolated.isolate(true)
 		time.Sleep(time.Minute)
 		require.Empty(t, isolated.m().Leader())
-		require.Equal(t, term, isolated.m().raft.CurrentTerm())
+		require.Equal(t, term, isolated.m().group.raft.CurrentTerm())
 		isolated.isolate(false)
 		w.eventually(func() bool { return isolated.m().Leader() == leader.m().Identity() })
-		require.Equal(t, term, leader.m().raft.CurrentTerm())
+		require.Equal(t, term, leader.m().group.raft.CurrentTerm())
 	})
 }
 
@@ -518,7 +518,7 @@ func TestNameTaken(t *testing.T) {
 // leaderNames returns the names of those who say, in any way, that they lead.
 func leaderNames(nodes ...*townNode) (names string) {
 	for _, n := range nodes {
-		if m := n.m(); testutil.ToFloat64(m.metrics.leads) != 0 || m.ledSince.Load() != nil {
+		if m := n.m(); testutil.ToFloat64(m.metrics.leads) != 0 || m.group.ledSince.Load() != nil {
 			names += n.name
 		}
 	}
@@ -563,14 +563,14 @@ func TestTransferLeader(t *testing.T) {
 		require.NoError(t, leader.m().TransferLeader(t.Context(), leader.m().Identity()), "it is already")
 		for _, n := range nodes {
 			leader = w.leader(nodes...)
-			since := leader.m().leaderSince()
+			since := leader.m().group.leaderSince()
 			require.NoError(t, leader.m().TransferLeader(t.Context(), n.m().Identity()))
 			require.Same(t, n, w.leader(nodes...))
 			if n != leader { // else its term goes on
 				since = time.Now()
 			}
 			w.eventually(func() bool { return leaderNames(nodes...) == n.name })
-			require.WithinDuration(t, since, n.m().leaderSince(), time.Second)
+			require.WithinDuration(t, since, n.m().group.leaderSince(), time.Second)
 			time.Sleep(time.Minute)
 		}
 		require.NoError(t, w.leader(nodes...).m().TransferLeader(t.Context(), ""))
@@ -611,8 +611,8 @@ func TestNoPipeline(t *testing.T) {
 		w := newTown(t)
 		nodes := w.form(3)
 		for _, n := range nodes {
-			for _, s := range n.m().servers() {
-				_, err := n.m().transport.AppendEntriesPipeline(s.ID, s.Address)
+			for _, s := range n.m().group.servers() {
+				_, err := n.m().group.transport.AppendEntriesPipeline(s.ID, s.Address)
 				require.ErrorIs(t, err, raft.ErrPipelineReplicationNotSupported)
 			}
 		}

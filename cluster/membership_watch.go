@@ -13,35 +13,35 @@ const leaderlessHeartbeats = 5
 // removed, and drops the Raft connections of other removed nodes. If it hears from no leader,
 // it asks the other members: a node that was removed during a partition would otherwise never
 // find out.
-func (m *Member) watchMembership() {
-	tick := time.NewTicker(m.config.Heartbeat)
+func (g *raftBackend) watchMembership() {
+	tick := time.NewTicker(g.config.Heartbeat)
 	defer tick.Stop()
 	dropped := make(map[string]bool)
 	for {
-		changed := m.Changed()
-		if !m.applyRemovals(dropped) {
+		_, changed := g.machine.applied.load()
+		if !g.applyRemovals(dropped) {
 			return
 		}
 		select {
 		case <-changed:
 			continue
 		case <-tick.C:
-		case <-m.failed:
+		case <-g.failed:
 			return
-		case <-m.closing:
+		case <-g.closing:
 			return
 		}
-		if m.leads() || time.Since(m.raft.LastContact()) < leaderlessHeartbeats*m.config.Heartbeat {
+		if g.leads() || time.Since(g.raft.LastContact()) < leaderlessHeartbeats*g.config.Heartbeat {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(m.life, joinTimeout)
-		answer, err := m.requestJoin(ctx)
+		ctx, cancel := context.WithTimeout(g.life, joinTimeout)
+		answer, err := g.requestJoin(ctx)
 		cancel()
 		switch {
 		case err != nil:
-			m.dialMembers()
+			g.dialMembers()
 		case answer.Refusal == RefusalRemoved:
-			m.removed()
+			g.removed()
 			return
 		}
 	}
@@ -49,17 +49,17 @@ func (m *Member) watchMembership() {
 
 // applyRemovals refreshes the roster and disconnects removed nodes. It returns false if this
 // node was removed.
-func (m *Member) applyRemovals(dropped map[string]bool) bool {
-	m.View(m.roster.refresh)
-	for identity, n := range m.roster.all() {
+func (g *raftBackend) applyRemovals(dropped map[string]bool) bool {
+	g.machine.view(g.roster.refresh)
+	for identity, n := range g.roster.all() {
 		switch {
 		case !n.Removed || dropped[identity]:
-		case identity == m.me.Identity:
-			m.removed()
+		case identity == g.me.Identity:
+			g.removed()
 			return false
 		default:
 			dropped[identity] = true
-			m.streams.Drop(identity)
+			g.streams.Drop(identity)
 		}
 	}
 	return true

@@ -21,7 +21,7 @@ const (
 // local metadata may lack a boot because it lags or because the peer has just started. The
 // bucket is proof, because only a node with write access can have created the boot object.
 type peerVerifier struct {
-	m       *Member
+	g       *raftBackend
 	lookups chan struct{} // bounds concurrent bucket lookups
 
 	mu       sync.Mutex
@@ -34,22 +34,22 @@ type bootID struct {
 	nonce fragment.Nonce
 }
 
-func newPeerVerifier(m *Member) *peerVerifier {
-	return &peerVerifier{m: m, lookups: make(chan struct{}, bootLookupsMax), verified: make(map[string]bootID)}
+func newPeerVerifier(g *raftBackend) *peerVerifier {
+	return &peerVerifier{g: g, lookups: make(chan struct{}, bootLookupsMax), verified: make(map[string]bootID)}
 }
 
 // Hello returns the hello that introduces this member.
 func (v *peerVerifier) Hello() raftstream.Hello {
-	return raftstream.Hello{Cluster: v.m.me.cluster, Boot: v.m.boot.Number, Nonce: v.m.boot.nonce, From: v.m.me.Identity}
+	return raftstream.Hello{Cluster: v.g.me.cluster, Boot: v.g.boot.Number, Nonce: v.g.boot.nonce, From: v.g.me.Identity}
 }
 
 // Removed is called when a verified peer says that this member was removed.
-func (v *peerVerifier) Removed() { v.m.removed() }
+func (v *peerVerifier) Removed() { v.g.removed() }
 
 // Verify checks that a hello from this cluster names the boot of a member, or of a node
 // that may become one.
 func (v *peerVerifier) Verify(ctx context.Context, h raftstream.Hello) raftstream.Verdict {
-	n := v.m.roster.node(h.From)
+	n := v.g.roster.node(h.From)
 	known := bootID{h.Boot, h.Nonce}
 	switch {
 	case n != nil && n.Removed:
@@ -70,10 +70,10 @@ func (v *peerVerifier) Verify(ctx context.Context, h raftstream.Hello) raftstrea
 	case <-ctx.Done():
 		return raftstream.VerdictBusy
 	}
-	ok, err := bucketHasBoot(ctx, v.m.config.Bucket, v.m.me.Cluster, h.From, known)
+	ok, err := bucketHasBoot(ctx, v.g.config.Bucket, v.g.me.Cluster, h.From, known)
 	switch {
 	case err != nil:
-		v.m.logger.Warn("a boot could not be looked up in the bucket", "identity", h.From, "err", err)
+		v.g.logger.Warn("a boot could not be looked up in the bucket", "identity", h.From, "err", err)
 		return raftstream.VerdictBusy
 	case !ok:
 		return raftstream.VerdictStranger

@@ -45,7 +45,7 @@ func ServeProbe(ctx context.Context, m *Member, r probe.Request) probe.Finding {
 // try carries out a request here.
 func (p *prober) try(ctx context.Context, r probe.Request) (f probe.Finding) {
 	m := p.m
-	switch n := m.roster.node(r.Identity); {
+	switch n := m.group.roster.node(r.Identity); {
 	case n == nil || n.Removed || n.Boot != r.Boot:
 	case n.Identity == m.me.Identity:
 		f.Reached = true
@@ -54,7 +54,7 @@ func (p *prober) try(ctx context.Context, r probe.Request) (f probe.Finding) {
 	default:
 		f.Refused = p.portsRefuse(ctx, n)
 	}
-	f.LastIndex = m.raft.LastIndex()
+	f.LastIndex = m.group.raft.LastIndex()
 	return f
 }
 
@@ -62,7 +62,7 @@ func (p *prober) try(ctx context.Context, r probe.Request) (f probe.Finding) {
 func (p *prober) portsRefuse(ctx context.Context, n *fsm.Node) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.m.config.Heartbeat/2)
 	defer cancel()
-	if n.Raft == "" || n.GRPC == "" || !p.m.streams.Refuses(ctx, raftstream.Addr{Identity: n.Identity, HostPort: n.Raft}) {
+	if n.Raft == "" || n.GRPC == "" || !p.m.group.streams.Refuses(ctx, raftstream.Addr{Identity: n.Identity, HostPort: n.Raft}) {
 		return false
 	}
 	c, err := p.m.config.Network.Dial(ctx, n.GRPC)
@@ -86,7 +86,7 @@ func (p *prober) ask(ctx context.Context, identity string, r probe.Request) (pro
 	if identity == p.m.me.Identity {
 		return p.try(ctx, r), true
 	}
-	n := p.m.roster.node(identity)
+	n := p.m.group.roster.node(identity)
 	if n == nil || n.GRPC == "" {
 		return probe.Finding{}, false
 	}
@@ -100,7 +100,7 @@ func (p *prober) ask(ctx context.Context, identity string, r probe.Request) (pro
 func (p *prober) poll(ctx context.Context, r probe.Request, agrees func(probe.Finding) bool, early bool) map[string]probe.Finding {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	voters := p.m.voters()
+	voters := p.m.group.voters()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	found := make(map[string]probe.Finding)

@@ -61,7 +61,7 @@ func (p *prober) investigate(identity string) {
 // false if another probe is worthwhile.
 func (p *prober) decide(identity string) (done bool) {
 	m := p.m
-	n := m.roster.node(identity)
+	n := m.group.roster.node(identity)
 	if n == nil || n.Removed || m.usableNow() != nil {
 		return true
 	}
@@ -84,7 +84,7 @@ func (p *prober) crashed(ctx context.Context, n *fsm.Node, early bool) map[strin
 // replaceWriter ends the lease of a crashed boot. This member leads.
 func (p *prober) replaceWriter(ctx context.Context, n *fsm.Node) (done bool) {
 	m, t := p.m, p.m.leaseTable
-	for _, x := range m.roster.all() {
+	for _, x := range m.group.roster.all() {
 		if !x.Removed && x.Feature < verdictLevel {
 			return true
 		}
@@ -138,10 +138,10 @@ func (t *leaseTable) noteCrashLocked(s *fsm.State, identity string, boot uint64,
 // timeouts. It raises the term, so there is at most one such campaign per member and term.
 func (p *prober) replaceLeader(ctx context.Context, n *fsm.Node) (done bool) {
 	m := p.m
-	term := m.raft.CurrentTerm()
+	term := m.group.raft.CurrentTerm()
 	follows := func() bool {
 		leader, _ := m.leader()
-		return leader == n.Identity && m.raft.State() == raft.Follower && m.raft.CurrentTerm() == term
+		return leader == n.Identity && m.group.raft.State() == raft.Follower && m.group.raft.CurrentTerm() == term
 	}
 	if !follows() {
 		return true
@@ -150,8 +150,8 @@ func (p *prober) replaceLeader(ctx context.Context, n *fsm.Node) (done bool) {
 		return false
 	}
 	m.logger.Info("the leader has crashed: a majority finds its ports closed; starting an election", "leader", n.Identity)
-	header := m.rpcHeader()
-	err := m.transport.TimeoutNow(raft.ServerID(m.me.Identity), m.streams.Self().Server(),
+	header := m.group.rpcHeader()
+	err := m.group.transport.TimeoutNow(raft.ServerID(m.me.Identity), m.group.streams.Self().Server(),
 		&raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{RPCHeader: header})
 	return err == nil
 }

@@ -57,9 +57,9 @@ func (p *prober) reachedVoters(ctx context.Context) (reached []string) {
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for _, s := range p.m.otherVoters() {
+	for _, s := range p.m.group.otherVoters() {
 		wg.Go(func() {
-			if n := p.m.roster.node(string(s.ID)); n != nil && p.ping(ctx, n) {
+			if n := p.m.group.roster.node(string(s.ID)); n != nil && p.ping(ctx, n) {
 				mu.Lock()
 				defer mu.Unlock()
 				reached = append(reached, n.Identity)
@@ -166,7 +166,7 @@ func (p *prober) pingJournals(ctx context.Context, nodes []*fsm.Node, chains []*
 	var wg sync.WaitGroup
 	reached := make(map[[2]string]bool)
 	for _, identity := range slices.Compact(members) {
-		member := p.m.roster.node(identity)
+		member := p.m.group.roster.node(identity)
 		if member == nil {
 			continue
 		}

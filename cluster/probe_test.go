@@ -104,13 +104,13 @@ func TestWhoIsReplacedAtOnce(t *testing.T) {
 				time.Sleep(TTLDefault)
 				m := lead.m()
 				var hints atomic.Int32
-				m.streams.OnBreak(func(identity string) {
+				m.group.streams.OnBreak(func(identity string) {
 					hints.Add(1)
 					m.prober.suspect(identity)
 				})
 				began := time.Now()
 				if c.mute {
-					writer.m().streams.Mute(true)
+					writer.m().group.streams.Mute(true)
 				} else {
 					writer.close()
 				}

@@ -12,23 +12,23 @@ const propagateAfter = 2 * time.Millisecond
 // Raft sends the commit index with the next entry. Without one, a proposal made at a
 // follower would wait that long, and a hand-over between two followers twice as long. A
 // barrier is an entry that does nothing. A steady stream of commits needs none.
-func (m *Member) propagateCommits() {
+func (g *raftBackend) propagateCommits() {
 	for {
 		select {
-		case <-m.committed:
-		case <-m.closing:
+		case <-g.committed:
+		case <-g.closing:
 			return
 		}
-		last := m.raft.LastIndex()
+		last := g.raft.LastIndex()
 		pause := time.NewTimer(propagateAfter)
 		select {
 		case <-pause.C:
-		case <-m.closing:
+		case <-g.closing:
 			pause.Stop()
 			return
 		}
-		if m.raft.LastIndex() == last && m.leads() {
-			_ = m.barrier(m.raft.CurrentTerm()) // if it fails, followers learn the index later
+		if g.raft.LastIndex() == last && g.leads() {
+			_ = g.barrier(g.raft.CurrentTerm()) // if it fails, followers learn the index later
 		}
 	}
 }

@@ -37,9 +37,9 @@ func TestPropagateCommits(t *testing.T) {
 		for _, z := range g.nodes {
 			require.NoError(t, z.Confirm(t.Context()))
 		}
-		last := lead.raft.LastIndex()
+		last := lead.group.raft.LastIndex()
 		time.Sleep(time.Minute)
-		require.Equal(t, last, lead.raft.LastIndex(), "no barrier without a commit")
+		require.Equal(t, last, lead.group.raft.LastIndex(), "no barrier without a commit")
 
 		// Who is to seal the chain of a node that is gone hears of it as soon.
 		e := x.grant()

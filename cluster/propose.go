@@ -5,8 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -72,7 +70,7 @@ func (m *Member) propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, err
 	return r, nil
 }
 
-// commit submits a command to the local Raft, and returns its index and result. This member
+// commit submits a command to the backend, and returns its index and result. This member
 // must lead.
 func (m *Member) commit(ctx context.Context, command []byte) (uint64, fsm.Result, error) {
 	type outcome struct {
@@ -83,7 +81,7 @@ func (m *Member) commit(ctx context.Context, command []byte) (uint64, fsm.Result
 	// the channel.
 	outcomes := make(chan outcome, 1)
 	err := m.run(ctx, func() error {
-		index, r, err := m.submit(command)
+		index, r, err := m.backend.submit(command)
 		if err != nil {
 			return err
 		}
@@ -97,18 +95,6 @@ func (m *Member) commit(ctx context.Context, command []byte) (uint64, fsm.Result
 	default:
 	}
 	return o.index, o.result, err
-}
-
-// submit puts a command into the log, and waits until it is applied.
-func (m *Member) submit(command []byte) (index uint64, _ response, _ error) {
-	if m.owner != nil {
-		return m.submitToBucket(command)
-	}
-	future := m.raft.Apply(wrapEnvelope(command), enqueueTimeout)
-	if err := future.Error(); err != nil {
-		return 0, response{}, m.raftError(err)
-	}
-	return future.Index(), future.Response().(response), nil
 }
 
 // proposalErr returns the error to report to the command's proposer.
@@ -160,18 +146,6 @@ func (m *Member) await(ctx context.Context, index uint64) error {
 func (m *Member) Changed() <-chan struct{} {
 	_, raised := m.machine.applied.load()
 	return raised
-}
-
-// raftError classifies a Raft error as "nothing was done" or "outcome unknown".
-func (m *Member) raftError(err error) error {
-	switch {
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		_, leader := m.raft.LeaderWithID()
-		return &NotLeaderError{Leader: string(leader)}
-	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return ErrBusy
-	}
-	return &UncertainError{Err: err}
 }
 
 // ServePropose handles Peers.Propose. It refuses a command that is too large or unknown to

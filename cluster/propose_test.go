@@ -29,14 +29,14 @@ func TestProposeRefused(t *testing.T) {
 	require.EqualValues(t, 1, e.ID)
 
 	// What this version does not know is not even proposed.
-	last := m.raft.LastIndex()
+	last := m.group.raft.LastIndex()
 	_, err = m.Propose(t.Context(), &fsmpb.Command{})
 	_, ok = errors.AsType[*fsm.InvalidError](err)
 	require.True(t, ok, err)
 	_, err = m.Propose(t.Context(), fsm.NewSetFeature(fsm.FeatureLevel, fsm.FeatureLevel+1))
 	_, ok = errors.AsType[*fsm.InvalidError](err)
 	require.True(t, ok, err)
-	require.Equal(t, last, m.raft.LastIndex())
+	require.Equal(t, last, m.group.raft.LastIndex())
 	require.NoError(t, m.Err())
 }
 
@@ -53,10 +53,10 @@ func TestProposeLevel(t *testing.T) {
 	require.NoError(t, err)
 	defer m.Close() //nolint:errcheck // nothing is lost
 	propose(t, m, "a")
-	last := m.raft.LastIndex()
+	last := m.group.raft.LastIndex()
 	_, err = m.Propose(t.Context(), fsm.NewDeleteLog(1))
 	require.Equal(t, not, err)
-	require.Equal(t, last, m.raft.LastIndex())
+	require.Equal(t, last, m.group.raft.LastIndex())
 }
 
 func TestProposeAfterClose(t *testing.T) {
@@ -82,7 +82,7 @@ func TestProposeContextOver(t *testing.T) {
 // outcome; a confirmation and a look tell.
 func TestProposeUncertain(t *testing.T) {
 	m := open(t, "", newBucket())
-	before := m.raft.CommitIndex()
+	before := m.group.raft.CommitIndex()
 	ctx, cancel := context.WithCancel(t.Context())
 	m.machine.mu.RLock() // holds the apply up
 	errs := make(chan error, 1)
@@ -90,7 +90,7 @@ func TestProposeUncertain(t *testing.T) {
 		_, err := m.Propose(ctx, fsm.NewCreateLog("a", fsm.LogConfig{EntryBytesMax: 1}, 0))
 		errs <- err
 	}()
-	require.Eventually(t, func() bool { return m.raft.CommitIndex() > before }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return m.group.raft.CommitIndex() > before }, 10*time.Second, time.Millisecond)
 	cancel()
 	err := <-errs
 	m.machine.mu.RUnlock()
@@ -125,11 +125,11 @@ func TestProposeWhileClosing(t *testing.T) {
 // Confirm writes once per term, and sees what others have committed.
 func TestConfirm(t *testing.T) {
 	m := open(t, t.TempDir(), newBucket())
-	last := m.raft.LastIndex()
+	last := m.group.raft.LastIndex()
 	for range 100 {
 		require.NoError(t, m.Confirm(t.Context()))
 	}
-	require.Equal(t, last, m.raft.LastIndex())
+	require.Equal(t, last, m.group.raft.LastIndex())
 
 	var wg sync.WaitGroup
 	for i := range 4 {
@@ -154,8 +154,8 @@ func TestConfirm(t *testing.T) {
 	wg.Wait()
 
 	// A member that has lost a term confirms the next one by a barrier.
-	m.barrierTerm.Store(0)
+	m.group.barrierTerm.Store(0)
 	require.NoError(t, m.Confirm(t.Context()))
 	require.NoError(t, m.Confirm(t.Context()))
-	require.Equal(t, last+200+1, m.raft.LastIndex())
+	require.Equal(t, last+200+1, m.group.raft.LastIndex())
 }

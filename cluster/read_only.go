@@ -30,9 +30,25 @@ const (
 	confirmEvery = 15 * time.Second
 )
 
-// openReadOnly loads the metadata of a stateless node, and begins to follow them.
-func (m *Member) openReadOnly(ctx context.Context) error {
-	mode, err := readBucketMode(ctx, m.config.Bucket)
+// readOnlyBackend follows the log that a stateless node writes to the bucket. It never leads.
+type readOnlyBackend struct {
+	bucketBackend
+	follower *metalog.Follower // set before ready is closed
+}
+
+func (b *readOnlyBackend) submit([]byte) (index uint64, _ response, _ error) {
+	return 0, response{}, ErrReadOnly
+}
+
+func (b *readOnlyBackend) confirm(context.Context) (term uint64, err error) { return 0, ErrReadOnly }
+
+func (b *readOnlyBackend) leads() bool { return false }
+
+func (b *readOnlyBackend) lastUrgent() uint64 { return b.machine.lastUrgent() }
+
+// start loads the metadata of a stateless node, and begins to follow them.
+func (b *readOnlyBackend) start(ctx context.Context, checkIncarnation func(context.Context) error) error {
+	mode, err := readBucketMode(ctx, b.config.Bucket)
 	if err != nil {
 		return err
 	}
@@ -40,30 +56,30 @@ func (m *Member) openReadOnly(ctx context.Context) error {
 		return errNoWriterYet(fragment.ClusterKey)
 	}
 	if !mode.stateless {
-		return &ModeError{BucketURL: m.config.BucketURL}
+		return &ModeError{BucketURL: b.config.BucketURL}
 	}
 	loaded := time.Now()
-	state, err := metalog.Load(ctx, m.config.Bucket)
+	state, err := metalog.Load(ctx, b.config.Bucket)
 	if err != nil {
 		return err
 	}
-	if err := mode.admits(state, m.config.BucketURL); err != nil {
+	if err := mode.admits(state, b.config.BucketURL); err != nil {
 		return err
 	}
 	if metalog.NodeOf(state) == nil {
 		return errNoWriterYet(metalog.Prefix)
 	}
-	name := cmp.Or(m.config.Name, readOnlyName)
-	m.me = self{Name: name, Identity: newIdentity(name), Cluster: mode.cluster.String(), cluster: mode.cluster}
-	m.boot = boot{}.next()
-	m.follower = metalog.NewFollower(m.config.Bucket, recordMachine{m}, state, loaded, m.CheckIncarnation)
-	recordMachine{m}.Replace(state)
+	name := cmp.Or(b.config.Name, readOnlyName)
+	b.me = self{Name: name, Identity: newIdentity(name), Cluster: mode.cluster.String(), cluster: mode.cluster}
+	b.boot = boot{}.next()
+	b.follower = metalog.NewFollower(b.config.Bucket, recordMachine{b.core}, state, loaded, checkIncarnation)
+	recordMachine{b.core}.Replace(state)
 	// The metadata may end in the fence of a recovery that began after the mode was read.
-	if err := m.CheckIncarnation(ctx); err != nil {
+	if err := checkIncarnation(ctx); err != nil {
 		return err
 	}
-	close(m.ready)
-	m.spawn(m.followRecords)
+	close(b.ready)
+	b.spawn(b.followRecords)
 	return nil
 }
 
@@ -73,10 +89,11 @@ func errNoWriterYet(key string) error {
 
 // Following says how current the metadata of a read-only member are. It is the zero value for any other.
 func (m *Member) Following() Following {
-	if m.follower == nil {
+	b, ok := m.backend.(*readOnlyBackend)
+	if !ok {
 		return Following{}
 	}
-	return Following(m.follower.Progress())
+	return Following(b.follower.Progress())
 }
 
 // Following is the result of Member.Following.
@@ -92,12 +109,12 @@ type Following struct {
 // errReplaced ends a read-only member whose bucket no longer has the history that it has followed.
 var errReplaced = errors.New("the content of the bucket was replaced, for example by an older copy, so this read-only instance may have shown entries that are gone: start it again")
 
-// confirmFollower brings a read-only member up to date, and makes it fail if the bucket was replaced.
+// catchUp brings a read-only member up to date, and makes it fail if the bucket was replaced.
 // The keys of records and fragments are then given out again, but those of boots tell.
-func (m *Member) confirmFollower(ctx context.Context) error {
+func (b *readOnlyBackend) catchUp(ctx context.Context) error {
 	var node fsm.Node
 	wrote := false
-	m.View(func(s *fsm.State) {
+	b.machine.view(func(s *fsm.State) {
 		node = *metalog.NodeOf(s)
 		c, ok := s.Chain(s.HighestEpoch())
 		wrote = ok && c.Node == node.Identity && c.Boot == node.Boot
@@ -106,46 +123,46 @@ func (m *Member) confirmFollower(ctx context.Context) error {
 	var hasOwn, hasNext bool
 	g, reading := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
-		hasOwn, err = readJSON(reading, m.config.Bucket, fragment.BootKey(node.Identity, node.Boot), &own)
+		hasOwn, err = readJSON(reading, b.config.Bucket, fragment.BootKey(node.Identity, node.Boot), &own)
 		return err
 	})
 	g.Go(func() (err error) {
-		hasNext, err = readJSON(reading, m.config.Bucket, fragment.BootKey(node.Identity, node.Boot+1), new(bootObject))
+		hasNext, err = readJSON(reading, b.config.Bucket, fragment.BootKey(node.Identity, node.Boot+1), new(bootObject))
 		return err
 	})
-	g.Go(func() error { return m.follower.Confirm(reading) })
+	g.Go(func() error { return b.follower.Confirm(reading) })
 	err := g.Wait()
-	if err == nil && hasNext && m.followedBoot() == node.Boot { // its fence precedes that object, but may be newer than the look
-		err = m.follower.Confirm(ctx)
+	if err == nil && hasNext && b.followedBoot() == node.Boot { // its fence precedes that object, but may be newer than the look
+		err = b.follower.Confirm(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	lacksOwn := wrote && !hasOwn // a boot creates its object before its first chain
 	otherBoot := hasOwn && own.Nonce != node.Nonce.String()
-	missedFence := hasNext && m.followedBoot() == node.Boot
+	missedFence := hasNext && b.followedBoot() == node.Boot
 	if lacksOwn || otherBoot || missedFence {
-		m.fail(errReplaced)
+		b.fail(errReplaced)
 	}
-	return m.Err()
+	return b.failure()
 }
 
-func (m *Member) followedBoot() (boot uint64) {
-	m.View(func(s *fsm.State) { boot = metalog.NodeOf(s).Boot })
+func (b *readOnlyBackend) followedBoot() (boot uint64) {
+	b.machine.view(func(s *fsm.State) { boot = metalog.NodeOf(s).Boot })
 	return boot
 }
 
 // followRecords keeps a read-only member's metadata current, until it closes or fails.
-func (m *Member) followRecords() {
+func (b *readOnlyBackend) followRecords() {
 	failing := false
-	for retry.Sleep(m.life, pollEvery) == nil && m.Err() == nil {
-		look := m.follower.Poll
-		if time.Since(m.Following().Confirmed) >= confirmEvery {
-			look = m.confirmFollower
+	for retry.Sleep(b.life, pollEvery) == nil && b.failure() == nil {
+		look := b.follower.Poll
+		if time.Since(b.follower.Progress().Confirmed) >= confirmEvery {
+			look = b.catchUp
 		}
-		err := look(m.life)
-		if err != nil && !failing && m.usableNow() == nil {
-			m.logger.Warn("this instance cannot follow the metadata in the bucket", "err", err)
+		err := look(b.life)
+		if err != nil && !failing && b.usableNow() == nil {
+			b.logger.Warn("this instance cannot follow the metadata in the bucket", "err", err)
 		}
 		failing = err != nil
 	}

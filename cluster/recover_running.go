@@ -24,11 +24,12 @@ type process struct {
 	Bucket string `json:"bucket,omitempty"` // URL, without secrets
 }
 
-func (m *Member) process() process {
-	p := process{PID: os.Getpid(), GRPC: cmp.Or(m.config.Addr, m.config.Info.GRPC), Bucket: m.config.BucketURL}
+// process describes this process. dir is nil without a data directory.
+func (c *Config) process(dir *dataDir) process {
+	p := process{PID: os.Getpid(), GRPC: cmp.Or(c.Addr, c.Info.GRPC), Bucket: c.BucketURL}
 	p.Host, _ = os.Hostname() // without it, the node is found by its address only
-	if m.dir != nil {
-		p.Dir = m.dir.path
+	if dir != nil {
+		p.Dir = dir.path
 	}
 	return p
 }
@@ -52,7 +53,7 @@ func (r *Recovery) LastBoots(ctx context.Context) ([]LastBoot, error) {
 	if err != nil {
 		return nil, err
 	}
-	host, _ := os.Hostname() // as in Member.process
+	host, _ := os.Hostname() // as in Config.process
 	var all []LastBoot
 	for _, identity := range slices.Sorted(maps.Keys(boots)) {
 		b := LastBoot{Name: nameOf(identity), Identity: identity}

@@ -24,9 +24,9 @@ func alone(c *Config) { c.Join = nil }
 func TestAddressWhileClosing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newMember(Config{Listen: "fake", TTL: TTLDefault, Renew: TTLDefault / 2})
-		m.me.Identity, m.gossip = "n1-1", &gossip.Gossip{}
+		m.me.Identity, m.group.gossip = "n1-1", &gossip.Gossip{}
 		at := make(chan raft.ServerAddress, 1)
-		go func() { at <- m.raftAddress("n2-2") }()
+		go func() { at <- m.group.raftAddress("n2-2") }()
 		close(m.closing)
 		require.Equal(t, raft.ServerAddress("n2-2"), <-at)
 		m.endLife()
@@ -163,10 +163,10 @@ func TestWrongCluster(t *testing.T) {
 		require.NotEqual(t, n1.m().ClusterID(), other.m().ClusterID())
 
 		// They meet by gossip, and leave each other alone.
-		other.m().gossip.Contact("10.0.0.1:7072")
+		other.m().group.gossip.Contact("10.0.0.1:7072")
 		time.Sleep(time.Minute)
-		require.Empty(t, n1.m().gossip.Nodes())
-		require.Empty(t, other.m().gossip.Nodes())
+		require.Empty(t, n1.m().group.gossip.Nodes())
+		require.Empty(t, other.m().group.gossip.Nodes())
 
 		// A new node on one bucket that knows nodes of the other.
 		n3 := w.node("n3")
@@ -420,7 +420,7 @@ func TestTooOldToJoin(t *testing.T) {
 		for _, name := range []string{"n9", dead.Name} {
 			answer := join(name, fsm.FeatureLevel-1)
 			require.Equal(t, Joined{Refusal: RefusalLevel}, answer)
-			require.ErrorIs(t, (&joiner{m: leader}).refused(answer), ErrTooOld)
+			require.ErrorIs(t, (&joiner{g: leader.group}).refused(answer), ErrTooOld)
 			require.Equal(t, before, identities())
 		}
 		require.Equal(t, Joined{}, join(dead.Name, fsm.FeatureLevel))

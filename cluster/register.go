@@ -27,11 +27,11 @@ func (m *Member) register(ctx context.Context) error {
 	n.Identity, n.Name, n.Boot, n.Nonce, n.Feature = m.me.Identity, m.me.Name, m.boot.Number, m.boot.nonce, fsm.FeatureLevel
 	n.Removed = false
 	if m.config.networked() {
-		n.Raft, n.Gossip = m.streams.Self().HostPort, m.gossip.Addr()
+		n.Raft, n.Gossip = m.group.streams.Self().HostPort, m.group.gossip.Addr()
 	}
 	if err := m.proposeUntilKnown(ctx, fsm.NewRegisterBoot(n)); err != nil {
 		if _, ok := errors.AsType[*fsm.RemovedError](err); ok {
-			return m.removedError()
+			return m.group.removedError()
 		}
 		if e, ok := errors.AsType[*fsm.NameTakenError](err); ok {
 			return &NameTakenError{Name: e.Name, Holder: e.Identity}
@@ -39,7 +39,7 @@ func (m *Member) register(ctx context.Context) error {
 		return fmt.Errorf("register boot %d: %w", m.boot.Number, err)
 	}
 	if m.config.networked() {
-		m.gossip.Update(func(t *gossip.Meta) { t.Member, t.Boot = true, m.boot.Number })
+		m.group.gossip.Update(func(t *gossip.Meta) { t.Member, t.Boot = true, m.boot.Number })
 	}
 	return m.checkBucketNotAhead(ctx)
 }

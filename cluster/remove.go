@@ -45,14 +45,14 @@ func (m *Member) remove(ctx context.Context, identity string, keepsJournals bool
 		return fmt.Errorf("remove node %s: %w", identity, err)
 	}
 	m.logger.Info("a node is removed from the cluster", "identity", identity)
-	return m.run(ctx, func() error { return m.removeServer(identity) })
+	return m.run(ctx, func() error { return m.backend.removeServer(identity) })
 }
 
 // awaitMayRemove is mayRemove, but gives a new leader time to hear from the other voters.
 func (m *Member) awaitMayRemove(ctx context.Context, identity string) error {
 	for {
 		err := m.mayRemove(ctx, identity)
-		if _, few := errors.AsType[*QuorumError](err); !few || time.Since(m.leaderSince()) > healthyHeartbeats*m.config.Heartbeat {
+		if _, few := errors.AsType[*QuorumError](err); !few || time.Since(m.group.leaderSince()) > healthyHeartbeats*m.config.Heartbeat {
 			return err
 		}
 		select {
@@ -72,7 +72,7 @@ func (m *Member) mayRemove(ctx context.Context, identity string) error {
 	m.View(func(s *fsm.State) { _, known = s.Node(identity) })
 	voter := false
 	var voters, healthy int // of the other nodes
-	for _, s := range m.servers() {
+	for _, s := range m.backend.servers() {
 		self := string(s.ID) == identity
 		known = known || self
 		switch {
@@ -100,17 +100,6 @@ func (m *Member) mayRemove(ctx context.Context, identity string) error {
 			return err
 		}
 		return &NotLeaderError{Leader: m.Leader()}
-	}
-	return nil
-}
-
-// removeServer takes a server out of raft's configuration.
-func (m *Member) removeServer(identity string) error {
-	if m.raft == nil {
-		return nil
-	}
-	if err := m.raft.RemoveServer(raft.ServerID(identity), 0, enqueueTimeout).Error(); err != nil {
-		return fmt.Errorf("remove %s from the raft group: %w", identity, m.raftError(err))
 	}
 	return nil
 }

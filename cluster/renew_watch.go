@@ -64,7 +64,7 @@ func (c *Config) renewalGrace() time.Duration { return max(c.TTL/3, c.Heartbeat)
 
 // majority reports whether a condition holds for most voters.
 func (w *renewalWatch) majority(holds func(identity string) bool) bool {
-	voters, yes := w.m.voters(), 0
+	voters, yes := w.m.group.voters(), 0
 	for _, s := range voters {
 		if holds(string(s.ID)) {
 			yes++
@@ -77,7 +77,7 @@ func (w *renewalWatch) majority(holds func(identity string) bool) bool {
 // A renewal is due a third of a lease after the last one. A node has a whole lease for its first
 // renewal in a term, because it may be starting.
 func (w *renewalWatch) overdue(d time.Duration) bool {
-	t, term := w.m.leaseTable, w.m.raft.CurrentTerm()
+	t, term := w.m.leaseTable, w.m.group.raft.CurrentTerm()
 	return w.m.leads() && !w.majority(func(identity string) bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -103,9 +103,9 @@ func (w *renewalWatch) survey(ctx context.Context) reachability {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	reach := make(reachability)
-	for _, s := range m.voters() {
+	for _, s := range m.group.voters() {
 		wg.Go(func() {
-			reached, err := m.streams.AskReach(ctx, m.raftAddress(string(s.ID)))
+			reached, err := m.group.streams.AskReach(ctx, m.group.raftAddress(string(s.ID)))
 			if err != nil {
 				m.logger.Debug("ask a voter which nodes it reaches", "identity", s.ID, "err", err)
 				return
@@ -139,11 +139,11 @@ func (r reachability) mayReach(from, to string) bool {
 // voter gets its turn if the leaders have to guess.
 func (w *renewalWatch) successor(reaches func(from, to string) bool) []raft.Server {
 	m := w.m
-	voters := m.voters()
+	voters := m.group.voters()
 	self := slices.IndexFunc(voters, func(s raft.Server) bool { return string(s.ID) == m.me.Identity })
 	for _, s := range slices.Concat(voters[self+1:], voters[:max(self, 0)]) {
 		one := []raft.Server{s}
-		current, _ := m.followers.furthest(one, time.Now().Add(-m.config.Heartbeat/2))
+		current, _ := m.group.followers.furthest(one, time.Now().Add(-m.config.Heartbeat/2))
 		if current != nil && w.majority(func(from string) bool { return reaches(from, string(s.ID)) }) {
 			return one
 		}
@@ -158,7 +158,7 @@ func (w *renewalWatch) successor(reaches func(from, to string) bool) []raft.Serv
 // others were no better, and it waits for the longest pause before it guesses again.
 func (w *renewalWatch) transferIfBetter(reach reachability) {
 	m := w.m
-	term := m.raft.CurrentTerm()
+	term := m.group.raft.CurrentTerm()
 	to := w.successor(reach.reaches)
 	guess := to == nil || w.majority(func(from string) bool { return reach.reaches(from, m.me.Identity) })
 	if to == nil {
@@ -181,7 +181,7 @@ func (w *renewalWatch) transferIfBetter(reach reachability) {
 	w.tries++
 	w.lastTry = time.Now()
 	w.lastTerm = term
-	if err := m.transfer(to); err != nil {
+	if err := m.group.transfer(to); err != nil {
 		m.logger.Warn("this leader gets no renewals from a majority, and could not transfer leadership", "to", to[0].ID, "err", err)
 		return
 	}

@@ -60,9 +60,9 @@ func TestLeadershipSettlesWithoutSurvey(t *testing.T) {
 
 				cut.Store(true)
 				time.Sleep(10 * TTLDefault)
-				term := first.raft.CurrentTerm()
+				term := first.group.raft.CurrentTerm()
 				time.Sleep(20 * TTLDefault)
-				require.Equal(t, term, first.raft.CurrentTerm(), "leadership has settled")
+				require.Equal(t, term, first.group.raft.CurrentTerm(), "leadership has settled")
 				var transfers float64
 				for _, n := range nodes {
 					transfers += testutil.ToFloat64(n.m().metrics.abdications)

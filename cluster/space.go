@@ -111,7 +111,7 @@ func (m *Member) transferForSpace() {
 	if err != nil {
 		return // it no longer leads
 	}
-	for _, s := range m.servers() {
+	for _, s := range m.group.servers() {
 		for _, x := range standings {
 			if s.Suffrage != raft.Voter || x.Identity != string(s.ID) || x.Identity == m.me.Identity || !x.Alive || x.Report.Draining {
 				continue

@@ -116,11 +116,11 @@ func TestSpaceNowhere(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second) // they have said so
 		disks[leader].set(w, 0)
-		term := leader.m().raft.CurrentTerm()
+		term := leader.m().group.raft.CurrentTerm()
 		time.Sleep(time.Minute)
 		require.Error(t, leader.m().Space())
 		require.True(t, leader.m().Leads())
-		require.Equal(t, term, leader.m().raft.CurrentTerm())
+		require.Equal(t, term, leader.m().group.raft.CurrentTerm())
 		proposeAt(t, leader, "x")
 	})
 }

@@ -4,11 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -42,26 +41,22 @@ func (c *Config) validateStateless() error {
 	return nil
 }
 
+// statelessBackend writes the log to the bucket. It leads until a newer instance fences it.
+type statelessBackend struct {
+	bucketBackend
+	owner       *metalog.Owner            // set before ready is closed
+	lastConfirm atomic.Pointer[time.Time] // see LastConfirm
+}
+
 // openStateless fences the instance that has the bucket, and continues as the next boot of its node.
-func (m *Member) openStateless(ctx context.Context) error {
-	m.boot = boot{}.next()
-	if err := m.checkRegistration(); err != nil {
-		return err
-	}
-	state, ends, err := m.takeOver(ctx)
+func (m *Member) openStateless(ctx context.Context, b *statelessBackend) error {
+	ends, err := b.start(ctx)
 	if err != nil {
 		return err
 	}
-	node := metalog.NodeOf(state)
-	m.me = self{Name: node.Name, Identity: node.Identity, Cluster: state.Cluster().ID.String(), cluster: state.Cluster().ID}
-	m.boot.Number = node.Boot
-	m.boot.Process = m.process()
-	m.startIndex = state.AppliedIndex() - 1
-	m.owner = metalog.NewOwner(m.config.Bucket, recordMachine{m}, m.boot.nonce, state)
-	recordMachine{m}.Replace(state)
-	close(m.ready)
+	m.spawn(func() { b.watchLeadership(m.notifyLeadership) })
 	m.startLeases()
-	m.spawn(m.watchStopRequests)
+	m.spawn(b.watchStopRequests)
 
 	// A recovery claims its incarnation and then fences the log. So either this check sees the
 	// claim, or the recovery's fence comes after this one. Until then nothing may be acknowledged.
@@ -78,10 +73,31 @@ func (m *Member) openStateless(ctx context.Context) error {
 	return g.Wait()
 }
 
+// start takes the log over, and loads the state machine.
+func (b *statelessBackend) start(ctx context.Context) (*chainEnds, error) {
+	b.boot = boot{}.next()
+	if err := b.checkRegistration(); err != nil {
+		return nil, err
+	}
+	state, ends, err := b.takeOver(ctx)
+	if err != nil {
+		return nil, err
+	}
+	node := metalog.NodeOf(state)
+	b.me = self{Name: node.Name, Identity: node.Identity, Cluster: state.Cluster().ID.String(), cluster: state.Cluster().ID}
+	b.boot.Number = node.Boot
+	b.boot.Process = b.config.process(nil)
+	b.startIndex = state.AppliedIndex() - 1
+	b.owner = metalog.NewOwner(b.config.Bucket, recordMachine{b.core}, b.boot.nonce, state)
+	recordMachine{b.core}.Replace(state)
+	close(b.ready)
+	return ends, nil
+}
+
 // checkRegistration refuses what the state machine would refuse only after the fence has ended a working instance.
-func (m *Member) checkRegistration() error {
+func (b *statelessBackend) checkRegistration() error {
 	trial := fsm.New()
-	for i, c := range m.claimAfter(trial, fragment.ClusterID{1}).Commands {
+	for i, c := range b.claimAfter(trial, fragment.ClusterID{1}).Commands {
 		r, err := trial.Apply(uint64(i+1), c)
 		if err := errors.Join(err, r.Err); err != nil {
 			return err
@@ -91,15 +107,15 @@ func (m *Member) checkRegistration() error {
 }
 
 // takeOver puts this boot's fence into the log, and returns the metadata with it.
-func (m *Member) takeOver(ctx context.Context) (*fsm.State, *chainEnds, error) {
-	bucket := m.config.Bucket
+func (b *statelessBackend) takeOver(ctx context.Context) (*fsm.State, *chainEnds, error) {
+	bucket := b.config.Bucket
 	var ends *chainEnds
 	var mode bucketMode
 	var modeErr error
 	var reading sync.WaitGroup
 	reading.Go(func() { mode, modeErr = readBucketMode(ctx, bucket) })
 	defer reading.Wait()
-	state, err := metalog.Fence(ctx, bucket, m.boot.nonce, func(s *fsm.State) (_ metalog.Claim, err error) {
+	state, err := metalog.Fence(ctx, bucket, b.boot.nonce, func(s *fsm.State) (_ metalog.Claim, err error) {
 		reading.Wait()
 		if modeErr != nil {
 			return metalog.Claim{}, modeErr
@@ -107,11 +123,11 @@ func (m *Member) takeOver(ctx context.Context) (*fsm.State, *chainEnds, error) {
 		switch {
 		case mode.cluster.IsZero() && s.AppliedIndex() == 0:
 			mode, err = foundStateless(ctx, bucket)
-		case mode.admits(s, m.config.BucketURL) != nil: // the metadata may be newer than what was read beside them
+		case mode.admits(s, b.config.BucketURL) != nil: // the metadata may be newer than what was read beside them
 			mode, err = readBucketMode(ctx, bucket)
 		}
 		if err == nil {
-			err = mode.admits(s, m.config.BucketURL)
+			err = mode.admits(s, b.config.BucketURL)
 		}
 		if err == nil && ends == nil {
 			ends, err = findChainEnds(ctx, bucket, s)
@@ -119,118 +135,105 @@ func (m *Member) takeOver(ctx context.Context) (*fsm.State, *chainEnds, error) {
 		if err != nil {
 			return metalog.Claim{}, err
 		}
-		claim := m.claimAfter(s, mode.cluster)
+		claim := b.claimAfter(s, mode.cluster)
 		claim.Behind = ends.aheadOf(s)
 		return claim, nil
 	})
 	reading.Wait()
 	if err != nil && !mode.cluster.IsZero() && !mode.stateless { // that explains any trouble with its checkpoints
-		return nil, nil, &ModeError{BucketURL: m.config.BucketURL}
+		return nil, nil, &ModeError{BucketURL: b.config.BucketURL}
 	}
 	return state, ends, err
 }
 
 // claimAfter returns the commands that make this start the next boot of the node in s.
-func (m *Member) claimAfter(s *fsm.State, cluster fragment.ClusterID) metalog.Claim {
+func (b *statelessBackend) claimAfter(s *fsm.State, cluster fragment.ClusterID) metalog.Claim {
 	var commands []*fsmpb.Command
 	if s.Cluster().ID.IsZero() {
-		commands = append(commands, m.config.initCluster(cluster))
+		commands = append(commands, b.config.initCluster(cluster))
 	}
 	last := metalog.NodeOf(s)
 	if last == nil {
-		name := cmp.Or(m.config.Name, nameDefault)
+		name := cmp.Or(b.config.Name, nameDefault)
 		last = &fsm.Node{Name: name, Identity: newIdentity(name)}
 	}
-	n := m.config.Info
+	n := b.config.Info
 	n.Identity = last.Identity
-	n.Name = cmp.Or(m.config.Name, last.Name)
+	n.Name = cmp.Or(b.config.Name, last.Name)
 	n.Boot = last.Boot + 1
-	n.Nonce = m.boot.nonce
+	n.Nonce = b.boot.nonce
 	n.Feature = fsm.FeatureLevel
 	n.Removed = false
 	return metalog.Claim{Cluster: cluster, Commands: append(commands, fsm.NewRegisterBoot(n))}
 }
 
-// submitToBucket is submit for a stateless member.
-func (m *Member) submitToBucket(command []byte) (index uint64, _ response, _ error) {
-	o := m.owner.Propose(m.life, command)
+func (b *statelessBackend) submit(command []byte) (index uint64, _ response, _ error) {
+	o := b.owner.Propose(b.life, command)
 	if o.Err == nil {
 		return o.Index, response{result: o.Result}, nil
 	}
-	if m.life.Err() == nil {
-		m.fail(o.Err)
+	if b.life.Err() == nil {
+		b.fail(o.Err)
 	}
 	return 0, response{}, &UncertainError{Err: o.Err}
 }
 
+func (b *statelessBackend) confirm(ctx context.Context) (term uint64, err error) {
+	began := time.Now()
+	b.lastConfirm.Store(&began)
+	return b.boot.Number, b.failIfSuperseded(b.owner.Confirm(ctx))
+}
+
+func (b *statelessBackend) leads() bool { return b.started() }
+
+func (b *statelessBackend) lastUrgent() uint64 { return b.owner.CheckpointDue() }
+
+// watchLeadership calls changed now, and when the member ends. Its leadership lasts that long.
+func (b *statelessBackend) watchLeadership(changed func()) {
+	changed()
+	select {
+	case <-b.failed:
+	case <-b.closing:
+	}
+	changed()
+}
+
 // failIfSuperseded passes on the result of a look at the log.
-func (m *Member) failIfSuperseded(err error) error {
+func (b *statelessBackend) failIfSuperseded(err error) error {
 	if !errors.Is(err, ErrSuperseded) {
 		return err
 	}
-	m.fail(err)
-	return m.Err()
+	b.fail(err)
+	return b.failure()
 }
 
 // LastConfirm returns when a stateless member last began to look for a successor; zero if it has not. It is for package node.
 func LastConfirm(m *Member) time.Time {
-	if t := m.lastConfirm.Load(); t != nil {
+	b, ok := m.backend.(*statelessBackend)
+	if !ok {
+		return time.Time{}
+	}
+	if t := b.lastConfirm.Load(); t != nil {
 		return *t
 	}
 	return time.Time{}
 }
 
 // watchStopRequests lets a starting instance in while this one commits without a pause.
-func (m *Member) watchStopRequests() {
+func (b *statelessBackend) watchStopRequests() {
 	for {
 		select {
-		case <-m.committed:
-		case <-m.failed:
+		case <-b.committed:
+		case <-b.failed:
 			return
-		case <-m.closing:
-			return
-		}
-		if retry.Sleep(m.life, stopRequestEvery) != nil {
+		case <-b.closing:
 			return
 		}
-		if err := m.failIfSuperseded(m.owner.CheckStopRequest(m.life)); err != nil {
-			m.logger.Debug("look for a stop request", "err", err)
+		if retry.Sleep(b.life, stopRequestEvery) != nil {
+			return
+		}
+		if err := b.failIfSuperseded(b.owner.CheckStopRequest(b.life)); err != nil {
+			b.logger.Debug("look for a stop request", "err", err)
 		}
 	}
-}
-
-// statelessNode returns the identity of the node that writes the bucket.
-func (m *Member) statelessNode() (identity string) {
-	m.View(func(s *fsm.State) {
-		if n := metalog.NodeOf(s); n != nil {
-			identity = n.Identity
-		}
-	})
-	return identity
-}
-
-// recordMachine adapts a member's state machine to metalog.Machine.
-type recordMachine struct{ m *Member }
-
-func (r recordMachine) Apply(record *metalog.Record) []metalog.Outcome {
-	entries := make([]*raft.Log, len(record.Commands))
-	for i, c := range record.Commands {
-		entries[i] = &raft.Log{Index: record.ID.Index + uint64(i), Type: raft.LogCommand, Data: wrapEnvelope(c)}
-	}
-	outcomes := make([]metalog.Outcome, len(entries))
-	for i, applied := range r.m.machine.ApplyBatch(entries) {
-		response := applied.(response)
-		outcomes[i] = metalog.Outcome{Index: entries[i].Index, Result: response.result}
-		if response.err != nil {
-			outcomes[i].Err = fmt.Errorf("%s: %w", metalog.Key(record.ID), response.err)
-		}
-	}
-	return outcomes
-}
-
-func (r recordMachine) Replace(s *fsm.State) {
-	if !r.m.config.PackExtents {
-		s = s.Unpacked()
-	}
-	r.m.machine.replace(s)
 }

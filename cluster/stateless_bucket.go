@@ -66,12 +66,12 @@ func readBucketMode(ctx context.Context, o Objects) (bucketMode, error) {
 }
 
 // refuseStatelessBucket returns a *ModeError if the bucket is a stateless node's.
-func (m *Member) refuseStatelessBucket(ctx context.Context) error {
-	mode, err := readBucketMode(ctx, m.config.Bucket)
+func (g *raftBackend) refuseStatelessBucket(ctx context.Context) error {
+	mode, err := readBucketMode(ctx, g.config.Bucket)
 	if err != nil || !mode.stateless {
 		return err
 	}
-	return &ModeError{BucketURL: m.config.BucketURL, Stateless: true}
+	return &ModeError{BucketURL: g.config.BucketURL, Stateless: true}
 }
 
 // admits checks that metadata from the bucket are those of its newest incarnation, and that this is stateless.

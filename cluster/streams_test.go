@@ -42,7 +42,7 @@ func loopbackGroup(t *testing.T, change ...func(*Config)) (*town, []*townNode) {
 		if name == "n1" {
 			n.config.Bootstrap = true
 		} else {
-			n.config.Join = []string{nodes[0].m().gossip.Addr()}
+			n.config.Join = []string{nodes[0].m().group.gossip.Addr()}
 		}
 		n.config.Autopilot = Autopilot{Stable: 100 * time.Millisecond, Interval: 100 * time.Millisecond}
 		w.startAll(n)
@@ -154,7 +154,7 @@ func TestRaftPort(t *testing.T) {
 	if nodes[0] == leader {
 		target = nodes[1].m()
 	}
-	at := target.streams.Self().HostPort
+	at := target.group.streams.Self().HostPort
 	refused := func() float64 { return testutil.ToFloat64(target.metrics.refused) }
 	before, begin := refused(), time.Now()
 
@@ -174,7 +174,7 @@ func TestRaftPort(t *testing.T) {
 	}
 	garbage := make([]byte, 4096)
 	_, _ = rand.Read(garbage)
-	good := target.verifier.Hello()
+	good := target.group.verifier.Hello()
 	good.To, good.From = target.Identity(), nodes[2].m().Identity()
 	wrong := good
 	wrong.Cluster = fragment.ClusterID{9}
@@ -217,16 +217,16 @@ func TestRaftPort(t *testing.T) {
 		require.NoError(t, err)
 		crowd = append(crowd, c)
 	}
-	target.streams.Drop(leader.m().Identity())
+	target.group.streams.Drop(leader.m().Identity())
 	proposeAt(t, leader, "goes-on")
 	w.eventually(func() bool { return target.Applied() == leader.m().Applied() })
-	require.LessOrEqual(t, target.streams.Handshakes(), raftstream.HandshakesMax)
+	require.LessOrEqual(t, target.group.streams.Handshakes(), raftstream.HandshakesMax)
 	for _, c := range crowd {
 		require.NoError(t, c.Close())
 	}
 
-	require.Less(t, target.raft.CurrentTerm(), uint64(forgedTerm))
-	require.Less(t, w.leader(nodes...).m().raft.CurrentTerm(), uint64(forgedTerm))
+	require.Less(t, target.group.raft.CurrentTerm(), uint64(forgedTerm))
+	require.Less(t, w.leader(nodes...).m().group.raft.CurrentTerm(), uint64(forgedTerm))
 	require.Greater(t, refused(), before+float64(len(attacks))+8)
 	require.LessOrEqual(t, log.of("a connection to raft's address was refused"), 3*(2+int(time.Since(begin)/time.Second)))
 }
@@ -259,7 +259,7 @@ func TestDialImpostor(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, l.Close()) }()
 		victim := nodes[1].m().Identity()
-		good := nodes[1].m().verifier.Hello()
+		good := nodes[1].m().group.verifier.Hello()
 		good.To = m.Identity()
 		dial := func(answer raftstream.Hello) error {
 			t.Helper()
@@ -276,7 +276,7 @@ func TestDialImpostor(t *testing.T) {
 					_, _ = io.Copy(io.Discard, c)
 				}
 			}()
-			c, err := m.streams.Dial(raftstream.Addr{Identity: victim, HostPort: "10.0.0.9:7071"}.Server(), time.Minute)
+			c, err := m.group.streams.Dial(raftstream.Addr{Identity: victim, HostPort: "10.0.0.9:7071"}.Server(), time.Minute)
 			if err == nil {
 				_ = c.Close()
 			}
@@ -300,7 +300,7 @@ func TestDialImpostor(t *testing.T) {
 		require.ErrorContains(t, dial(h), raftstream.VerdictBusy.String())
 		require.NoError(t, m.Err(), "nobody removed it")
 
-		_, err = m.streams.Dial("began-without-a-network", time.Second)
+		_, err = m.group.streams.Dial("began-without-a-network", time.Second)
 		require.ErrorContains(t, err, "no network address")
 		h.Verdict = raftstream.VerdictRemoved // by a member that is who it says
 		require.Error(t, dial(h))
@@ -323,13 +323,13 @@ func TestPeerVerifierWithoutBucket(t *testing.T) {
 		w.startAll(nodes...)
 		m := nodes[0].m()
 		b.fail(func(int, bool) error { return errStore })
-		known := nodes[1].m().verifier.Hello()
-		require.Equal(t, raftstream.VerdictWelcome, m.verifier.Verify(t.Context(), known))
+		known := nodes[1].m().group.verifier.Hello()
+		require.Equal(t, raftstream.VerdictWelcome, m.group.verifier.Verify(t.Context(), known))
 		next := known
 		next.Boot++
-		require.Equal(t, raftstream.VerdictBusy, m.verifier.Verify(t.Context(), next))
+		require.Equal(t, raftstream.VerdictBusy, m.group.verifier.Verify(t.Context(), next))
 		b.fail(nil)
-		require.Equal(t, raftstream.VerdictStranger, m.verifier.Verify(t.Context(), next))
+		require.Equal(t, raftstream.VerdictStranger, m.group.verifier.Verify(t.Context(), next))
 		asked := b.requests()
 		for range 3 {
 			nodes[1].close()
@@ -337,7 +337,7 @@ func TestPeerVerifierWithoutBucket(t *testing.T) {
 			w.leader(nodes...)
 		}
 		require.Less(t, b.requests()-asked, 10, "a boot is looked up once")
-		require.Equal(t, raftstream.VerdictStranger, m.verifier.Verify(t.Context(), known), "an earlier boot")
+		require.Equal(t, raftstream.VerdictStranger, m.group.verifier.Verify(t.Context(), known), "an earlier boot")
 		m.View(func(s *fsm.State) {
 			n, _ := s.Node(known.From)
 			require.Equal(t, uint64(4), n.Boot)
@@ -351,7 +351,7 @@ func TestGossipPort(t *testing.T) {
 	log, begin := newCounter(), time.Now()
 	w, nodes := loopbackGroup(t, func(c *Config) { c.Logger = slog.New(log) })
 	leader := w.leader(nodes...)
-	at := nodes[0].m().gossip.Addr()
+	at := nodes[0].m().group.gossip.Addr()
 	udp, err := net.Dial("udp", at)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, udp.Close()) }()
@@ -429,7 +429,7 @@ func TestMembersAlone(t *testing.T) {
 	require.Len(t, members, 1)
 	require.Equal(t, MemberInfo{
 		Identity: m.Identity(), Name: "n1", Role: RoleVoter, Leader: true,
-		Contact: members[0].Contact, Index: m.raft.LastIndex(),
+		Contact: members[0].Contact, Index: m.group.raft.LastIndex(),
 	}, members[0])
 	require.True(t, m.Leads())
 	require.Equal(t, m.Identity(), m.Leader())

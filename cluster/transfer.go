@@ -27,7 +27,7 @@ func (m *Member) TransferLeader(ctx context.Context, identity string) error {
 	if identity == m.me.Identity {
 		return nil
 	}
-	targets := m.otherVoters()
+	targets := withoutServer(votersAmong(m.backend.servers()), m.me.Identity)
 	if identity != "" {
 		targets = slices.DeleteFunc(targets, func(s raft.Server) bool { return string(s.ID) != identity })
 	}
@@ -37,7 +37,7 @@ func (m *Member) TransferLeader(ctx context.Context, identity string) error {
 	case len(targets) == 0:
 		return &MemberError{Identity: m.me.Identity, Reason: "is the only voter: no other one can lead"}
 	}
-	err := m.run(ctx, func() error { return m.transfer(targets) })
+	err := m.run(ctx, func() error { return m.group.transfer(targets) })
 	switch {
 	case err == nil:
 		return nil
@@ -50,13 +50,18 @@ func (m *Member) TransferLeader(ctx context.Context, identity string) error {
 }
 
 // voters returns the voters of Raft's latest configuration.
-func (m *Member) voters() []raft.Server {
-	return slices.DeleteFunc(slices.Clone(m.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
-}
+func (g *raftBackend) voters() []raft.Server { return votersAmong(g.servers()) }
 
 // otherVoters returns the other voters.
-func (m *Member) otherVoters() []raft.Server {
-	return slices.DeleteFunc(m.voters(), func(s raft.Server) bool { return string(s.ID) == m.me.Identity })
+func (g *raftBackend) otherVoters() []raft.Server { return withoutServer(g.voters(), g.me.Identity) }
+
+func votersAmong(servers []raft.Server) []raft.Server {
+	return slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+}
+
+// withoutServer deletes a server from the slice.
+func withoutServer(servers []raft.Server, identity string) []raft.Server {
+	return slices.DeleteFunc(servers, func(s raft.Server) bool { return string(s.ID) == identity })
 }
 
 // transfer hands leadership to the most up-to-date of the targets that are replicating. It
@@ -67,24 +72,24 @@ func (m *Member) otherVoters() []raft.Server {
 // that attempt, it refuses all proposals whenever it leads again. An attempt lasts one
 // Config.Heartbeat, so requiring replication within the last half of one rules out a second
 // attempt.
-func (m *Member) transfer(targets []raft.Server) error {
-	timeout := time.NewTimer(m.config.Heartbeat)
+func (g *raftBackend) transfer(targets []raft.Server) error {
+	timeout := time.NewTimer(g.config.Heartbeat)
 	defer timeout.Stop()
 	for {
-		changed := m.leadership.wait()
-		if !m.leads() {
+		changed := g.leadership.wait()
+		if !g.leads() {
 			return raft.ErrNotLeader
 		}
-		target, updated := m.followers.furthest(targets, time.Now().Add(-m.config.Heartbeat/2))
+		target, updated := g.followers.furthest(targets, time.Now().Add(-g.config.Heartbeat/2))
 		if target != nil {
-			return m.raft.LeadershipTransferToServer(target.ID, target.Address).Error()
+			return g.raft.LeadershipTransferToServer(target.ID, target.Address).Error()
 		}
 		select {
 		case <-updated:
 		case <-changed:
 		case <-timeout.C:
 			return errNoTarget
-		case <-m.closing:
+		case <-g.closing:
 			return ErrClosed
 		}
 	}

@@ -21,8 +21,8 @@ func TestHandOverToHungMember(t *testing.T) {
 			require.Error(t, m.TransferLeader(t.Context(), hung.m().Identity()))
 			time.Sleep(time.Millisecond)
 		}
-		require.Positive(t, hung.m().logBusy.elapsed())
-		heartbeat(t, third.m(), m, m.raft.CurrentTerm()+1)
+		require.Positive(t, hung.m().group.logBusy.elapsed())
+		heartbeat(t, third.m(), m, m.group.raft.CurrentTerm()+1)
 		time.Sleep(time.Minute)
 		require.NoError(t, w.leader(old, hung, third).m().TransferLeader(t.Context(), m.Identity()))
 		proposeAt(t, old, "goes-on")

@@ -27,10 +27,10 @@ type raftTransport interface {
 }
 
 // newGroupTransport returns raft's transport to other members.
-func newGroupTransport(m *Member, s *raftstream.Layer) *raft.NetworkTransport {
+func newGroupTransport(g *raftBackend, s *raftstream.Layer) *raft.NetworkTransport {
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		ServerAddressProvider: addressBook{m},
-		Logger:                raftlog.New(m.logger).Named("net"),
+		ServerAddressProvider: addressBook{g},
+		Logger:                raftlog.New(g.logger).Named("net"),
 		Stream:                s,
 		MaxPool:               poolMax,
 		Timeout:               rpcTimeout,
@@ -44,11 +44,11 @@ func newGroupTransport(m *Member, s *raftstream.Layer) *raft.NetworkTransport {
 
 // addressBook looks up members' addresses by identity. The addresses in Raft's configuration
 // may be outdated, even all of them at once.
-type addressBook struct{ m *Member }
+type addressBook struct{ g *raftBackend }
 
 // ServerAddr implements raft.ServerAddressProvider.
 func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	return b.m.raftAddress(string(id)), nil
+	return b.g.raftAddress(string(id)), nil
 }
 
 // watch wraps a transport so that its AppendEntries responses are recorded.
@@ -79,20 +79,20 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 // while would wait that long for the log.
 type persistentTransport struct {
 	raftTransport
-	m *Member
+	g *raftBackend
 }
 
 // AppendEntries implements raft.Transport. Raft tolerates a request that arrives twice.
 func (t persistentTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	m, heartbeat := t.m, args.PrevLogEntry == 0 && len(args.Entries) == 0
+	g, heartbeat := t.g, args.PrevLogEntry == 0 && len(args.Entries) == 0
 	wanted := func() bool {
-		return m.leads() && m.raft.CurrentTerm() == args.Term &&
-			slices.ContainsFunc(m.servers(), func(s raft.Server) bool { return s.ID == id })
+		return g.leads() && g.raft.CurrentTerm() == args.Term &&
+			slices.ContainsFunc(g.servers(), func(s raft.Server) bool { return s.ID == id })
 	}
-	pauses := retry.Backoff{Min: retryMin, Max: m.config.Heartbeat}
+	pauses := retry.Backoff{Min: retryMin, Max: g.config.Heartbeat}
 	for n := 0; ; n++ {
 		err := t.raftTransport.AppendEntries(id, target, args, resp)
-		if err == nil || heartbeat || retry.Sleep(m.life, pauses.Delay(n)) != nil || !wanted() {
+		if err == nil || heartbeat || retry.Sleep(g.life, pauses.Delay(n)) != nil || !wanted() {
 			return err
 		}
 	}

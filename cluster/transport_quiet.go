@@ -18,7 +18,7 @@ import (
 // per Config.Heartbeat.
 type quietTransport struct {
 	raftTransport
-	m *Member
+	g *raftBackend
 
 	mu   sync.Mutex
 	last map[raft.ServerID]exchange // only for non-voters
@@ -32,8 +32,8 @@ type exchange struct {
 	beat                time.Time // when that request or a later heartbeat was sent
 }
 
-func newQuietTransport(t raftTransport, m *Member) *quietTransport {
-	return &quietTransport{raftTransport: t, m: m, last: make(map[raft.ServerID]exchange)}
+func newQuietTransport(t raftTransport, g *raftBackend) *quietTransport {
+	return &quietTransport{raftTransport: t, g: g, last: make(map[raft.ServerID]exchange)}
 }
 
 // AppendEntries implements raft.Transport.
@@ -44,7 +44,7 @@ func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddre
 	t.mu.Unlock()
 	if known && x.term == args.Term && len(args.Entries) == 0 {
 		// Heartbeats wait longer, so that they are sent only while replication is held up.
-		every := t.m.config.Heartbeat
+		every := t.g.config.Heartbeat
 		repeats := args.PrevLogEntry == x.index && args.LeaderCommitIndex == x.commit && now.Sub(x.sent) < every/4
 		if (repeats || heartbeat && now.Sub(x.beat) < every/3) && t.nonVoter(id) {
 			*resp = x.response
@@ -69,5 +69,5 @@ func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddre
 }
 
 func (t *quietTransport) nonVoter(id raft.ServerID) bool {
-	return slices.ContainsFunc(t.m.servers(), func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Nonvoter })
+	return slices.ContainsFunc(t.g.servers(), func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Nonvoter })
 }

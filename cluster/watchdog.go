@@ -15,59 +15,59 @@ const checksPerStall = 8
 // If the state machine is stalled, Raft can still transfer leadership. If a write of the Raft
 // log hangs, Raft hangs too. The watchdog then closes all Raft connections, so that the others
 // elect a new leader, and allows connections again when the stall ends.
-func (m *Member) watchdog() {
-	tick := time.NewTicker(m.config.StallMax / checksPerStall)
+func (g *raftBackend) watchdog() {
+	tick := time.NewTicker(g.config.StallMax / checksPerStall)
 	defer tick.Stop()
 	muted := false
 	for {
 		select {
 		case <-tick.C:
-		case <-m.failed:
+		case <-g.failed:
 			// The store may have failed, so Raft's messages can no longer be trusted.
-			m.streams.Mute(true)
+			g.streams.Mute(true)
 			return
-		case <-m.closing:
+		case <-g.closing:
 			return
 		}
-		disk := m.logBusy.elapsed() > m.config.StallMax
-		work := m.workBusy.elapsed() > m.config.StallMax
+		disk := g.logBusy.elapsed() > g.config.StallMax
+		work := g.workBusy.elapsed() > g.config.StallMax
 		switch {
 		case muted && !disk && !work:
 			muted = false
-			m.streams.Mute(false)
-			m.logger.Warn("this member is no longer stalled, and has resumed its raft connections")
-		case muted || !m.leads() || len(m.otherVoters()) == 0 || !disk && !work:
-		case !disk && m.transferStalled():
+			g.streams.Mute(false)
+			g.logger.Warn("this member is no longer stalled, and has resumed its raft connections")
+		case muted || !g.leads() || len(g.otherVoters()) == 0 || !disk && !work:
+		case !disk && g.transferStalled():
 		default:
 			muted = true
-			m.streams.Mute(true)
-			m.metrics.abdications.Inc()
-			m.logger.Error("this leader is stalled, and closes its raft connections so that another node is elected",
-				"write", m.logBusy.elapsed(), "apply", m.workBusy.elapsed(), "limit", m.config.StallMax)
+			g.streams.Mute(true)
+			g.metrics.abdications.Inc()
+			g.logger.Error("this leader is stalled, and closes its raft connections so that another node is elected",
+				"write", g.logBusy.elapsed(), "apply", g.workBusy.elapsed(), "limit", g.config.StallMax)
 		}
 	}
 }
 
 // transferStalled tries to transfer leadership. It waits only as long as an election may take,
 // because Raft may be hanging too.
-func (m *Member) transferStalled() bool {
+func (g *raftBackend) transferStalled() bool {
 	done := make(chan error, 1)
-	if !m.spawn(func() { done <- m.transfer(m.otherVoters()) }) {
+	if !g.spawn(func() { done <- g.transfer(g.otherVoters()) }) {
 		return false
 	}
 	var err error
 	select {
 	case err = <-done:
-	case <-time.After(2 * m.config.Heartbeat):
+	case <-time.After(2 * g.config.Heartbeat):
 		err = context.DeadlineExceeded
-	case <-m.closing:
+	case <-g.closing:
 		err = ErrClosed
 	}
 	if err != nil {
-		m.logger.Warn("this leader is stalled and could not transfer leadership", "err", err)
+		g.logger.Warn("this leader is stalled and could not transfer leadership", "err", err)
 		return false
 	}
-	m.metrics.abdications.Inc()
-	m.logger.Error("this leader is stalled and has transferred leadership", "apply", m.workBusy.elapsed(), "limit", m.config.StallMax)
+	g.metrics.abdications.Inc()
+	g.logger.Error("this leader is stalled and has transferred leadership", "apply", g.workBusy.elapsed(), "limit", g.config.StallMax)
 	return true
 }

@@ -61,7 +61,7 @@ func TestWatchdogFrozenDisk(t *testing.T) {
 		require.GreaterOrEqual(t, time.Since(begin), 3*time.Second)
 		require.Less(t, time.Since(begin), 10*time.Second)
 		proposeAt(t, next, "goes-on")
-		require.Equal(t, raft.Leader, m.raft.State(), "raft hangs in the write, and believes that it leads")
+		require.Equal(t, raft.Leader, m.group.raft.State(), "raft hangs in the write, and believes that it leads")
 
 		disks[old].thaw()
 		w.eventually(func() bool { return !m.Leads() && m.Leader() == next.m().Identity() })
@@ -103,7 +103,7 @@ func TestWatchdogFrozenState(t *testing.T) {
 		proposed <- err
 	}()
 	w.eventually(func() bool { return others[0].Leads() || others[1].Leads() })
-	w.eventually(func() bool { return m.workBusy.elapsed() > 0 })
+	w.eventually(func() bool { return m.group.workBusy.elapsed() > 0 })
 	release()
 	if err := <-proposed; !errors.Is(err, ErrUncertain) {
 		require.NoError(t, err)

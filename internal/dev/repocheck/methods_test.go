@@ -21,7 +21,7 @@ var largeTypes = []struct {
 }{
 	{"fsm", "State", methodCount{Exported: 66, Unexported: 131}},
 
-	{"cluster", "Member", methodCount{Exported: 48, Unexported: 126}},
+	{"cluster", "Member", methodCount{Exported: 48, Unexported: 58}},
 
 	{"node", "Node", methodCount{Exported: 31, Unexported: 143}},
 
