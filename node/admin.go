@@ -52,7 +52,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		s.Refusal = router.Starting
 	} else {
 		s.ChainEpoch, s.Scrub = uint64(logs.Epoch()), scrubOf(logs)
-		s.Journals = n.journalStatus(logs)
+		s.Journals = n.journals.status(logs)
 		s.CutFailure = logs.Stats().CutFailure
 		ahead := logs.LogsAhead()
 		for _, l := range ahead[:min(len(ahead), logsAheadMax)] {

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
 // AuthConfig configures tokens and the audit log. With TLS or a root token, every call at a
@@ -43,14 +42,7 @@ func (c *Config) validateAuth() error {
 // log that was moved. The node also does that by itself within two seconds; Reload tells the
 // result. Credentials whose files cannot be used stay as they were.
 func (n *Node) Reload() error {
-	var errs []error
-	if n.certs != nil {
-		errs = append(errs, n.certs.Reload())
-	}
-	if file := n.cfg.Cluster.GossipKeyFile; n.gossipKeys != nil && certs.Rereadable(file) {
-		_, err := certs.LoadGossipKeys(file, nil) // only a check: gossip polls the file
-		errs = append(errs, err)
-	}
+	errs := n.credentials.reload()
 	if n.auth != nil {
 		errs = append(errs, n.auth.Reload())
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"time"
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
@@ -50,6 +49,7 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 
 func (n *Node) setMember(m *cluster.Member) {
 	n.member = m
+	n.mover = &mover{member: m, router: n.router, peers: n.peers, logger: n.cfg.Logger}
 	n.router.SetMeta(m)
 	n.auth.Attach(tokenstore.New(m))
 }
@@ -70,27 +70,28 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	member.GossipListen, member.GossipAdvertise = x.GossipListen, x.AdvertiseGossip
 	member.Join, member.Expect, member.Bootstrap, member.Network = x.Join, x.Expect, x.Bootstrap, x.Network
 	member.Logger = slog.New(quietWhileClosing{c.Logger.Handler(), n.stopping})
-	member.Heartbeat, member.Security = x.Heartbeat, n.memberSecurity()
+	member.Heartbeat, member.Security = x.Heartbeat, n.credentials.memberSecurity()
 	member.Autopilot = cluster.Autopilot{Voters: x.Voters, RemoveDeadAfter: x.RemoveDead}
 	if n.grpcAddr, err = advertised(grpcListener, x.AdvertiseGRPC, n.Addr()); err != nil {
 		return err
 	}
 	member.Info.GRPC = n.grpcAddr
-	n.warnOfHost()
+	n.credentials.warnOfHost(n.grpcAddr)
 	if n.httpListener != nil {
 		if member.Info.HTTP, err = advertised(httpListener, x.AdvertiseHTTP, n.HTTPAddr()); err != nil {
 			return err
 		}
 	}
-	client := peer.New(peer.Config{Dialer: n.dialer(), Zone: x.Zone, Logger: c.Logger})
+	client := peer.New(peer.Config{Dialer: n.credentials.dialer(), Zone: x.Zone, Logger: c.Logger})
 	n.closers = append(n.closers, func(context.Context) error { return client.Close() })
 	n.peers = &peers{client, n.router.AddressOf}
-	member.Peers, n.reach = n.peers, n.newReachWatch()
-	n.router.SetPeers(client, n.dialer())
+	member.Peers, n.reach = n.peers, newReachWatch(n.peers, x.LeaseTTL, c.Logger)
+	n.router.SetPeers(client, n.credentials.dialer())
 	n.closers = append(n.closers, func(context.Context) error { return n.router.Close() })
 	member.Serve = func(m *cluster.Member) {
 		// n.member needs no lock: gRPC calls begin below, and other readers wait for Open.
 		n.setMember(m)
+		n.reach.member = m
 		n.openCursors()
 		n.early = n.serveGRPC()
 	}
@@ -101,8 +102,9 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 func (n *Node) openService() {
 	n.member.SetReport(n.trackBusiest(n.report))
 	n.server.Ready()
-	n.watchReach()
-	n.wg.Go(n.balance)
+	n.wg.Go(func() { n.reach.Run(n.stopping) })
+	n.wg.Go(func() { n.reach.releaseWhileCutOff(n.stopping, n.logs) })
+	n.wg.Go(func() { n.mover.balance(n.stopping, n.cfg.Cluster.MovesPerSecond) })
 }
 
 // report is what the node tells with each renewal of its lease.
@@ -113,19 +115,6 @@ func (n *Node) report() cluster.Report {
 		all.Chains = append(all.Chains, cluster.ChainReport{Epoch: c.Epoch, Durable: c.Durable})
 	}
 	return all
-}
-
-// alone says whether there is no other node to hand anything over to.
-func (n *Node) alone() bool {
-	others := 0
-	n.member.View(func(s *fsm.State) {
-		for x := range s.Nodes() {
-			if !x.Removed && x.Identity != n.member.Identity() {
-				others++
-			}
-		}
-	})
-	return others == 0
 }
 
 // otherAddrs is where the other nodes serve gRPC.
@@ -147,38 +136,4 @@ func advertised(name, configured string, at net.Addr) (string, error) {
 		return "", fmt.Errorf("%s listener on %s: others need an address to reach it at: advertise one", name, tcp)
 	}
 	return cmp.Or(configured, at.String()), nil
-}
-
-// moveEvery is how often the leader looks whether logs had better be elsewhere.
-const moveEvery = time.Second
-
-// balance has logs handed over so that all nodes have their share, while this
-// node leads, until it stops.
-func (n *Node) balance() {
-	rate := n.cfg.Cluster.MovesPerSecond
-	if rate < 0 {
-		return
-	}
-	t := time.NewTicker(moveEvery)
-	defer t.Stop()
-	for left := 0.0; ; {
-		select {
-		case <-t.C:
-		case <-n.stopping.Done():
-			return
-		}
-		if left = min(left+rate, max(rate, 1)); left < 1 || !n.member.Leads() {
-			continue
-		}
-		moves, err := n.member.Moves(n.stopping, int(left))
-		if err != nil {
-			continue // this node leads no more; the next one looks
-		}
-		for _, m := range moves {
-			left--
-			if err := n.handOver(n.stopping, m); err != nil {
-				n.cfg.Logger.Info("a log was not handed over; it stays where it is", "log", uint64(m.Log), "from", m.From, "to", m.To, "err", err)
-			}
-		}
-	}
 }

@@ -72,7 +72,7 @@ func (c consoleNode) Groups(ctx context.Context) (*logv1.ListGroupsResponse, err
 
 func (c consoleNode) Self() console.Self {
 	n := c.n
-	s := console.Self{Node: n.member.Name(), ClusterID: n.member.ClusterID().String(), Version: n.cfg.Version, Addr: n.grpcAddr, TLS: n.certs != nil}
+	s := console.Self{Node: n.member.Name(), ClusterID: n.member.ClusterID().String(), Version: n.cfg.Version, Addr: n.grpcAddr, TLS: n.credentials.certs != nil}
 	if a := n.Addr(); s.Addr == "" && a != nil {
 		s.Addr = a.String()
 	}

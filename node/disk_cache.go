@@ -86,6 +86,7 @@ func (n *Node) openMemberAndDiskCache(ctx context.Context) (segment.DiskCache, e
 // the node refuse appends.
 func (c *Config) cacheSpare() int64 { return c.spare(c.CacheDir, 2*c.minFree()) }
 
+// minFree returns how many bytes must stay free in the data directory.
 func (c *Config) minFree() int64 { return max(cmp.Or(c.MinFree, localdisk.MinFreeDefault), 0) }
 
 // spare returns the free bytes at path, less reserve on the disk of the data directory or of a file:// bucket.

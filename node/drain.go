@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -118,19 +119,19 @@ func (n *Node) drainLogs(ctx context.Context, progress func(left uint64) error) 
 		case err := <-released:
 			return err
 		case <-tick.C:
-			if err := progress(n.owned()); err != nil {
+			if err := progress(countOwned(n.logs)); err != nil {
 				return errors.Join(err, <-released)
 			}
 		}
 	}
 }
 
-// owned is how many logs this node, which is open, writes.
-func (n *Node) owned() (logs uint64) {
-	for range n.logs.Owned() {
-		logs++
+// countOwned returns how many logs a service writes.
+func countOwned(logs *wal.Service) (count uint64) {
+	for range logs.Owned() {
+		count++
 	}
-	return logs
+	return count
 }
 
 // setDraining has this node, which is open, take no logs, or take some again.

@@ -11,41 +11,44 @@ import (
 // exclusiveJob lets a node run one long job on the bucket at a time, for example a
 // verification. Two jobs would slow each other and distort measurements.
 type exclusiveJob struct {
+	stopping context.Context // no job begins once it has ended
+	draining context.Context // the running job is canceled when it ends
+
 	mu    sync.Mutex
 	what  string        // the running job; "" if there is none
 	ended chan struct{} // closed when the latest job ends; nil before the first
 }
 
-// beginJob starts a job, or returns an *api.BusyError if one is running. The returned
+// begin starts a job, or returns an *api.BusyError if one is running. The returned
 // context ends with ctx or when the node closes. The caller must call done.
-func (n *Node) beginJob(ctx context.Context, what string) (_ context.Context, done func(), err error) {
-	n.job.mu.Lock()
-	defer n.job.mu.Unlock()
+func (j *exclusiveJob) begin(ctx context.Context, what string) (_ context.Context, done func(), err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	switch {
-	case n.isDraining():
+	case j.stopping.Err() != nil:
 		return nil, nil, api.ErrClosed
-	case n.job.what != "":
-		return nil, nil, &api.BusyError{What: "the node is busy: " + n.job.what, RetryAfter: time.Second}
+	case j.what != "":
+		return nil, nil, &api.BusyError{What: "the node is busy: " + j.what, RetryAfter: time.Second}
 	}
 	ended := make(chan struct{})
-	n.job.what, n.job.ended = what, ended
+	j.what, j.ended = what, ended
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(n.draining, func() { cancel(api.ErrClosed) })
+	stop := context.AfterFunc(j.draining, func() { cancel(api.ErrClosed) })
 	return ctx, func() {
 		stop()
 		cancel(nil)
-		n.job.mu.Lock()
-		defer n.job.mu.Unlock()
-		n.job.what = ""
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.what = ""
 		close(ended)
 	}, nil
 }
 
-// waitForJob waits until the running job, if any, has ended or ctx ends.
-func (n *Node) waitForJob(ctx context.Context) {
-	n.job.mu.Lock()
-	ended := n.job.ended
-	n.job.mu.Unlock()
+// wait waits until the running job, if any, has ended or ctx ends.
+func (j *exclusiveJob) wait(ctx context.Context) {
+	j.mu.Lock()
+	ended := j.ended
+	j.mu.Unlock()
 	if ended == nil {
 		return
 	}

@@ -17,7 +17,7 @@ func CloseListener(n *Node) error { return n.grpcListener.Close() }
 func SetMeasured(m server.Measuring, objects uint64) { m.(*measuring).objects = objects }
 
 // Journals returns the node's own journals.
-func Journals(n *Node) *journal.Store { return n.journals }
+func Journals(n *Node) *journal.Store { return n.journals.store }
 
 // RemoteJournals returns the journals of another node as n reaches them.
 func RemoteJournals(n, other *Node) journal.Member {

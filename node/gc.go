@@ -52,12 +52,12 @@ func (n *Node) openGC() error {
 	n.retention = retention.New(n.member, n.logs)
 	cleaner := keycompact.New(keycompact.Config{
 		Meta: n.member, Logs: n.logs, Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve, Alone: n.cfg.Stateless,
-		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace, TopicSettings: topics.Extend(n.logs.Topics()).Settings, Logger: n.cfg.Logger,
+		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, TopicSettings: topics.Extend(n.logs.Topics()).Settings, Logger: n.cfg.Logger,
 	})
 	n.gc = gc.New(gc.Config{
 		Retention: n.expire, Cleaner: cleaner, Unsaved: n.saver.Err,
 		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
-		Compaction: repack.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
+		Compaction: repack.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace},
 	})
 	n.closers = append(n.closers, n.collector.close)
 	if n.cfg.ReadOnly { // it only reports on the writer's collection
@@ -85,20 +85,20 @@ func (n *Node) retentionPaused() (logs uint64) {
 
 // scratchSpace lets a compaction use half of what the data directory's disk can spare, so
 // that it never makes the node refuse appends.
-func (n *Node) scratchSpace() (dir string, bytes int64) {
-	if n.cfg.DataDir == "" {
+func (c *Config) scratchSpace() (dir string, bytes int64) {
+	if c.DataDir == "" {
 		return "", 0
 	}
-	freeSpace := n.cfg.FreeSpace
+	freeSpace := c.FreeSpace
 	if freeSpace == nil {
 		freeSpace = localdisk.Free
 	}
-	free, err := freeSpace(n.cfg.DataDir)
+	free, err := freeSpace(c.DataDir)
 	if err != nil {
-		n.cfg.Logger.Debug("compaction uses no scratch file", "err", err)
+		c.Logger.Debug("compaction uses no scratch file", "err", err)
 		return "", 0
 	}
-	return n.cfg.DataDir, (int64(min(free, math.MaxInt64)) - n.minFree()) / 2
+	return c.DataDir, (int64(min(free, math.MaxInt64)) - c.minFree()) / 2
 }
 
 // checkpoint makes sure that the bucket has the metadata. Errors: save.ErrDeferred, among others.

@@ -28,7 +28,7 @@ func (n *Node) serveGRPC() (err error) {
 		Cursors: n.cursors, Groups: n.groups.Admin(), Topics: n.router.Topics(), Keys: &n.keyStore, Internal: n.isInternal, TracerProvider: n.cfg.TracerProvider,
 		SnapshotData: n.isSnapshotData,
 		Transactions: n.txns.Server(), Records: n.router.Topics(), TrialConnections: n.plan.GRPCTrials,
-		TLS: n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),
+		TLS: n.credentials.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),
 	}
 	c.TopicForks = &topicfork.Service{
 		View: m.View, Logs: n.router, Topics: c.Topics, Forker: n.router.Topics(), Groups: c.Groups, Pause: n.txns.PauseCommits,
@@ -44,7 +44,7 @@ func (n *Node) serveGRPC() (err error) {
 		h := &handlers{member: m, here: n.router.AwaitLocal}
 		c.Register = both(
 			peer.Register(c.ClusterID, h),
-			peer.RegisterJournals(c.ClusterID, m.Identity(), n.localJournals))
+			peer.RegisterJournals(c.ClusterID, m.Identity(), n.journals.await))
 		c.Register = both(c.Register, peer.RegisterTransactions(c.ClusterID, n.txns.Serve))
 		c.Register = both(c.Register, peer.RegisterPauses(c.ClusterID, n.servePause))
 		c.Register = both(c.Register, peer.RegisterPositions(c.ClusterID, n.positions.Serve))

@@ -72,7 +72,7 @@ func (n *Node) serveHTTP() {
 		}
 		return s.Close()
 	})
-	l := n.secureHTTP(s, netutil.LimitListener(httpapi.Listen(n.httpListener), connections+n.plan.HTTPSpare))
+	l := n.credentials.secureHTTP(s, netutil.LimitListener(httpapi.Listen(n.httpListener), connections+n.plan.HTTPSpare))
 	n.serve(httpListener, func() error { return s.Serve(l) })
 }
 

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -37,12 +38,23 @@ func (c *Config) validateJournals() error {
 	return nil
 }
 
+// localJournals are the journals on this node's disk. The metadata decide which of them may be
+// opened, and which are deleted. Node.openJournals sets the fields other than opened.
+type localJournals struct {
+	member *cluster.Member
+	logger *slog.Logger
+	store  *journal.Store // nil on a stateless node
+	opened chan struct{}  // closed once store is set
+}
+
 // openJournals opens the node's journals. Other nodes can use them from then on, because
 // after a power loss each node needs the others' journals to open its logs.
 func (n *Node) openJournals() (*journal.Cluster, error) {
 	c, me := &n.cfg, n.member.Identity()
+	n.journals.member = n.member
+	n.journals.logger = c.Logger
 	o := journal.Options{
-		Dir: journal.Dir(c.JournalDir, c.DataDir, me), Registry: cluster.JournalRegistry(n.member), Admit: n.admitJournal,
+		Dir: journal.Dir(c.JournalDir, c.DataDir, me), Registry: cluster.JournalRegistry(n.member), Admit: n.journals.admit,
 		MaxBytes: c.JournalBytes, Logger: c.Logger, NoSync: c.NoSync, Write: c.Write,
 	}
 	// Other nodes' records arrive whatever this disk has left. Raft's store must never be the one to find it full.
@@ -67,13 +79,13 @@ func (n *Node) openJournals() (*journal.Cluster, error) {
 		c.Logger.Warn("this cluster node keeps one journal copy: if it stops, its journal logs wait for it to return")
 	}
 	sweeping, stop := context.WithCancel(context.Background())
-	n.wg.Go(func() { n.sweepJournals(sweeping, store) })
+	n.wg.Go(func() { n.journals.sweep(sweeping, store) })
 	n.closers = append(n.closers, func(context.Context) error {
 		stop()
 		return store.Close()
 	})
-	n.journals = store
-	close(n.journalsOpen)
+	n.journals.store = store
+	close(n.journals.opened)
 	member := func(identity string) journal.Member {
 		switch {
 		case identity == me:
@@ -86,19 +98,19 @@ func (n *Node) openJournals() (*journal.Cluster, error) {
 	return &journal.Cluster{Store: store, Copies: cmp.Or(c.JournalCopies, 3), Member: member, Running: n.answersRaft}, n.register(store.Collectors()...)
 }
 
-// localJournals returns the node's journals once they are open.
-func (n *Node) localJournals(ctx context.Context) (journal.Member, error) {
+// await returns the node's journals once they are open.
+func (j *localJournals) await(ctx context.Context) (journal.Member, error) {
 	select {
-	case <-n.journalsOpen:
-		return n.journals, nil
+	case <-j.opened:
+		return j.store, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: %s: %w", api.ErrUnavailable, router.Starting, ctx.Err())
 	}
 }
 
 // chainState returns 0 for a chain that this node does not know.
-func (n *Node) chainState(epoch fragment.Epoch) (state fsm.ChainState) {
-	n.member.View(func(s *fsm.State) {
+func (j *localJournals) chainState(epoch fragment.Epoch) (state fsm.ChainState) {
+	j.member.View(func(s *fsm.State) {
 		if c, ok := s.Chain(epoch); ok {
 			state = c.State
 		}
@@ -106,12 +118,12 @@ func (n *Node) chainState(epoch fragment.Epoch) (state fsm.ChainState) {
 	return state
 }
 
-// admitJournal is journal.Options.Admit.
-func (n *Node) admitJournal(ctx context.Context, epoch fragment.Epoch) error {
-	if err := n.member.Confirm(ctx); err != nil {
+// admit is journal.Options.Admit.
+func (j *localJournals) admit(ctx context.Context, epoch fragment.Epoch) error {
+	if err := j.member.Confirm(ctx); err != nil {
 		return err
 	}
-	switch state := n.chainState(epoch); state {
+	switch state := j.chainState(epoch); state {
 	case fsm.ChainOpen:
 		return nil
 	case 0:
@@ -121,18 +133,18 @@ func (n *Node) admitJournal(ctx context.Context, epoch fragment.Epoch) error {
 	}
 }
 
-// sweepJournals deletes the journals of sealed chains until ctx ends.
-func (n *Node) sweepJournals(ctx context.Context, store *journal.Store) {
+// sweep deletes the journals of sealed chains until ctx ends.
+func (j *localJournals) sweep(ctx context.Context, store *journal.Store) {
 	for {
-		changed := n.member.Changed()
+		changed := j.member.Changed()
 		var failed error
 		for _, epoch := range store.Epochs() {
-			if n.chainState(epoch) == fsm.ChainSealed {
+			if j.chainState(epoch) == fsm.ChainSealed {
 				failed = errors.Join(failed, store.Delete(ctx, epoch))
 			}
 		}
 		if failed != nil && ctx.Err() == nil {
-			n.cfg.Logger.Warn("the journal of a sealed chain could not be deleted; retrying", "err", failed)
+			j.logger.Warn("the journal of a sealed chain could not be deleted; retrying", "err", failed)
 			if retry.Sleep(ctx, journalSweepPause) == nil {
 				continue
 			}

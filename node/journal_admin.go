@@ -10,18 +10,18 @@ import (
 	"github.com/wpd-io/wpd/wal"
 )
 
-// journalStatus is the part of Status about journals.
-func (n *Node) journalStatus(logs *wal.Service) *adminv1.Journals {
-	if n.journals == nil {
+// status is the part of Status about journals.
+func (j *localJournals) status(logs *wal.Service) *adminv1.Journals {
+	if j.store == nil {
 		return &adminv1.Journals{}
 	}
-	st, disk := logs.JournalStatus(), n.journals.Stats()
+	st, disk := logs.JournalStatus(), j.store.Stats()
 	m := &adminv1.Journals{
 		Logs: uint64(st.Logs), FallbackLogs: uint64(st.Fallback), FallbackReason: st.Reason, Failing: st.Failing,
 		Files: uint64(disk.Journals), FileBytes: uint64(disk.FileBytes), FsyncMicros: uint64(disk.Fsync.Microseconds()),
 		NotUploadedBytes: uint64(disk.PendingBytes), OldestMicros: uint64(disk.OldestAge.Microseconds()),
 	}
-	n.member.View(func(s *fsm.State) {
+	j.member.View(func(s *fsm.State) {
 		for c := range s.Unsealed() {
 			if c.Kind != fsm.KindJournal || c.State != fsm.ChainSealing {
 				continue

@@ -46,25 +46,25 @@ func (n *Node) serveKafka() error {
 	}
 	n.router.Topics().Advertise(advertisedAddrs(n.kafkaListeners))
 	for _, e := range n.kafkaListeners {
-		l := n.secureKafka(e)
+		l := n.credentials.secureKafka(e)
 		n.serve(e.label(), func() error { return s.Serve(l, e.name) })
 	}
 	return nil
 }
 
 // secureKafka adds TLS to a listener. All listeners share the node's authorizer, so none needs fewer credentials.
-func (n *Node) secureKafka(e kafkaEndpoint) net.Listener {
-	if n.certs == nil {
+func (cr *credentials) secureKafka(e kafkaEndpoint) net.Listener {
+	if cr.certs == nil {
 		return e.socket
 	}
-	logger := n.cfg.Logger.With("listener", e.label(), "addr", e.advertise)
+	logger := cr.cfg.Logger.With("listener", e.label(), "addr", e.advertise)
 	host, _, _ := net.SplitHostPort(e.advertise)
 	if e.plaintext {
 		logger.Warn("a Kafka listener accepts connections without TLS: their records and tokens can be read on the network")
-	} else if err := n.certs.Leaf().VerifyHostname(host); err != nil {
+	} else if err := cr.certs.Leaf().VerifyHostname(host); err != nil {
 		logger.Warn("Kafka clients will refuse this node's certificate at its advertised address", "err", err)
 	}
-	return certs.ListenLenient(e.socket, n.tlsForClients, e.plaintext || n.cfg.TLS.transitional())
+	return certs.ListenLenient(e.socket, cr.tlsForClients, e.plaintext || cr.cfg.TLS.transitional())
 }
 
 // closeKafka answers the batches that were taken, whatever the flush interval is. It follows the

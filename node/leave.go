@@ -10,10 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal"
 )
 
 // leave hands over what this node writes, and its part as the leader, for at
@@ -25,32 +27,42 @@ func (n *Node) leave(ctx context.Context) {
 		return
 	}
 	n.setDraining(true)
-	if n.alone() {
+	if n.departure.alone() {
 		return
 	}
-	n.handOverLogs(ctx)
+	n.departure.handOverLogs(ctx)
 	if n.member.Leads() {
-		n.handOverLeadership(ctx)
+		n.departure.handOverLeadership(ctx)
 	}
 }
 
-func (n *Node) handOverLogs(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/8)
+// departure hands over and closes the logs of a node that stops, so that the others can go on.
+type departure struct {
+	member       *cluster.Member
+	logs         *wal.Service
+	logger       *slog.Logger
+	closeTimeout time.Duration
+	spawn        func(func()) // starts a goroutine that Node.Close waits for
+	stopsToo     func(ctx context.Context, identity string) bool
+}
+
+func (d *departure) handOverLogs(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, d.closeTimeout/8)
 	defer cancel()
-	if err := n.logs.ReleaseAll(ctx, drainAtOnce); err != nil {
+	if err := d.logs.ReleaseAll(ctx, drainAtOnce); err != nil {
 		level := slog.LevelWarn
-		if n.member.Leader() == "" {
+		if d.member.Leader() == "" {
 			level = slog.LevelInfo // expected of the last nodes of a cluster that stops
 		}
-		n.cfg.Logger.Log(ctx, level, "not all logs were handed over; others take over what is left", "left", n.owned(), "err", err)
+		d.logger.Log(ctx, level, "not all logs were handed over; others take over what is left", "left", countOwned(d.logs), "err", err)
 	}
 }
 
-func (n *Node) handOverLeadership(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/8)
+func (d *departure) handOverLeadership(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, d.closeTimeout/8)
 	defer cancel()
-	if err := n.member.TransferLeader(ctx, ""); err != nil {
-		n.cfg.Logger.Info("leadership was not handed over; the others elect a leader", "err", err)
+	if err := d.member.TransferLeader(ctx, ""); err != nil {
+		d.logger.Info("leadership was not handed over; the others elect a leader", "err", err)
 	}
 }
 
@@ -62,20 +74,20 @@ var errLeaderless = errors.New("no majority of the nodes is there any more")
 
 // closeLogs flushes and seals. A seal needs a majority, which the last nodes of a cluster
 // that stops do not have. That is no error if all entries are in the bucket: the next start seals.
-func (n *Node) closeLogs(ctx context.Context) error {
-	if n.alone() || superseded(n.member) != nil {
-		err := n.logs.Close(ctx)
-		if errors.Is(n.member.Err(), ErrSuperseded) {
+func (d *departure) closeLogs(ctx context.Context) error {
+	if d.alone() || superseded(d.member) != nil {
+		err := d.logs.Close(ctx)
+		if errors.Is(d.member.Err(), ErrSuperseded) {
 			return nil // the successor seals, and the waiting appends have their own errors
 		}
 		return err
 	}
-	err := n.closeLogsWhileLed(ctx)
+	err := d.closeLogsWhileLed(ctx)
 	if err == nil {
-		n.stayForOthers(ctx)
+		d.stayForOthers(ctx)
 		return nil
 	}
-	if n.member.Leader() != "" {
+	if d.member.Leader() != "" {
 		return err
 	}
 	flushed, ok := errors.AsType[flushedError](err)
@@ -85,7 +97,7 @@ func (n *Node) closeLogs(ctx context.Context) error {
 	if err := flushed.SealInBucket(ctx); err != nil {
 		return fmt.Errorf("%w, and a recovery would need the journals: %w", errLeaderless, err)
 	}
-	n.cfg.Logger.Info("all entries are in the bucket; without a majority, the seal is left to the next start", "err", err)
+	d.logger.Info("all entries are in the bucket; without a majority, the seal is left to the next start", "err", err)
 	return nil
 }
 
@@ -97,14 +109,14 @@ type flushedError interface {
 }
 
 // closeLogsWhileLed gives up before ctx ends if there is no leader for leaderlessMax.
-func (n *Node) closeLogsWhileLed(ctx context.Context) error {
+func (d *departure) closeLogsWhileLed(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	n.wg.Go(func() {
+	d.spawn(func() {
 		tick := time.NewTicker(leaderlessMax / 10)
 		defer tick.Stop()
 		for led := time.Now(); time.Since(led) < leaderlessMax; {
-			if n.member.Leader() != "" {
+			if d.member.Leader() != "" {
 				led = time.Now()
 			}
 			select {
@@ -115,7 +127,7 @@ func (n *Node) closeLogsWhileLed(ctx context.Context) error {
 		}
 		cancel()
 	})
-	return n.logs.Close(ctx)
+	return d.logs.Close(ctx)
 }
 
 const (
@@ -127,16 +139,16 @@ const (
 
 // stayForOthers keeps this node's vote and journals available until the nodes that stop at the
 // same time have sealed their chains, for at most a quarter of the time there is to close.
-func (n *Node) stayForOthers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, min(n.cfg.CloseTimeout/4, leaderlessMax))
+func (d *departure) stayForOthers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, min(d.closeTimeout/4, leaderlessMax))
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, identity := range n.othersWithChains() {
+	for _, identity := range d.othersWithChains() {
 		wg.Go(func() {
-			if !n.stopsToo(ctx, identity) {
+			if !d.stopsToo(ctx, identity) {
 				return
 			}
-			for changed := n.member.Changed(); slices.Contains(n.othersWithChains(), identity); changed = n.member.Changed() {
+			for changed := d.member.Changed(); slices.Contains(d.othersWithChains(), identity); changed = d.member.Changed() {
 				select {
 				case <-changed:
 				case <-ctx.Done():
@@ -146,16 +158,29 @@ func (n *Node) stayForOthers(ctx context.Context) {
 		})
 	}
 	wg.Wait()
-	if n.member.Leads() {
+	if d.member.Leads() {
 		_ = retry.Sleep(ctx, commitNotice) // out of time: they give up by themselves
 	}
 }
 
+// alone says whether there is no other node to hand anything over to.
+func (d *departure) alone() bool {
+	others := 0
+	d.member.View(func(s *fsm.State) {
+		for x := range s.Nodes() {
+			if !x.Removed && x.Identity != d.member.Identity() {
+				others++
+			}
+		}
+	})
+	return others == 0
+}
+
 // othersWithChains lists the other nodes that have a chain without a seal.
-func (n *Node) othersWithChains() (identities []string) {
-	n.member.View(func(s *fsm.State) {
+func (d *departure) othersWithChains() (identities []string) {
+	d.member.View(func(s *fsm.State) {
 		for c := range s.Unsealed() {
-			if c.Node != n.member.Identity() && !slices.Contains(identities, c.Node) {
+			if c.Node != d.member.Identity() && !slices.Contains(identities, c.Node) {
 				identities = append(identities, c.Node)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/node/process"
 	"github.com/wpd-io/wpd/rpc"
@@ -31,7 +32,15 @@ const (
 
 // measurements are those of a node, of one client at a time.
 type measurements struct {
-	swept chan struct{} // closed once what an earlier life left is removed
+	cfg                         *Config
+	job                         *exclusiveJob
+	stopping, draining, closing context.Context // as in Node
+
+	store *blobstore.Bucket
+	// scratch starts the keys of what this node makes: others of its cluster may
+	// measure, too. It is no directory: on a file system, an empty one would stay.
+	scratch string
+	swept   chan struct{} // closed once store and scratch are set, and what an earlier life left is removed
 
 	mu  sync.Mutex
 	now *measuring // nil: there are none
@@ -39,7 +48,7 @@ type measurements struct {
 
 // measuring is a server.Measuring.
 type measuring struct {
-	n       *Node
+	all     *measurements
 	limit   *rawlimit.Limit
 	kept    uint64 // bytes
 	objects uint64 // that have them
@@ -62,20 +71,19 @@ func (n *Node) MeasureRaw(ctx context.Context) (server.Measuring, error) {
 	case <-ctx.Done():
 		return nil, unavailable(ctx, ctx.Err())
 	}
-	m, err := n.beginMeasuring()
+	m, err := n.measurements.begin()
 	if err != nil {
 		return nil, err
 	}
-	n.sweep(ctx) // what could not be removed when it should
+	n.measurements.sweep(ctx) // what could not be removed when it should
 	return m, nil
 }
 
-func (n *Node) beginMeasuring() (*measuring, error) {
-	all := &n.measurements
+func (all *measurements) begin() (*measuring, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	switch {
-	case n.isDraining():
+	case all.stopping.Err() != nil:
 		return nil, api.ErrClosed
 	case all.now != nil:
 		return nil, &api.BusyError{What: "the node is busy: another measurement of the bucket is running", RetryAfter: time.Second}
@@ -83,30 +91,28 @@ func (n *Node) beginMeasuring() (*measuring, error) {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	// The background view does not hedge, so the figures are the store's own.
-	all.now = &measuring{n: n, limit: rawlimit.New(n.store.Background(), n.scratch()+hex.EncodeToString(id[:])+"-", 1)}
+	all.now = &measuring{all: all, limit: rawlimit.New(all.store.Background(), all.scratch+hex.EncodeToString(id[:])+"-", 1)}
 	return all.now, nil
 }
 
-// scratch starts the keys of what this node makes: others of its cluster may
-// measure, too. It is no directory: on a file system, an empty one would stay.
-func (n *Node) scratch() string { return rawlimit.ScratchPrefix + n.member.Identity() + "-" }
-
 // sweep removes what measurements have left.
-func (n *Node) sweep(ctx context.Context) {
-	count, err := rawlimit.Sweep(ctx, n.store, n.scratch(), measureConcurrencyMax)
+func (all *measurements) sweep(ctx context.Context) {
+	count, err := rawlimit.Sweep(ctx, all.store, all.scratch, measureConcurrencyMax)
 	switch {
 	case err != nil && ctx.Err() == nil:
-		n.cfg.Logger.Warn("remove what an earlier measurement of the bucket left", "prefix", n.scratch(), "err", err)
+		all.cfg.Logger.Warn("remove what an earlier measurement of the bucket left", "prefix", all.scratch, "err", err)
 	case count > 0:
-		n.cfg.Logger.Info("removed what an earlier measurement of the bucket left", "prefix", n.scratch(), "objects", count)
+		all.cfg.Logger.Info("removed what an earlier measurement of the bucket left", "prefix", all.scratch, "objects", count)
 	}
 }
 
-// sweepFirst is the sweep for a node's earlier lives.
-func (n *Node) sweepFirst() {
-	defer close(n.measurements.swept)
-	if n.cfg.AllowBench {
-		n.sweep(n.draining)
+// open removes what the node's earlier lives have left. Measurements can begin after that.
+func (all *measurements) open(store *blobstore.Bucket, identity string) {
+	defer close(all.swept)
+	all.store = store
+	all.scratch = rawlimit.ScratchPrefix + identity + "-"
+	if all.cfg.AllowBench {
+		all.sweep(all.draining)
 	}
 }
 
@@ -116,7 +122,7 @@ func (m *measuring) Measure(ctx context.Context, r *adminv1.MeasureRawRequest) (
 	if err := checkMeasure(r); err != nil {
 		return nil, err
 	}
-	ctx, done, err := m.n.beginJob(ctx, "another measurement of the bucket is running")
+	ctx, done, err := m.all.job.begin(ctx, "another measurement of the bucket is running")
 	if err != nil {
 		return nil, err
 	}
@@ -148,30 +154,29 @@ func (m *measuring) Measure(ctx context.Context, r *adminv1.MeasureRawRequest) (
 // second call waits for the first. A node that closes has a quarter of its time
 // for it: the rest is for its logs.
 func (m *measuring) End() {
-	ctx, cancel := context.WithTimeout(m.n.closing, rpc.MeasuredRemoval)
+	ctx, cancel := context.WithTimeout(m.all.closing, rpc.MeasuredRemoval)
 	defer cancel()
-	defer context.AfterFunc(m.n.draining, func() { time.AfterFunc(m.n.cfg.CloseTimeout/4, cancel) })()
+	defer context.AfterFunc(m.all.draining, func() { time.AfterFunc(m.all.cfg.CloseTimeout/4, cancel) })()
 	m.end(ctx)
 }
 
 func (m *measuring) end(ctx context.Context) {
 	m.once.Do(func() {
 		if err := m.limit.Remove(ctx, measureConcurrencyMax); err != nil {
-			m.n.cfg.Logger.Warn("remove what was made to measure the bucket; the next measurement, or start, of the node does it",
-				"prefix", m.n.scratch(), "err", err)
+			m.all.cfg.Logger.Warn("remove what was made to measure the bucket; the next measurement, or start, of the node does it",
+				"prefix", m.all.scratch, "err", err)
 		}
-		all := &m.n.measurements
-		all.mu.Lock()
-		defer all.mu.Unlock()
-		all.now = nil
+		m.all.mu.Lock()
+		defer m.all.mu.Unlock()
+		m.all.now = nil
 	})
 }
 
-// endMeasuring ends what there is when the node closes.
-func (n *Node) endMeasuring(ctx context.Context) {
-	n.measurements.mu.Lock()
-	m := n.measurements.now
-	n.measurements.mu.Unlock()
+// close ends what there is when the node closes.
+func (all *measurements) close(ctx context.Context) {
+	all.mu.Lock()
+	m := all.now
+	all.mu.Unlock()
 	if m != nil {
 		m.end(ctx)
 	}

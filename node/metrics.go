@@ -18,8 +18,8 @@ func (n *Node) registerMetrics() error {
 	if n.auth != nil {
 		set.All = append(set.All, n.auth.Collectors()...)
 	}
-	if n.certs != nil {
-		if err := n.register(n.certificateExpiry()); err != nil {
+	if n.credentials.certs != nil {
+		if err := n.register(n.credentials.certificateExpiry()); err != nil {
 			return err
 		}
 	}

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"time"
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -16,58 +19,99 @@ import (
 // append between release and take gave the log to another node.
 const moveTries = 5
 
+// mover hands logs over from one node to another, at the leader.
+type mover struct {
+	member *cluster.Member
+	router *router.Router
+	peers  *peers // nil: there are none
+	logger *slog.Logger
+}
+
+// moveEvery is how often the leader looks whether logs had better be elsewhere.
+const moveEvery = time.Second
+
+// balance has logs handed over so that all nodes have their share, while this
+// node leads, until ctx ends. rate is in moves per second; negative: none.
+func (mv *mover) balance(ctx context.Context, rate float64) {
+	if rate < 0 {
+		return
+	}
+	t := time.NewTicker(moveEvery)
+	defer t.Stop()
+	for left := 0.0; ; {
+		select {
+		case <-t.C:
+		case <-ctx.Done():
+			return
+		}
+		if left = min(left+rate, max(rate, 1)); left < 1 || !mv.member.Leads() {
+			continue
+		}
+		moves, err := mv.member.Moves(ctx, int(left))
+		if err != nil {
+			continue // this node leads no more; the next one looks
+		}
+		for _, m := range moves {
+			left--
+			if err := mv.handOver(ctx, m); err != nil {
+				mv.logger.Info("a log was not handed over; it stays where it is", "log", uint64(m.Log), "from", m.From, "to", m.To, "err", err)
+			}
+		}
+	}
+}
+
 // handOver makes m.To the writer of a log. This node must be the leader. A crash between release
 // and take leaves the log without a writer, and its next use gives it one.
-func (n *Node) handOver(ctx context.Context, m cluster.Move) error {
+func (mv *mover) handOver(ctx context.Context, m cluster.Move) error {
 	for try := 1; ; try++ {
-		if err := n.member.Steer(ctx, m.Log, m.To); err != nil {
+		if err := mv.member.Steer(ctx, m.Log, m.To); err != nil {
 			return notNow(fmt.Sprintf("have log %d given to %s", m.Log, m.To), err)
 		}
-		err := n.release(ctx, m.From, m.Log)
+		err := mv.release(ctx, m.From, m.Log)
 		if err == nil {
-			err = n.take(ctx, m.To, m.Log)
+			err = mv.take(ctx, m.To, m.Log)
 		}
 		again := errors.Is(err, api.ErrMoved) || errors.Is(err, api.ErrUnavailable) // an *api.ElsewhereError Is ErrMoved
 		if err != nil {
-			n.cfg.Logger.Debug("hand a log over", "log", uint64(m.Log), "from", m.From, "to", m.To, "try", try, "err", err)
+			mv.logger.Debug("hand a log over", "log", uint64(m.Log), "from", m.From, "to", m.To, "try", try, "err", err)
 		}
 		if !again || try == moveTries {
 			return err
 		}
-		if err := n.member.Confirm(ctx); err != nil {
+		if err := mv.member.Confirm(ctx); err != nil {
 			return notNow("find out who writes the log", err)
 		}
-		if m.From, _ = n.router.OwnerOf(m.Log); m.From == m.To {
+		if m.From, _ = mv.router.OwnerOf(m.Log); m.From == m.To {
 			return nil
 		}
 	}
 }
 
 // release has a node give up a log. An empty identity means that the log has no writer.
-func (n *Node) release(ctx context.Context, identity string, log fragment.LogID) error {
+func (mv *mover) release(ctx context.Context, identity string, log fragment.LogID) error {
 	switch identity {
 	case "":
 		return nil
-	case n.member.Identity():
-		logs, err := n.router.AwaitLocal(ctx)
+	case mv.member.Identity():
+		logs, err := mv.router.AwaitLocal(ctx)
 		if err != nil {
 			return err
 		}
 		return logs.Release(ctx, log)
 	}
-	return n.peers.Release(ctx, identity, log)
+	return mv.peers.Release(ctx, identity, log)
 }
 
 // take has a node become the writer of a log that has none.
-func (n *Node) take(ctx context.Context, identity string, log fragment.LogID) error {
-	if identity == n.member.Identity() {
-		logs, err := n.router.AwaitLocal(ctx)
+func (mv *mover) take(ctx context.Context, identity string, log fragment.LogID) error {
+	if identity == mv.member.Identity() {
+		logs, err := mv.router.AwaitLocal(ctx)
 		if err != nil {
 			return err
 		}
 		return logs.Take(ctx, log)
 	}
-	return n.peers.Take(ctx, identity, log)
+	return mv.peers.Take(ctx, identity, log)
 }
 
 // MoveLog hands a log over to a node. It runs at the leader, because the leader chooses the
@@ -102,5 +146,5 @@ func (n *Node) MoveLog(ctx context.Context, name, node string) (string, error) {
 	case from.Identity == to.Identity:
 		return from.Name, nil
 	}
-	return from.Name, n.handOver(ctx, cluster.Move{Log: log.ID, From: from.Identity, To: to.Identity})
+	return from.Name, n.mover.handOver(ctx, cluster.Move{Log: log.ID, From: from.Identity, To: to.Identity})
 }

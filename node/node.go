@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/outage"
-	"github.com/wpd-io/wpd/internal/contract/membership/probe"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
@@ -25,14 +24,12 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/auth/tokenstore"
-	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/service/carry"
 	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/router"
-	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -48,9 +45,8 @@ type Node struct {
 
 	kafkaListeners []kafkaEndpoint // the default one first
 
-	certs      *certs.Source    // nil: no TLS
-	gossipKeys func() [][]byte  // nil: gossip is plain
-	auth       *auth.Authorizer // nil: calls are neither checked nor audited
+	credentials credentials
+	auth        *auth.Authorizer // nil: calls are neither checked nor audited
 
 	httpMetrics []prometheus.Collector // of the HTTP API, which serves before metrics are registered
 
@@ -69,8 +65,10 @@ type Node struct {
 	positions *carry.Service
 	txns      *coordinator.Service
 	router    *router.Router
-	peers     *peers       // nil: there are none
-	reach     *probe.Watch // nil without peers
+	peers     *peers      // nil: there are none
+	reach     *reachWatch // nil without peers
+	mover     *mover
+	departure *departure // nil on a read-only instance
 	client    *wpd.Client
 	server    *server.Server // nil without a listener and without the console
 	early     error          // why it could not be served before the node was open
@@ -84,9 +82,7 @@ type Node struct {
 	storeChecked func() error  // waits for the check of the bucket at the start
 	overdueDone  chan struct{} // closed when the work of startOverdue has ended; nil: there was none
 
-	journals     *journal.Store // nil on a stateless node
-	journalsOpen chan struct{}  // closed once journals is set
-
+	journals     localJournals
 	measurements measurements
 	collector    collector
 	requests     requestHistory
@@ -118,8 +114,9 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if err := c.validate(); err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
-	n := &Node{cfg: c, started: time.Now(), measurements: measurements{swept: make(chan struct{})}}
-	n.journalsOpen, n.served = make(chan struct{}), make(chan struct{})
+	n := &Node{cfg: c, started: time.Now()}
+	n.journals.opened = make(chan struct{})
+	n.served = make(chan struct{})
 	n.done = make(chan struct{})
 	n.fitLimits()
 	n.useSpareMemory()
@@ -127,6 +124,10 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n.stopping, n.stop = context.WithCancel(context.Background())
 	n.draining, n.drain = context.WithCancel(context.Background())
 	n.closing, n.giveUp = context.WithCancel(context.Background())
+	n.job = exclusiveJob{stopping: n.stopping, draining: n.draining}
+	n.measurements = measurements{
+		cfg: &n.cfg, job: &n.job, stopping: n.stopping, draining: n.draining, closing: n.closing, swept: make(chan struct{}),
+	}
 	n.router = router.New(router.Config{
 		Draining: n.draining, Closing: n.closing, LeaseTTL: c.Cluster.LeaseTTL, Zone: c.Cluster.Zone, Logger: c.Logger,
 		Superseded: func() error { return supersededBy(n.member) },
@@ -140,7 +141,8 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		}
 		err = fmt.Errorf("open node: %w", errors.Join(err, n.Close()))
 	}()
-	if err := n.loadCredentials(); err != nil {
+	n.credentials.cfg = &n.cfg
+	if err := n.credentials.load(); err != nil {
 		return nil, &CredentialsError{err}
 	}
 	if err := n.openAuth(); err != nil {
@@ -242,13 +244,16 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 			watchForRecovery(n.draining, n.store.Background(), n.member, recoveryCheckEvery, &n.outages, c.Logger)
 		})
 	}
-	n.closers = append(n.closers, n.withSaver(n.closeLogs))
-	n.wg.Go(n.sweepFirst)
+	n.departure = &departure{
+		member: n.member, logs: n.logs, logger: c.Logger, closeTimeout: c.CloseTimeout, spawn: n.wg.Go, stopsToo: n.stopsToo,
+	}
+	n.closers = append(n.closers, n.withSaver(n.departure.closeLogs))
+	n.wg.Go(func() { n.measurements.open(n.store, n.member.Identity()) })
 	n.closers = append(n.closers, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/4)
 		defer cancel()
-		n.waitForJob(ctx)
-		n.endMeasuring(ctx)
+		n.job.wait(ctx)
+		n.measurements.close(ctx)
 		return nil
 	})
 	return nil

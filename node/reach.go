@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/membership/probe"
 	"github.com/wpd-io/wpd/rpc/peer"
+	"github.com/wpd-io/wpd/wal"
 )
 
 // reachLeases is for how many leases a writer must be out of reach before this node is not
@@ -30,44 +33,50 @@ func (n *Node) serveProbe(ctx context.Context, r probe.Request) probe.Finding {
 	return cluster.ServeProbe(ctx, n.member, r)
 }
 
-func (n *Node) newReachWatch() *probe.Watch {
-	ttl := n.cfg.Cluster.LeaseTTL
-	return probe.NewWatch(probe.WatchConfig{Writers: n.otherWriters, Ping: n.ping, Every: ttl / 3, Patience: reachLeases * ttl})
+// reachWatch is what a node does about partial partitions.
+type reachWatch struct {
+	*probe.Watch
+	every  time.Duration
+	logger *slog.Logger
+	member *cluster.Member // set as soon as there is one, and before the watch runs
 }
 
-// watchReach starts what a node does about partial partitions.
-func (n *Node) watchReach() {
-	n.wg.Go(func() { n.reach.Run(n.stopping) })
-	n.wg.Go(func() {
-		for retry.Sleep(n.stopping, n.cfg.Cluster.LeaseTTL/3) == nil {
-			if errors.Is(n.member.MayAttach(), probe.ErrCutOff) {
-				n.releaseCutOff()
-			}
+func newReachWatch(p *peers, ttl time.Duration, logger *slog.Logger) *reachWatch {
+	w := &reachWatch{every: ttl / 3, logger: logger}
+	w.Watch = probe.NewWatch(probe.WatchConfig{Writers: w.otherWriters, Ping: p.ping, Every: w.every, Patience: reachLeases * ttl})
+	return w
+}
+
+// releaseWhileCutOff calls releaseCutOff whenever the node counts as cut off, until ctx ends.
+func (w *reachWatch) releaseWhileCutOff(ctx context.Context, logs *wal.Service) {
+	for retry.Sleep(ctx, w.every) == nil {
+		if errors.Is(w.member.MayAttach(), probe.ErrCutOff) {
+			w.releaseCutOff(ctx, logs)
 		}
-	})
+	}
 }
 
 // releaseCutOff hands over the logs of a node to which the others cannot forward calls. The
 // leader cannot ask for that. Unlike a drain, it ends with the fault.
-func (n *Node) releaseCutOff() {
+func (w *reachWatch) releaseCutOff(ctx context.Context, logs *wal.Service) {
 	var g errgroup.Group
 	g.SetLimit(drainAtOnce)
-	for l := range n.logs.Owned() {
-		g.Go(func() error { return n.logs.Release(n.stopping, l.Log) })
+	for l := range logs.Owned() {
+		g.Go(func() error { return logs.Release(ctx, l.Log) })
 	}
 	if err := g.Wait(); err != nil {
-		n.cfg.Logger.Info("a log of this cut-off node was not handed over; trying again", "err", err)
+		w.logger.Info("a log of this cut-off node was not handed over; trying again", "err", err)
 	}
 }
 
 // otherWriters lists the other nodes that renew their leases, and that write logs or may get
 // some. A log that the leader places on a node is attached only once a call gets there.
-func (n *Node) otherWriters() []string {
+func (w *reachWatch) otherWriters() []string {
 	var others []*fsm.Node
-	n.member.View(func(s *fsm.State) { others = slices.Collect(s.Nodes()) })
+	w.member.View(func(s *fsm.State) { others = slices.Collect(s.Nodes()) })
 	var writers []string
 	for _, x := range others {
-		if id := x.Identity; id != n.member.Identity() && n.member.Renews(id) && (cluster.TakesLogs(n.member, id) || n.writesLogs(id)) {
+		if id := x.Identity; id != w.member.Identity() && w.member.Renews(id) && (cluster.TakesLogs(w.member, id) || w.writesLogs(id)) {
 			writers = append(writers, id)
 		}
 	}
@@ -75,8 +84,8 @@ func (n *Node) otherWriters() []string {
 }
 
 // writesLogs looks at every log.
-func (n *Node) writesLogs(identity string) (yes bool) {
-	n.member.View(func(s *fsm.State) {
+func (w *reachWatch) writesLogs(identity string) (yes bool) {
+	w.member.View(func(s *fsm.State) {
 		for l := range s.Logs("") {
 			if _, c, ok := s.Attached(l); ok && c.Node == identity {
 				yes = true
@@ -88,12 +97,12 @@ func (n *Node) writesLogs(identity string) (yes bool) {
 }
 
 // ping returns an error if a node does not answer. A refusal is an answer.
-func (n *Node) ping(ctx context.Context, identity string) error {
-	addr, err := n.peers.find(identity)
+func (p *peers) ping(ctx context.Context, identity string) error {
+	addr, err := p.find(identity)
 	if err != nil {
 		return err
 	}
-	if _, err := n.peers.client.Confirm(ctx, addr); errs.Has[*peer.BrokenError](err) {
+	if _, err := p.client.Confirm(ctx, addr); errs.Has[*peer.BrokenError](err) {
 		return err
 	}
 	return nil

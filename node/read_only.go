@@ -92,7 +92,7 @@ func (n *Node) openReadOnlyLogs(ctx context.Context) error {
 		return err
 	}
 	n.closers = append(n.closers, n.logs.Close, func(ctx context.Context) error {
-		n.waitForJob(ctx)
+		n.job.wait(ctx)
 		return nil
 	})
 	n.wg.Go(n.endWithMetadata)

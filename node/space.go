@@ -1,14 +1,12 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -27,14 +25,11 @@ func (n *Node) admit() error {
 // reserveSpace returns the view of the bucket that keeps space for garbage collection.
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	b, n.reserve = reserve.Wrap(b, reserve.Config{
-		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, DataDir: n.cfg.DataDir, MinFree: n.minFree(), Logger: n.cfg.Logger,
+		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Logger: n.cfg.Logger,
 	})
 	n.closers = append(n.closers, func(context.Context) error { return n.reserve.Release() })
 	return b
 }
-
-// minFree returns how many bytes must stay free in the data directory.
-func (n *Node) minFree() int64 { return max(cmp.Or(n.cfg.MinFree, localdisk.MinFreeDefault), 0) }
 
 // holdsBase reports whether a chain is dedicated to the output of a cleaning.
 func (n *Node) holdsBase(e fragment.Epoch) (holds bool) {

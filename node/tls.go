@@ -59,9 +59,17 @@ type CredentialsError struct{ Err error }
 func (e *CredentialsError) Error() string { return e.Err.Error() }
 func (e *CredentialsError) Unwrap() error { return e.Err }
 
-// loadCredentials reads the certificates and the gossip keys.
-func (n *Node) loadCredentials() (err error) {
-	t, x := &n.cfg.TLS, &n.cfg.Cluster
+// credentials are a node's certificates and gossip keys. They secure its listeners and its
+// connections to other nodes.
+type credentials struct {
+	cfg        *Config
+	certs      *certs.Source   // nil: no TLS
+	gossipKeys func() [][]byte // nil: gossip is plain
+}
+
+// load reads the certificates and the gossip keys.
+func (cr *credentials) load() (err error) {
+	t, x := &cr.cfg.TLS, &cr.cfg.Cluster
 	switch {
 	case t.Mode != "" && t.Mode != TLSRequire && !t.transitional():
 		return fmt.Errorf("the TLS mode is %q, want %s, %s or %s", t.Mode, TLSAccept, TLSPrefer, TLSRequire)
@@ -71,7 +79,7 @@ func (n *Node) loadCredentials() (err error) {
 		return errors.New("TLS in a cluster needs a gossip key file, because TLS does not cover gossip")
 	}
 	if x.on() && x.GossipKeyFile != "" {
-		if n.gossipKeys, err = certs.LoadGossipKeys(x.GossipKeyFile, n.cfg.Logger); err != nil {
+		if cr.gossipKeys, err = certs.LoadGossipKeys(x.GossipKeyFile, cr.cfg.Logger); err != nil {
 			return err
 		}
 	}
@@ -82,63 +90,76 @@ func (n *Node) loadCredentials() (err error) {
 	if x.on() {
 		role = certs.Node
 	}
-	n.certs, err = certs.Load(certs.Files{Cert: t.CertFile, Key: t.KeyFile, CA: t.CAFile, ClientCA: t.ClientCAFile}, role, n.cfg.Logger)
+	cr.certs, err = certs.Load(certs.Files{Cert: t.CertFile, Key: t.KeyFile, CA: t.CAFile, ClientCA: t.ClientCAFile}, role, cr.cfg.Logger)
 	return err
 }
 
+// reload reads the files again, and returns the result for each kind of them.
+func (cr *credentials) reload() []error {
+	var errs []error
+	if cr.certs != nil {
+		errs = append(errs, cr.certs.Reload())
+	}
+	if file := cr.cfg.Cluster.GossipKeyFile; cr.gossipKeys != nil && certs.Rereadable(file) {
+		_, err := certs.LoadGossipKeys(file, nil) // only a check: gossip polls the file
+		errs = append(errs, err)
+	}
+	return errs
+}
+
 // serverTLS is for the gRPC listener; nil without TLS.
-func (n *Node) serverTLS() func() *tls.Config {
-	if n.certs == nil {
+func (cr *credentials) serverTLS() func() *tls.Config {
+	if cr.certs == nil {
 		return nil
 	}
-	return n.tlsForClients
+	return cr.tlsForClients
 }
 
 // dialsTLS reports whether the node uses TLS when it connects to other nodes.
-func (n *Node) dialsTLS() bool { return n.certs != nil && n.cfg.TLS.Mode != TLSAccept }
+func (cr *credentials) dialsTLS() bool { return cr.certs != nil && cr.cfg.TLS.Mode != TLSAccept }
 
 // dialer reaches the gRPC listeners of other nodes.
-func (n *Node) dialer() rpc.Dialer {
+func (cr *credentials) dialer() rpc.Dialer {
 	dial := rpc.DialTCP
-	if network := n.cfg.Cluster.Network; network != nil {
+	if network := cr.cfg.Cluster.Network; network != nil {
 		dial = network.Dial
 	}
-	if n.dialsTLS() {
-		return certs.DialTLS(dial, n.certs.NodeClientConfig, "h2")
+	if cr.dialsTLS() {
+		return certs.DialTLS(dial, cr.certs.NodeClientConfig, "h2")
 	}
 	return dial
 }
 
 // memberSecurity protects Raft and gossip.
-func (n *Node) memberSecurity() *cluster.Security {
-	s := &cluster.Security{GossipKeys: n.gossipKeys, AcceptPlain: n.cfg.TLS.transitional(), SendPlain: n.cfg.TLS.Mode == TLSAccept}
-	if n.certs != nil {
-		s.ServerTLS, s.ClientTLS = n.certs.NodeServerConfig, n.certs.NodeClientConfig
+func (cr *credentials) memberSecurity() *cluster.Security {
+	s := &cluster.Security{GossipKeys: cr.gossipKeys, AcceptPlain: cr.cfg.TLS.transitional(), SendPlain: cr.cfg.TLS.Mode == TLSAccept}
+	if cr.certs != nil {
+		s.ServerTLS, s.ClientTLS = cr.certs.NodeServerConfig, cr.certs.NodeClientConfig
 	}
 	return s
 }
 
 // warnOfHost tells the operator if clients cannot verify this node at the address
 // that it advertises. They then reach its logs only through other nodes.
-func (n *Node) warnOfHost() {
-	host, _, err := net.SplitHostPort(n.grpcAddr)
-	if n.certs == nil || err != nil {
+func (cr *credentials) warnOfHost(grpcAddr string) {
+	host, _, err := net.SplitHostPort(grpcAddr)
+	if cr.certs == nil || err != nil {
 		return
 	}
-	if err := n.certs.Leaf().VerifyHostname(host); err != nil {
-		n.cfg.Logger.Warn("clients will refuse this node's certificate at its advertised address", "addr", n.grpcAddr, "err", err)
+	if err := cr.certs.Leaf().VerifyHostname(host); err != nil {
+		cr.cfg.Logger.Warn("clients will refuse this node's certificate at its advertised address", "addr", grpcAddr, "err", err)
 	}
 }
 
 // secureHTTP returns the listener that s must serve.
-func (n *Node) secureHTTP(s *http.Server, l net.Listener) net.Listener {
+func (cr *credentials) secureHTTP(s *http.Server, l net.Listener) net.Listener {
 	switch {
-	case n.certs == nil:
+	case cr.certs == nil:
 		return l
-	case n.cfg.TLS.required(): // net/http then tells a plain client what is wrong
+	case cr.cfg.TLS.required(): // net/http then tells a plain client what is wrong
 		return tls.NewListener(l, &tls.Config{
 			SessionTicketsDisabled: true,
-			GetConfigForClient:     func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.tlsForClients(), nil },
+			GetConfigForClient:     func(*tls.ClientHelloInfo) (*tls.Config, error) { return cr.tlsForClients(), nil },
 		})
 	}
 	type connKey struct{}
@@ -149,12 +170,12 @@ func (n *Node) secureHTTP(s *http.Server, l net.Listener) net.Listener {
 		r.TLS = certs.StateOf(r.Context().Value(connKey{}).(net.Conn))
 		next.ServeHTTP(w, r)
 	})
-	return certs.Listen(l, n.tlsForClients, true)
+	return certs.Listen(l, cr.tlsForClients, true)
 }
 
 // certificateExpiry is the metric by which operators notice a renewal that failed.
-func (n *Node) certificateExpiry() prometheus.Collector {
+func (cr *credentials) certificateExpiry() prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "wpd_tls_certificate_expiry_timestamp_seconds", Help: "When the node's current TLS certificate, or an issuer of it, expires, in Unix time.",
-	}, func() float64 { return float64(n.certs.Expires().Unix()) })
+	}, func() float64 { return float64(cr.certs.Expires().Unix()) })
 }

@@ -24,9 +24,9 @@ func (t *TLSConfig) validateVersion() error {
 
 // tlsForClients is for one connection to the gRPC, HTTP or Kafka listener. Other nodes also connect to
 // the gRPC listener, but they offer only TLS 1.3.
-func (n *Node) tlsForClients() *tls.Config {
-	c := n.certs.ServerConfig()
-	if n.cfg.TLS.MinVersion == "1.2" {
+func (cr *credentials) tlsForClients() *tls.Config {
+	c := cr.certs.ServerConfig()
+	if cr.cfg.TLS.MinVersion == "1.2" {
 		c.MinVersion = tls.VersionTLS12
 		c.CipherSuites = tls12Suites
 	}

@@ -16,7 +16,7 @@ import (
 // prints it. The bucket must hold all that the node's metadata know of. progress is called now and then. Errors: *api.BusyError, api.ErrArchived, and
 // api.ErrUnavailable if the store does not answer.
 func (n *Node) Verify(ctx context.Context, progress func(objects, bytes uint64)) ([]byte, error) {
-	ctx, done, err := n.beginJob(ctx, "another verification of the bucket is running")
+	ctx, done, err := n.job.begin(ctx, "another verification of the bucket is running")
 	if err != nil {
 		return nil, err
 	}
