@@ -26,11 +26,7 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 	}
 	member.FoundingLevel = x.FoundingLevel
 	member.PackExtents = true
-	member.ReadOnly = c.ReadOnly
-	if c.Stateless {
-		member.Stateless = true
-		member.Bucket = afterCheck{n.store, n.storeChecked}
-	}
+	n.kind.prepareMember(&member)
 	if x.on() {
 		if err := n.openCompany(&member); err != nil {
 			return err

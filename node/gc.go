@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // GCConfig tunes retention, compaction and garbage collection. Zero fields mean their defaults.
@@ -103,8 +102,8 @@ func (c *Config) scratchSpace() (dir string, bytes int64) {
 
 // checkpoint makes sure that the bucket has the metadata. Errors: save.ErrDeferred, among others.
 func (n *Node) checkpoint(ctx context.Context) error {
-	if n.cfg.ReadOnly {
-		return api.ErrReadOnly
+	if err := n.writable(); err != nil {
+		return err
 	}
 	return n.saver.SaveNow(ctx)
 }

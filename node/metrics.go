@@ -36,12 +36,7 @@ func (n *Node) registerMetrics() error {
 	}, func() float64 { return 1 }))
 	set.GaugeFunc("wpd_node_start_time_seconds", "When the node began to open, in seconds since 1970. A rise is a restart.", func() float64 { return float64(n.started.UnixMilli()) / 1e3 })
 	set.Flag("wpd_node_ready", "1 while nothing that the node knows speaks against appends; 0 for long is an alarm, /readyz or wpd status says why.",
-		func() bool {
-			if n.cfg.ReadOnly {
-				return n.readyToRead() == nil && !n.isDraining()
-			}
-			return n.logs.Ready() == nil && !n.isDraining()
-		})
+		func() bool { return n.kind.knownReady() == nil && !n.isDraining() })
 	set.Flag("wpd_cluster_zone_majority", "1 while the nodes are in several zones, and one of them holds a majority of the voters. Its loss stops the cluster.", n.zonesAtRisk)
 	set.GaugeFunc("wpd_gc_retention_paused_logs", "Logs of the whole cluster whose retention a recovery has paused. They grow until wpd gc resume --retention.",
 		func() float64 { return float64(n.retentionPaused()) })

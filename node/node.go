@@ -37,6 +37,7 @@ import (
 // Node is one running node. Safe for concurrent use.
 type Node struct {
 	cfg     Config
+	kind    kind
 	plan    budget.Plan
 	started time.Time
 
@@ -118,6 +119,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n.journals.opened = make(chan struct{})
 	n.served = make(chan struct{})
 	n.done = make(chan struct{})
+	n.kind = chooseKind(n)
 	n.fitLimits()
 	n.useSpareMemory()
 	n.collector.init(n)
@@ -166,10 +168,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 	n.sampleRequests()
 	n.router.Start(n.logs, n.history)
-	if !c.ReadOnly {
-		n.wg.Go(n.router.Streams().Sweep)
-		n.txns.Start()
-	}
+	n.kind.startServices()
 	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.cursors, n.txns})
 	n.client.SetTracerProvider(c.TracerProvider)
 	n.closers = append(n.closers, n.closeClient)
@@ -186,24 +185,17 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 
 // openLogs opens the bucket, the metadata and the logs.
 func (n *Node) openLogs(ctx context.Context) (err error) {
-	if n.cfg.ReadOnly {
-		return n.openReadOnlyLogs(ctx)
-	}
 	c := &n.cfg
 	store, closeStore, err := c.openStore(ctx)
 	if err != nil {
 		return err
 	}
 	n.closers = append(n.closers, func(context.Context) error { return closeStore() })
-	n.storeChecked = c.startStoreCheck(ctx, store)
+	n.storeChecked = n.kind.checkStore(ctx, store)
 	defer func() { err = cmp.Or(n.storeChecked(), err) }()
-	// A stateless node reads its metadata meanwhile. The key store's first step may write.
-	if !c.Stateless || c.Encryption.on() {
-		if err := n.storeChecked(); err != nil {
-			return err
-		}
+	if err := n.kind.useStore(store); err != nil {
+		return err
 	}
-	n.store = n.reserveSpace(store)
 	logs := c.Log
 	finishKeys, err := n.openKeys(ctx)
 	if err != nil {
@@ -215,48 +207,19 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	if n.keys, err = finishKeys(); err != nil {
 		return err
 	}
-	logs.Keys, logs.EncryptByDefault = n.keys, logs.EncryptByDefault || c.Encryption.NewLogs
-	n.saver = &save.Saver{Store: n.store.Background(), Meta: n.member, Full: n.reserve.Full, Logger: c.Logger}
-	if c.Stateless {
-		logs.Stateless = true
-		n.saveWhileOpening()
-	} else if logs.Journals, err = n.openJournals(); err != nil {
+	logs.Keys = n.keys
+	logs.Store = n.store
+	logs.Meta = n.member
+	logs.Logger = c.Logger
+	logs.Registerer = c.Registerer
+	logs.Identity = wal.Identity{Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(), Node: n.member.Identity()}
+	if err := n.kind.prepareLogs(&logs); err != nil {
 		return err
-	}
-	if n.peers != nil {
-		logs.Peers = n.peers
-	}
-	logs.Admit, logs.Budget = n.admit, n.requestBudget()
-	logs.Store, logs.Meta, logs.Logger, logs.Registerer = n.store, n.member, c.Logger, c.Registerer
-	logs.ScrubStore = n.store.Background()
-	logs.Identity = wal.Identity{
-		Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(),
-		Node: n.member.Identity(), Boot: n.member.Boot(), Nonce: n.member.Nonce(),
 	}
 	if n.logs, err = wal.Open(ctx, logs); err != nil {
 		return err
 	}
-	if c.Stateless {
-		n.watchStateless()
-	} else {
-		n.wg.Go(func() { n.watch(n.draining) })
-		n.wg.Go(func() {
-			watchForRecovery(n.draining, n.store.Background(), n.member, recoveryCheckEvery, &n.outages, c.Logger)
-		})
-	}
-	n.departure = &departure{
-		member: n.member, logs: n.logs, logger: c.Logger, closeTimeout: c.CloseTimeout, spawn: n.wg.Go, stopsToo: n.stopsToo,
-	}
-	n.closers = append(n.closers, n.withSaver(n.departure.closeLogs))
-	n.wg.Go(func() { n.measurements.open(n.store, n.member.Identity()) })
-	n.closers = append(n.closers, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/4)
-		defer cancel()
-		n.job.wait(ctx)
-		n.measurements.close(ctx)
-		return nil
-	})
-	return nil
+	return n.kind.superviseLogs()
 }
 
 // watch stops writing when the metadata has failed. After a recovery or a takeover it ends reads too,

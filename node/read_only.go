@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
+	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal"
@@ -56,49 +60,53 @@ func (n *Node) writable() error {
 	return nil
 }
 
-// openReadOnlyLogs is openLogs for a read-only instance.
-func (n *Node) openReadOnlyLogs(ctx context.Context) error {
-	c := &n.cfg
-	store, closeStore, err := c.openStore(ctx)
-	if err != nil {
+// readOnlyKind is an instance that follows the bucket of a stateless node.
+type readOnlyKind struct {
+	n        *Node
+	follower *follower // set once the logs are open
+}
+
+func (k *readOnlyKind) checkStore(ctx context.Context, store *blobstore.Bucket) func() error {
+	err := refuseCopy(ctx, store)
+	return func() error { return err }
+}
+
+func (k *readOnlyKind) useStore(store *blobstore.Bucket) error {
+	if err := k.n.storeChecked(); err != nil {
 		return err
 	}
-	n.closers = append(n.closers, func(context.Context) error { return closeStore() })
-	if err := refuseCopy(ctx, store); err != nil {
-		return err
-	}
-	n.store = c.guardStore(store)
-	n.reserve = &reserve.Store{} // it holds no space, and is never full
-	n.saver = &save.Saver{}      // it never runs, and has no error
-	logs := c.Log
-	finishKeys, err := n.openKeys(ctx)
-	if err != nil {
-		return err
-	}
-	if logs.DiskCache, err = n.openMemberAndDiskCache(ctx); err != nil {
-		return err
-	}
-	if n.keys, err = finishKeys(); err != nil {
-		return err
-	}
+	k.n.store = k.n.cfg.guardStore(store)
+	k.n.reserve = &reserve.Store{} // it holds no space, and is never full
+	return nil
+}
+
+func (k *readOnlyKind) prepareMember(member *cluster.Config) { member.ReadOnly = true }
+
+func (k *readOnlyKind) prepareLogs(logs *wal.Config) error {
+	k.n.saver = &save.Saver{} // it never runs, and has no error
 	logs.ReadOnly = true
-	logs.Keys = n.keys
-	logs.Store = n.store
-	logs.Meta = n.member
-	logs.Logger = c.Logger
-	logs.Registerer = c.Registerer
-	logs.Identity = wal.Identity{Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(), Node: n.member.Identity()}
-	if n.logs, err = wal.Open(ctx, logs); err != nil {
-		return err
-	}
+	return nil
+}
+
+func (k *readOnlyKind) superviseLogs() error {
+	n := k.n
 	n.closers = append(n.closers, n.logs.Close, func(ctx context.Context) error {
 		n.job.wait(ctx)
 		return nil
 	})
-	n.wg.Go(n.endWithMetadata)
-	n.wg.Go(n.watchBucket)
-	return n.registerFollowMetrics()
+	k.follower = &follower{member: n.member, logs: n.logs, router: n.router, outages: &n.outages, checkStore: n.checkStore}
+	n.wg.Go(func() { k.follower.endWithMetadata(n.draining) })
+	n.wg.Go(func() { k.follower.watchBucket(n.draining) })
+	return n.register(k.follower.collectors()...)
 }
+
+// startServices has nothing to do, because that work writes.
+func (k *readOnlyKind) startServices() {}
+
+// ready makes no request, so probes cost nothing.
+func (k *readOnlyKind) ready(context.Context, *wal.Service) error { return k.knownReady() }
+
+func (k *readOnlyKind) knownReady() error { return k.follower.readyToRead() }
 
 // guardStore returns a view of a bucket that a read-only instance cannot change, whatever its credentials allow.
 func (c *Config) guardStore(b *blobstore.Bucket) *blobstore.Bucket {
@@ -122,21 +130,30 @@ func (u unwritable) refuse(key string) error {
 	return errors.Join(api.ErrReadOnly, blobstore.ErrKey)
 }
 
+// follower watches how well a read-only instance follows its bucket.
+type follower struct {
+	member     *cluster.Member
+	logs       *wal.Service
+	router     *router.Router
+	outages    *outage.Tracker
+	checkStore func(context.Context) error
+}
+
 // endWithMetadata ends all calls once the metadata cannot be followed any more, because reads would lack newer entries.
 // The error matches ErrClosed, so that the node's own Readers do not retry.
-func (n *Node) endWithMetadata() {
+func (f *follower) endWithMetadata(ctx context.Context) {
 	select {
-	case <-n.member.Failed():
-	case <-n.draining.Done():
+	case <-f.member.Failed():
+	case <-ctx.Done():
 		return
 	}
-	cause := n.member.Err()
+	cause := f.member.Err()
 	if over, ok := errors.AsType[*cluster.OverError](cause); ok {
 		cause = recoveredError{over}
 	}
 	err := fmt.Errorf("%w: %w", api.ErrClosed, cause)
-	n.router.Refuse(err)
-	n.logs.Fail(err)
+	f.router.Refuse(err)
+	f.logs.Fail(err)
 }
 
 // recoveredError is a *cluster.OverError with the advice that fits a read-only instance.
@@ -148,29 +165,29 @@ func (e recoveredError) Error() string {
 
 func (e recoveredError) Unwrap() error { return e.over }
 
-// watchBucket reports the outcomes of the looks at the metadata to n.outages, and checks the bucket now and then.
-func (n *Node) watchBucket() {
+// watchBucket reports the outcomes of the looks at the metadata to f.outages, and checks the bucket now and then.
+func (f *follower) watchBucket(ctx context.Context) {
 	checked := time.Now()
 	var checkErr error
-	for retry.Sleep(n.draining, time.Second) == nil && n.member.Err() == nil {
+	for retry.Sleep(ctx, time.Second) == nil && f.member.Err() == nil {
 		began := time.Now()
 		if checkErr != nil || time.Since(checked) >= readOnlyCheckEvery {
-			ctx, cancel := context.WithTimeout(n.draining, checkPatience)
-			checkErr = n.checkStore(ctx)
+			bounded, cancel := context.WithTimeout(ctx, checkPatience)
+			checkErr = f.checkStore(bounded)
 			cancel()
 			checked = began
 		}
-		if err := n.followErr(); err != nil {
-			n.outages.Observe(n.member.Following().Looked, err, nil)
+		if err := f.followErr(); err != nil {
+			f.outages.Observe(f.member.Following().Looked, err, nil)
 		} else {
-			n.outages.Observe(began, checkErr, nil)
+			f.outages.Observe(began, checkErr, nil)
 		}
 	}
 }
 
 // followErr says why the metadata are damaged, or have not been read for long; otherwise it is nil.
-func (n *Node) followErr() error {
-	p := n.member.Following()
+func (f *follower) followErr() error {
+	p := f.member.Following()
 	age := time.Since(p.Looked)
 	switch {
 	case errors.Is(p.Err, fragment.ErrCorrupt):
@@ -183,14 +200,14 @@ func (n *Node) followErr() error {
 	return fmt.Errorf("the metadata could not be read for %v: the store has not answered", age.Round(time.Second))
 }
 
-// readyToRead is Ready for a read-only instance. It makes no request, so probes cost nothing.
-func (n *Node) readyToRead() error {
-	if err := n.logs.Ready(); err != nil {
+// readyToRead is Ready for a read-only instance.
+func (f *follower) readyToRead() error {
+	if err := f.logs.Ready(); err != nil {
 		return err
 	}
-	err := n.followErr()
+	err := f.followErr()
 	if err == nil {
-		_, err = n.outages.Current(nil)
+		_, err = f.outages.Current(nil)
 	}
 	if err != nil {
 		return fmt.Errorf("bucket: %w: %v", api.ErrUnavailable, err)
@@ -212,9 +229,9 @@ func (n *Node) readOnlyNode() *adminv1.Node {
 	return &adminv1.Node{NodeId: n.member.Name(), Identity: n.member.Identity(), Role: "read-only", Version: n.cfg.Version, Zone: n.cfg.Cluster.Zone}
 }
 
-func (n *Node) registerFollowMetrics() error {
+func (f *follower) collectors() []prometheus.Collector {
 	var set metricset.Set
 	set.GaugeFunc("wpd_node_read_only_lag_seconds", "Time since a read-only instance began its last successful look at the metadata in the bucket. Normally below 2; other nodes lack it.",
-		func() float64 { return time.Since(n.member.Following().Looked).Seconds() })
-	return n.register(set.All...)
+		func() float64 { return time.Since(f.member.Following().Looked).Seconds() })
+	return set.All
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/service/router"
+	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -30,9 +31,11 @@ func (n *Node) Ready(ctx context.Context) error {
 	if logs == nil {
 		return fmt.Errorf("%w: %s", api.ErrUnavailable, router.Starting)
 	}
-	if n.cfg.ReadOnly {
-		return n.readyToRead()
-	}
+	return n.kind.ready(ctx, logs)
+}
+
+// readyToWrite is Ready for a node that writes, once its logs are open.
+func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 	// An outage of the bucket usually hits all nodes. If all were unready, a load balancer would cut the clients
 	// off from the journal logs, which every node can still serve or forward.
 	needsBucket := !n.servesJournalLogs()

@@ -6,9 +6,11 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/wal"
 )
 
 // ErrSuperseded means that a newer instance has taken over the bucket of a stateless node. See [Node.Done].
@@ -45,9 +47,36 @@ func (c *Config) asksForJournals() bool {
 	return c.JournalDir != "" || c.JournalBytes != 0 || c.JournalCopies == 1 || c.Kafka.GroupJournal
 }
 
-// watchStateless stops the node once it has a successor. That must last until its logs are closed,
+// statelessKind is a node that keeps its metadata in the bucket.
+type statelessKind struct{ writerKind }
+
+// useStore lets the node read its metadata during the check. Only the key store's first step may write.
+func (k statelessKind) useStore(store *blobstore.Bucket) error {
+	if k.n.cfg.Encryption.on() {
+		if err := k.n.storeChecked(); err != nil {
+			return err
+		}
+	}
+	k.n.store = k.n.reserveSpace(store)
+	return nil
+}
+
+func (k statelessKind) prepareMember(member *cluster.Config) {
+	member.Stateless = true
+	member.Bucket = afterCheck{k.n.store, k.n.storeChecked}
+}
+
+func (k statelessKind) prepareLogs(logs *wal.Config) error {
+	k.prepareWrites(logs)
+	logs.Stateless = true
+	k.n.saveWhileOpening()
+	return nil
+}
+
+// superviseLogs stops the node once it has a successor. That must last until its logs are closed,
 // since a deploy often stops the old instance just as the new one starts.
-func (n *Node) watchStateless() {
+func (k statelessKind) superviseLogs() error {
+	n := k.n
 	ctx, stop := context.WithCancel(context.Background())
 	n.wg.Go(func() { n.watch(ctx) })
 	n.wg.Go(func() {
@@ -60,6 +89,8 @@ func (n *Node) watchStateless() {
 		stop()
 		return nil
 	})
+	k.superviseWrites()
+	return nil
 }
 
 // watchForSuccessor makes a stateless member fail when its log is fenced, by another instance or

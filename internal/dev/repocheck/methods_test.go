@@ -23,7 +23,7 @@ var largeTypes = []struct {
 
 	{"cluster", "Member", methodCount{Exported: 48, Unexported: 58}},
 
-	{"node", "Node", methodCount{Exported: 31, Unexported: 101}},
+	{"node", "Node", methodCount{Exported: 31, Unexported: 95}},
 
 	{"wal", "Service", methodCount{Exported: 69, Unexported: 92}},
 }
