@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -205,7 +205,9 @@ func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 
 // KeepTrash returns a context with which RunGC, StartGC and PlanGC leave the items of the trash that are
 // within its window.
-func KeepTrash(ctx context.Context) context.Context { return trashctx.Spare(ctx) }
+func KeepTrash(ctx context.Context) context.Context {
+	return trashcall.WithCycle(ctx, trashcall.Cycle{KeepTrash: true})
+}
 
 // StartGC begins the cycle of RunGC, and does not wait for it. GCStatus tells when it has
 // ended and whether it failed. Errors: ErrGCPaused, *LevelError.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -58,7 +58,11 @@ type collector struct {
 	surveys chan struct{} // holds one for each survey; each has a copy of the metadata
 }
 
-var _ api.Collector = (*collector)(nil)
+var (
+	_ api.Collector       = (*collector)(nil)
+	_ trashcall.Collector = clientService{}
+	_ trashcall.Logs      = clientService{}
+)
 
 // askNodePatience is how long the status waits for another node.
 const askNodePatience = 5 * time.Second
@@ -128,16 +132,21 @@ func (c *collector) SetGCPaused(ctx context.Context, paused bool) error {
 }
 
 // RunGC implements api.Collector.
-func (c *collector) RunGC(ctx context.Context) (report api.GCReport, err error) {
+func (c *collector) RunGC(ctx context.Context) (api.GCReport, error) {
+	return c.RunCycle(ctx, trashcall.CycleFrom(ctx))
+}
+
+// RunCycle implements trashcall.Collector.
+func (c *collector) RunCycle(ctx context.Context, cycle trashcall.Cycle) (report api.GCReport, err error) {
 	if err := c.n.writable(); err != nil {
 		return api.GCReport{}, err
 	}
 	err = c.do(ctx, func(ctx context.Context) error {
-		purged, err := c.n.gc.EmptyTrash(ctx)
+		purged, err := c.n.gc.EmptyTrash(ctx, cycle)
 		if err != nil {
 			return err
 		}
-		r, err := c.n.gc.Collect(ctx)
+		r, err := c.n.gc.Collect(ctx, cycle)
 		report = api.GCReport{
 			TrimmedLogs: r.Trimmed, Compactions: r.Compaction.Jobs, CleanedLogs: r.Cleaning.Logs, RemovedEntries: r.Cleaning.Removed,
 			ReadBytes: r.Compaction.ReadBytes + r.Cleaning.ReadBytes, WrittenBytes: r.Compaction.WrittenBytes + r.Cleaning.WrittenBytes,
@@ -150,15 +159,19 @@ func (c *collector) RunGC(ctx context.Context) (report api.GCReport, err error) 
 
 // StartGC implements api.Collector.
 func (c *collector) StartGC(ctx context.Context) error {
+	return c.StartCycle(ctx, trashcall.CycleFrom(ctx))
+}
+
+// StartCycle implements trashcall.Collector.
+func (c *collector) StartCycle(ctx context.Context, cycle trashcall.Cycle) error {
 	if err := c.n.writable(); err != nil {
 		return err
 	}
 	return c.do(ctx, func(ctx context.Context) error {
 		// Now, and not when the cycle gets its turn: what is deleted after this call must stay in the trash.
-		if _, err := c.n.gc.EmptyTrash(ctx); err != nil {
+		if _, err := c.n.gc.EmptyTrash(ctx, cycle); err != nil {
 			return err
 		}
-		cycle := trashctx.SpareIf(c.n.draining, trashctx.Spared(ctx))
 		select {
 		case c.started <- struct{}{}:
 		default:
@@ -166,7 +179,7 @@ func (c *collector) StartGC(ctx context.Context) error {
 		}
 		c.calls.Go(func() {
 			defer func() { <-c.started }()
-			if _, err := c.n.gc.Collect(cycle); err != nil && !c.n.isDraining() {
+			if _, err := c.n.gc.Collect(c.n.draining, cycle); err != nil && !c.n.isDraining() {
 				c.n.cfg.Logger.Warn("garbage collection", "err", err)
 			}
 		})
@@ -262,7 +275,7 @@ func (c *collector) askNode(ctx context.Context, x *fsm.Node) (api.GCNode, error
 }
 
 // survey runs f on a forecast of the metadata. For purge, see gc.Service.Forecast.
-func (c *collector) survey(ctx context.Context, purge bool, f func(context.Context, survey.Source) error) error {
+func (c *collector) survey(ctx context.Context, purge *trashcall.Cycle, f func(context.Context, survey.Source) error) error {
 	return c.do(ctx, func(ctx context.Context) error {
 		select {
 		case c.surveys <- struct{}{}:
@@ -279,9 +292,14 @@ func (c *collector) survey(ctx context.Context, purge bool, f func(context.Conte
 }
 
 // PlanGC implements api.Collector.
-func (c *collector) PlanGC(ctx context.Context, each func(api.Garbage) error) (p api.GCPlan, err error) {
+func (c *collector) PlanGC(ctx context.Context, each func(api.Garbage) error) (api.GCPlan, error) {
+	return c.PlanCycle(ctx, trashcall.CycleFrom(ctx), each)
+}
+
+// PlanCycle implements trashcall.Collector.
+func (c *collector) PlanCycle(ctx context.Context, cycle trashcall.Cycle, each func(api.Garbage) error) (p api.GCPlan, err error) {
 	var stopped error // the caller's own, which it gets back unchanged
-	err = c.survey(ctx, true, func(ctx context.Context, src survey.Source) (err error) {
+	err = c.survey(ctx, &cycle, func(ctx context.Context, src survey.Source) (err error) {
 		p, err = survey.Plan(ctx, src, func(o api.Garbage) error {
 			if each != nil {
 				stopped = each(o)
@@ -298,7 +316,7 @@ func (c *collector) PlanGC(ctx context.Context, each func(api.Garbage) error) (p
 
 // Usage implements api.Collector.
 func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err error) {
-	err = c.survey(ctx, false, func(ctx context.Context, src survey.Source) (err error) {
+	err = c.survey(ctx, nil, func(ctx context.Context, src survey.Source) (err error) {
 		var sum api.RequestRates
 		var missing []string
 		for _, x := range c.nodes(ctx) {

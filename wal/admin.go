@@ -14,12 +14,13 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/streams"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/loginfo"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/internal/undo"
 )
 
 // Create implements api.Service.
@@ -249,13 +250,12 @@ func (s *Service) logAtVersion(ctx context.Context, id fragment.LogID, version u
 
 // Trim implements api.Service.
 func (s *Service) Trim(ctx context.Context, id fragment.LogID, before fragment.LSN) error {
-	_, err := s.trim(ctx, id, before, func(*log, fragment.LSN) (fragment.LSN, error) { return before, nil })
-	return err
+	return trashCallsOf(s).TrimLog(ctx, trashcall.TrimFrom(ctx, id, before))
 }
 
 // trim drops the entries before the LSN that point chooses, given the newest durable tail.
-// named is the LSN that the caller has given, if any. It returns the first LSN left.
-func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LSN, point func(l *log, tail fragment.LSN) (fragment.LSN, error)) (fragment.LSN, error) {
+// named is the LSN that the caller has given, if any. For keep, see trashcall.Trim. It returns the first LSN left.
+func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LSN, keep bool, point func(l *log, tail fragment.LSN) (fragment.LSN, error)) (fragment.LSN, error) {
 	if err := s.meta.Writable(); err != nil {
 		return 0, err
 	}
@@ -289,9 +289,9 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err != nil {
 		return 0, err
 	}
-	r, err := s.undo.Propose(ctx, fsm.NewTrim(id, before, tail))
+	r, err := s.undo.ProposeWith(ctx, fsm.NewTrim(id, before, tail), undo.Options{Routine: !keep})
 	err = metadata.Refusal(err)
-	if trashctx.KeepsTrim(ctx) {
+	if keep {
 		changelog.Trimmed(ctx, s.cfg.Logger, infoOf(old), old.TrimPoint(before), err)
 	}
 	if err != nil {

@@ -8,14 +8,21 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/internal/undo"
 )
 
 // Delete implements api.Service. It runs on the log's writer, so that no later append is acknowledged. Any node can delete
 // a log that has no writer.
 func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
+	return trashCallsOf(s).DeleteLog(ctx, trashcall.DeleteFrom(ctx, id))
+}
+
+// deleteLog is Delete with options for the trash.
+func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o undo.Options) error {
 	if err := s.meta.Writable(); err != nil {
 		return err
 	}
@@ -39,7 +46,7 @@ func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
 			return err
 		}
 	}
-	was, err := s.proposeDelete(ctx, st)
+	was, err := s.proposeDelete(ctx, st, o)
 	if err == nil || errors.Is(err, api.ErrNotFound) {
 		s.forget(l)
 	}
@@ -50,8 +57,8 @@ func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
 }
 
 // proposeDelete deletes a log, and returns its last metadata.
-func (s *Service) proposeDelete(ctx context.Context, st chains.Location) (*fsm.Log, error) {
-	r, err := s.undo.Propose(ctx, fsm.NewDeleteLog(st.Log.ID))
+func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o undo.Options) (*fsm.Log, error) {
+	r, err := s.undo.ProposeWith(ctx, fsm.NewDeleteLog(st.Log.ID), o)
 	if err = metadata.Refusal(err); err == nil || errors.Is(err, api.ErrNotFound) {
 		return r.Log, err
 	}
@@ -61,7 +68,7 @@ func (s *Service) proposeDelete(ctx context.Context, st chains.Location) (*fsm.L
 	// The outcome is unknown. Propose again to find out.
 	known, cancel := retry.Detach(ctx, metadata.ProposeTimeout)
 	defer cancel()
-	r, again := s.undo.Propose(known, fsm.NewDeleteLog(st.Log.ID))
+	r, again := s.undo.ProposeWith(known, fsm.NewDeleteLog(st.Log.ID), o)
 	switch again = metadata.Refusal(again); {
 	case again == nil:
 		return r.Log, nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -45,7 +46,5 @@ func (s *Service) ReleaseHold(ctx context.Context, id fragment.LogID, name strin
 
 // TrimBefore implements api.Retention.
 func (s *Service) TrimBefore(ctx context.Context, id fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
-	return s.trim(ctx, id, 0, func(l *log, tail fragment.LSN) (fragment.LSN, error) {
-		return s.reads.Position(ctx, l.read, api.ReadRequest{From: api.FromTime, Time: t, Uncommitted: true}, tail)
-	})
+	return trashCallsOf(s).TrimLogByTime(ctx, trashcall.TrimByTimeFrom(ctx, id, t))
 }

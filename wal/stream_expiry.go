@@ -10,12 +10,12 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/streams"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/internal/undo"
 )
 
 // expire deletes the log if it has expired, and then returns api.ErrDeleted. Deleting it keeps it from reappearing on a
@@ -40,7 +40,7 @@ func (w streamWriter) expire(ctx context.Context, l *log, renew bool) (fragment.
 	if !expired {
 		return at, nil
 	}
-	err = w.s.Delete(trashctx.Routine(ctx), l.id)
+	err = deleteLog(ctx, w.s, l.id, undo.Options{Routine: true})
 	changelog.Expired(ctx, w.s.cfg.Logger, infoOf(m), err)
 	switch {
 	case errs.Has[*api.HeldError](err):

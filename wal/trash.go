@@ -6,12 +6,13 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/undo"
 )
 
-// Trash returns the calls on the trash. It is for the router.
-func (s *Service) Trash() api.Trash { return s.undo }
+// Trash returns the calls on the trash. It is for the router, and also implements trashcall.Logs.
+func (s *Service) Trash() api.Trash { return trashCallsOf(s) }
 
 // SetTrashNode gives the trash what it needs from the rest of the node. Call it before the first other call.
 func (s *Service) SetTrashNode(n trash.Node) { s.undo.Node = n }
@@ -25,4 +26,32 @@ func newUndo(s *Service) *undo.Service {
 		return state, err
 	}
 	return &undo.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, InfoOf: infoOf, Stateless: s.cfg.Stateless}
+}
+
+var _ trashcall.Logs = trashCalls{}
+
+// trashCalls is the calls on the trash, and those that may add an item to it.
+type trashCalls struct {
+	api.Trash
+	s *Service
+}
+
+func trashCallsOf(s *Service) trashCalls { return trashCalls{Trash: s.undo, s: s} }
+
+// TrimLog implements trashcall.Logs.
+func (t trashCalls) TrimLog(ctx context.Context, r trashcall.Trim) error {
+	_, err := t.s.trim(ctx, r.Log, r.Before, r.Keep, func(*log, fragment.LSN) (fragment.LSN, error) { return r.Before, nil })
+	return err
+}
+
+// TrimLogByTime implements trashcall.Logs.
+func (t trashCalls) TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (fragment.LSN, error) {
+	return t.s.trim(ctx, r.Log, 0, r.Keep, func(l *log, tail fragment.LSN) (fragment.LSN, error) {
+		return t.s.reads.Position(ctx, l.read, api.ReadRequest{From: api.FromTime, Time: r.Before, Uncommitted: true}, tail)
+	})
+}
+
+// DeleteLog implements trashcall.Logs.
+func (t trashCalls) DeleteLog(ctx context.Context, r trashcall.Delete) error {
+	return deleteLog(ctx, t.s, r.Log, undo.Options{Owner: r.Owner})
 }

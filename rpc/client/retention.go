@@ -6,7 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -110,10 +110,15 @@ func (s *Service) ReleaseHold(ctx context.Context, log fragment.LogID, name stri
 
 // TrimBefore implements api.Retention.
 func (s *Service) TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
+	return trashCalls{s}.TrimLogByTime(ctx, trashcall.TrimByTimeFrom(ctx, log, t))
+}
+
+// TrimLogByTime implements trashcall.Logs.
+func (s trashCalls) TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (fragment.LSN, error) {
 	if err := s.requireRetention(ctx); err != nil {
 		return 0, err
 	}
-	q := &logv1.TrimLogByTimeRequest{LogId: uint64(log), BeforeMicros: int64(t), KeepInTrash: trashctx.KeepsTrim(ctx)}
+	q := &logv1.TrimLogByTimeRequest{LogId: uint64(r.Log), BeforeMicros: int64(r.Before), KeepInTrash: r.Keep}
 	a, err := ask(ctx, s.pool, idempotent, q, retentionOf, logv1.RetentionServiceClient.TrimLogByTime)
 	return fragment.LSN(a.GetFirstLsn()), err
 }

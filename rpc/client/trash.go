@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -65,4 +66,16 @@ func (s *Service) PurgeTrash(ctx context.Context, name string, id uint64) (int, 
 func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
 	a, err := ask(ctx, s.pool, nonIdempotent, &logv1.EmptyTrashRequest{}, trashOf, logv1.TrashServiceClient.EmptyTrash)
 	return int(a.GetItems()), err
+}
+
+// trashCalls implements trashcall.Remote.
+type trashCalls struct{ *Service }
+
+func init() {
+	trashcall.Dialled = func(service any) trashcall.Remote {
+		if s, ok := service.(*Service); ok {
+			return trashCalls{s}
+		}
+		return nil
+	}
 }

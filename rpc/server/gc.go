@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -20,8 +20,9 @@ const listedMax = 1000
 // gcService is wpd.admin.v1.GCService.
 type gcService struct {
 	adminv1.UnimplementedGCServiceServer
-	admin *adminService
-	gc    api.Collector
+	admin  *adminService
+	gc     api.Collector
+	cycles trashcall.Collector // of gc
 }
 
 func (g *gcService) GetGCStatus(ctx context.Context, _ *adminv1.GetGCStatusRequest) (*adminv1.GetGCStatusResponse, error) {
@@ -55,7 +56,7 @@ func (g *gcService) SetGCPaused(ctx context.Context, r *adminv1.SetGCPausedReque
 func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv1.RunGCResponse, error) {
 	ctx, cancel := g.admin.untilDrain(ctx)
 	defer cancel()
-	r, err := g.gc.RunGC(sparing(ctx, q.GetKeepTrash(), q.GetPurgeThrough()))
+	r, err := g.cycles.RunCycle(ctx, trashcall.Cycle{KeepTrash: q.GetKeepTrash(), PurgeThrough: q.GetPurgeThrough()})
 	if err = endOf(ctx, err); err != nil && r == (api.GCReport{}) {
 		return nil, err
 	}
@@ -67,15 +68,8 @@ func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv
 }
 
 func (g *gcService) StartGC(ctx context.Context, r *adminv1.StartGCRequest) (*adminv1.StartGCResponse, error) {
-	return &adminv1.StartGCResponse{}, g.gc.StartGC(sparing(ctx, r.GetKeepTrash(), r.GetPurgeThrough()))
-}
-
-// sparing passes on what a request says about the trash.
-func sparing(ctx context.Context, keepTrash bool, purgeThrough uint64) context.Context {
-	if keepTrash {
-		return trashctx.SpareAfter(ctx, purgeThrough)
-	}
-	return ctx
+	cycle := trashcall.Cycle{KeepTrash: r.GetKeepTrash(), PurgeThrough: r.GetPurgeThrough()}
+	return &adminv1.StartGCResponse{}, g.cycles.StartCycle(ctx, cycle)
 }
 
 func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreamingServer[adminv1.PlanGCResponse]) error {
@@ -94,7 +88,7 @@ func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreaming
 	if r.GetTotalsOnly() {
 		each = nil
 	}
-	p, err := g.gc.PlanGC(trashctx.SpareIf(ctx, r.GetKeepTrash()), each)
+	p, err := g.cycles.PlanCycle(ctx, trashcall.Cycle{KeepTrash: r.GetKeepTrash()}, each)
 	if err != nil {
 		return endOf(ctx, err)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logcall"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -138,19 +138,18 @@ func (l *logService) ConfigureLog(ctx context.Context, r *logv1.ConfigureLogRequ
 }
 
 func (l *logService) DeleteLog(ctx context.Context, r *logv1.DeleteLogRequest) (*logv1.DeleteLogResponse, error) {
-	id := fragment.LogID(r.GetLogId())
-	ctx = trashctx.WithOwner(ctx, r.GetTrashOwner()) // the caller's own token takes precedence
+	request := trashcall.Delete{Log: fragment.LogID(r.GetLogId()), Owner: r.GetTrashOwner()}
 	switch {
 	case !r.GetErase():
-		return &logv1.DeleteLogResponse{}, l.logs().Delete(ctx, id)
+		return &logv1.DeleteLogResponse{}, l.s.logs.trash.DeleteLog(ctx, request)
 	case l.s.logs.eraser == nil:
 		return nil, fmt.Errorf("%w: this service has no encrypted logs to erase", api.ErrInvalid)
 	}
-	return &logv1.DeleteLogResponse{}, l.s.logs.eraser.Erase(ctx, id)
+	return &logv1.DeleteLogResponse{}, trashcall.EraserOf(l.s.logs.eraser).EraseLog(ctx, request)
 }
 
 func (l *logService) TrimLog(ctx context.Context, r *logv1.TrimLogRequest) (*logv1.TrimLogResponse, error) {
-	return &logv1.TrimLogResponse{}, l.logs().Trim(keepTrim(ctx, r.GetKeepInTrash()), fragment.LogID(r.GetLogId()), fragment.LSN(r.GetBeforeLsn()))
+	return &logv1.TrimLogResponse{}, l.s.logs.trash.TrimLog(ctx, trimFrom(r))
 }
 
 func (l *logService) GetTail(ctx context.Context, r *logv1.GetTailRequest) (*logv1.GetTailResponse, error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -18,8 +19,8 @@ type previewer interface {
 	ConfigureLog(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (*logv1.PreviewChangeResponse, error)
 	ConfigureTopic(ctx context.Context, t *topics.Topic, change func(*topics.Config) error) (*logv1.PreviewChangeResponse, error)
 	GrowTopic(ctx context.Context, t *topics.Topic, partitions int) (*logv1.PreviewChangeResponse, error)
-	Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) (*logv1.PreviewChangeResponse, error)
-	TrimByTime(ctx context.Context, log fragment.LogID, before fragment.Micros) (*logv1.PreviewChangeResponse, error)
+	Trim(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error)
+	TrimByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error)
 	DeleteLog(ctx context.Context, log fragment.LogID, erase bool) (*logv1.PreviewChangeResponse, error)
 	DeleteTopic(ctx context.Context, t *topics.Topic, erase bool) (*logv1.PreviewChangeResponse, error)
 }
@@ -75,9 +76,9 @@ func changeIn(r *logv1.PreviewChangeRequest) any {
 func (s *previewService) previewLog(ctx context.Context, log fragment.LogID, r *logv1.PreviewChangeRequest) (*logv1.PreviewChangeResponse, error) {
 	switch {
 	case r.GetTrimLog() != nil:
-		return s.previews.Trim(keepTrim(ctx, r.GetTrimLog().GetKeepInTrash()), log, fragment.LSN(r.GetTrimLog().GetBeforeLsn()))
+		return s.previews.Trim(ctx, trimFrom(r.GetTrimLog()))
 	case r.GetTrimLogByTime() != nil:
-		return s.previews.TrimByTime(keepTrim(ctx, r.GetTrimLogByTime().GetKeepInTrash()), log, fragment.Micros(r.GetTrimLogByTime().GetBeforeMicros()))
+		return s.previews.TrimByTime(ctx, trimByTimeFrom(r.GetTrimLogByTime()))
 	case r.GetDeleteLog() != nil:
 		return s.previews.DeleteLog(ctx, log, r.GetDeleteLog().GetErase())
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -51,12 +52,13 @@ func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogReq
 type retentionService struct {
 	logv1.UnimplementedRetentionServiceServer
 	logs   api.Retention
+	trash  trashcall.Logs
 	fenced api.FencedTrimmer // may be nil
 	spans  largevalue.Spans  // may be nil
 }
 
 func (s *retentionService) TrimLogByTime(ctx context.Context, r *logv1.TrimLogByTimeRequest) (*logv1.TrimLogByTimeResponse, error) {
-	first, err := s.logs.TrimBefore(keepTrim(ctx, r.GetKeepInTrash()), fragment.LogID(r.GetLogId()), fragment.Micros(r.GetBeforeMicros()))
+	first, err := s.trash.TrimLogByTime(ctx, trimByTimeFrom(r))
 	return &logv1.TrimLogByTimeResponse{FirstLsn: uint64(first)}, err
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/fencing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc"
@@ -129,7 +130,7 @@ func New(c Config) (*Server, error) {
 	if s.logs.Retention != nil {
 		fenced, _ := c.Logs.(api.FencedTrimmer)
 		spans, _ := c.Logs.(largevalue.Spans)
-		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs, fenced: fenced, spans: spans})
+		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs, trash: s.logs.trash, fenced: fenced, spans: spans})
 	}
 	if snapshots, ok := c.Logs.(api.Snapshots); ok {
 		logv1.RegisterSnapshotServiceServer(r, &snapshotService{logs: snapshots})
@@ -185,7 +186,7 @@ func New(c Config) (*Server, error) {
 			adminv1.RegisterBackupServiceServer(r, &backupService{recorder: recorder})
 		}
 		if c.Collector != nil {
-			adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector})
+			adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector, cycles: trashcall.CollectorOf(c.Collector)})
 		}
 	}
 	if c.Tokens != nil {

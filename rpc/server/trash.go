@@ -5,7 +5,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -18,12 +19,12 @@ type trashService struct {
 	trash api.Trash
 }
 
-// keepTrim returns the context of a trim, given its request's keep_in_trash.
-func keepTrim(ctx context.Context, keep bool) context.Context {
-	if keep {
-		return trashctx.KeepTrim(ctx)
-	}
-	return ctx
+func trimFrom(r *logv1.TrimLogRequest) trashcall.Trim {
+	return trashcall.Trim{Log: fragment.LogID(r.GetLogId()), Before: fragment.LSN(r.GetBeforeLsn()), Keep: r.GetKeepInTrash()}
+}
+
+func trimByTimeFrom(r *logv1.TrimLogByTimeRequest) trashcall.TrimByTime {
+	return trashcall.TrimByTime{Log: fragment.LogID(r.GetLogId()), Before: fragment.Micros(r.GetBeforeMicros()), Keep: r.GetKeepInTrash()}
 }
 
 func (s *trashService) GetTrashWindow(ctx context.Context, _ *logv1.GetTrashWindowRequest) (*logv1.GetTrashWindowResponse, error) {

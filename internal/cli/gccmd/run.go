@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 )
 
 func newGCRunCommand() *cobra.Command {
@@ -48,18 +48,23 @@ during a pause. It does not foresee what cleaning frees.`,
 	cmdline.AddYesFlag(cmd)
 	return onCluster(cmd, &dryRun, func(ctx context.Context, c *wpd.Client, _ []string) (err error) {
 		var items uint64
+		var cycle trashcall.Cycle
 		if keepTrash {
-			ctx = wpd.KeepTrash(ctx)
-		} else if ctx, items, err = confirmPurge(ctx, cmd, c, dryRun); err != nil {
+			cycle.KeepTrash = true
+		} else if cycle, items, err = confirmPurge(ctx, cmd, c, dryRun); err != nil {
+			return err
+		}
+		collector, err := trashcall.CollectorOfClient(c)
+		if err != nil {
 			return err
 		}
 		switch bucket, _ := cmd.Flags().GetString("bucket"); {
 		case dryRun:
-			err = planGC(ctx, cmd, c, items)
+			err = planGC(ctx, cmd, collector, cycle, items)
 		case wait || bucket != "": // an embedded node ends with the command
-			err = runGC(ctx, cmd, c)
+			err = runGC(ctx, cmd, collector, cycle)
 		default:
-			err = startGC(ctx, cmd, c, items)
+			err = startGC(ctx, cmd, collector, cycle, items)
 		}
 		if err != nil {
 			return err
@@ -69,22 +74,22 @@ during a pause. It does not foresee what cleaning frees.`,
 	})
 }
 
-// confirmPurge returns the context for a cycle that purges the trash, and the number of items that go.
+// confirmPurge returns the request for a cycle that purges the trash, and the number of items that go.
 // At a terminal it asks, and the cycle then spares the items that have arrived since.
-func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun bool) (_ context.Context, items uint64, _ error) {
+func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun bool) (_ trashcall.Cycle, items uint64, _ error) {
 	s, err := c.GCStatus(ctx)
 	switch {
 	case err != nil:
-		return nil, 0, err
+		return trashcall.Cycle{}, 0, err
 	case dryRun, !cmdline.Asks(cmd):
-		return ctx, s.TrashItems, nil
+		return trashcall.Cycle{}, s.TrashItems, nil
 	case s.TrashItems == 0, s.Paused: // during a pause, the cycle is refused
-		return wpd.KeepTrash(ctx), 0, nil
+		return trashcall.Cycle{KeepTrash: true}, 0, nil
 	}
 	var newest uint64
 	for item, err := range c.Trash(ctx, "") {
 		if err != nil {
-			return nil, 0, err
+			return trashcall.Cycle{}, 0, err
 		}
 		newest = item.ID
 		items++
@@ -93,7 +98,7 @@ func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun
 		what := fmt.Sprintf("This removes %s from the trash for good; --keep-trash would not", itemsText(items))
 		err = cmdline.Confirm(ctx, cmd, what, "purge")
 	}
-	return trashctx.SpareAfter(ctx, newest), items, err
+	return trashcall.Cycle{KeepTrash: true, PurgeThrough: newest}, items, err
 }
 
 func itemsText(items uint64) string { return output.Plural(int(items), "item") }
@@ -104,8 +109,8 @@ type gcStarted struct {
 }
 
 // startGC is given the number of items that the cycle removes from the trash.
-func startGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client, items uint64) error {
-	if err := c.StartGC(ctx); err != nil {
+func startGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cycle trashcall.Cycle, items uint64) error {
+	if err := c.StartCycle(ctx, cycle); err != nil {
 		return err
 	}
 	return output.Result(cmd, gcStarted{true, items}, func(w io.Writer, _ output.Ink) error {
@@ -133,10 +138,10 @@ type gcReport struct {
 	PurgedItems    uint64  `json:"purged_items"`
 }
 
-func runGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
+func runGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cycle trashcall.Cycle) error {
 	start, progress := time.Now(), output.NewProgress(cmd)
 	progress.Say("compacting and collecting")
-	r, err := c.RunGC(ctx)
+	r, err := c.RunCycle(ctx, cycle)
 	progress.Clear()
 	const again = "the cycle's progress is kept; run it again"
 	switch {
@@ -185,8 +190,8 @@ type gcPlan struct {
 }
 
 // planGC prints each object as it comes, so that a list of any length takes no memory. For items, see startGC.
-func planGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client, items uint64) error {
-	p, err := c.PlanGC(ctx, func(o wpd.Garbage) error {
+func planGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cycle trashcall.Cycle, items uint64) error {
+	p, err := c.PlanCycle(ctx, cycle, func(o wpd.Garbage) error {
 		return output.Result(cmd, garbageJSON(o), func(w io.Writer, ink output.Ink) error {
 			_, err := fmt.Fprintf(w, "%9s  %s  %s\n", output.Size(int64(o.Bytes)), o.Key, ink.Dim(o.Reason))
 			return err

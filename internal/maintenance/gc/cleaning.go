@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
 )
 
@@ -32,7 +33,7 @@ func (s *Service) runCleaner(ctx context.Context, wake <-chan struct{}) {
 		case <-ctx.Done():
 			return
 		}
-		err := s.clean(ctx, &Report{}, false)
+		err := s.clean(ctx, &Report{}, trashcall.Cycle{}, false)
 		if err != nil && ctx.Err() == nil && time.Since(warned) >= s.cfg.Interval {
 			warned = time.Now()
 			s.cfg.Logger.Warn("garbage collection", "err", err)
@@ -41,7 +42,7 @@ func (s *Service) runCleaner(ctx context.Context, wake <-chan struct{}) {
 }
 
 // clean runs the Cleaner. If the disk is short, it frees what that has replaced at once. The caller must not have the turn.
-func (s *Service) clean(ctx context.Context, r *Report, eager bool) error {
+func (s *Service) clean(ctx context.Context, r *Report, cycle trashcall.Cycle, eager bool) error {
 	if s.cfg.Cleaner == nil {
 		return nil
 	}
@@ -60,7 +61,7 @@ func (s *Service) clean(ctx context.Context, r *Report, eager bool) error {
 		if stats.WrittenBytes == 0 || !short {
 			return err
 		}
-		noRoom := s.inTurn(ctx, r, s.makeRoom)
+		noRoom := s.makeRoomInTurn(ctx, r, cycle)
 		s.record(ctx, noRoom)
 		// The space that is free now may be enough for logs that did not fit.
 		again := stats.Logs > 0 && (pass.OnReserve || err != nil)

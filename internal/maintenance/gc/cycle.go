@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 )
 
 const (
@@ -56,20 +57,20 @@ func (s *Service) collectPending(ctx context.Context, r *Report) error {
 }
 
 // cleanAndFree is the cycle that an operator asks for. Other cycles can run while it cleans.
-func (s *Service) cleanAndFree(ctx context.Context, r *Report) error {
+func (s *Service) cleanAndFree(ctx context.Context, r *Report, cycle trashcall.Cycle) error {
 	var noRoom error
 	if s.isFull() {
-		noRoom = s.inTurn(ctx, r, s.makeRoom)
+		noRoom = s.makeRoomInTurn(ctx, r, cycle)
 	}
 	errs := []error{s.inTurn(ctx, r, s.expireAll)}
 	if noRoom == nil && s.cleanerStaysBusy(ctx) { // what can be freed now does not wait for it
-		errs = append(errs, s.inTurn(ctx, r, s.withRoom(s.whole)))
+		errs = append(errs, s.inTurn(ctx, r, s.withRoom(cycle, s.whole)))
 	}
-	errs = append(errs, s.clean(ctx, r, true))
+	errs = append(errs, s.clean(ctx, r, cycle, true))
 	if noRoom != nil && s.isFull() {
 		errs = append(errs, noRoom)
 	} else {
-		errs = append(errs, s.inTurn(ctx, r, s.withRoom(s.whole)))
+		errs = append(errs, s.inTurn(ctx, r, s.withRoom(cycle, s.whole)))
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

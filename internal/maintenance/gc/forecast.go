@@ -9,15 +9,16 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
 // Forecast returns what a survey needs: a private copy of the metadata, after the steps of a
 // whole cycle that change only them. plan returns the trims of retention; they count even if it
-// fails for some logs. With purge, the copy loses the items of the trash that EmptyTrash and the cycle
+// fails for some logs. Unless purge is nil, the copy loses the items of the trash that EmptyTrash and that cycle
 // would remove. Forecast proposes nothing. Errors: *fsm.LevelError.
-func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge bool) (survey.Source, error) {
+func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge *trashcall.Cycle) (survey.Source, error) {
 	if err := s.Confirm(ctx); err != nil {
 		return survey.Source{}, err
 	}
@@ -31,8 +32,8 @@ func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fs
 	if unplanned != nil {
 		src.Skipped = []string{unplanned.Error()}
 	}
-	if purge {
-		if err := forecastPurge(ctx, state); err != nil {
+	if purge != nil {
+		if err := forecastPurge(state, *purge); err != nil {
 			return survey.Source{}, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 )
@@ -89,7 +90,7 @@ func (s *Service) sleep(ctx context.Context, pause time.Duration) error {
 }
 
 // withRoom returns a cycle that makes room first if the disk is full, or as soon as it turns out to be.
-func (s *Service) withRoom(steps func(context.Context, *Report) error) func(context.Context, *Report) error {
+func (s *Service) withRoom(cycle trashcall.Cycle, steps func(context.Context, *Report) error) func(context.Context, *Report) error {
 	return func(ctx context.Context, r *Report) error {
 		needsRoom := func(err error) bool {
 			return (errors.Is(err, reserve.ErrFull) || s.isFull()) && s.unlessPaused() == nil
@@ -99,15 +100,20 @@ func (s *Service) withRoom(steps func(context.Context, *Report) error) func(cont
 				return err
 			}
 		}
-		if err := s.makeRoom(ctx, r); err != nil {
+		if err := s.makeRoom(ctx, r, cycle); err != nil {
 			return err
 		}
 		err := steps(ctx, r)
 		if needsRoom(err) { // the packs of a failed job must not keep the disk full
-			err = errors.Join(err, s.makeRoom(ctx, r))
+			err = errors.Join(err, s.makeRoom(ctx, r, cycle))
 		}
 		return err
 	}
+}
+
+// makeRoomInTurn is makeRoom for a caller that does not hold the turn.
+func (s *Service) makeRoomInTurn(ctx context.Context, r *Report, cycle trashcall.Cycle) error {
+	return s.inTurn(ctx, r, func(ctx context.Context, r *Report) error { return s.makeRoom(ctx, r, cycle) })
 }
 
 // makeRoom frees space for the whole cluster. The fragments that have waited may fill the disk again, and
@@ -116,7 +122,7 @@ func (s *Service) withRoom(steps func(context.Context, *Report) error) func(cont
 //
 // When nothing else is left to delete, it purges the trash from its oldest item on. It takes twice as many
 // items each time, so that it loses few more than it must, and needs few rounds.
-func (s *Service) makeRoom(ctx context.Context, r *Report) error {
+func (s *Service) makeRoom(ctx context.Context, r *Report, cycle trashcall.Cycle) error {
 	expired := s.expireAll(ctx, r)
 	atOnce := 1
 	for {
@@ -134,7 +140,7 @@ func (s *Service) makeRoom(ctx context.Context, r *Report) error {
 			continue
 		}
 		if s.recorded != recorded { // without a new checkpoint, a purge would free nothing
-			purged, failed := s.purgeForRoom(ctx, r, atOnce)
+			purged, failed := s.purgeForRoom(ctx, r, cycle, atOnce)
 			if purged > 0 {
 				atOnce = 2 * purged
 				continue

@@ -31,6 +31,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
@@ -157,7 +158,7 @@ func (s *Service) Run(ctx context.Context) {
 		if s.require() != nil {
 			continue
 		}
-		err := s.inTurn(ctx, &Report{}, s.withRoom(s.background))
+		err := s.inTurn(ctx, &Report{}, s.withRoom(trashcall.Cycle{}, s.background))
 		s.record(ctx, err)
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("garbage collection", "err", err)
@@ -168,15 +169,15 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// Collect does a whole cycle for the whole cluster now, and returns when the space is free. Unless the
-// disk is full, it leaves the items of the trash that are within the window; see EmptyTrash.
+// Collect does a whole cycle for the whole cluster now, and returns when the space is free. It leaves the items
+// of the trash that are within the window, unless the disk is full and cycle.KeepTrash is not set; see EmptyTrash.
 // Errors: *fsm.LevelError, ErrPaused, and what went wrong on the way; the report is valid then too.
-func (s *Service) Collect(ctx context.Context) (Report, error) {
+func (s *Service) Collect(ctx context.Context, cycle trashcall.Cycle) (Report, error) {
 	if err := s.CanCollect(ctx); err != nil {
 		return Report{}, err
 	}
 	var r Report
-	err := s.cleanAndFree(ctx, &r)
+	err := s.cleanAndFree(ctx, &r, cycle)
 	s.record(ctx, err)
 	return r, err
 }

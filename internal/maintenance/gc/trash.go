@@ -9,20 +9,20 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/trash"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 )
 
 // EmptyTrash removes all items of the trash before a cycle that an operator asks for, and returns their number.
-// It removes none if Collect would refuse to begin, and leaves those that ctx spares.
-func (s *Service) EmptyTrash(ctx context.Context) (uint64, error) {
+// It removes none if Collect would refuse to begin, and leaves those that the cycle keeps.
+func (s *Service) EmptyTrash(ctx context.Context, cycle trashcall.Cycle) (uint64, error) {
 	if err := s.CanCollect(ctx); err != nil {
 		return 0, err
 	}
 	items := s.trashItems()
-	if trashctx.Spared(ctx) {
-		items = slices.DeleteFunc(items, func(item *fsm.TrashItem) bool { return uint64(item.ID) > trashctx.PurgesThrough(ctx) })
+	if cycle.KeepTrash {
+		items = slices.DeleteFunc(items, func(item *fsm.TrashItem) bool { return uint64(item.ID) > cycle.PurgeThrough })
 	}
 	return s.purgeTrash(ctx, items, "a cycle was asked for", changelog.Caller(ctx)...)
 }
@@ -55,9 +55,9 @@ func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
 }
 
 // purgeForRoom removes the oldest items because the disk is full, at most so many. It returns their number.
-func (s *Service) purgeForRoom(ctx context.Context, r *Report, most int) (int, error) {
+func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle trashcall.Cycle, most int) (int, error) {
 	items := s.trashItems()
-	if len(items) == 0 || trashctx.Spared(ctx) || s.unlessPaused() != nil {
+	if len(items) == 0 || cycle.KeepTrash || s.unlessPaused() != nil {
 		return 0, nil
 	}
 	oldest := items[:min(most, len(items))]
@@ -96,9 +96,9 @@ func (s *Service) Trash() (items uint64, window time.Duration) {
 }
 
 // forecastPurge removes the items from a private copy of the metadata that an operator's cycle would remove.
-func forecastPurge(ctx context.Context, private *fsm.State) error {
+func forecastPurge(private *fsm.State, cycle trashcall.Cycle) error {
 	items := slices.Collect(private.Trash())
-	if trashctx.Spared(ctx) {
+	if cycle.KeepTrash {
 		items = expiredTrash(private)
 	}
 	if len(items) == 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -87,19 +87,19 @@ func TestOnlyEmptyTrashPurgesEarly(t *testing.T) {
 		deleteToTrash(w, logs[0])
 		time.Sleep(day)
 		deleteToTrash(w, logs[1])
-		r, err := s.Collect(t.Context())
+		r, err := s.Collect(t.Context(), trashcall.Cycle{})
 		require.NoError(t, err)
 		require.EqualValues(t, 1, r.PurgedItems)
 
 		require.NoError(t, s.SetPaused(t.Context(), true))
-		_, err = s.EmptyTrash(t.Context())
+		_, err = s.EmptyTrash(t.Context(), trashcall.Cycle{})
 		require.ErrorIs(t, err, ErrPaused)
 		require.NoError(t, s.SetPaused(t.Context(), false))
-		_, err = s.EmptyTrash(trashctx.Spare(t.Context()))
+		_, err = s.EmptyTrash(t.Context(), trashcall.Cycle{KeepTrash: true})
 		require.NoError(t, err)
 		require.Equal(t, logs[1:2], logsInTrash(s))
 
-		purged, err := s.EmptyTrash(t.Context())
+		purged, err := s.EmptyTrash(t.Context(), trashcall.Cycle{})
 		require.NoError(t, err)
 		require.EqualValues(t, 1, purged)
 	})
@@ -130,10 +130,10 @@ func TestFullDiskPurgesTheOldestItems(t *testing.T) {
 		disk.w = w
 		deleteToTrash(w, logs...)
 
-		_, err := s.Collect(trashctx.Spare(t.Context()))
+		_, err := s.Collect(t.Context(), trashcall.Cycle{KeepTrash: true})
 		require.ErrorIs(t, err, errDiskFull)
 		refuse := w.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Before: blobtest.ErrFault})
-		_, err = s.Collect(t.Context())
+		_, err = s.Collect(t.Context(), trashcall.Cycle{})
 		require.ErrorContains(t, err, blobtest.ErrFault.Error())
 		require.Equal(t, logs, logsInTrash(s), "a purge that can free nothing is not made")
 		refuse.Remove()

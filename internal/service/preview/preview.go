@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/service/cursors"
@@ -152,31 +152,31 @@ func nothing() *logv1.PreviewChangeResponse {
 }
 
 // Trim previews api.Service.Trim.
-func (s *Service) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) (*logv1.PreviewChangeResponse, error) {
-	t, err := s.find(ctx, auth.Trim, log)
+func (s *Service) Trim(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error) {
+	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
 		return nil, err
 	}
-	return s.trim(ctx, t, before)
+	return s.trim(ctx, t, r.Before, r.Keep)
 }
 
 // TrimByTime previews api.Retention.TrimBefore.
-func (s *Service) TrimByTime(ctx context.Context, log fragment.LogID, before fragment.Micros) (*logv1.PreviewChangeResponse, error) {
-	t, err := s.find(ctx, auth.Trim, log)
+func (s *Service) TrimByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error) {
+	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
 		return nil, err
 	}
 	stream, err := s.Router.Read(ctx, api.ReadRequest{
-		Log: log, From: api.FromTime, Time: before, Level: api.Level{Linearizable: true}, Limit: 1, KafkaBatches: true, Sparse: true, Uncommitted: true,
+		Log: r.Log, From: api.FromTime, Time: r.Before, Level: api.Level{Linearizable: true}, Limit: 1, KafkaBatches: true, Sparse: true, Uncommitted: true,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: find the first entry at that time: %v", api.ErrUnavailable, err)
 	}
 	defer stream.Close()
-	return s.trim(ctx, t, stream.Position())
+	return s.trim(ctx, t, stream.Position(), r.Keep)
 }
 
-func (s *Service) trim(ctx context.Context, t target, before fragment.LSN) (*logv1.PreviewChangeResponse, error) {
+func (s *Service) trim(ctx context.Context, t target, before fragment.LSN, keep bool) (*logv1.PreviewChangeResponse, error) {
 	l := t.logs[0]
 	if before <= l.Start() {
 		answer := nothing()
@@ -200,7 +200,7 @@ func (s *Service) trim(ctx context.Context, t target, before fragment.LSN) (*log
 	before = l.TrimPoint(max(before, l.Start()))
 	answer := s.survey(ctx, t, func(context.Context, *part) (fragment.LSN, error) { return before, nil })
 	answer.FirstLsn = uint64(before)
-	if trashctx.KeepsTrim(ctx) && before > l.Start() {
+	if keep && before > l.Start() {
 		s.addKeeping(ctx, answer, t)
 	}
 	return answer, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/filter"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -66,8 +67,7 @@ func (s *Router) Configure(ctx context.Context, log fragment.LogID, version uint
 
 // Trim implements api.Service.
 func (s *Router) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error {
-	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, l.Trim(ctx, log, before) })
-	return err
+	return s.TrimLog(ctx, trashcall.TrimFrom(ctx, log, before))
 }
 
 // Tail implements api.Service.
@@ -137,10 +137,10 @@ func (s *Router) Limits(log fragment.LogID) (fragment.Limits, error) {
 }
 
 // deleteAtWriter has the writer delete a log, so that it acknowledges nothing to a log that is gone.
-func (s *Router) deleteAtWriter(ctx context.Context, log fragment.LogID) error {
+func (s *Router) deleteAtWriter(ctx context.Context, r trashcall.Delete) error {
 	var unknown error // of an earlier try, which may have deleted the log
-	err := s.atWriter(ctx, log, true, func(ctx context.Context, l writer) error {
-		err := l.Delete(ctx, log)
+	err := s.atWriter(ctx, r.Log, true, func(ctx context.Context, l writer) error {
+		err := trashCallsOf(l).DeleteLog(ctx, r)
 		if errors.Is(err, api.ErrUncertain) {
 			unknown = err
 		}
@@ -150,17 +150,22 @@ func (s *Router) deleteAtWriter(ctx context.Context, log fragment.LogID) error {
 		return err
 	}
 	// If the log is gone, it does not matter which try removed it.
-	if s.meta.Confirm(ctx) == nil && !s.hasLog(log) {
+	if s.meta.Confirm(ctx) == nil && !s.hasLog(r.Log) {
 		return nil
 	}
 	return unknown
 }
 
 // Erase implements api.Eraser.
-func (s *Router) Erase(ctx context.Context, log fragment.LogID) (outcome error) {
-	defer s.logOutcome(ctx, log, changelog.Erased)(&outcome)
+func (s *Router) Erase(ctx context.Context, log fragment.LogID) error {
+	return s.EraseLog(ctx, trashcall.DeleteFrom(ctx, log))
+}
+
+// EraseLog implements trashcall.Eraser.
+func (s *Router) EraseLog(ctx context.Context, r trashcall.Delete) (outcome error) {
+	defer s.logOutcome(ctx, r.Log, changelog.Erased)(&outcome)
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
-		return nothing{}, l.EraseAfter(ctx, log, func() error { return s.Delete(ctx, log) })
+		return nothing{}, l.EraseAfter(ctx, r.Log, func() error { return s.DeleteLog(ctx, r) })
 	})
 	return err
 }
@@ -242,5 +247,5 @@ func (s *Router) ReleaseHold(ctx context.Context, log fragment.LogID, name strin
 
 // TrimBefore implements api.Retention.
 func (s *Router) TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
-	return locally(ctx, s, func(l *wal.Service) (fragment.LSN, error) { return l.TrimBefore(ctx, log, t) })
+	return s.TrimLogByTime(ctx, trashcall.TrimByTimeFrom(ctx, log, t))
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/trash"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
@@ -111,20 +111,49 @@ func (s *Router) tailsForTrash(ctx context.Context, logs []*fsm.Log) ([]fragment
 	return tails, s.betweenCommits(ctx, name, read)
 }
 
+var (
+	_ trashcall.Logs   = (*Router)(nil)
+	_ trashcall.Eraser = (*Router)(nil)
+)
+
+// trashCallsOf returns the calls of this node's logs, or of another node's.
+func trashCallsOf(l writer) trashcall.Logs {
+	if local, ok := l.(*wal.Service); ok {
+		return local.Trash().(trashcall.Logs)
+	}
+	return trashcall.LogsOf(l)
+}
+
+// TrimLog implements trashcall.Logs.
+func (s *Router) TrimLog(ctx context.Context, r trashcall.Trim) error {
+	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, trashCallsOf(l).TrimLog(ctx, r) })
+	return err
+}
+
+// TrimLogByTime implements trashcall.Logs.
+func (s *Router) TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (fragment.LSN, error) {
+	return locally(ctx, s, func(l *wal.Service) (fragment.LSN, error) { return trashCallsOf(l).TrimLogByTime(ctx, r) })
+}
+
 // Delete implements api.Service.
-func (s *Router) Delete(ctx context.Context, log fragment.LogID) (outcome error) {
-	defer s.logOutcome(ctx, log, changelog.Deleted)(&outcome)
-	ctx = trashctx.WithOwner(ctx, cmp.Or(auth.From(ctx).Creator(), trashctx.Owner(ctx)))
+func (s *Router) Delete(ctx context.Context, log fragment.LogID) error {
+	return s.DeleteLog(ctx, trashcall.DeleteFrom(ctx, log))
+}
+
+// DeleteLog implements trashcall.Logs.
+func (s *Router) DeleteLog(ctx context.Context, r trashcall.Delete) (outcome error) {
+	defer s.logOutcome(ctx, r.Log, changelog.Deleted)(&outcome)
+	r.Owner = cmp.Or(auth.From(ctx).Creator(), r.Owner)
 	if _, err := s.AwaitLocal(ctx); err != nil {
 		return err
 	}
 	var name string
 	s.meta.View(func(m *fsm.State) {
-		if l, ok := m.Log(log); ok && l.Partitions() == 1 {
+		if l, ok := m.Log(r.Log); ok && l.Partitions() == 1 {
 			name = l.Name
 		}
 	})
-	return s.betweenCommits(ctx, name, func() error { return s.deleteAtWriter(ctx, log) })
+	return s.betweenCommits(ctx, name, func() error { return s.deleteAtWriter(ctx, r) })
 }
 
 // TrashWindow implements api.Trash.

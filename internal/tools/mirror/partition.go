@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/records"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
@@ -382,13 +382,13 @@ func (p *partition) followStart(ctx context.Context) {
 	s := p.progress.snapshot()
 	before := min(s.start, s.copied)
 	final := !p.a.mayHaveKept || !p.beginsBeforeSource()
-	if !final {
-		ctx = trashctx.KeepTrim(ctx)
-	}
 	err := call(ctx, p.t.m.calls, func() error {
 		log, err := p.lookUp(ctx)
 		if err != nil {
 			return err
+		}
+		if !final {
+			return trashcall.TrimAndKeep(ctx, log, batches.LSN(before))
 		}
 		return log.Trim(ctx, batches.LSN(before))
 	})

@@ -8,17 +8,29 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashctx"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
 // keepTimeout bounds each step with which the trash delays a change. The change must not fail for the trash's sake.
 const keepTimeout = 5 * time.Second
 
+// Options says how the trash treats a change.
+type Options struct {
+	// Routine marks a program's trim, or a deletion that the log's own settings ask for. The trash keeps nothing of it.
+	Routine bool
+	// Owner is the token whose share of the trash the change takes, if the caller has no token.
+	Owner string
+}
+
 // Propose proposes a command. If that deletes a log or topic, or releases entries by a new configuration or
-// an operator's trim, the trash keeps the logs as they were.
+// a trim, the trash keeps the logs as they were.
 func (s *Service) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
-	if keep := s.keep(ctx, c); keep != nil {
+	return s.ProposeWith(ctx, c, Options{})
+}
+
+// ProposeWith is Propose with options.
+func (s *Service) ProposeWith(ctx context.Context, c *fsmpb.Command, o Options) (fsm.Result, error) {
+	if keep := s.keep(ctx, c, o); keep != nil {
 		fsm.KeepInTrash(c, keep)
 	}
 	r, err := s.Meta.ProposeAtLevel(ctx, c)
@@ -29,9 +41,8 @@ func (s *Service) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, er
 }
 
 // keep returns nil unless the command is to keep its logs.
-func (s *Service) keep(ctx context.Context, c *fsmpb.Command) *fsmpb.KeepInTrash {
-	routineTrim := c.GetTrim() != nil && !trashctx.KeepsTrim(ctx)
-	if routineTrim || trashctx.IsRoutine(ctx) {
+func (s *Service) keep(ctx context.Context, c *fsmpb.Command, o Options) *fsmpb.KeepInTrash {
+	if o.Routine {
 		return nil
 	}
 	var atLevel bool
@@ -47,7 +58,7 @@ func (s *Service) keep(ctx context.Context, c *fsmpb.Command) *fsmpb.KeepInTrash
 	}
 	// The state machine decides whether the trash is on, because another node may just have turned it on.
 	tails := s.tails(ctx, staying)
-	return &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: cmp.Or(auth.From(ctx).Creator(), trashctx.Owner(ctx)), Tails: tails}
+	return &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: cmp.Or(auth.From(ctx).Creator(), o.Owner), Tails: tails}
 }
 
 // tails returns nil if it cannot find them in time. The item then also keeps some entries from after the change.

@@ -1,0 +1,70 @@
+// Package trashcall has the calls that fill or empty the trash, with requests that say what happens to it. The
+// released interfaces of wal/api cannot gain parameters, so this module's own code calls [Logs] and [Collector]
+// instead. released.go adapts the two sets of interfaces to each other. The package does not depend on the engine.
+package trashcall
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Trim is the request of api.Service.Trim.
+type Trim struct {
+	Log    fragment.LogID
+	Before fragment.LSN
+	// Keep marks the trim as an operator's: the trash keeps the log as it was, and the trim is logged.
+	Keep bool
+}
+
+// TrimByTime is the request of api.Retention.TrimBefore.
+type TrimByTime struct {
+	Log    fragment.LogID
+	Before fragment.Micros
+	Keep   bool // as in Trim
+}
+
+// Delete is the request of api.Service.Delete and api.Eraser.Erase.
+type Delete struct {
+	Log fragment.LogID
+	// Owner names the token whose share of the trash the log takes, for a call that a node forwards.
+	// The caller's own token takes precedence.
+	Owner string
+}
+
+// Cycle is the request of a cycle of collection, or of its forecast. The zero value empties the trash.
+type Cycle struct {
+	// KeepTrash leaves the items that are within the window, even if the disk is full.
+	KeepTrash bool
+	// PurgeThrough exempts the items up to this id from KeepTrash. Those that came later have higher ids.
+	// A forecast ignores it.
+	PurgeThrough uint64
+}
+
+// Logs is the calls that may add an item to the trash.
+type Logs interface {
+	TrimLog(ctx context.Context, r Trim) error
+	TrimLogByTime(ctx context.Context, r TrimByTime) (first fragment.LSN, _ error)
+	DeleteLog(ctx context.Context, r Delete) error
+}
+
+// Eraser is api.Eraser with a request.
+type Eraser interface {
+	EraseLog(ctx context.Context, r Delete) error
+}
+
+// Collector is RunGC, StartGC and PlanGC of api.Collector with a request.
+type Collector interface {
+	RunCycle(ctx context.Context, r Cycle) (api.GCReport, error)
+	StartCycle(ctx context.Context, r Cycle) error
+	PlanCycle(ctx context.Context, r Cycle, each func(api.Garbage) error) (api.GCPlan, error)
+}
+
+// Package wpd sets these. They are for this module's commands, so they are no methods there.
+var (
+	// TrimAndKeep is Trim of a *wpd.Log, with [Trim.Keep].
+	TrimAndKeep func(ctx context.Context, log any, before fragment.LSN) error
+	// CollectorOfClient returns the Collector of a *wpd.Client.
+	CollectorOfClient func(client any) (Collector, error)
+)
