@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -29,7 +29,7 @@ func (g *ledger) advanceState(s fragment.LogState, n uint64) {
 
 // lastCommitted turns o.Last into o.From. If that lies in the base, it raises o.Last by the skipped LSNs instead.
 func (b *Bucket) lastCommitted(ctx context.Context, l *Log, o ReadOptions) (ReadOptions, error) {
-	from, lacks, err := txn.Last(l.uncleaned(), l.Stable(), o.Last, func(from, to fragment.LSN, most uint64) (n uint64, end fragment.LSN, _ error) {
+	from, lacks, err := visibility.Last(l.uncleaned(), l.Stable(), o.Last, func(from, to fragment.LSN, most uint64) (n uint64, end fragment.LSN, _ error) {
 		for e, err := range b.Read(ctx, l, ReadOptions{From: from, To: to, Limit: most, Cleaning: o.Cleaning}) {
 			if err == nil {
 				n, end = n+1, e.LSN+1
@@ -51,7 +51,7 @@ func (b *Bucket) lastCommitted(ctx context.Context, l *Log, o ReadOptions) (Read
 
 // scout is a second read that looks ahead for markers.
 type scout struct {
-	*txn.Lookahead
+	*visibility.Lookahead
 	horizon fragment.LSN
 	step    func() (Entry, error, bool) // takes one batch or loss
 	stop    func()
@@ -64,34 +64,34 @@ func (r *reading) shows(b fragment.Batch) bool {
 		r.next, r.ended = r.seen.To, !r.yield(Entry{}, nil)
 		return false
 	}
-	o, object := txn.OutcomeOf(b, r.log.txns, r.log.Fork), fragment.ChainsPrefix()
-	if o == txn.Wait && !r.log.txns.IsOpen(b.Txn()) { // the batch was salvaged from an object whose states are lost
-		o = txn.Lost
-	} else if o == txn.Forgotten {
+	o, object := visibility.OutcomeOf(b, r.log.txns, r.log.Fork), fragment.ChainsPrefix()
+	if o == visibility.Wait && !r.log.txns.IsOpen(b.Txn()) { // the batch was salvaged from an object whose states are lost
+		o = visibility.Lost
+	} else if o == visibility.Forgotten {
 		if o, object, r.halted = r.findMarker(b.Txn(), max(b.From(), r.next)); r.halted != nil {
 			return false
 		}
 	}
 	switch o {
-	case txn.Skip:
+	case visibility.Skip:
 		r.next = min(b.To(), r.to)
-	case txn.Wait:
+	case visibility.Wait:
 		if last := r.log.places[len(r.log.places)-1]; last.missing {
-			r.lose(b.From(), b.To(), last.chain.lost, txn.ErrMarkerLost)
+			r.lose(b.From(), b.To(), last.chain.lost, visibility.ErrMarkerLost)
 		} else {
 			r.ended = true
 		}
-	case txn.Lost:
-		r.lose(b.From(), b.To(), object, txn.ErrMarkerLost)
+	case visibility.Lost:
+		r.lose(b.From(), b.To(), object, visibility.ErrMarkerLost)
 	}
-	return o == txn.Show
+	return o == visibility.Show
 }
 
-func (r *reading) findMarker(first, lsn fragment.LSN) (_ txn.Outcome, object string, _ error) {
-	horizon, shared := txn.Horizon(lsn, r.log.txns, r.log.Fork)
+func (r *reading) findMarker(first, lsn fragment.LSN) (_ visibility.Outcome, object string, _ error) {
+	horizon, shared := visibility.Horizon(lsn, r.log.txns, r.log.Fork)
 	if r.scout.horizon != horizon {
 		r.closeScout()
-		ahead := &reading{ctx: r.ctx, bucket: r.bucket, log: r.log, next: lsn, to: horizon, seen: txn.NewLookahead(lsn)}
+		ahead := &reading{ctx: r.ctx, bucket: r.bucket, log: r.log, next: lsn, to: horizon, seen: visibility.NewLookahead(lsn)}
 		r.scout = scout{Lookahead: ahead.seen, horizon: horizon}
 		r.scout.step, r.scout.stop = iter.Pull2(func(yield func(Entry, error) bool) {
 			ahead.yield = yield
@@ -101,7 +101,7 @@ func (r *reading) findMarker(first, lsn fragment.LSN) (_ txn.Outcome, object str
 		})
 	}
 	r.scout.Pass(lsn)
-	for more := true; more && r.scout.Outcome(first, lsn) == txn.Forgotten; {
+	for more := true; more && r.scout.Outcome(first, lsn) == visibility.Forgotten; {
 		var err error
 		_, err, more = r.scout.step()
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {

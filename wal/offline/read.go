@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -161,7 +161,7 @@ type reading struct {
 	decrypter fragment.Decrypter
 
 	scout scout
-	seen  *txn.Lookahead // of a scout, which yields no entries
+	seen  *visibility.Lookahead // of a scout, which yields no entries
 }
 
 func (r *reading) over() bool { return r.ended || r.halted != nil || r.next >= r.to }

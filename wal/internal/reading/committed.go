@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -111,7 +112,7 @@ func (s *Service) lastCommitted(ctx context.Context, l *Log, m *fsm.Log, r api.R
 		return 0, err
 	}
 	end := max(l.Stable(m, tail), promised(r.Level, tail))
-	lsn, lacks, err := txn.Last(m.First, end, r.Value, func(from, to fragment.LSN, most uint64) (uint64, fragment.LSN, error) {
+	lsn, lacks, err := visibility.Last(m.First, end, r.Value, func(from, to fragment.LSN, most uint64) (uint64, fragment.LSN, error) {
 		st, err := s.Read(ctx, l, api.ReadRequest{
 			Log: l.id, From: api.FromLSN, Value: uint64(from), To: to, Limit: most, Level: api.Level{AtLeast: to - 1}, KafkaBatches: true, Sparse: true,
 			Memory: r.Memory,
@@ -148,47 +149,47 @@ func (st *stream) awaitMarker(ctx context.Context, first fragment.LSN) error {
 		if err == nil {
 			err = st.s.AwaitOrphans(ctx, st.l)
 		}
-		st.ended = err == nil && txn.Undecided(st.l.Txns(), first)
+		st.ended = err == nil && visibility.Undecided(st.l.Txns(), first)
 		st.held = st.ended
 		return err
 	}
-	return st.s.awaitTail(ctx, st.l, st.r.Level.MaxLag, func(fragment.LSN) bool { return !txn.Undecided(st.l.Txns(), first) })
+	return st.s.awaitTail(ctx, st.l, st.r.Level.MaxLag, func(fragment.LSN) bool { return !visibility.Undecided(st.l.Txns(), first) })
 }
 
 // outcome says what to do with a batch, as far as that is known without reading.
-func (st *stream) outcome(b fragment.Batch, m *fsm.Log) txn.Outcome {
+func (st *stream) outcome(b fragment.Batch, m *fsm.Log) visibility.Outcome {
 	if b.Txn() == 0 || st.r.Uncommitted {
-		return txn.Show
+		return visibility.Show
 	}
-	o := txn.OutcomeOf(b, st.l.Txns(), m.Fork)
-	if o == txn.Forgotten {
+	o := visibility.OutcomeOf(b, st.l.Txns(), m.Fork)
+	if o == visibility.Forgotten {
 		return st.lookahead.Outcome(b.Txn(), max(b.From(), st.next))
 	}
 	return o
 }
 
 // decide returns the outcome of the batch that holds st.next. After Wait, the caller starts over.
-func (st *stream) decide(ctx context.Context, b fragment.Batch, m *fsm.Log) (txn.Outcome, error) {
+func (st *stream) decide(ctx context.Context, b fragment.Batch, m *fsm.Log) (visibility.Outcome, error) {
 	if st.lookahead.Covers(st.next) {
 		st.lookahead.Pass(st.next)
 	} else if st.scout != nil && st.next >= m.Fork.Start() && st.next >= cmp.Or(st.l.Txns(), &fragment.TxnState{}).Floor {
 		st.closeScout()
 	}
 	switch o := st.outcome(b, m); o {
-	case txn.Show, txn.Skip:
+	case visibility.Show, visibility.Skip:
 		return o, nil
-	case txn.Wait:
+	case visibility.Wait:
 		return o, st.awaitMarker(ctx, b.Txn())
 	}
-	horizon, shared := txn.Horizon(st.next, st.l.Txns(), m.Fork)
+	horizon, shared := visibility.Horizon(st.next, st.l.Txns(), m.Fork)
 	if err := st.findMarker(ctx, b.Txn(), horizon); errors.Is(err, api.ErrCompacted) {
-		return txn.Wait, nil // the base has the entries now
+		return visibility.Wait, nil // the base has the entries now
 	} else if err != nil {
-		return txn.Wait, cmp.Or(st.s.unlessTrimmed(st.l, st.next), err)
+		return visibility.Wait, cmp.Or(st.s.unlessTrimmed(st.l, st.next), err)
 	}
 	o, object := st.lookahead.Final(b.Txn(), st.next, shared)
-	if o == txn.Lost {
-		return o, st.lose(min(b.To(), st.have.row.End()), object, txn.ErrMarkerLost)
+	if o == visibility.Lost {
+		return o, st.lose(min(b.To(), st.have.row.End()), object, visibility.ErrMarkerLost)
 	}
 	return o, nil
 }
@@ -204,14 +205,14 @@ func (st *stream) findMarker(ctx context.Context, first, horizon fragment.LSN) e
 			r := api.ReadRequest{Uncommitted: true, Memory: st.r.Memory}
 			st.scout = &stream{s: st.s, l: st.l, r: r, left: math.MaxUint64, ahead: newPrefetcher(st.s, st.l, r.Memory)}
 		}
-		st.lookahead = txn.NewLookahead(st.next)
+		st.lookahead = visibility.NewLookahead(st.next)
 		st.scout.next = st.next
 		st.scout.have = st.have
 	}
 	scout := st.scout
 	scout.r.To = horizon
 	scout.counted = math.MaxUint64
-	for st.lookahead.To < horizon && (st.lookahead.Outcome(first, st.next) == txn.Forgotten || scout.have != nil) {
+	for st.lookahead.To < horizon && (st.lookahead.Outcome(first, st.next) == visibility.Forgotten || scout.have != nil) {
 		c, err := scout.Next(ctx)
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
 			st.lookahead.Lose(loss)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -28,7 +28,7 @@ func (s *Service) awaitPromised(ctx context.Context, l *Log, first fragment.LSN,
 	}
 	var version fragment.LSN // of the first state in which it has ended
 	err := s.awaitTail(waiting, l, lagMax, func(durable fragment.LSN) bool {
-		if state := l.Txns(); version == 0 && !txn.Undecided(state, first) {
+		if state := l.Txns(); version == 0 && !visibility.Undecided(state, first) {
 			version = state.Version
 		}
 		return version != 0 && durable >= version

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/eof"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/readmem"
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -37,10 +37,10 @@ type stream struct {
 
 	counted fragment.LSN // the end of the last batch that the metrics include
 
-	promised  fragment.LSN   // before it, the stream waits for open transactions
-	held      bool           // an open transaction has ended the stream
-	scout     *stream        // see findMarker
-	lookahead *txn.Lookahead // what scout has seen
+	promised  fragment.LSN          // before it, the stream waits for open transactions
+	held      bool                  // an open transaction has ended the stream
+	scout     *stream               // see findMarker
+	lookahead *visibility.Lookahead // what scout has seen
 
 	markersDue bool         // at r.To, the stream calls extendOverMarkers
 	skipsFrom  fragment.LSN // r.To before that; 0: not extended
@@ -263,7 +263,7 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 	count, bytes := 0, 0
 	all := st.have.slice.Batches
 	all = all[sort.Search(len(all), func(i int) bool { return all[i].To() > st.next }):]
-	outcome := txn.Show
+	outcome := visibility.Show
 	for _, b := range all {
 		if b.From() > to && b.From() > st.next || b.From() >= end {
 			break // damage comes first, or the end
@@ -282,14 +282,14 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 			break
 		}
 		if bytes == 0 {
-			if outcome, err = st.decide(ctx, b, m); err != nil || outcome == txn.Wait {
+			if outcome, err = st.decide(ctx, b, m); err != nil || outcome == visibility.Wait {
 				return api.Chunk{}, err
 			}
-			if st.onlySkips() && outcome != txn.Skip {
+			if st.onlySkips() && outcome != visibility.Skip {
 				ended = true
 				break
 			}
-			if outcome == txn.Skip && st.r.Sparse {
+			if outcome == visibility.Skip && st.r.Sparse {
 				end = min(unlimited, st.have.row.End())
 			}
 		} else if st.outcome(b, m) != outcome {
@@ -313,7 +313,7 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 	}
 	st.ended = ended
 	chunk.To = min(to, end)
-	if outcome == txn.Skip { // after decrypting, which has authenticated the reason
+	if outcome == visibility.Skip { // after decrypting, which has authenticated the reason
 		st.blank(&chunk)
 		st.ended = false
 	}

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 )
 
 // outcomes knows which transactions of some reads were committed. A log's state tells that, except for its oldest
@@ -15,7 +15,7 @@ import (
 type outcomes struct {
 	run     *Run
 	reads   []Read
-	markers []*txn.Lookahead // by read; nil until a batch needs its marker
+	markers []*visibility.Lookahead // by read; nil until a batch needs its marker
 }
 
 func newOutcomes(r *Run, reads []Read) *outcomes { return &outcomes{run: r, reads: reads} }
@@ -26,28 +26,28 @@ func (o *outcomes) committed(ctx context.Context, read int, part Part) (Part, er
 		return part, nil
 	}
 	l, first := o.reads[read].Log, part.Batch.Txn()
-	outcome, object := txn.OutcomeOf(part.Batch, l.txns, l.Fork), fragment.ChainsPrefix()
+	outcome, object := visibility.OutcomeOf(part.Batch, l.txns, l.Fork), fragment.ChainsPrefix()
 	switch {
-	case outcome == txn.Forgotten:
+	case outcome == visibility.Forgotten:
 		if err := o.findMarkers(ctx); err != nil {
 			return Part{}, err
 		}
 		outcome, object = o.markers[read].Final(first, part.From, part.From < l.Fork.Start())
-	case outcome != txn.Wait:
+	case outcome != visibility.Wait:
 	case slices.Contains(l.committed, first):
-		outcome = txn.Show
+		outcome = visibility.Show
 	case l.txns.IsOpen(first):
-		outcome = txn.Skip
+		outcome = visibility.Skip
 	default: // the state that knew the transaction is lost
-		outcome = txn.Lost
+		outcome = visibility.Lost
 	}
 	switch outcome {
-	case txn.Show:
+	case visibility.Show:
 		return part, nil
-	case txn.Skip:
+	case visibility.Skip:
 		return Part{From: part.From, To: part.To}, nil
 	}
-	return part.lost(l.ID, object, txn.ErrMarkerLost), nil
+	return part.lost(l.ID, object, visibility.ErrMarkerLost), nil
 }
 
 // findMarkers scans all reads at once, because the partitions of a topic share their objects.
@@ -56,11 +56,11 @@ func (o *outcomes) findMarkers(ctx context.Context) error {
 		return nil
 	}
 	cursors := make([]*cursor, len(o.reads))
-	o.markers = make([]*txn.Lookahead, len(o.reads))
+	o.markers = make([]*visibility.Lookahead, len(o.reads))
 	for i, read := range o.reads {
 		from := max(read.From, read.Log.First)
 		cursors[i] = newCursor(read.Log.Log, from, read.Log.markersEnd(from))
-		o.markers[i] = txn.NewLookahead(from)
+		o.markers[i] = visibility.NewLookahead(from)
 	}
 	// The scan that waits for this one may hold all of the run's memory.
 	return o.run.scan(ctx, semaphore.NewWeighted(aheadBytes), cursors, func(p *piece) error {

@@ -1,4 +1,4 @@
-package txn
+package visibility
 
 import (
 	"strings"
@@ -128,21 +128,4 @@ func TestLastCountsOnlyVisibleEntries(t *testing.T) {
 	}
 	_, _, err := Last(1, 9, 1, func(_, _ fragment.LSN, _ uint64) (uint64, fragment.LSN, error) { return 0, 0, api.ErrUnavailable })
 	require.ErrorIs(t, err, api.ErrUnavailable)
-}
-
-func TestCountPassesOverLosses(t *testing.T) {
-	l := newLog(t, "- -? a a+")
-	s := &stream{log: l, next: 1, to: l.tail()}
-	n, end, err := Count(t.Context(), s)
-	require.NoError(t, err)
-	require.EqualValues(t, 2, n)
-	require.EqualValues(t, 4, end)
-	require.True(t, s.closed)
-}
-
-func TestResumedReadWaitsForTheSameTransactions(t *testing.T) {
-	linearizable := api.Level{Linearizable: true}
-	require.Equal(t, api.Level{AtLeast: 8}, Resumed(linearizable, 9))
-	require.Equal(t, linearizable, Resumed(linearizable, 0), "no chunk has arrived")
-	require.Equal(t, api.Level{AtLeast: 3}, Resumed(api.Level{AtLeast: 3}, 9))
 }

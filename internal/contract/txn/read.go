@@ -1,0 +1,37 @@
+package txn
+
+import (
+	"context"
+	"io"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Count reads a stream to its end and closes it. It returns the number of entries and the LSN after the last.
+// It passes over losses, which the read that follows reports.
+func Count(ctx context.Context, s api.Stream) (n uint64, end fragment.LSN, _ error) {
+	defer s.Close()
+	for {
+		c, err := s.Next(ctx)
+		switch {
+		case err == io.EOF:
+			return n, end, nil
+		case err != nil && !errs.Has[*api.DataLossError](err):
+			return 0, 0, err
+		case c.Count() > 0:
+			n += c.Count()
+			end = c.To
+		}
+	}
+}
+
+// Resumed returns the level with which a read is opened again, so that it waits for the same transactions.
+// tail is that of its first chunk.
+func Resumed(l api.Level, tail fragment.LSN) api.Level {
+	if l.Linearizable && tail > 0 {
+		return api.Level{AtLeast: tail - 1}
+	}
+	return api.Level{AtLeast: l.AtLeast, Linearizable: l.Linearizable}
+}

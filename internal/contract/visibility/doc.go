@@ -1,0 +1,2 @@
+// Package visibility decides what a reader may see of a log.
+package visibility
