@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
-	"iter"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -23,33 +22,14 @@ func (l *Log) uncleaned() fragment.LSN {
 // baseOf returns a reader of a log's base. Its errors include checkpoint.ErrStale.
 func (b *Bucket) baseOf(l *Log) *base.Base {
 	return &base.Base{Base: *l.Base, Open: func(ctx context.Context, from, to fragment.LSN) (base.Pieces, error) {
-		next, stop := iter.Pull2(func(yield func(Entry, error) bool) {
+		entries := func(yield func(Entry, error) bool) {
 			r := &reading{ctx: ctx, bucket: b, log: cmp.Or(b.logByID(l.Base.Log), &Log{}), next: from, to: to, left: 1<<64 - 1, yield: yield}
 			if err := r.run(ReadOptions{To: to}); err != nil {
 				r.fail(err)
 			}
-		})
-		return pieces{next, stop}, nil
+		}
+		return base.Pull(entries, func(e Entry) (fragment.LSN, []byte) { return e.LSN, e.Data }), nil
 	}}
-}
-
-// pieces implements base.Pieces.
-type pieces struct {
-	next func() (Entry, error, bool)
-	stop func()
-}
-
-func (p pieces) Next(context.Context) (fragment.LSN, []byte, error) {
-	e, err, ok := p.next()
-	if !ok {
-		err = io.EOF
-	}
-	return e.LSN, e.Data, err
-}
-
-func (p pieces) Close() error {
-	p.stop()
-	return nil
 }
 
 // cleaned continues the read through the log's base.
@@ -72,22 +52,24 @@ func (r *reading) cleaned(o ReadOptions) error {
 		}
 		r.next, r.last = max(from, l.First), 0
 	}
-	// After a cleaning during the read, a key's value as of the old end may be gone.
-	r.to = max(r.to, min(b.To, cmp.Or(o.To, b.To)))
+	r.to = visibility.EndAfterCleaning(r.to, b.To, o.To)
 	blocks, err := b.Read(r.ctx, l.ID, r.next)
 	if err != nil {
 		return err
 	}
 	defer blocks.Close()
 	for r.next < b.To && !r.over() {
-		block, err := blocks.Block(r.ctx, r.next)
-		if err == nil {
-			_, err = r.batch(block)
-			r.next = block.To()
+		part, err := visibility.Cleaned(r.ctx, blocks, r.next)
+		if err != nil {
+			return err
 		}
-		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
-			r.lose(loss.From, loss.To, loss.Object, loss.Err)
-		} else if err != nil {
+		if part.Lost != nil {
+			r.lose(part.From, part.To, part.Lost.Object, part.Lost.Err)
+			continue
+		}
+		_, err = r.batch(part.Batch)
+		r.next = part.To
+		if err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 // Stable returns the first LSN of the oldest transaction that has no marker in the bucket, or else End.
 // A read ends there.
-func (l *Log) Stable() fragment.LSN { return max(l.txns.Stable(l.End), l.uncleaned()) }
+func (l *Log) Stable() fragment.LSN { return visibility.Stable(l.txns, l.uncleaned(), l.End) }
 
 // Transactional reports whether the log may have LSNs that a read skips because of transactions or an import.
 func (l *Log) Transactional() bool { return l.txns != nil || l.Fork != nil || l.Import != nil }
@@ -64,13 +64,13 @@ func (r *reading) shows(b fragment.Batch) bool {
 		r.next, r.ended = r.seen.To, !r.yield(Entry{}, nil)
 		return false
 	}
-	o, object := visibility.OutcomeOf(b, r.log.txns, r.log.Fork), fragment.ChainsPrefix()
-	if o == visibility.Wait && !r.log.txns.IsOpen(b.Txn()) { // the batch was salvaged from an object whose states are lost
-		o = visibility.Lost
-	} else if o == visibility.Forgotten {
-		if o, object, r.halted = r.findMarker(b.Txn(), max(b.From(), r.next)); r.halted != nil {
-			return false
-		}
+	lsn := max(b.From(), r.next)
+	o, object, err := visibility.Decide(b, lsn, r.log.txns, r.log.Fork, func(horizon fragment.LSN) (*visibility.Lookahead, error) {
+		return r.findMarker(b.Txn(), lsn, horizon)
+	})
+	if err != nil {
+		r.halted = err
+		return false
 	}
 	switch o {
 	case visibility.Skip:
@@ -87,8 +87,8 @@ func (r *reading) shows(b fragment.Batch) bool {
 	return o == visibility.Show
 }
 
-func (r *reading) findMarker(first, lsn fragment.LSN) (_ visibility.Outcome, object string, _ error) {
-	horizon, shared := visibility.Horizon(lsn, r.log.txns, r.log.Fork)
+// findMarker moves the scout up to the marker of the transaction first, or to the horizon.
+func (r *reading) findMarker(first, lsn, horizon fragment.LSN) (*visibility.Lookahead, error) {
 	if r.scout.horizon != horizon {
 		r.closeScout()
 		ahead := &reading{ctx: r.ctx, bucket: r.bucket, log: r.log, next: lsn, to: horizon, seen: visibility.NewLookahead(lsn)}
@@ -107,11 +107,10 @@ func (r *reading) findMarker(first, lsn fragment.LSN) (_ visibility.Outcome, obj
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
 			r.scout.Lose(loss)
 		} else if err != nil {
-			return 0, "", err
+			return nil, err
 		}
 	}
-	o, object := r.scout.Final(first, lsn, shared)
-	return o, object, nil
+	return r.scout.Lookahead, nil
 }
 
 func (r *reading) closeScout() {

@@ -3,10 +3,12 @@ package offline
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
 )
@@ -14,21 +16,27 @@ import (
 // decrypt returns a batch of a log as its producer made it. key is the log's, as far as that is known.
 // Errors: fragment.ErrAuthentication; any other is about the key, and says nothing of the batch.
 func (b *Bucket) decrypt(ctx context.Context, d *fragment.Decrypter, stored fragment.Batch, log fragment.LogID, key fragment.KeyID) (fragment.Batch, error) {
-	switch key = cmp.Or(key, stored.KeyID()); {
-	case key.IsZero():
+	key = cmp.Or(key, stored.KeyID())
+	needsKey, err := visibility.NeedsKey(stored, key)
+	if err != nil {
+		return fragment.Batch{}, err
+	}
+	if !needsKey {
 		return stored, nil
-	case key != stored.KeyID():
-		return fragment.Batch{}, fmt.Errorf("%w: it is not encrypted with the key of its log", fragment.ErrAuthentication)
 	}
 	k, err := cmp.Or(b.opts.Keys, keys.None).Key(ctx, keys.ID(key))
-	var secret []byte
-	if err == nil {
-		secret, err = k.SecretOf(stored.KeyVersion())
-	}
 	if err != nil {
-		return fragment.Batch{}, &keyError{encryption.Error(b.nameOf(log), err), key, err}
+		return fragment.Batch{}, b.keyError(log, key, err)
 	}
-	return d.Decrypt(nil, stored, log, secret)
+	plain, err := visibility.Decrypt(d, nil, stored, log, k)
+	if errors.Is(err, keys.ErrMissing) {
+		return fragment.Batch{}, b.keyError(log, key, err)
+	}
+	return plain, err
+}
+
+func (b *Bucket) keyError(log fragment.LogID, key fragment.KeyID, cause error) error {
+	return &keyError{encryption.Error(b.nameOf(log), cause), key, cause}
 }
 
 // keyError is an error of wal/api about a key, which remembers the key store's own.

@@ -9,10 +9,6 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// lostUnknown is how many LSNs are reported lost if their number is unknown. It matches what a sealer skips in that
-// case.
-const lostUnknown = 1 << 32
-
 // position is how far a log's LSNs are accounted for on a chain, under one attachment.
 type position struct {
 	log        fragment.LogID

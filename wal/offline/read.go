@@ -113,7 +113,7 @@ func (r *reading) run(o ReadOptions) error {
 		}
 	}
 	if n := len(l.places); n > 0 && l.places[n-1].missing && r.next == l.End && (o.To == 0 || o.To > l.End) {
-		r.report(l.End, l.End+lostUnknown, l.places[n-1].chain.lost, errUnknownEnd)
+		r.report(l.End, l.End+visibility.LostUnknown, l.places[n-1].chain.lost, errUnknownEnd)
 	}
 	return r.halted
 }

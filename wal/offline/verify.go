@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -341,7 +342,7 @@ func (v *verifier) lost(p Problem) {
 	switch n := uint64(p.To - p.From); {
 	case p.Kind == KindNewer: // a newer program can read them
 	case fsm.IsBase(p.Name): // these are pieces; base counts the entries in them
-	case n < lostUnknown:
+	case n < visibility.LostUnknown:
 		v.r.Lost += n
 	default:
 		p.Detail += "; it is unknown how many of these LSNs had an entry"

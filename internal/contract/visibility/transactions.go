@@ -46,6 +46,39 @@ func OutcomeOf(b fragment.Batch, s *fragment.TxnState, fork *fragment.Fork) Outc
 	return Show
 }
 
+// Scan looks ahead from a reader's position, until it has seen the marker that the reader needs or has reached a Horizon.
+type Scan func(horizon fragment.LSN) (*Lookahead, error)
+
+// Decide returns the outcome of a batch from lsn on, for a reader of a bucket or a backup, whose state gets no newer.
+// It is never Forgotten. With Lost it names an object that may have had the marker. Errors: those of scan.
+func Decide(b fragment.Batch, lsn fragment.LSN, s *fragment.TxnState, fork *fragment.Fork, scan Scan) (_ Outcome, object string, _ error) {
+	switch o := OutcomeOf(b, s, fork); {
+	case o == Forgotten:
+		return ByMarker(b.Txn(), lsn, s, fork, scan)
+	case o == Wait && !s.IsOpen(b.Txn()): // the state that knew the transaction is lost
+		return Lost, fragment.ChainsPrefix(), nil
+	default:
+		return o, "", nil
+	}
+}
+
+// ByMarker returns Show, Skip or Lost for a Forgotten entry at lsn in the transaction first. With Lost it names an
+// object that may have had the marker. Errors: those of scan.
+func ByMarker(first, lsn fragment.LSN, s *fragment.TxnState, fork *fragment.Fork, scan Scan) (_ Outcome, object string, _ error) {
+	horizon, shared := Horizon(lsn, s, fork)
+	seen, err := scan(horizon)
+	if err != nil {
+		return Forgotten, "", err
+	}
+	o, object := seen.Final(first, lsn, shared)
+	return o, object, nil
+}
+
+// Stable lowers a tail to the first entry of an open transaction, but not below first, where the log's extents begin.
+func Stable(s *fragment.TxnState, first, tail fragment.LSN) fragment.LSN {
+	return max(s.Stable(tail), min(tail, first))
+}
+
 // Undecided reports whether a transaction is open in a state, or newer than it.
 func Undecided(s *fragment.TxnState, first fragment.LSN) bool {
 	return s == nil || first >= s.Version || s.IsOpen(first)
@@ -55,6 +88,9 @@ func Undecided(s *fragment.TxnState, first fragment.LSN) bool {
 // may be none: its transaction was open at the fork point, and is aborted in the fork.
 func Horizon(lsn fragment.LSN, s *fragment.TxnState, fork *fragment.Fork) (end fragment.LSN, shared bool) {
 	if lsn >= fork.Start() {
+		if s == nil {
+			return lsn, false
+		}
 		return s.Version, false
 	}
 	extents := fork.From(lsn)
@@ -65,6 +101,14 @@ func Horizon(lsn fragment.LSN, s *fragment.TxnState, fork *fragment.Fork) (end f
 		end = x.End
 	}
 	return end, true
+}
+
+// LastHorizon returns the highest Horizon of the Forgotten entries from an LSN on, for a reader that scans only once.
+func LastHorizon(from fragment.LSN, s *fragment.TxnState, fork *fragment.Fork) fragment.LSN {
+	if s != nil && s.Floor > 0 {
+		return max(from, s.Version)
+	}
+	return max(from, fork.Start())
 }
 
 // Lookahead collects outcomes from the batches in front of a reader. It remembers no committed transaction.

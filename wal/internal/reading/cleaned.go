@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/readmem"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -168,17 +169,19 @@ func (st *stream) fromBase(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 	if err := st.enterBase(ctx, m); err != nil {
 		return api.Chunk{}, err
 	}
-	if st.askedTo != 0 { // a key's value as of the old tail may be gone, so the reader needs the next one
-		st.r.To = max(st.r.To, min(m.First, st.askedTo))
+	if st.askedTo != 0 {
+		st.r.To = visibility.EndAfterCleaning(st.r.To, m.First, st.askedTo)
 	}
-	b, err := st.cleaned.Block(ctx, st.next)
-	if loss, ok := errors.AsType[*api.DataLossError](err); ok {
-		st.next = loss.To
-	}
+	part, err := visibility.Cleaned(ctx, st.cleaned.Reader, st.next)
 	if err != nil {
 		return api.Chunk{}, err
 	}
-	if b, err = base.Clip(ctx, b, st.next, api.ReadRequest{Log: m.ID, To: st.r.To, Until: st.r.Until, Limit: st.left}); err != nil {
+	if part.Lost != nil {
+		st.next = part.To
+		return api.Chunk{}, part.Lost
+	}
+	b, err := base.Clip(ctx, part.Batch, st.next, api.ReadRequest{Log: m.ID, To: st.r.To, Until: st.r.Until, Limit: st.left})
+	if err != nil {
 		return api.Chunk{}, err
 	}
 	st.ended = b.Len() == 0

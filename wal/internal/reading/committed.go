@@ -39,7 +39,7 @@ func (l *Log) Txns() *fragment.TxnState { return l.txns.Load() }
 
 // Stable lowers a tail, which was read before the call, to the first entry of an open transaction.
 func (l *Log) Stable(m *fsm.Log, tail fragment.LSN) fragment.LSN {
-	return max(l.Txns().Stable(tail), min(tail, m.First))
+	return visibility.Stable(l.Txns(), m.First, tail)
 }
 
 // txns is the callback with which the chain reports a log's transactions.
@@ -88,11 +88,11 @@ func (s *Service) stableTail(ctx context.Context, l *Log, level api.Level) (frag
 	}
 	if level.Linearizable && !level.Uploaded {
 		tail, state, err := s.linearWithTxns(ctx, l, tail)
-		return max(state.Stable(tail), min(tail, m.First)), age, err
+		return visibility.Stable(state, m.First, tail), age, err
 	}
 	if level.Uploaded { // the markers must be in the bucket too
 		l.mu.Lock()
-		tail = max(l.uploadedTxns.Stable(tail), min(tail, m.First))
+		tail = visibility.Stable(l.uploadedTxns, m.First, tail)
 		l.mu.Unlock()
 	}
 	return l.Stable(m, tail), age, nil
@@ -181,13 +181,16 @@ func (st *stream) decide(ctx context.Context, b fragment.Batch, m *fsm.Log) (vis
 	case visibility.Wait:
 		return o, st.awaitMarker(ctx, b.Txn())
 	}
-	horizon, shared := visibility.Horizon(st.next, st.l.Txns(), m.Fork)
-	if err := st.findMarker(ctx, b.Txn(), horizon); errors.Is(err, api.ErrCompacted) {
+	o, object, err := visibility.ByMarker(b.Txn(), st.next, st.l.Txns(), m.Fork, func(horizon fragment.LSN) (*visibility.Lookahead, error) {
+		err := st.findMarker(ctx, b.Txn(), horizon)
+		return st.lookahead, err
+	})
+	if errors.Is(err, api.ErrCompacted) {
 		return visibility.Wait, nil // the base has the entries now
-	} else if err != nil {
+	}
+	if err != nil {
 		return visibility.Wait, cmp.Or(st.s.unlessTrimmed(st.l, st.next), err)
 	}
-	o, object := st.lookahead.Final(b.Txn(), st.next, shared)
 	if o == visibility.Lost {
 		return o, st.lose(min(b.To(), st.have.row.End()), object, visibility.ErrMarkerLost)
 	}

@@ -2,8 +2,11 @@ package reading
 
 import (
 	"context"
+	"errors"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
+	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
 )
 
@@ -23,16 +26,12 @@ func (st *stream) decrypt(ctx context.Context, batches []fragment.Batch, buf []b
 		return nil, err
 	}
 	for i, b := range batches {
-		secret, err := key.SecretOf(b.KeyVersion())
-		if err != nil && i == 0 {
-			return nil, encryption.Error(st.l.name, err)
-		}
-		var plain fragment.Batch
-		if err == nil {
-			plain, err = st.decrypter.Decrypt(buf, b, from.log, secret)
-		}
+		plain, err := visibility.Decrypt(&st.decrypter, buf, b, from.log, key)
 		if err != nil && i > 0 {
 			return batches[:i], nil // the next call reports it
+		}
+		if errors.Is(err, keys.ErrMissing) {
+			return nil, encryption.Error(st.l.name, err)
 		}
 		if err != nil {
 			return nil, st.lose(min(b.To(), st.have.row.End()), st.have.row.Object().Key(from.chain), err)

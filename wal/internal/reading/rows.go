@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -33,13 +33,14 @@ func (s *Service) rows(ctx context.Context, l *Log, lsn fragment.LSN, most int) 
 	if err != nil {
 		return place{}, nil, err
 	}
-	if shared := m.Fork.From(lsn); len(shared) > 0 && shared[0].First <= lsn {
-		return s.sharedRows(ctx, l, shared[0], lsn, most)
-	}
-	x, to, ok := extentOf(m, lsn)
-	if !ok {
+	x, shared, found := visibility.ExtentAt(m, lsn)
+	if !found {
 		return place{}, nil, s.unlessTrimmed(l, lsn)
 	}
+	if shared {
+		return s.sharedRows(ctx, l, x, lsn, most)
+	}
+	to := x.End
 	at := place{attachment: segment.Stay{Log: l.id, Attachment: x.Attachment, First: x.First}, to: to, key: l.key}
 	rows, err := s.rowsAt(ctx, &at, x.Epoch, lsn, most)
 	if len(rows) == 0 || rows[0].Lost {
@@ -82,13 +83,10 @@ func (s *Service) unlessAttachedAgain(ctx context.Context, at place) error {
 // unlessTrimmed returns *api.TrimmedError or api.ErrDeleted if an LSN is no longer kept.
 func (s *Service) unlessTrimmed(l *Log, lsn fragment.LSN) error {
 	m, err := s.meta.Log(l.id)
-	if err == nil && lsn < m.Start() {
-		return &api.TrimmedError{LSN: lsn, First: m.Start()}
+	if err != nil {
+		return err
 	}
-	if err == nil && lsn < m.First { // the caller turns to the base
-		return &api.TrimmedError{LSN: lsn, First: m.First}
-	}
-	return err
+	return visibility.CheckKept(m, lsn)
 }
 
 // rowsAt looks up slices in one chain. If the view of a followed chain lacks them, it reads the bucket,
@@ -107,15 +105,6 @@ func (s *Service) rowsAt(ctx context.Context, at *place, e fragment.Epoch, lsn f
 			return nil, err
 		}
 	}
-}
-
-// extentOf finds the extent that holds lsn, and where the next begins.
-func extentOf(m *fsm.Log, lsn fragment.LSN) (x fsm.Extent, to fragment.LSN, ok bool) {
-	x, ok = m.ExtentAt(lsn)
-	if last, _ := m.Last(); x == last {
-		return x, 0, ok
-	}
-	return x, x.End, ok
 }
 
 // readSlice reads the slice of a row. Damage in the result is real. Errors: metadata.ErrStale if the

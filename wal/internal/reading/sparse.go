@@ -2,10 +2,13 @@ package reading
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
+	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
 )
@@ -57,11 +60,11 @@ func (s *Service) sparseAtTime(ctx context.Context, l *Log, stored fragment.Batc
 		if err != nil {
 			return 0, err
 		}
-		secret, err := key.SecretOf(stored.KeyVersion())
-		if err != nil {
+		b, err = visibility.Decrypt(new(fragment.Decrypter), nil, stored, from.log, key)
+		if errors.Is(err, keys.ErrMissing) {
 			return 0, encryption.Error(l.name, err)
 		}
-		if b, err = new(fragment.Decrypter).Decrypt(nil, stored, from.log, secret); err != nil {
+		if err != nil {
 			return stored.From(), nil // a read from there reports the loss
 		}
 	}

@@ -25,29 +25,28 @@ func (o *outcomes) committed(ctx context.Context, read int, part Part) (Part, er
 	if part.Batch.Len() == 0 {
 		return part, nil
 	}
-	l, first := o.reads[read].Log, part.Batch.Txn()
-	outcome, object := visibility.OutcomeOf(part.Batch, l.txns, l.Fork), fragment.ChainsPrefix()
-	switch {
-	case outcome == visibility.Forgotten:
+	l := o.reads[read].Log
+	outcome, object, err := visibility.Decide(part.Batch, part.From, l.txns, l.Fork, func(fragment.LSN) (*visibility.Lookahead, error) {
 		if err := o.findMarkers(ctx); err != nil {
-			return Part{}, err
+			return nil, err
 		}
-		outcome, object = o.markers[read].Final(first, part.From, part.From < l.Fork.Start())
-	case outcome != visibility.Wait:
-	case slices.Contains(l.committed, first):
-		outcome = visibility.Show
-	case l.txns.IsOpen(first):
-		outcome = visibility.Skip
-	default: // the state that knew the transaction is lost
-		outcome = visibility.Lost
+		return o.markers[read], nil
+	})
+	if err != nil {
+		return Part{}, err
 	}
 	switch outcome {
 	case visibility.Show:
 		return part, nil
 	case visibility.Skip:
-		return Part{From: part.From, To: part.To}, nil
+		return part.Skipped(), nil
+	case visibility.Wait:
+		if slices.Contains(l.committed, part.Batch.Txn()) {
+			return part, nil
+		}
+		return part.Skipped(), nil
 	}
-	return part.lost(l.ID, object, visibility.ErrMarkerLost), nil
+	return part.AsLost(l.ID, object, visibility.ErrMarkerLost), nil
 }
 
 // findMarkers scans all reads at once, because the partitions of a topic share their objects.
@@ -59,7 +58,7 @@ func (o *outcomes) findMarkers(ctx context.Context) error {
 	o.markers = make([]*visibility.Lookahead, len(o.reads))
 	for i, read := range o.reads {
 		from := max(read.From, read.Log.First)
-		cursors[i] = newCursor(read.Log.Log, from, read.Log.markersEnd(from))
+		cursors[i] = newCursor(read.Log.Log, from, visibility.LastHorizon(from, read.Log.txns, read.Log.Fork))
 		o.markers[i] = visibility.NewLookahead(from)
 	}
 	// The scan that waits for this one may hold all of the run's memory.
@@ -73,12 +72,4 @@ func (o *outcomes) findMarkers(ctx context.Context) error {
 			return nil
 		})
 	})
-}
-
-// markersEnd returns the LSN before which all markers lie that the entries from an LSN on need, and the state does not tell.
-func (l *Log) markersEnd(from fragment.LSN) fragment.LSN {
-	if l.txns != nil && l.txns.Floor > 0 {
-		return max(from, l.txns.Version)
-	}
-	return max(from, l.Fork.Start())
 }

@@ -6,18 +6,12 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Part is the LSNs [From, To) of a log.
-type Part struct {
-	From, To fragment.LSN
-	// Batch has their entries, decrypted. It may have others too, where a trim or a fork point lies inside it.
-	// It is empty for markers, for entries that were not committed, and for lost ones.
-	Batch fragment.Batch
-	Lost  *api.DataLossError // nil unless the entries cannot be read
-}
+// Part is the LSNs [From, To) of a log. Take gets its batch decrypted.
+type Part = visibility.Part
 
 // Read asks for a log's LSNs from one on.
 type Read struct {
@@ -72,11 +66,11 @@ func (r *Run) eachPart(ctx context.Context, log fragment.LogID, p *piece, f func
 			batches = batches[1:]
 		case len(damage) > 0 && damage[0].From <= next:
 			part.To = min(damage[0].To, p.to)
-			part = part.lost(log, damage[0].Object, damage[0].Err)
+			part = part.AsLost(log, damage[0].Object, damage[0].Err)
 			damage = damage[1:]
 		default:
 			part.To = p.to
-			part = part.lost(log, p.object(), errNoRow)
+			part = part.AsLost(log, p.object(), errNoRow)
 		}
 		if part.To <= next {
 			continue
@@ -91,33 +85,25 @@ func (r *Run) eachPart(ctx context.Context, log fragment.LogID, p *piece, f func
 
 func (p *piece) object() string { return p.Row.Object().Key(p.extent.Epoch) }
 
-// lost returns the part's range as a loss.
-func (p Part) lost(log fragment.LogID, object string, cause error) Part {
-	return Part{From: p.From, To: p.To, Lost: &api.DataLossError{Log: log, From: p.From, To: p.To, Object: object, Err: cause}}
-}
-
 // decrypt returns a part of a piece with its batch as the producer made it.
 func (r *Run) decrypt(ctx context.Context, d *fragment.Decrypter, log fragment.LogID, p *piece, part Part) (Part, error) {
 	if part.Batch.Len() == 0 {
 		return part, nil
 	}
-	switch id := p.extent.Key; {
-	case id != part.Batch.KeyID():
-		return part.lost(log, p.object(), fmt.Errorf("%w: it is not encrypted with the key of its log", fragment.ErrAuthentication)), nil
-	case id.IsZero():
+	needsKey, err := visibility.NeedsKey(part.Batch, p.extent.Key)
+	if err != nil {
+		return part.AsLost(log, p.object(), err), nil
+	}
+	if !needsKey {
 		return part, nil
 	}
 	key, err := r.cfg.Keys.Key(ctx, keys.ID(p.extent.Key))
 	if err != nil {
 		return Part{}, err
 	}
-	secret, err := key.SecretOf(part.Batch.KeyVersion())
-	if err != nil {
-		return Part{}, err
-	}
-	part.Batch, err = d.Decrypt(nil, part.Batch, p.extent.Log, secret)
+	part.Batch, err = visibility.Decrypt(d, nil, part.Batch, p.extent.Log, key)
 	if errors.Is(err, fragment.ErrAuthentication) {
-		return part.lost(log, p.object(), err), nil
+		return part.AsLost(log, p.object(), err), nil
 	}
 	return part, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -29,16 +30,7 @@ type cursor struct {
 
 // newCursor returns a cursor over LSNs that are in the log's own extents, or in those that it shares as a fork.
 func newCursor(l *fsm.Log, from, to fragment.LSN) *cursor {
-	extents := slices.Clone(l.Shared())
-	own := l.AllExtents()
-	for i, x := range own {
-		end := to
-		if i+1 < len(own) {
-			end = own[i+1].First
-		}
-		extents = append(extents, fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: end, Key: l.Config.Key})
-	}
-	return &cursor{log: l.ID, extents: extents, next: from, to: to}
+	return &cursor{log: l.ID, extents: visibility.Extents(l, to), next: from, to: to}
 }
 
 func (c *cursor) done() bool { return c.next >= c.to }

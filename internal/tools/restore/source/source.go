@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/segment"
@@ -175,9 +176,6 @@ func (r *Run) Describe(ctx context.Context, logs ...*fsm.Log) ([]*Log, error) {
 	return described, g.Wait()
 }
 
-// lostUnknown is how many LSNs are reported lost if their number is unknown, as in package offline.
-const lostUnknown = 1 << 32
-
 var errUnknownEnd = errors.New("the log's newest objects cannot be read, and it is unknown how many entries they held")
 
 // describe takes the log's state from the last chain that holds anything of it.
@@ -213,7 +211,7 @@ func (r *Run) describe(ctx context.Context, meta *fsm.Log) (*Log, error) {
 		}
 	}
 	if lostObject != "" {
-		l.LostEnd = &api.DataLossError{Log: meta.ID, From: l.End, To: l.End + lostUnknown, Object: lostObject, Err: errUnknownEnd}
+		l.LostEnd = &api.DataLossError{Log: meta.ID, From: l.End, To: l.End + visibility.LostUnknown, Object: lostObject, Err: errUnknownEnd}
 	}
 	return l, nil
 }
