@@ -70,7 +70,7 @@ func ByMarker(first, lsn fragment.LSN, s *fragment.TxnState, fork *fragment.Fork
 	if err != nil {
 		return Forgotten, "", err
 	}
-	o, object := seen.Final(first, lsn, shared)
+	o, object := seen.Final(first, lsn, horizon, shared)
 	return o, object, nil
 }
 
@@ -172,12 +172,13 @@ func (a *Lookahead) Outcome(first, lsn fragment.LSN) Outcome {
 }
 
 // Final is Outcome once the marker or the Horizon is reached. With Lost it names an object that may have had the marker.
-func (a *Lookahead) Final(first, lsn fragment.LSN, shared bool) (_ Outcome, object string) {
+// A loss from the horizon on had none: the Lookahead of a reader that scans only once reaches further.
+func (a *Lookahead) Final(first, lsn, horizon fragment.LSN, shared bool) (_ Outcome, object string) {
 	if o := a.Outcome(first, lsn); o == Show || o == Skip {
 		return o, ""
 	}
 	for _, x := range a.losses {
-		if x.To > max(lsn, a.open[first]) {
+		if x.To > max(lsn, a.open[first]) && x.From < horizon {
 			return Lost, x.Object
 		}
 	}

@@ -63,7 +63,7 @@ func TestForkKnowsSharedTransactionsOnlyByTheirMarkers(t *testing.T) {
 		horizon, shared := Horizon(lsn, own, fork)
 		require.Equal(t, want.horizon, horizon, "LSN %d", lsn)
 		require.Equal(t, want.shared, shared, "LSN %d", lsn)
-		outcome, _ := l.lookAhead(lsn, horizon).Final(lsn, lsn, shared)
+		outcome, _ := l.lookAhead(lsn, horizon).Final(lsn, lsn, horizon, shared)
 		require.Equal(t, want.outcome, outcome, "LSN %d", lsn)
 	}
 }
@@ -98,13 +98,21 @@ func TestLookaheadNeverGuessesALostMarker(t *testing.T) {
 		"a? - a+":   Lost, // the entry itself
 	} {
 		l := newLog(t, script)
-		outcome, object := l.lookAhead(1, l.tail()).Final(1, 1, true)
+		outcome, object := l.lookAhead(1, l.tail()).Final(1, 1, l.tail(), true)
 		require.Equal(t, want, outcome, script)
 		require.Equal(t, want == Lost, object == "the lost object", script)
 	}
-	outcome, object := newLog(t, "a -").lookAhead(1, 3).Final(1, 1, false)
+	outcome, object := newLog(t, "a -").lookAhead(1, 3).Final(1, 1, 3, false)
 	require.Equal(t, Lost, outcome, "in a log's own part, each ended transaction has a marker")
 	require.Equal(t, fragment.ChainsPrefix(), object)
+}
+
+func TestLossBeyondTheHorizonHadNoMarker(t *testing.T) {
+	seen := newLog(t, "a - -?").lookAhead(1, 4)
+	for horizon, want := range map[fragment.LSN]Outcome{3: Skip, 4: Lost} {
+		outcome, _ := seen.Final(1, 1, horizon, true)
+		require.Equal(t, want, outcome, "horizon %d", horizon)
+	}
 }
 
 func TestLastCountsOnlyVisibleEntries(t *testing.T) {

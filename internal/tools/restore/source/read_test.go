@@ -86,3 +86,14 @@ func TestSlicesShareARequestAcrossSmallGaps(t *testing.T) {
 	pieces := []*piece{at(0), at(100), at(220), at(1000), at(1100)}
 	require.Equal(t, [][]*piece{pieces[:3], pieces[3:]}, splitAtGaps(pieces))
 }
+
+func TestLossBeyondAForkPointHidesNoMarker(t *testing.T) {
+	w := newWorld(t)
+	source := w.create()
+	w.append(source, "a -")
+	fork := w.fork(source, 3) // it aborts a
+	w.append(fork, "- -")
+	second := w.fork(fork, 5)
+	require.True(t, w.mem.Lose(fork.objects[3]))
+	w.requireReads(". - ? -", second)
+}
