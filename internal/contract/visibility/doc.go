@@ -8,7 +8,8 @@
 //  2. An LSN in the cleaned part is read from the base, which has only committed entries: Cleaned.
 //  3. Any other LSN is in an extent of the log, or in one that it shares as a fork: ExtentAt, Extents. An offline read
 //     must work without metadata, so it finds the extents in the chains.
-//  4. The batch is decrypted with the key and the id of the log that stored it: NeedsKey, Decrypt.
+//  4. The batch is decrypted with the key and the id of the log that stored it: NeedsKey, Decrypt. That
+//     authenticates its header, so it precedes showing or skipping the batch, and believing a marker.
 //  5. The batch's transaction decides whether it is shown: OutcomeOf and ByMarker, or Decide for both.
 //
 // A reader never guesses. It reports the LSNs that it cannot read, authenticate or decide as an *api.DataLossError,

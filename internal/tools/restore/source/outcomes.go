@@ -61,9 +61,15 @@ func (o *outcomes) findMarkers(ctx context.Context) error {
 		cursors[i] = newCursor(read.Log.Log, from, visibility.LastHorizon(from, read.Log.txns, read.Log.Fork))
 		o.markers[i] = visibility.NewLookahead(from)
 	}
+	var decrypter fragment.Decrypter
 	// The scan that waits for this one may hold all of the run's memory.
 	return o.run.scan(ctx, semaphore.NewWeighted(aheadBytes), cursors, func(p *piece) error {
-		return o.run.eachPart(ctx, o.reads[p.read].Log.ID, p, func(part Part) error {
+		log := o.reads[p.read].Log.ID
+		return o.run.eachPart(ctx, log, p, func(part Part) error {
+			part, err := o.run.decrypt(ctx, &decrypter, log, p, part) // only an authentic marker decides
+			if err != nil {
+				return err
+			}
 			if part.Lost != nil {
 				o.markers[p.read].Lose(part.Lost)
 			} else {

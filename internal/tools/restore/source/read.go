@@ -37,9 +37,10 @@ func (r *Run) Read(ctx context.Context, reads ...Read) error {
 	return r.scan(ctx, r.memory, cursors, func(p *piece) error {
 		read := reads[p.read]
 		return r.eachPart(ctx, read.Log.ID, p, func(part Part) error {
-			part, err := outcomes.committed(ctx, p.read, part)
+			// Decrypting authenticates the header, which says whether the batch is skipped.
+			part, err := r.decrypt(ctx, &decrypter, read.Log.ID, p, part)
 			if err == nil {
-				part, err = r.decrypt(ctx, &decrypter, read.Log.ID, p, part)
+				part, err = outcomes.committed(ctx, p.read, part)
 			}
 			if err != nil {
 				return fmt.Errorf("read log %s: %w", read.Log.Name, err)

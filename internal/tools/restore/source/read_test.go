@@ -97,3 +97,18 @@ func TestLossBeyondAForkPointHidesNoMarker(t *testing.T) {
 	require.True(t, w.mem.Lose(fork.objects[3]))
 	w.requireReads(". - ? -", second)
 }
+
+func TestOnlyAnAuthenticBatchIsSkippedOrDecides(t *testing.T) {
+	w := newWorld(t)
+	source := w.createEncrypted()
+	w.append(source, "a")
+	encrypter := source.encrypter
+	source.encrypter = nil
+	w.append(source, "a+")
+	source.encrypter = encrypter
+	w.append(source, "-")
+	fork := w.fork(source, 4)
+
+	w.requireReads("a ? -", source)
+	w.requireReads("? ? -", fork)
+}
