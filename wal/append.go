@@ -8,13 +8,18 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
 // Append implements api.Service.
 func (s *Service) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
+	return s.AppendQueued(ctx, time.Time{}, r, done)
+}
+
+// AppendQueued is Append for a batch that has waited at this node since it arrived. The zero time says that it has not.
+func (s *Service) AppendQueued(ctx context.Context, arrived time.Time, r api.AppendRequest, done func(api.Ack, error)) error {
 	w := batchWrite(r, done)
+	w.queued = arrived
 	return s.submit(ctx, w, func() (err error) {
 		if err := checkBatch(r.Batch); err != nil {
 			return err
@@ -24,11 +29,6 @@ func (s *Service) Append(ctx context.Context, r api.AppendRequest, done func(api
 		}
 		return s.offer(ctx, w)
 	})
-}
-
-// AppendQueued is Append for a batch that has waited at this node since it arrived.
-func (s *Service) AppendQueued(ctx context.Context, arrived time.Time, r api.AppendRequest, done func(api.Ack, error)) error {
-	return s.Append(metadata.WithArrival(ctx, arrived), r, done)
 }
 
 // AppendNow is Append without waiting for the log to become ready. If the batch would have to wait for a handover, or for

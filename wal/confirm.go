@@ -3,6 +3,7 @@ package wal
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -19,7 +20,7 @@ import (
 // confirmed reports whether chain c was open at some moment after the request arrived, and applies the log's metadata of
 // that moment. False means that the chain has ended.
 func (s *Service) confirmed(ctx context.Context, l *log, c *chains.Chain) (bool, error) {
-	if err := s.meta.ConfirmArrival(ctx); err != nil {
+	if err := s.meta.ConfirmArrival(ctx, time.Time{}); err != nil {
 		return false, err
 	}
 	return s.stillOpen(ctx, l, c)
@@ -50,10 +51,11 @@ func (s *Service) stillOpen(ctx context.Context, l *log, c *chains.Chain) (bool,
 // stream waiting for that. But no other node changes the metadata there, so a confirmation cannot change the verdict. It
 // only tells whether there is a successor. Such a write is therefore decided at once, and only its refusal waits.
 func (s *Service) confirmFor(ctx context.Context, w *write, c *chains.Chain) (bool, error) {
-	if !w.pipelined || !s.meta.SoleProposer {
-		return s.confirmed(ctx, w.log, c)
+	if w.pipelined && s.meta.SoleProposer {
+		w.confirmLater = s.meta
+	} else if err := s.meta.ConfirmArrival(ctx, w.queued); err != nil {
+		return false, err
 	}
-	w.confirmLater = s.meta
 	return s.stillOpen(ctx, w.log, c)
 }
 

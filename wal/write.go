@@ -42,6 +42,8 @@ type write struct {
 	pipelined bool
 	// confirmLater, if set, must still confirm a refusal: see Service.confirmFor.
 	confirmLater *metadata.Client
+	// queued is when the write reached this node, if it has waited in a queue since; otherwise zero.
+	queued time.Time
 
 	ack     api.Ack
 	err     error

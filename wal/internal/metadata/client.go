@@ -70,17 +70,11 @@ func (s *Client) Confirm(ctx context.Context) error {
 	return nil
 }
 
-type arrivalKey struct{}
-
-// WithArrival notes when a request that has waited in a queue reached this node.
-func WithArrival(ctx context.Context, at time.Time) context.Context {
-	return context.WithValue(ctx, arrivalKey{}, at)
-}
-
-// ConfirmArrival makes View show all that was committed before the request of ctx arrived. One
+// ConfirmArrival makes View show all that was committed before a request arrived. One
 // confirmation thus serves a whole queue, whose requests would otherwise each wait for their own.
-func (s *Client) ConfirmArrival(ctx context.Context) error {
-	arrived, queued := ctx.Value(arrivalKey{}).(time.Time)
+// arrived is zero for a request that has not waited in a queue.
+func (s *Client) ConfirmArrival(ctx context.Context, arrived time.Time) error {
+	queued := !arrived.IsZero()
 	if last := s.confirmed.Load(); queued && last != nil && last.After(arrived) {
 		return nil
 	}
