@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/wpd-io/wpd/cluster/internal/adopt"
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )

@@ -29,7 +29,7 @@ var layers = []struct {
 	{"storage", []string{"internal/storage"}},
 	{"one chain", []string{"segment"}},
 	{"maintenance", []string{"internal/maintenance"}},
-	{"engine", []string{"wal", "cluster", "rpc/server", "rpc/peer"}},
+	{"engine", []string{"wal", "cluster", "rpc/server", "rpc/peer", "internal/maintenance/recovery/adopt"}},
 	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics"}},
 	{"frontend", []string{"internal/frontend"}},
 	{"node", []string{"node"}},

@@ -103,7 +103,7 @@ var bans = map[string]map[string]string{
 		"gocloud.dev/":           "gocloud is known in blobstore only",
 		"google.golang.org/grpc": "gRPC is known in rpc only",
 	},
-	"cluster/internal/adopt": {
+	"internal/maintenance/recovery/adopt": {
 		module + "/cluster":         "it works without a Member",
 		module + "/rpc/":            "rpc and cluster do not import each other",
 		module + "/blobstore":       "it sees the bucket through segment's interface",
