@@ -141,7 +141,7 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		"cluster/recover_store.go", "internal/maintenance/keycompact/due.go", "internal/maintenance/gc/retention/retention.go", "internal/service/shardlog/attach.go",
 		"wal/attach.go", "wal/fork.go", "wal/internal/reading/committed.go",
 		// They have unpacked logs.
-		"internal/maintenance/recovery/adopt/logs.go", "node/recover.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
+		"internal/maintenance/recovery/adopt/logs.go", "internal/maintenance/recovery/recovery.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
 		"wal/offline/logs.go", "wal/offline/metadata.go",
 		// The field is that of another type.
 		"internal/cli/demo/demo.go", "internal/cli/logcmd/show.go", "internal/frontend/jsonlines/log.go",

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -235,7 +236,7 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 // checkURLs refuses what the URLs alone show to be wrong. It comes before the buckets are
 // opened, because opening a file:// bucket makes its directory.
 func (c BackupConfig) checkURLs(source Config) error {
-	from, to := placeOf(source.Bucket), placeOf(c.To)
+	from, to := bucketurl.Place(source.Bucket), bucketurl.Place(c.To)
 	if u, err := url.Parse(source.Bucket); err == nil && u.Scheme == "file" && source.Store == nil {
 		if _, err := os.Stat(filepath.FromSlash(u.Path)); err != nil {
 			return &BucketError{URL: blobstore.Redact(source.Bucket), Err: err}
@@ -251,34 +252,6 @@ func (c BackupConfig) checkURLs(source Config) error {
 		return backup.ErrOverlap
 	}
 	return nil
-}
-
-// placeOf returns a name of a bucket that starts the names of all prefixes inside it; "" for
-// a bad URL. One store can have several names, so different ones prove nothing.
-func placeOf(rawURL string) string {
-	u, err := url.Parse(rawURL)
-	if err != nil || u.Scheme == "" {
-		return ""
-	}
-	q := u.Query()
-	prefix := q.Get("prefix")
-	if u.Scheme != "file" {
-		q.Del("prefix")
-		return u.Scheme + "://" + u.Host + "?" + q.Encode() + "/" + prefix
-	}
-	if !filepath.IsAbs(filepath.FromSlash(u.Path)) {
-		return ""
-	}
-	// Links are resolved in the part of the path that exists.
-	dir, rest := filepath.Join(filepath.FromSlash(u.Path), filepath.FromSlash(prefix)), ""
-	for dir != filepath.Dir(dir) {
-		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
-			dir = resolved
-			break
-		}
-		dir, rest = filepath.Dir(dir), filepath.Join(filepath.Base(dir), rest)
-	}
-	return "file://" + strings.TrimSuffix(filepath.ToSlash(filepath.Join(dir, rest)), "/") + "/"
 }
 
 // refuseCopy keeps a node off a backup. A data directory knows of later entries than a copy

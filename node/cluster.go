@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
+	"strconv"
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
@@ -132,4 +134,14 @@ func advertised(name, configured string, at net.Addr) (string, error) {
 		return "", fmt.Errorf("%s listener on %s: others need an address to reach it at: advertise one", name, tcp)
 	}
 	return cmp.Or(configured, at.String()), nil
+}
+
+// dialable is an address at which a listener can be reached, also if it listens everywhere.
+func dialable(at net.Addr) string {
+	if tcp, ok := at.(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
+		if host, err := os.Hostname(); err == nil {
+			return net.JoinHostPort(host, strconv.Itoa(tcp.Port))
+		}
+	}
+	return at.String()
 }

@@ -1,117 +1,152 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"io"
-	"log/slog"
-	"slices"
-	"strings"
-	"sync"
-	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
-	"github.com/wpd-io/wpd/internal/service/cursors"
-	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 )
 
-// RecoverConfig says what a cluster goes on with that has lost its metadata, or
-// the majority that decides on them.
-type RecoverConfig struct {
-	// Bucket is the cluster's URL. Required.
-	Bucket string
-	// From is the URL of a backup, which is only read. Run copies one of its runs into Bucket, and recovers the
-	// cluster there. Bucket must then be empty, or hold what an interrupted recovery from that backup has left.
-	// DataDir must be new, and Snapshot and JournalDirs empty. See [Recovery.Backup].
-	From string
-	// FromStore is used in place of From; the caller closes it.
-	FromStore *blobstore.Bucket
-	// At chooses the newest run of From at or before this time. Zero: the last run.
-	At time.Time
-	// CopyProgress is called after every object that is copied from the backup, never from two goroutines. May be nil.
-	CopyProgress func(BackupProgress)
-	// DataDir is that of the node which goes on: one of the cluster's, whose
-	// metadata are taken, or a new one. Required, unless Stateless is set.
-	DataDir string
-	// Stateless makes the node which goes on a stateless one. DataDir is then optional, and
-	// only a source of metadata. The feature level rises to 6, and all logs get durability bucket.
-	Stateless bool
-	// Name is the node's; default that of the data directory, and "n1" for a
-	// new one.
-	Name string
-	// Snapshot is metadata that were saved (wpd cluster snapshot save), to be
-	// taken in place of those of the data directory. nil: those, and with a new
-	// data directory, what the bucket alone tells. The bucket's newest checkpoint
-	// replaces either, unless they continue it.
-	Snapshot io.Reader
-	// Alive tells whether a node of the cluster answers at a gRPC address. nil: the
-	// recovery does not look for nodes that run. See [Recovery.Running].
-	Alive func(ctx context.Context, cluster, addr string) bool
-	// AliveConcurrent lets Alive be called for several addresses at once.
-	AliveConcurrent bool
-	// Force goes on although nodes run. They stop, and must join as new nodes.
-	Force bool
-	// JournalDirs are journal directories of the cluster's stopped nodes, beside the one in
-	// DataDir. A chain that acknowledged from journals needs those of two of its three nodes.
-	// The journals of a node that runs do not count, even with Force.
-	JournalDirs []string
-	// AcceptJournalLoss goes on with too few journals, and gives up what they alone held.
-	// Without it, Run returns a *JournalLossError.
-	AcceptJournalLoss bool
-	// PauseRetention pauses retention and cleaning even if no entry has expired yet.
-	// See wpd.Client.ResumeRetention.
-	PauseRetention bool
-	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
-	// the caller closes it.
-	Store *blobstore.Bucket
-	// Progress is called now and then. May be nil.
-	Progress func(offline.Progress)
-	Logger   *slog.Logger // nil: silent
-	// DryRun is for a recovery that only looks. It changes neither DataDir nor Bucket, and creates neither. Run then fails.
-	DryRun bool
-}
-
-// AliveError: nodes of the cluster run that a recovery would put out of it.
-type AliveError struct {
-	Nodes []string // name and address of each, or what else shows that it runs
-}
-
-func (e *AliveError) Error() string {
-	return "nodes of the cluster are running: " + strings.Join(e.Nodes, ", ") + "; stop them first"
-}
-
-// Recovery brings a cluster's metadata back, offline: see [OpenRecovery].
-type Recovery struct {
-	*cluster.Recovery
-	cfg      RecoverConfig
-	store    *blobstore.Bucket
-	view     segment.Store // store or, if that is a backup copy, its last committed backup
-	bucket   movingView    // view, for the embedded Recovery
-	closers  []func() error
-	finder   *offline.Finder
-	found    cluster.Found // by Look
-	journals oldJournals
-	skipped  []cluster.LostRange // for lack of journals, by the seals so far
-	ends     chainEnds           // as Look left them
-
-	identities []string // see cluster.Recovery.Identities
-
-	transfer *backup.Transfer // nil unless the recovery is from a backup into another bucket
-	copied   BackupReport     // by transfer
-}
+type (
+	// RecoverConfig says what a cluster goes on with that has lost its metadata, or
+	// the majority that decides on them.
+	//
+	// Its definition:
+	//
+	//	type RecoverConfig struct {
+	//		// Bucket is the cluster's URL. Required.
+	//		Bucket string
+	//		// From is the URL of a backup, which is only read. Run copies one of its runs into Bucket, and recovers the
+	//		// cluster there. Bucket must then be empty, or hold what an interrupted recovery from that backup has left.
+	//		// DataDir must be new, and Snapshot and JournalDirs empty. See [Recovery.Backup].
+	//		From string
+	//		// FromStore is used in place of From; the caller closes it.
+	//		FromStore *blobstore.Bucket
+	//		// At chooses the newest run of From at or before this time. Zero: the last run.
+	//		At time.Time
+	//		// CopyProgress is called after every object that is copied from the backup, never from two goroutines. May be nil.
+	//		CopyProgress func(BackupProgress)
+	//		// DataDir is that of the node which goes on: one of the cluster's, whose
+	//		// metadata are taken, or a new one. Required, unless Stateless is set.
+	//		DataDir string
+	//		// Stateless makes the node which goes on a stateless one. DataDir is then optional, and
+	//		// only a source of metadata. The feature level rises to 6, and all logs get durability bucket.
+	//		Stateless bool
+	//		// Name is the node's; default that of the data directory, and "n1" for a
+	//		// new one.
+	//		Name string
+	//		// Snapshot is metadata that were saved (wpd cluster snapshot save), to be
+	//		// taken in place of those of the data directory. nil: those, and with a new
+	//		// data directory, what the bucket alone tells. The bucket's newest checkpoint
+	//		// replaces either, unless they continue it.
+	//		Snapshot io.Reader
+	//		// Alive tells whether a node of the cluster answers at a gRPC address. nil: the
+	//		// recovery does not look for nodes that run. See [Recovery.Running].
+	//		Alive func(ctx context.Context, cluster, addr string) bool
+	//		// AliveConcurrent lets Alive be called for several addresses at once.
+	//		AliveConcurrent bool
+	//		// Force goes on although nodes run. They stop, and must join as new nodes.
+	//		Force bool
+	//		// JournalDirs are journal directories of the cluster's stopped nodes, beside the one in
+	//		// DataDir. A chain that acknowledged from journals needs those of two of its three nodes.
+	//		// The journals of a node that runs do not count, even with Force.
+	//		JournalDirs []string
+	//		// AcceptJournalLoss goes on with too few journals, and gives up what they alone held.
+	//		// Without it, Run returns a *JournalLossError.
+	//		AcceptJournalLoss bool
+	//		// PauseRetention pauses retention and cleaning even if no entry has expired yet.
+	//		// See wpd.Client.ResumeRetention.
+	//		PauseRetention bool
+	//		// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
+	//		// the caller closes it.
+	//		Store *blobstore.Bucket
+	//		// Progress is called now and then. May be nil.
+	//		Progress func(offline.Progress)
+	//		Logger   *slog.Logger // nil: silent
+	//		// DryRun is for a recovery that only looks. It changes neither DataDir nor Bucket, and creates neither. Run then fails.
+	//		DryRun bool
+	//	}
+	RecoverConfig = recovery.Config
+	// Recovery brings a cluster's metadata back, offline: see [OpenRecovery].
+	//
+	// Its definition:
+	//
+	//	type Recovery struct {
+	//		*cluster.Recovery
+	//	}
+	//
+	//	// Backup returns nil unless the recovery is from a backup into another bucket.
+	//	func (r *Recovery) Backup() *RecoveredBackup
+	//
+	//	// Close gives the data directory free.
+	//	func (r *Recovery) Close() error
+	//
+	//	// Look finds out what the bucket holds beyond the metadata, and tells what Run
+	//	// would do. It changes nothing.
+	//	func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error)
+	//
+	//	// Run makes the next incarnation, after Look: from its first step on there is no
+	//	// way back to an earlier one. It seals all chains that are not sealed, takes in
+	//	// what the bucket holds, and leaves a data directory that a node starts on, as
+	//	// the only member. It may be interrupted anywhere, and another Recovery on the same
+	//	// data directory, or on another, be run then. Entries that the bucket lacks are no
+	//	// error: the report lists them under Lost. For those in journals, see [JournalLossError].
+	//	func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error)
+	//
+	//	// Running returns the nodes that answer at an address that the metadata or the bucket record,
+	//	// or hold their data directory on this machine. After Look it also finds those that write to
+	//	// the bucket. It misses an idle node on another machine that cannot be reached, and finds
+	//	// none unless the configuration has Alive.
+	//	func (r *Recovery) Running(ctx context.Context) ([]RunningNode, error)
+	Recovery = recovery.Recovery
+	// RecoveredBackup says which run a recovery takes from RecoverConfig.From, and what Recovery.Run has copied.
+	//
+	// Its definition:
+	//
+	//	type RecoveredBackup struct {
+	//		Run           offline.BackupRun `json:"run"`
+	//		CopiedObjects uint64            `json:"copied_objects"` // without those of earlier attempts
+	//		CopiedBytes   uint64            `json:"copied_bytes"`
+	//		// Damaged are the objects of the run that are damaged or missing in the backup; at most 1,000. A recovery succeeds
+	//		// in spite of them.
+	//		Damaged      []BackupDamage `json:"damaged,omitempty"`
+	//		DamagedTotal uint64         `json:"damaged_total"`
+	//	}
+	RecoveredBackup = recovery.RecoveredBackup
+	// RunningNode is a node that runs although its cluster is about to be recovered.
+	//
+	// Its definition:
+	//
+	//	type RunningNode struct {
+	//		// Description names the node, and what shows that it runs.
+	//		Description string
+	//		// Addr is the gRPC address at which it answers; empty: it was found in another way.
+	//		Addr string
+	//	}
+	RunningNode = recovery.RunningNode
+	// AliveError: nodes of the cluster run that a recovery would put out of it.
+	//
+	// Its definition:
+	//
+	//	type AliveError struct {
+	//		Nodes []string // name and address of each, or what else shows that it runs
+	//	}
+	//
+	//	func (e *AliveError) Error() string
+	AliveError = recovery.AliveError
+	// JournalLossError means that a recovery would give up entries that were acknowledged from
+	// journals, because it has too few of those. Nothing was changed in the bucket.
+	//
+	// Its definition:
+	//
+	//	type JournalLossError struct {
+	//		Chains []string // for each chain, what is missing
+	//	}
+	//
+	//	func (e *JournalLossError) Error() string
+	JournalLossError = recovery.JournalLossError
+)
 
 // OpenRecovery takes a data directory, and reads the metadata that a cluster is
 // to go on with, for Look and Run. Close must follow. Errors: *AliveError; those
@@ -121,347 +156,27 @@ func OpenRecovery(ctx context.Context, c RecoverConfig) (*Recovery, error) {
 	return openRecovery(ctx, c, false)
 }
 
-func openRecovery(ctx context.Context, c RecoverConfig, convert bool) (_ *Recovery, err error) {
+func openRecovery(ctx context.Context, c RecoverConfig, convert bool) (*Recovery, error) {
 	if c.Logger == nil {
 		c.Logger = noLogger
 	}
-	r := &Recovery{cfg: c}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, r.Close())
-		}
-	}()
-	if err := r.openView(ctx); err != nil {
-		return nil, err
-	}
-	r.bucket.Store = r.view
-	if _, isCopy := r.view.(*backup.View); isCopy && convert { // its metadata may lack revocations and fencing
-		return nil, &BucketError{URL: r.store.URL(), Err: ErrBackupCopy}
-	}
-	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
-		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
-		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: coordinator.Stored,
-		PauseRetention: c.PauseRetention, Stateless: c.Stateless, Convert: convert, DryRun: c.DryRun,
-	})
-	if err != nil {
-		return nil, err
-	}
-	if err := r.checkNewDir(); err != nil {
-		return nil, err
-	}
-	if err := r.alone(ctx); err != nil {
-		return nil, err
-	}
-	if err := r.openOldJournals(); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	r.finder, err = offline.NewFinder(ctx, r.view, offline.Options{Progress: c.Progress})
-	return r, err
+	return recovery.Open(ctx, c, recoveryBuckets{}, convert)
 }
 
-// Close gives the data directory free.
-func (r *Recovery) Close() error {
-	errs := []error{r.journals.close()}
-	if r.Recovery != nil {
-		errs = append(errs, r.Recovery.Close())
-	}
-	for _, closeBucket := range r.closers {
-		errs = append(errs, closeBucket())
-	}
-	r.Recovery = nil
-	r.closers = nil
-	r.journals = nil
-	return errors.Join(errs...)
+// recoveryBuckets implements recovery.Buckets.
+type recoveryBuckets struct{}
+
+func (recoveryBuckets) Open(ctx context.Context, c RecoverConfig) (*blobstore.Bucket, func() error, error) {
+	conf := Config{Bucket: c.Bucket, Store: c.Store, Logger: c.Logger, ReadOnly: c.DryRun}
+	return conf.openStore(ctx)
 }
 
-// Look finds out what the bucket holds beyond the metadata, and tells what Run
-// would do. It changes nothing.
-func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
-	var err error
-	if r.found, err = r.look(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	if r.cfg.Alive != nil {
-		if r.ends, err = r.chainEnds(ctx); err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
-		}
-	}
-	if err := r.findRunningOwners(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	report, err := r.Preview(ctx, r.found)
-	r.omitJournaled(report)
-	addLost(report, r.previewJournalLoss())
-	return report, err
+func (recoveryBuckets) Checked(b *blobstore.Bucket) backup.Target { return checkedBucket{b} }
+
+func (recoveryBuckets) Unusable(b *blobstore.Bucket, err error) error {
+	return &BucketError{URL: b.URL(), Err: err}
 }
 
-// Run makes the next incarnation, after Look: from its first step on there is no
-// way back to an earlier one. It seals all chains that are not sealed, takes in
-// what the bucket holds, and leaves a data directory that a node starts on, as
-// the only member. It may be interrupted anywhere, and another Recovery on the same
-// data directory, or on another, be run then. Entries that the bucket lacks are no
-// error: the report lists them under Lost. For those in journals, see [JournalLossError].
-func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
-	if r.cfg.DryRun {
-		return nil, errors.New("recover: the recovery was opened for a dry run")
-	}
-	if err := r.alone(ctx); err != nil {
-		return nil, err
-	}
-	if err := r.findRunningOwners(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	if err := r.checkJournals(ctx); err != nil {
-		return nil, err
-	}
-	if err := r.takeBucket(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	if err := r.Begin(ctx, r.found); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	// A node that opens a chain checks for a later incarnation before it writes entries there. So
-	// each chain with entries exists by now, and this look finds it.
-	found, err := r.look(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	// From the seals on, nothing is acknowledged on these chains. A node that still runs
-	// opens one more chain before it sees the claim, and that needs a seal too.
-	for {
-		seals, err := r.seal(ctx, found)
-		if err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
-		}
-		cuts := found.Cuts
-		if found, err = r.look(ctx); err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
-		}
-		// A seal's index begins where these cuts end. A cut that only this look finds would overlap it.
-		found.Cuts, found.Seals = cuts, seals
-		if !slices.ContainsFunc(found.Chains, func(x *offline.FoundChain) bool {
-			_, known := r.State().Chain(x.Epoch)
-			_, sealed := seals[x.Epoch]
-			return x.Written() && !known && !sealed
-		}) {
-			report, err := r.Finish(ctx, found)
-			addLost(report, r.skipped)
-			return report, err
-		}
-	}
-}
-
-// look looks at the chains that the metadata don't know, or don't know the seal
-// of, or may be wrong about; and at those where a log was that went on since.
-func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
-	there, err := r.finder.Epochs(ctx)
-	if err != nil {
-		return f, err
-	}
-	s := r.State()
-	r.finder.SetBase(s)
-	for c := range s.Unsealed() { // the bucket may lack all of it
-		there = append(there, c.Epoch)
-	}
-	slices.Sort(there)
-	there = slices.DeleteFunc(slices.Compact(there), func(e fragment.Epoch) bool {
-		c, ok := s.Chain(e)
-		return ok && c.Retired
-	})
-	wanted := func(e fragment.Epoch) bool {
-		c, ok := s.Chain(e)
-		return !ok || c.State != fsm.ChainSealed || slices.Contains(r.Suspects(), e)
-	}
-	epochs := slices.DeleteFunc(slices.Clone(there), func(e fragment.Epoch) bool { return !wanted(e) })
-	if f.Chains, err = r.finder.Find(ctx, epochs); err != nil {
-		return f, err
-	}
-	var more []fragment.Epoch
-	for _, c := range f.Chains {
-		for _, stay := range c.Stays {
-			l, ok := s.Log(stay.Log)
-			if !ok {
-				continue
-			}
-			if last, ok := l.Last(); ok && last.End == 0 && last.Attachment < stay.Attachment && slices.Contains(there, last.Epoch) {
-				more = append(more, last.Epoch)
-			}
-		}
-	}
-	slices.Sort(more)
-	if more = slices.DeleteFunc(slices.Compact(more), wanted); len(more) > 0 {
-		earlier, err := r.finder.Find(ctx, more)
-		if err != nil {
-			return f, err
-		}
-		f.Chains = append(f.Chains, earlier...)
-		slices.SortFunc(f.Chains, func(a, b *offline.FoundChain) int { return cmp.Compare(a.Epoch, b.Epoch) })
-	}
-	markShortChains(s, f.Chains)
-	if r.identities, err = r.Identities(ctx); err != nil { // after the chains, so that it has their members
-		return f, err
-	}
-	f.JournalsLostSince = r.journalsLostSince(f)
-	f.Cuts = make(map[fragment.Epoch][]fsm.Cut)
-	for _, x := range f.Chains {
-		from := uint64(1)
-		if c, ok := s.Chain(x.Epoch); ok {
-			if c.State != fsm.ChainOpen {
-				continue
-			}
-			if n := len(c.Cuts); n > 0 {
-				from = c.Cuts[n-1].To
-			}
-		}
-		cuts, err := r.finder.Cuts(ctx, x, from)
-		if err != nil {
-			return f, err
-		}
-		for _, c := range cuts {
-			f.Cuts[x.Epoch] = append(f.Cuts[x.Epoch], fsm.Cut{From: c.From, To: c.To, Index: fsm.Ref(c.Index)})
-		}
-	}
-	return f, nil
-}
-
-// markShortChains raises Durable of each unsealed chain that ends before the metadata say
-// that it can. Its sealer then puts a gap at the end. That records the loss in the bucket,
-// and makes the logs on the chain skip the LSNs that the missing objects may have held.
-func markShortChains(s *fsm.State, found []*offline.FoundChain) {
-	unsealed := make(map[fragment.Epoch]*offline.FoundChain)
-	ends := make(map[fragment.Attachment]fragment.LSN)
-	for _, x := range found {
-		if c, ok := s.Chain(x.Epoch); ok && c.State != fsm.ChainSealed && !x.Sealed {
-			unsealed[x.Epoch] = x
-		}
-		for _, stay := range x.Stays {
-			ends[stay.Attachment] = stay.End
-		}
-	}
-	for l := range s.Logs("") {
-		for _, e := range l.Shared() { // a log is forked only at an LSN that is durable
-			if x := unsealed[e.Epoch]; x != nil && e.End > ends[e.Attachment] && (ends[e.Attachment] > 0 || !compacted(s, e.Epoch)) {
-				x.Durable = max(x.Durable, x.End, 1)
-			}
-		}
-		for _, e := range l.Extents {
-			x := unsealed[e.Epoch]
-			// A compacted index has only the last stay of each log. That stay proves that the
-			// chain reaches beyond the earlier ones.
-			if x == nil || e.Attachment < x.LastAttachments[l.ID] {
-				continue
-			}
-			// A log is attached only after the opening is durable, and is detached or
-			// trimmed only at an LSN that is.
-			if !x.Written() || cmp.Or(e.End, l.First) > max(e.First, ends[e.Attachment]) {
-				x.Durable = max(x.Durable, x.End, 1)
-			}
-		}
-	}
-}
-
-// compacted reports whether a chain has a compacted cut. Stays that lie in those are not always found.
-func compacted(s *fsm.State, e fragment.Epoch) bool {
-	c, ok := s.Chain(e)
-	return ok && slices.ContainsFunc(c.Cuts, fsm.Cut.Compacted)
-}
-
-// ended reports whether the metadata know that a stay is over. Its log needs no LSNs skipped
-// for objects that are lost at the end of the chain.
-func ended(s *fsm.State, stay offline.FoundStay) bool {
-	l, ok := s.Log(stay.Log)
-	if !ok {
-		return false
-	}
-	last, _ := l.Last()
-	return stay.Attachment < last.Attachment || stay.Attachment == last.Attachment && last.End != 0 && stay.End <= last.End
-}
-
-// sealsAtOnce bounds the chains that a recovery seals at the same time.
-const sealsAtOnce = 8
-
-// seal seals the chains that are not known to be, as a node would that takes
-// over.
-func (r *Recovery) seal(ctx context.Context, f cluster.Found) (map[fragment.Epoch]fsm.Seal, error) {
-	found := make(map[fragment.Epoch]*offline.FoundChain)
-	for _, x := range f.Chains {
-		found[x.Epoch] = x
-	}
-	var mu sync.Mutex // guards seals and r.skipped
-	seals := make(map[fragment.Epoch]fsm.Seal)
-	seal := func(ctx context.Context, q segment.SealRequest) error {
-		if err := r.withJournals(ctx, &q, found[q.Chain.Epoch], f); err != nil {
-			return err
-		}
-		sealed, err := segment.Seal(ctx, r.store, q)
-		if err != nil {
-			return err
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		if q.Tail != nil {
-			r.skipped = append(r.skipped, skippedIn(sealed)...)
-		}
-		seals[q.Chain.Epoch] = fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}
-		return nil
-	}
-	var journaled []segment.SealRequest
-	g, sealing := errgroup.WithContext(ctx)
-	g.SetLimit(sealsAtOnce)
-	for _, q := range r.unsealed(f) {
-		x := found[q.Chain.Epoch]
-		r.completeRequest(&q, x, f)
-		if r.journaled(x) {
-			journaled = append(journaled, q)
-		} else {
-			g.Go(func() error { return seal(sealing, q) })
-		}
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	for _, q := range journaled { // one at a time, because each holds its journal in memory
-		if err := seal(ctx, q); err != nil {
-			return nil, err
-		}
-	}
-	return seals, nil
-}
-
-// unsealed returns the beginning of a request for each chain whose seal the metadata lack.
-func (r *Recovery) unsealed(f cluster.Found) (all []segment.SealRequest) {
-	for c := range r.State().Unsealed() {
-		q := segment.SealRequest{Chain: segment.Chain{Epoch: c.Epoch, Node: c.Node, Boot: c.Boot, Window: uint64(c.Window)}, Durable: c.DurableHint}
-		q.Cuts, q.Attached = chainmeta.Cuts(c.Cuts), chainmeta.Attachments(r.State(), c.Epoch)
-		all = append(all, q)
-	}
-	for _, x := range f.Chains {
-		if _, known := r.State().Chain(x.Epoch); known || !x.Written() {
-			continue
-		}
-		q := segment.SealRequest{Chain: segment.Chain{Epoch: x.Epoch, Window: fsm.WindowMax}}
-		if o := x.Opening; o != nil {
-			q.Chain.Node, q.Chain.Boot, q.Chain.Window = o.Node, o.Boot, uint64(o.Window)
-		}
-		all = append(all, q)
-	}
-	return all
-}
-
-// completeRequest adds what the bucket tells of a chain, and who seals it. x may be nil.
-func (r *Recovery) completeRequest(q *segment.SealRequest, x *offline.FoundChain, f cluster.Found) {
-	if x != nil {
-		q.Durable = max(q.Durable, x.Durable)
-		for _, stay := range x.Stays {
-			if ended(r.State(), stay) {
-				continue
-			}
-			q.Attached = append(q.Attached, segment.Stay{Log: stay.Log, Attachment: stay.Attachment, First: max(stay.First, 1)})
-		}
-	}
-	q.Cuts = append(q.Cuts, chainmeta.Cuts(f.Cuts[q.Chain.Epoch])...)
-	q.Chain.Cluster = r.ClusterID()
-	q.Sealer = segment.Chain{Cluster: r.ClusterID(), Incarnation: r.Incarnation(), Node: r.Identity(), Boot: 1, Nonce: r.Nonce()}
-	q.Applied, q.Logger = r.Applied(), r.cfg.Logger
-	q.SplitIndex = r.State().Require(fsm.LevelSplitIndexes) == nil
+func (recoveryBuckets) RefuseCopy(b *blobstore.Bucket) error {
+	return &BucketError{URL: b.URL(), Err: ErrBackupCopy}
 }

@@ -46,3 +46,31 @@ func Same(earlier, later string, noRecovery bool) bool {
 	}
 	return noRecovery || server(p) == server(q)
 }
+
+// Place returns a name of a bucket that starts the names of all prefixes inside it; "" for
+// a bad URL. One store can have several names, so different ones prove nothing.
+func Place(rawURL string) string {
+	u, err := url.Parse(rawURL)
+	if err != nil || u.Scheme == "" {
+		return ""
+	}
+	q := u.Query()
+	prefix := q.Get("prefix")
+	if u.Scheme != "file" {
+		q.Del("prefix")
+		return u.Scheme + "://" + u.Host + "?" + q.Encode() + "/" + prefix
+	}
+	if !filepath.IsAbs(filepath.FromSlash(u.Path)) {
+		return ""
+	}
+	// Links are resolved in the part of the path that exists.
+	dir, rest := filepath.Join(filepath.FromSlash(u.Path), filepath.FromSlash(prefix)), ""
+	for dir != filepath.Dir(dir) {
+		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
+			dir = resolved
+			break
+		}
+		dir, rest = filepath.Dir(dir), filepath.Join(filepath.Base(dir), rest)
+	}
+	return "file://" + strings.TrimSuffix(filepath.ToSlash(filepath.Join(dir, rest)), "/") + "/"
+}

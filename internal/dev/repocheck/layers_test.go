@@ -30,7 +30,7 @@ var layers = []struct {
 	{"one chain", []string{"segment"}},
 	{"maintenance", []string{"internal/maintenance"}},
 	{"engine", []string{"wal", "cluster", "rpc/server", "rpc/peer", "internal/maintenance/recovery/adopt"}},
-	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics"}},
+	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics", "internal/maintenance/recovery"}},
 	{"frontend", []string{"internal/frontend"}},
 	{"node", []string{"node"}},
 	{"tools", []string{"internal/tools"}},

@@ -46,6 +46,9 @@ func (a absent) Fence(context.Context, fragment.Epoch) (Held, error)     { retur
 // DirName is the directory for journals within a data directory.
 const DirName = "journal"
 
+// LockName is the file that a node locks in its data directory, and in a journal directory elsewhere.
+const LockName = "LOCK"
+
 // Dir returns the Options.Dir of a node. journalDir may be empty. Each identity has its own
 // directory, so a node that was set up anew never takes the old node's files for its own.
 func Dir(journalDir, dataDir, identity string) string {

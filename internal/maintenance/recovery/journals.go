@@ -1,4 +1,4 @@
-package node
+package recovery
 
 import (
 	"cmp"
@@ -40,7 +40,7 @@ type oldJournal struct {
 	user string // describes the node or process that uses it; empty: its node is stopped
 }
 
-// openOldJournals opens the journals in the data directory and in RecoverConfig.JournalDirs.
+// openOldJournals opens the journals in the data directory and in Config.JournalDirs.
 func (r *Recovery) openOldJournals() error {
 	r.journals = oldJournals{}
 	for i, dir := range append([]string{filepath.Join(r.cfg.DataDir, journal.DirName)}, r.cfg.JournalDirs...) {

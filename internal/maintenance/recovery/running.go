@@ -1,12 +1,9 @@
-package node
+package recovery
 
 import (
 	"context"
 	"fmt"
-	"net"
-	"os"
 	"slices"
-	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -35,7 +32,7 @@ type RunningNode struct {
 // Running returns the nodes that answer at an address that the metadata or the bucket record,
 // or hold their data directory on this machine. After Look it also finds those that write to
 // the bucket. It misses an idle node on another machine that cannot be reached, and finds
-// none without RecoverConfig.Alive.
+// none unless the configuration has Alive.
 func (r *Recovery) Running(ctx context.Context) ([]RunningNode, error) {
 	if r.cfg.Alive == nil {
 		return nil, nil
@@ -143,14 +140,4 @@ func (r *Recovery) writers(ctx context.Context) (all []RunningNode, err error) {
 		all = append(all, RunningNode{Description: fmt.Sprintf("%s (chain %d is growing)", name, uint64(c.Epoch))})
 	}
 	return all, nil
-}
-
-// dialable is an address at which a listener can be reached, also if it listens everywhere.
-func dialable(at net.Addr) string {
-	if tcp, ok := at.(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
-		if host, err := os.Hostname(); err == nil {
-			return net.JoinHostPort(host, strconv.Itoa(tcp.Port))
-		}
-	}
-	return at.String()
 }

@@ -1,4 +1,4 @@
-package node
+package recovery
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/segment"
@@ -19,15 +20,15 @@ import (
 // recoverElsewhere ends the refusals of a recovery on a backup's own bucket.
 const recoverElsewhere = "wpd cluster recover --from COPY --bucket NEW only reads the backup"
 
-// RecoveredBackup says which run a recovery takes from [RecoverConfig.From], and what [Recovery.Run] has copied.
+// RecoveredBackup says which run a recovery takes from [Config.From], and what [Recovery.Run] has copied.
 type RecoveredBackup struct {
 	Run           offline.BackupRun `json:"run"`
 	CopiedObjects uint64            `json:"copied_objects"` // without those of earlier attempts
 	CopiedBytes   uint64            `json:"copied_bytes"`
 	// Damaged are the objects of the run that are damaged or missing in the backup; at most 1,000. A recovery succeeds
 	// in spite of them.
-	Damaged      []BackupDamage `json:"damaged,omitempty"`
-	DamagedTotal uint64         `json:"damaged_total"`
+	Damaged      []backup.Damage `json:"damaged,omitempty"`
+	DamagedTotal uint64          `json:"damaged_total"`
 }
 
 // Backup returns nil unless the recovery is from a backup into another bucket.
@@ -44,12 +45,12 @@ func (r *Recovery) Backup() *RecoveredBackup {
 // movingView lets a recovery look at a run in the backup, and then go on with it in the new bucket.
 type movingView struct{ segment.Store }
 
-func (c *RecoverConfig) fromBackup() bool { return c.From != "" || c.FromStore != nil }
+func (c *Config) fromBackup() bool { return c.From != "" || c.FromStore != nil }
 
 // checkFrom refuses what the configuration alone shows to be wrong. It comes before the buckets are
 // opened, because opening a file:// bucket makes its directory.
-func (c *RecoverConfig) checkFrom() error {
-	from, to := placeOf(c.From), placeOf(c.Bucket)
+func (c *Config) checkFrom() error {
+	from, to := bucketurl.Place(c.From), bucketurl.Place(c.Bucket)
 	byURLs := c.FromStore == nil && c.Store == nil && from != "" && to != ""
 	switch {
 	case !c.fromBackup() && !c.At.IsZero():
@@ -80,12 +81,12 @@ func (r *Recovery) openView(ctx context.Context) error {
 		}
 		r.closers = append(r.closers, from.Close)
 	}
-	conf := Config{Bucket: c.Bucket, Store: c.Store, Logger: c.Logger, ReadOnly: c.DryRun}
-	store, closeStore, err := conf.openStore(ctx)
+	conf := *c
+	store, closeStore, err := r.buckets.Open(ctx, conf)
 	missingDir := errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(c.Bucket, "file:")
 	if c.DryRun && from != nil && missingDir { // Run would create it empty
 		conf.Bucket = "mem://"
-		store, closeStore, err = conf.openStore(ctx)
+		store, closeStore, err = r.buckets.Open(ctx, conf)
 	}
 	writeProtected := errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS)
 	if writeProtected && from == nil {
@@ -100,7 +101,7 @@ func (r *Recovery) openView(ctx context.Context) error {
 		return r.openInPlace(ctx)
 	}
 	r.transfer, err = backup.OpenTransfer(ctx, backup.TransferConfig{
-		Copy: from, CopyURL: from.URL(), At: c.At, Target: checkedBucket{store}, Progress: c.CopyProgress, Logger: c.Logger,
+		Copy: from, CopyURL: from.URL(), At: c.At, Target: r.buckets.Checked(store), Progress: c.CopyProgress, Logger: c.Logger,
 	})
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
@@ -169,7 +170,7 @@ func (r *Recovery) checkWritable(ctx context.Context, isCopy bool) error {
 		why = "a recovery on it must write to it; " + recoverElsewhere
 	}
 	first, _, _ := strings.Cut(err.Error(), "\n") // each request of a probe fails in the same way
-	return &BucketError{URL: r.store.URL(), Err: errors.New(first + ". Nothing was changed: " + why)}
+	return r.buckets.Unusable(r.store, errors.New(first+". Nothing was changed: "+why))
 }
 
 func (r *Recovery) copyRun(ctx context.Context) error {
