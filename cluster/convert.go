@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
@@ -38,7 +39,7 @@ func (r *Recovery) checkNotConverted(ctx context.Context) error {
 	case mode.stateless:
 		all, err := checkpoint.List(ctx, r.config.Bucket)
 		if point, _ := checkpoint.Point(all); err == nil && point.Incarnation == mode.incarnation {
-			return ErrAlreadyConverted // see writeStateless
+			return ErrAlreadyConverted // see base.Base.WriteStateless
 		}
 		return err
 	}
@@ -76,7 +77,7 @@ func (r *Recovery) checkConversion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	incarnation := r.state.Cluster().Incarnation
+	incarnation := r.base.State.Cluster().Incarnation
 	for n := incarnation + 1; n <= r.begun; n++ {
 		claim, err := r.claimOf(ctx, n)
 		switch {
@@ -119,11 +120,11 @@ func (r *Recovery) incomplete(format string, args ...any) error {
 
 func (r *Recovery) checkRecords(started bool) error {
 	switch {
-	case r.damage != nil:
-		return r.incomplete("the metadata in the bucket are damaged (%v)", r.damage)
-	case r.base == baseNone:
+	case r.base.Damage != nil:
+		return r.incomplete("the metadata in the bucket are damaged (%v)", r.base.Damage)
+	case r.base.Name == base.None:
 		return &ConversionError{Reason: r.config.BucketURL + " has no metadata yet", Remedy: "start the stateless node first"}
-	case started && !r.hasRecords:
+	case started && !r.base.HasRecords:
 		return r.incomplete("the records under %s are missing", metalog.Prefix)
 	}
 	return nil
@@ -150,7 +151,7 @@ func (r *Recovery) checkSoleMember(boots map[string]uint64) error {
 			Reason: fmt.Sprintf("node %s is not the cluster's only member (%s), so its data directory may lack changes", r.was.Name, strings.Join(members, ", ")),
 			Remedy: "start the cluster, remove all nodes but one with wpd cluster remove, and convert that one; or use wpd cluster recover --stateless",
 		}
-	case r.base != baseDirectory || boots[r.was.Identity] > stored.Number:
+	case r.base.Name != base.Directory || boots[r.was.Identity] > stored.Number:
 		return r.outdated()
 	}
 	return nil
@@ -166,10 +167,10 @@ func (r *Recovery) checkNothingNewer(f Found) error {
 		return nil
 	}
 	for _, c := range f.Chains {
-		laterCommand := c.Highest == r.state.Cluster().Incarnation && c.Applied > r.state.AppliedIndex()
+		laterCommand := c.Highest == r.base.State.Cluster().Incarnation && c.Applied > r.base.State.AppliedIndex()
 		switch {
-		case !laterCommand && c.Epoch <= r.state.HighestEpoch():
-		case r.base == baseDirectory:
+		case !laterCommand && c.Epoch <= r.base.State.HighestEpoch():
+		case r.base.Name == base.Directory:
 			return r.outdated()
 		default:
 			return r.incomplete("chain %d is newer than the metadata, so the node is running or its last records are lost", uint64(c.Epoch))
@@ -182,11 +183,11 @@ func (r *Recovery) checkNothingNewer(f Found) error {
 const namesShown = 10
 
 func (r *Recovery) checkFitsStateless() error {
-	if have := r.state.Cluster().Feature; have < metalog.Level {
+	if have := r.base.State.Cluster().Feature; have < metalog.Level {
 		return &fsm.LevelError{Need: metalog.Level, Have: have}
 	}
 	var names []string
-	for _, l := range adopt.JournalLogs(r.state) {
+	for _, l := range adopt.JournalLogs(r.base.State) {
 		name, _ := fsm.SplitPartition(l.Name)
 		names = append(names, name)
 	}

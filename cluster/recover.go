@@ -11,12 +11,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftlog"
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 // RecoveryConfig says what a recovery starts from, and where it puts the result.
@@ -69,9 +72,7 @@ type Recovery struct {
 	me     self // the node's new identity
 	boot   boot
 
-	state     *fsm.State // the base, which the recovery starts from: see chooseBase
-	base, why string     // where state comes from, and why it was chosen
-	level     uint64     // the feature level that the bucket proves
+	base base.Base // what the recovery starts from
 
 	saved          *fsm.State    // from RecoveryConfig.Snapshot, or nil
 	local          *fsm.State    // from the data directory, or nil
@@ -80,9 +81,6 @@ type Recovery struct {
 	was            self          // the data directory's identity, if it has one
 	servers        []raft.Server // of its last Raft configuration
 	cut            bool          // an earlier recovery in it was cut off
-
-	hasRecords bool  // a stateless node has run in the base's incarnation
-	damage     error // why the base may lack some of those records
 
 	index  uint64 // the last raft index in Dir
 	term   uint64 // the last raft term in Dir
@@ -138,11 +136,33 @@ func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error
 	if err := raftstore.Guard(func() error { return r.load(there) }); err != nil {
 		return nil, err
 	}
-	if err := raftstore.Guard(func() error { return r.chooseBase(ctx) }); err != nil {
+	r.base.Sources = r.sources()
+	if err := raftstore.Guard(func() error { return r.base.Choose(ctx) }); err != nil {
 		return nil, err
 	}
 	r.keepName()
 	return r, r.checkConversion(ctx)
+}
+
+// openDir locks the data directory. A recovery to a stateless node needs none, and creates none.
+func (r *Recovery) openDir(c Config) (err error) {
+	if r.config.Stateless {
+		if c.Dir == "" {
+			r.stores = raftstore.InMemory()
+			return nil
+		}
+		if _, err := os.Stat(c.Dir); err != nil {
+			return &DataDirError{Dir: c.Dir, Reason: "can't be opened", Err: err}
+		}
+	}
+	if r.config.DryRun {
+		return r.openDirUnchanged(c)
+	}
+	if r.dir, err = openDataDir(c.Dir); err != nil {
+		return err
+	}
+	r.stores, err = openStores(r.dir, false, raftlog.New(c.Logger))
+	return err
 }
 
 // load reads the data directory's metadata, and generates the node's new identity.
@@ -177,18 +197,39 @@ func (r *Recovery) load(there fragment.ClusterID) error {
 	return nil
 }
 
+// keepName gives the new node the name of the stateless node that it continues, unless it has one.
+func (r *Recovery) keepName() {
+	named := r.config.Name != "" || r.was.Name != ""
+	continues := r.base.HasRecords || r.config.Convert
+	if n := metalog.NodeOf(r.base.State); n != nil && continues && !named {
+		r.me.Name = n.Name
+		r.me.Identity = newIdentity(n.Name)
+	}
+}
+
+// sources returns what the base is chosen from, after load.
+func (r *Recovery) sources() base.Sources {
+	return base.Sources{
+		Bucket: r.config.Bucket, BucketURL: r.config.BucketURL, Cluster: r.me.cluster,
+		Saved: r.saved, Local: r.local, LocalCommitted: r.localCommitted, LeadsTo: r.leadsTo,
+		OtherCluster: func(key string, other fragment.ClusterID) error {
+			return &BucketError{Key: key, Reason: fmt.Sprintf("belongs to cluster %s, and the bucket to cluster %s", other, r.me.cluster)}
+		},
+	}
+}
+
 // Fresh reports whether no metadata survived, not even a checkpoint.
-func (r *Recovery) Fresh() bool { return r.base == baseNone }
+func (r *Recovery) Fresh() bool { return r.base.Name == base.None }
 
 // State returns the metadata that the recovery starts from. The caller must not change it.
 // Begin may replace it with a newer checkpoint.
-func (r *Recovery) State() *fsm.State { return r.state }
+func (r *Recovery) State() *fsm.State { return r.base.State }
 
 // Suspects returns the chains for which the metadata may contain uncommitted changes, because
 // a Raft log does not record how much of it was committed. The caller must read these chains
 // from the bucket, which decides.
 func (r *Recovery) Suspects() []fragment.Epoch {
-	if r.base == baseCheckpoint || r.base == baseRecords {
+	if r.base.Name == base.Checkpoint || r.base.Name == base.Records {
 		return nil
 	}
 	return r.suspect
@@ -207,7 +248,7 @@ func (r *Recovery) ClusterID() fragment.ClusterID { return r.me.cluster }
 func (r *Recovery) Nonce() fragment.Nonce { return r.boot.nonce }
 
 // Applied returns the Raft index of State.
-func (r *Recovery) Applied() uint64 { return r.state.AppliedIndex() }
+func (r *Recovery) Applied() uint64 { return r.base.State.AppliedIndex() }
 
 // Incarnation returns the incarnation that Begin claimed, or 0 before Begin.
 func (r *Recovery) Incarnation() uint64 { return r.target }
@@ -246,6 +287,16 @@ func (r *Recovery) Close() error {
 	r.stores, r.dir = nil, nil
 	return err
 }
+
+// BaseError means that none of the available metadata fits the bucket, so a recovery would
+// lose entries.
+//
+// Its definition:
+//
+//	type BaseError struct{ Reason string }
+//
+//	func (e *BaseError) Error() string
+type BaseError = base.Error
 
 // SnapshotError means that a metadata snapshot and the bucket belong to different clusters.
 type SnapshotError struct {

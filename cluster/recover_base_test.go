@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -37,8 +38,8 @@ func TestRecoveryOfDivergedRaftLog(t *testing.T) {
 		base string
 		logs []string
 	}{
-		"mine":   {baseDirectory, []string{"later", "mine"}},
-		"theirs": {baseCheckpoint, []string{"theirs"}},
+		"mine":   {base.Directory, []string{"later", "mine"}},
+		"theirs": {base.Checkpoint, []string{"theirs"}},
 	} {
 		dir, b := t.TempDir(), newBucket()
 		m := open(t, dir, b)

@@ -110,10 +110,10 @@ func (r *Recovery) Begin(ctx context.Context, f Found) error {
 		return fmt.Errorf("create %s: %w", key, err)
 	}
 	return raftstore.Guard(func() error {
-		if err := r.chooseBase(ctx); err != nil {
+		if err := r.base.Choose(ctx); err != nil {
 			return err
 		}
-		if err := r.fenceRecords(ctx); err != nil {
+		if err := r.base.FenceRecords(ctx, r.boot.nonce); err != nil {
 			return err
 		}
 		return r.checkConversion(ctx)

@@ -192,7 +192,7 @@ func (r *Recovery) Finish(ctx context.Context, f Found) (*RecoveryReport, error)
 		return nil, err
 	}
 	if r.config.Stateless {
-		if err := r.writeStateless(ctx, state); err != nil {
+		if err := r.base.WriteStateless(ctx, state); err != nil {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
 		return report, nil
@@ -213,14 +213,14 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*fsm.State
 	if err != nil {
 		return nil, nil, err
 	}
-	level := r.level
+	level := r.base.Level
 	if r.config.Stateless {
 		level = max(level, metalog.Level)
 	}
 	return adopt.Run(ctx, adopt.Input{
-		Damage: r.damage, Complete: r.config.Convert, Stateless: r.config.Stateless,
+		Damage: r.base.Damage, Complete: r.config.Convert, Stateless: r.config.Stateless,
 		Bucket: r.config.Bucket, Cluster: r.me.cluster, Found: f,
-		Base: r.state, BaseName: r.base, BaseReason: r.why, Fresh: r.Fresh(),
+		Base: r.base.State, BaseName: r.base.Name, BaseReason: r.base.Why, Fresh: r.Fresh(),
 		Local: r.local, RaftIndex: r.index, Level: level, PauseRetention: r.config.PauseRetention,
 		Incarnation: r.goal(f), Boots: boots, Positions: r.config.Positions, Transactions: r.config.Transactions, Preview: preview,
 		Node: fsm.Node{Identity: r.me.Identity, Name: r.me.Name, Boot: r.boot.Number, Nonce: r.boot.nonce, Feature: fsm.FeatureLevel},
@@ -231,7 +231,7 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*fsm.State
 // mentions. After Begin that is the claimed one, unless another recovery has overtaken this
 // one.
 func (r *Recovery) goal(f Found) uint64 {
-	n := max(r.begun, r.state.Cluster().Incarnation)
+	n := max(r.begun, r.base.State.Cluster().Incarnation)
 	if r.local != nil {
 		n = max(n, r.local.Cluster().Incarnation)
 	}

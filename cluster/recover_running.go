@@ -57,7 +57,7 @@ func (r *Recovery) LastBoots(ctx context.Context) ([]LastBoot, error) {
 	var all []LastBoot
 	for _, identity := range slices.Sorted(maps.Keys(boots)) {
 		b := LastBoot{Name: nameOf(identity), Identity: identity}
-		if n, ok := r.state.Node(identity); ok && n.Removed {
+		if n, ok := r.base.State.Node(identity); ok && n.Removed {
 			continue
 		} else if ok {
 			b.GRPC = n.GRPC
@@ -89,7 +89,7 @@ func (r *Recovery) Identities(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	for n := range r.state.Nodes() {
+	for n := range r.base.State.Nodes() {
 		if n.Removed {
 			delete(boots, n.Identity)
 		} else {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -122,6 +123,27 @@ func (r *Recovery) replay(state *fsm.State, first, last uint64) (term uint64, er
 		}
 	}
 	return term, nil
+}
+
+// leadsTo reports whether replaying the data directory's Raft log up to want's index yields
+// want.
+func (r *Recovery) leadsTo(want *fsm.State) (bool, error) {
+	state, meta, err := r.raftSnapshot()
+	if err != nil {
+		return false, err
+	}
+	last, err := r.stores.Logs.LastIndex()
+	if err != nil {
+		return false, fmt.Errorf("read the last index: %w", err)
+	}
+	if _, err := r.replay(state, meta.Index+1, min(last, want.AppliedIndex())); err != nil {
+		return false, err
+	}
+	var a, b bytes.Buffer
+	if err := errors.Join(state.Snapshot(&a), want.Snapshot(&b)); err != nil {
+		return false, err
+	}
+	return bytes.Equal(a.Bytes(), b.Bytes()), nil
 }
 
 // readServers sets r.servers from the last configuration among some entries, if there is one.

@@ -29,7 +29,10 @@ var layers = []struct {
 	{"storage", []string{"internal/storage"}},
 	{"one chain", []string{"segment"}},
 	{"maintenance", []string{"internal/maintenance"}},
-	{"engine", []string{"wal", "cluster", "rpc/server", "rpc/peer", "internal/maintenance/recovery/adopt"}},
+	{"engine", []string{
+		"wal", "cluster", "rpc/server", "rpc/peer",
+		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt",
+	}},
 	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics", "internal/maintenance/recovery"}},
 	{"frontend", []string{"internal/frontend"}},
 	{"node", []string{"node"}},

@@ -109,6 +109,12 @@ var bans = map[string]map[string]string{
 		module + "/blobstore":       "it sees the bucket through segment's interface",
 		"github.com/hashicorp/raft": "it applies commands itself, offline",
 	},
+	"internal/maintenance/recovery/base": {
+		module + "/cluster":         "it works without a Member",
+		module + "/rpc/":            "rpc and cluster do not import each other",
+		module + "/blobstore":       "it sees the bucket through segment's interface",
+		"github.com/hashicorp/raft": "package cluster reads the Raft log for it",
+	},
 	"cluster/internal/gossip": {
 		module + "/cluster":         "it works without a Member",
 		module + "/rpc/":            "rpc and cluster do not import each other",

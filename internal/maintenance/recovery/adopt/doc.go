@@ -8,5 +8,5 @@
 // A stay (offline.FoundStay) is what the bucket holds of one attachment of a log to a chain.
 // It becomes an extent in the metadata.
 //
-// Package cluster chooses the base, claims the incarnation and stores the result.
+// Package base chooses the base. Package cluster claims the incarnation and stores the result.
 package adopt
