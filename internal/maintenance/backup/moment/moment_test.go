@@ -22,6 +22,13 @@ const (
 	cancel = peerv1.PauseStep_PAUSE_STEP_CANCEL
 )
 
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
 // meta applies some commands while the writers are paused.
 type meta struct {
 	state     *fsm.State

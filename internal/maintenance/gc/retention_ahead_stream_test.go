@@ -1,4 +1,4 @@
-package retention_test
+package gc_test
 
 import (
 	"testing"
@@ -12,13 +12,13 @@ import (
 
 func TestStreamExpiresOnTimeAfterAClockWasAhead(t *testing.T) {
 	at := clocks(t)
-	at(year, func(w *world) {
+	at(year, func(w *retentionWorld) {
 		c := streams.Creation{Name: "a", Attributes: streams.Attributes{TTL: new(int64(100))}, EntryBytesMax: 1 << 10}
 		_, err := w.Node.Logs().Streams().Create(w.t.Context(), c)
 		require.NoError(w.t, err)
 		write(w.t, w.log("a"), 1, 10)
 	})
-	at(0, func(w *world) {
+	at(0, func(w *retentionWorld) {
 		log := w.log("a")
 		look := func() error {
 			_, err := w.Node.Logs().Streams().Do(w.t.Context(), streams.Request{Log: log.ID()})

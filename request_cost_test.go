@@ -1,4 +1,4 @@
-package requestcost_test
+package wpd_test
 
 import (
 	"context"

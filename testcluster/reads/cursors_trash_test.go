@@ -1,4 +1,4 @@
-package cursors_test
+package reads
 
 import (
 	"fmt"
@@ -24,7 +24,7 @@ import (
 )
 
 // trashAt talks to one node.
-func (w *world) trashAt(i int) api.Trash {
+func (w *cursorWorld) trashAt(i int) api.Trash {
 	s, err := client.Dial(w.ctx, client.Config{Addrs: []string{w.Node(i).Addr()}, Dialer: w.Net.Host(testcluster.ClientHost).Dial})
 	require.NoError(w, err)
 	w.Cleanup(func() { require.NoError(w, s.Close()) })
@@ -32,7 +32,7 @@ func (w *world) trashAt(i int) api.Trash {
 }
 
 // undo restores "orders" through a node, and makes the result the world's log.
-func (w *world) undo(at int, as string) api.TrashRestored {
+func (w *cursorWorld) undo(at int, as string) api.TrashRestored {
 	w.Helper()
 	restored, err := w.trashAt(at).RestoreTrash(w.ctx, api.TrashRestore{Name: "orders", As: as})
 	require.NoError(w, err)
@@ -41,7 +41,7 @@ func (w *world) undo(at int, as string) api.TrashRestored {
 	return restored
 }
 
-func (w *world) set(name string, next wpd.LSN, hold bool) {
+func (w *cursorWorld) set(name string, next wpd.LSN, hold bool) {
 	w.Helper()
 	_, err := w.log.SetCursor(w.ctx, name, wpd.From(next))
 	require.NoError(w, err)
@@ -49,7 +49,7 @@ func (w *world) set(name string, next wpd.LSN, hold bool) {
 	require.NoError(w, err)
 }
 
-func (w *world) positions() map[string]wpd.LSN {
+func (w *cursorWorld) positions() map[string]wpd.LSN {
 	w.Helper()
 	all := map[string]wpd.LSN{}
 	for c, err := range w.log.Cursors(w.ctx) {
@@ -59,7 +59,7 @@ func (w *world) positions() map[string]wpd.LSN {
 	return all
 }
 
-func (w *world) cursorShards() (names []string) {
+func (w *cursorWorld) cursorShards() (names []string) {
 	w.view(func(s *fsm.State) {
 		for l := range s.Logs("") {
 			if strings.HasPrefix(l.Name, "$cursors/") || strings.HasPrefix(l.Name, "$groups/") {
@@ -71,7 +71,7 @@ func (w *world) cursorShards() (names []string) {
 }
 
 func TestCursorsComeBackWithTheirLog(t *testing.T) {
-	inWorld(t, 3, nil, func(w *world) {
+	inCursorWorld(t, 3, nil, func(w *cursorWorld) {
 		w.set("billing", 4, true)
 		w.set("search", 9, false)
 		w.moveShard(0)
@@ -96,7 +96,7 @@ func TestCursorsComeBackWithTheirLog(t *testing.T) {
 }
 
 func TestAnItemHasTheCursorsOfItsTime(t *testing.T) {
-	inWorld(t, 1, nil, func(w *world) {
+	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
 		require.NoError(w, trashcall.TrimAndKeep(w.ctx, w.log, 2))
 		original := w.log
 		require.Zero(w, w.undo(0, "without").Cursors)
@@ -120,7 +120,7 @@ func TestAnItemHasTheCursorsOfItsTime(t *testing.T) {
 func TestAnInterruptedRestoreHasItsCursors(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		faults := blobtest.NewFaults(blobtest.NewMem())
-		w := &world{T: t, Cluster: testcluster.New(t, 3, testcluster.WithStore(faults)), ctx: t.Context()}
+		w := &cursorWorld{T: t, Cluster: testcluster.New(t, 3, testcluster.WithStore(faults)), ctx: t.Context()}
 		var err error
 		w.log, err = w.Client().Create(w.ctx, "orders", wpd.LogConfig{})
 		require.NoError(w, err)
@@ -159,7 +159,7 @@ func TestARestoreThatIsNeverFinished(t *testing.T) {
 		const cycle = time.Minute
 		faults := blobtest.NewFaults(blobtest.NewMem())
 		c := testcluster.New(t, 1, testcluster.WithStore(faults), testcluster.WithConfig(func(_ int, c *node.Config) { c.GC.Interval = cycle }))
-		w := &world{T: t, Cluster: c, ctx: t.Context()}
+		w := &cursorWorld{T: t, Cluster: c, ctx: t.Context()}
 		var err error
 		w.log, err = w.Client().Create(w.ctx, "orders", wpd.LogConfig{RetentionAge: 3 * cycle})
 		require.NoError(w, err)
@@ -184,7 +184,7 @@ func TestARestoreThatIsNeverFinished(t *testing.T) {
 
 func TestRestoreOfMoreCursorsThanAPage(t *testing.T) {
 	testlevel.FullOnly(t, "it takes 5,000 calls")
-	inWorld(t, 1, nil, func(w *world) {
+	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
 		const count = 5000
 		for some := range slices.Chunk(make([]struct{}, count), 500) {
 			first := len(w.positions())

@@ -1,4 +1,4 @@
-package cursors_test
+package reads
 
 import (
 	"bytes"
@@ -27,7 +27,7 @@ func bucketOn(raw blobstore.Raw) *blobstore.Bucket {
 }
 
 // recoverInto returns the report, which the preview must have foreseen.
-func (w *world) recoverInto(home *testcluster.World) []cluster.SetBack {
+func (w *cursorWorld) recoverInto(home *testcluster.World) []cluster.SetBack {
 	r, err := node.OpenRecovery(w.ctx, node.RecoverConfig{Store: bucketOn(home.Raw), DataDir: home.Dir})
 	require.NoError(w, err)
 	preview, err := r.Look(w.ctx)
@@ -42,7 +42,7 @@ func (w *world) recoverInto(home *testcluster.World) []cluster.SetBack {
 func TestRecoverySetsPositionsBack(t *testing.T) {
 	for _, order := range []string{"read first", "append first", "recover twice"} {
 		t.Run(order, func(t *testing.T) {
-			inWorld(t, 2, nil, func(w *world) {
+			inCursorWorld(t, 2, nil, func(w *cursorWorld) {
 				ahead := w.open(w.log, "ahead")
 				require.NoError(w, w.open(w.log, "behind").CommitTo(w.ctx, 4))
 				_, err := w.log.HoldCursor(w.ctx, "ahead", true)
@@ -118,7 +118,7 @@ func TestRecoverySetsPositionsBack(t *testing.T) {
 
 // A cursor's hold that a recovery has set back still follows the cursor.
 func TestHoldThatWasSetBackIsReplaced(t *testing.T) {
-	inWorld(t, 1, nil, func(w *world) {
+	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
 		r := w.open(w.log, "a")
 		require.NoError(w, r.CommitTo(w.ctx, 8))
 		_, err := w.log.HoldCursor(w.ctx, "a", true)

@@ -1,4 +1,4 @@
-package feedslices_test
+package reads
 
 import (
 	"context"
@@ -22,14 +22,14 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// world has three nodes on the profile of S3. n1 writes, and n2 reads.
-type world struct {
+// feedWorld has three nodes on the profile of S3. n1 writes, and n2 reads.
+type feedWorld struct {
 	*testing.T
 	*testcluster.Cluster
 	gets atomic.Int64 // of fragments, by n2
 }
 
-func inWorld(t *testing.T, seed uint64, test func(w *world), opts ...testcluster.Option) {
+func inFeedWorld(t *testing.T, seed uint64, test func(w *feedWorld), opts ...testcluster.Option) {
 	bubble.Test(t, func(t *testing.T) {
 		store := blobtest.LikeS3(blobtest.NewMem(), seed)
 		t.Cleanup(func() { require.NoError(t, store.Close()) })
@@ -39,7 +39,7 @@ func inWorld(t *testing.T, seed uint64, test func(w *world), opts ...testcluster
 				c.Cluster.MovesPerSecond = -1
 				c.Log.ScrubBytesPerSec = -1
 			}))
-		w := &world{T: t, Cluster: testcluster.New(t, 3, opts...)}
+		w := &feedWorld{T: t, Cluster: testcluster.New(t, 3, opts...)}
 		require.NoError(t, w.Client().SetGCPaused(t.Context(), true))
 		w.Node(1).Faults.Hook(func(_ context.Context, op blobtest.Op) error {
 			if op.Kind == blobtest.Read && strings.HasPrefix(op.Key, "chains/") {
@@ -52,7 +52,7 @@ func inWorld(t *testing.T, seed uint64, test func(w *world), opts ...testcluster
 }
 
 // create makes a log that n1 writes.
-func (w *world) create(name string, c wpd.LogConfig) *wpd.Writer {
+func (w *feedWorld) create(name string, c wpd.LogConfig) *wpd.Writer {
 	log, err := w.Node(0).Client().Create(w.Context(), name, c)
 	require.NoError(w, err)
 	_, err = w.Node(0).Node().MoveLog(w.Context(), name, w.Node(0).Name)
@@ -63,7 +63,7 @@ func (w *world) create(name string, c wpd.LogConfig) *wpd.Writer {
 }
 
 // follow opens a reader at n2.
-func (w *world) follow(name string) *wpd.Reader {
+func (w *feedWorld) follow(name string) *wpd.Reader {
 	log, err := w.Node(1).Client().Log(w.Context(), name)
 	require.NoError(w, err)
 	r, err := log.Reader(w.Context(), wpd.Tail, wpd.Follow())
@@ -75,7 +75,7 @@ func (w *world) follow(name string) *wpd.Reader {
 type timing struct{ acked, seen []time.Duration }
 
 // run appends 100 entries a second that cannot be compressed, and requires that the reader gets them, if there is one.
-func (w *world) run(writer *wpd.Writer, r *wpd.Reader, entries, size int) timing {
+func (w *feedWorld) run(writer *wpd.Writer, r *wpd.Reader, entries, size int) timing {
 	const every = 10 * time.Millisecond
 	x := timing{acked: make([]time.Duration, entries), seen: make([]time.Duration, entries)}
 	data := make([][]byte, entries)
@@ -111,7 +111,7 @@ func (w *world) run(writer *wpd.Writer, r *wpd.Reader, entries, size int) timing
 }
 
 // cost returns n2's GETs of fragments during f, and the bytes that it got from n1.
-func (w *world) cost(f func()) (gets int64, bytes int) {
+func (w *feedWorld) cost(f func()) (gets int64, bytes int) {
 	gets, bytes = w.gets.Load(), w.Net.Counts("n1", "n2").Bytes
 	f()
 	return w.gets.Load() - gets, w.Net.Counts("n1", "n2").Bytes - bytes
@@ -120,7 +120,7 @@ func (w *world) cost(f func()) (gets int64, bytes int) {
 func TestFollowerNeedsNoGET(t *testing.T) {
 	for _, encrypt := range []bool{false, true} {
 		t.Run(fmt.Sprint("encrypt=", encrypt), func(t *testing.T) {
-			inWorld(t, 1, func(w *world) {
+			inFeedWorld(t, 1, func(w *feedWorld) {
 				followed, other := w.create("followed", wpd.LogConfig{Encrypt: encrypt}), w.create("other", wpd.LogConfig{})
 				r := w.follow("followed")
 				w.run(followed, r, 5, 100)
@@ -143,7 +143,7 @@ func TestFollowerNeedsNoGET(t *testing.T) {
 }
 
 func TestSubscriptionExpires(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
+	inFeedWorld(t, 1, func(w *feedWorld) {
 		writer := w.create("a", wpd.LogConfig{})
 		r := w.follow("a")
 		w.run(writer, r, 5, 100)
@@ -164,7 +164,7 @@ func TestSubscriptionExpires(t *testing.T) {
 
 // A reader gets from the bucket what a broken feed has not carried, and subscribes again: also at a new writer.
 func TestFollowerSubscribesAgain(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
+	inFeedWorld(t, 1, func(w *feedWorld) {
 		writer := w.create("a", wpd.LogConfig{})
 		r := w.follow("a")
 		needsNone := func() {
@@ -194,7 +194,7 @@ func TestFollowerLatency(t *testing.T) {
 	testlevel.FullOnly(t, "it only measures")
 	const entries = 6000
 	for _, size := range []int{100, 1 << 10, 32 << 10} {
-		inWorld(t, 1, func(w *world) {
+		inFeedWorld(t, 1, func(w *feedWorld) {
 			writer := w.create("a", wpd.LogConfig{})
 			r := w.follow("a")
 			w.run(writer, r, 200, size)

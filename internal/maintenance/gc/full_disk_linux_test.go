@@ -1,4 +1,4 @@
-package reserve_test
+package gc_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package retention_test
+package gc_test
 
 import (
 	"path/filepath"
@@ -21,8 +21,8 @@ const (
 	interval = 10 * time.Second
 )
 
-// world is a single node in fake time. It has no cache, so that each lookup is a request.
-type world struct {
+// retentionWorld is a single node in fake time. It has no cache, so that each lookup is a request.
+type retentionWorld struct {
 	*testcluster.Proc
 	t     *testing.T
 	mem   *blobtest.Mem
@@ -30,8 +30,8 @@ type world struct {
 	made  idletest.Requests
 }
 
-func newWorld(t *testing.T, cycles time.Duration) *world {
-	w := &world{t: t, mem: blobtest.NewMem()}
+func newRetentionWorld(t *testing.T, cycles time.Duration) *retentionWorld {
+	w := &retentionWorld{t: t, mem: blobtest.NewMem()}
 	w.world = &testcluster.World{Raw: w.mem, Dir: filepath.Join(t.TempDir(), "node"), Config: node.Config{
 		Log: wal.Config{CacheBytes: -1, ScrubBytesPerSec: -1, CutFragments: 8, CutAge: interval},
 		GC:  node.GCConfig{Interval: cycles, CompactionDelay: time.Second},
@@ -41,31 +41,31 @@ func newWorld(t *testing.T, cycles time.Duration) *world {
 	return w
 }
 
-func (w *world) start() {
+func (w *retentionWorld) start() {
 	var err error
 	w.Proc, err = w.world.Start(w.t.Context())
 	require.NoError(w.t, err)
 	w.Faults.Hook(w.made.Hook)
 }
 
-func (w *world) restart() {
+func (w *retentionWorld) restart() {
 	require.NoError(w.t, w.Stop())
 	w.start()
 }
 
-func (w *world) cycle() {
+func (w *retentionWorld) cycle() {
 	w.t.Helper()
 	_, err := w.Client().RunGC(w.t.Context())
 	require.NoError(w.t, err)
 }
 
-func (w *world) log(name string) *wpd.Log {
+func (w *retentionWorld) log(name string) *wpd.Log {
 	log, err := w.Client().Log(w.t.Context(), name)
 	require.NoError(w.t, err)
 	return log
 }
 
-func (w *world) requests() int { return int(w.made.Load()) }
+func (w *retentionWorld) requests() int { return int(w.made.Load()) }
 
 // stored is a batch as the log has it.
 type stored struct {
@@ -75,7 +75,7 @@ type stored struct {
 }
 
 // batchAt reads the batch that holds an LSN.
-func (w *world) batchAt(log *wpd.Log, lsn wpd.LSN) stored {
+func (w *retentionWorld) batchAt(log *wpd.Log, lsn wpd.LSN) stored {
 	stream, err := w.Node.Logs().Read(w.t.Context(), api.ReadRequest{Log: log.ID(), From: api.FromLSN, Value: uint64(lsn)})
 	require.NoError(w.t, err)
 	defer stream.Close()

@@ -1,4 +1,4 @@
-package moment_test
+package backup_test
 
 import (
 	"bytes"
@@ -33,16 +33,16 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// world is a cluster in fake time with a program that begins each write after the last was acknowledged.
+// momentWorld is a cluster in fake time with a program that begins each write after the last was acknowledged.
 // A backup of one moment holds a prefix of them.
-type world struct {
+type momentWorld struct {
 	*testing.T
 	*testcluster.Cluster
 	target *blobtest.Mem
 	writes []node.BackupRange // how far each write took its log
 }
 
-func inWorld(t *testing.T, nodes int, test func(w *world)) {
+func inMomentWorld(t *testing.T, nodes int, test func(w *momentWorld)) {
 	bubble.Test(t, func(t *testing.T) {
 		links := testcluster.WithLinks(testcluster.Link{Delay: time.Millisecond}, testcluster.Link{Delay: 5 * time.Millisecond})
 		c := testcluster.New(t, nodes, links, testcluster.WithConfig(func(_ int, c *node.Config) {
@@ -51,16 +51,16 @@ func inWorld(t *testing.T, nodes int, test func(w *world)) {
 			c.JournalCopies = nodes
 		}))
 		time.Sleep(time.Second) // journals need the others' leases
-		test(&world{T: t, Cluster: c, target: blobtest.NewMem()})
+		test(&momentWorld{T: t, Cluster: c, target: blobtest.NewMem()})
 	})
 }
 
-func (w *world) move(log string, to int) {
+func (w *momentWorld) move(log string, to int) {
 	must(w.Node(to).Node().MoveLog(w.Context(), log, w.Node(to).Name))
 }
 
 // create makes a log at a node, and returns a function that appends to it.
-func (w *world) create(name string, at int, c wpd.LogConfig) func() {
+func (w *momentWorld) create(name string, at int, c wpd.LogConfig) func() {
 	l := must(w.Client().Create(w.Context(), name, c))
 	w.writes = append(w.writes, node.BackupRange{Log: name})
 	if len(w.All()) > 1 {
@@ -73,14 +73,14 @@ func (w *world) create(name string, at int, c wpd.LogConfig) func() {
 	}
 }
 
-func (w *world) trim(name string) {
+func (w *momentWorld) trim(name string) {
 	l := must(w.Client().Log(w.Context(), name))
 	tail := must(l.Tail(w.Context()))
 	require.NoError(w, l.Trim(w.Context(), tail))
 	w.writes = append(w.writes, node.BackupRange{Log: name, First: tail})
 }
 
-func (w *world) backUp(from node.BackupSource) *node.BackupReport {
+func (w *momentWorld) backUp(from node.BackupSource) *node.BackupReport {
 	return must(node.Backup(w.Context(), from, node.BackupConfig{ToStore: blobstore.New(w.target, blobstore.Options{})}))
 }
 
@@ -100,7 +100,7 @@ func during(steps []func(), f func()) {
 }
 
 // requirePrefix returns how many writes a backup holds.
-func (w *world) requirePrefix(r *node.BackupReport) (held int) {
+func (w *momentWorld) requirePrefix(r *node.BackupReport) (held int) {
 	for i, write := range w.writes {
 		holds := func(l node.BackupRange) bool {
 			return l.Log == write.Log && l.First >= write.First && l.End >= write.End
@@ -115,7 +115,7 @@ func (w *world) requirePrefix(r *node.BackupReport) (held int) {
 }
 
 // requireRecovers checks that the copy verifies, and that a cluster on it has what the report says.
-func (w *world) requireRecovers(want *node.BackupReport) {
+func (w *momentWorld) requireRecovers(want *node.BackupReport) {
 	store := blobstore.New(w.target, blobstore.Options{})
 	require.Empty(w, must(offline.Verify(w.Context(), store, offline.VerifyOptions{})).Problems)
 	home := &testcluster.World{Raw: w.target, Dir: w.TempDir()}
@@ -132,25 +132,25 @@ func (w *world) requireRecovers(want *node.BackupReport) {
 func TestBackupHoldsAPrefixOfDependentWrites(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes int
-		steps func(w *world) []func()
+		steps func(w *momentWorld) []func()
 	}{
-		"journals": {3, func(w *world) []func() {
+		"journals": {3, func(w *momentWorld) []func() {
 			return []func(){w.create("results", 0, journalLog), w.create("more", 1, journalLog), w.create("offsets", 2, wpd.LogConfig{})}
 		}},
-		"chains of one node": {1, func(w *world) []func() {
+		"chains of one node": {1, func(w *momentWorld) []func() {
 			return []func(){w.create("a", 0, journalLog), w.create("b", 0, wpd.LogConfig{}), w.create("c", 0, wpd.LogConfig{Dedicated: true})}
 		}},
-		"moves and trims": {3, func(w *world) []func() {
+		"moves and trims": {3, func(w *momentWorld) []func() {
 			a, b := w.create("a", 0, journalLog), w.create("b", 1, wpd.LogConfig{})
 			return []func(){b, a, func() { w.trim("b") }, func() { w.move("b", 2) }, a, b, func() { w.move("b", 1) }}
 		}},
-		"new logs and chains": {3, func(w *world) []func() {
+		"new logs and chains": {3, func(w *momentWorld) []func() {
 			a := w.create("a", 0, wpd.LogConfig{})
 			return []func(){a, a, a, func() { w.create(fmt.Sprint("new", len(w.writes)), len(w.writes)%3, wpd.LogConfig{Dedicated: true})() }}
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, c.nodes, func(w *world) {
+			inMomentWorld(t, c.nodes, func(w *momentWorld) {
 				var reports []*node.BackupReport
 				during(c.steps(w), func() {
 					for i := range 5 {
@@ -172,7 +172,7 @@ func TestBackupHoldsAPrefixOfDependentWrites(t *testing.T) {
 func TestBackupWaitsForTheSealOfADeadWriter(t *testing.T) {
 	for name, fault := range map[string]func(*testcluster.Cluster, ...int){"killed": (*testcluster.Cluster).Kill, "silent": (*testcluster.Cluster).Pause} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 3, func(w *world) {
+			inMomentWorld(t, 3, func(w *momentWorld) {
 				alive := w.Leader()
 				dead := (alive + 1) % 3
 				w.create("results", dead, journalLog)()
@@ -188,7 +188,7 @@ func TestBackupWaitsForTheSealOfADeadWriter(t *testing.T) {
 
 // The writer keeps its lease, so there is no take-over to wait for.
 func TestBackupSaysThatAWriterWasNotReached(t *testing.T) {
-	inWorld(t, 3, func(w *world) {
+	inMomentWorld(t, 3, func(w *momentWorld) {
 		asked, far := w.Node((w.Leader()+1)%3), w.Node((w.Leader()+2)%3)
 		w.CutPort(testcluster.Stalled, asked.Name, far.Addr())
 		r := w.backUp(asked.Node())
@@ -198,7 +198,7 @@ func TestBackupSaysThatAWriterWasNotReached(t *testing.T) {
 }
 
 func TestMomentOverGRPC(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
+	inMomentWorld(t, 1, func(w *momentWorld) {
 		w.create("a", 0, journalLog)()
 		admin := must(client.DialAdmin(w.Context(), client.Config{Addrs: []string{w.Node(0).Addr()}, Dialer: w.Net.Host(testcluster.ClientHost).Dial}))
 		defer admin.Close()
@@ -212,7 +212,7 @@ func TestMomentOverGRPC(t *testing.T) {
 
 // The test plays a node that pauses a writer and then dies.
 func TestAbandonedPauseExpires(t *testing.T) {
-	inWorld(t, 3, func(w *world) {
+	inMomentWorld(t, 3, func(w *momentWorld) {
 		writes := []func(){w.create("a", 0, journalLog), w.create("b", 0, wpd.LogConfig{})}
 		writes = append(writes, func() { w.create("on-a-new-chain", 0, wpd.LogConfig{Dedicated: true})() })
 		var snapshot bytes.Buffer
@@ -229,12 +229,12 @@ func TestAbandonedPauseExpires(t *testing.T) {
 		}
 		for _, write := range writes {
 			began := time.Now()
-			require.NoError(w, step(begin, 1))
-			require.ErrorContains(w, step(begin, 2), "another backup")
-			require.NoError(w, step(cancel, 2))
+			require.NoError(w, step(peerv1.PauseStep_PAUSE_STEP_BEGIN, 1))
+			require.ErrorContains(w, step(peerv1.PauseStep_PAUSE_STEP_BEGIN, 2), "another backup")
+			require.NoError(w, step(peerv1.PauseStep_PAUSE_STEP_CANCEL, 2))
 			write()
 			require.WithinRange(w, time.Now(), began.Add(time.Second), began.Add(1500*time.Millisecond))
-			require.ErrorContains(w, step(finish, 1), "expired")
+			require.ErrorContains(w, step(peerv1.PauseStep_PAUSE_STEP_FINISH, 1), "expired")
 		}
 	})
 }

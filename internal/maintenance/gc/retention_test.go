@@ -1,4 +1,4 @@
-package retention_test
+package gc_test
 
 import (
 	"context"
@@ -31,7 +31,7 @@ func TestTrimPointsEqualAModel(t *testing.T) {
 }
 
 func runModel(t *testing.T, rnd *rand.Rand) {
-	w, ctx := newWorld(t, manual), t.Context()
+	w, ctx := newRetentionWorld(t, manual), t.Context()
 	config := wpd.LogConfig{RetentionBytes: 5000}
 	log := create(t, w.Client(), "a", config)
 	var batches []stored
@@ -91,7 +91,7 @@ func runModel(t *testing.T, rnd *rand.Rand) {
 func TestIdleLogsExpireAndCostNothingUntilThen(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
-			w := newWorld(t, interval)
+			w := newRetentionWorld(t, interval)
 			aged := create(t, w.Client(), "aged", wpd.LogConfig{RetentionAge: 30 * interval})
 			sized := create(t, w.Client(), "sized", wpd.LogConfig{RetentionBytes: 1500})
 			held := create(t, w.Client(), "held", wpd.LogConfig{RetentionAge: time.Second})
@@ -136,7 +136,7 @@ func TestIdleLogsExpireAndCostNothingUntilThen(t *testing.T) {
 
 // packed returns a log whose only slice, in a pack, has an entry that is 20 s old and one
 // that is new. Its age limit is 10 s, and no cycle has applied that yet.
-func packed(w *world) (log *wpd.Log, pack string) {
+func packed(w *retentionWorld) (log *wpd.Log, pack string) {
 	log = create(w.t, w.Client(), "a", wpd.LogConfig{})
 	write(w.t, log, 1, 100)
 	time.Sleep(20 * time.Second)
@@ -151,7 +151,7 @@ func packed(w *world) (log *wpd.Log, pack string) {
 // Retention is lengthened after a node has begun to compute a trim, and before it proposes it.
 func TestLengthenedRetentionDiscardsATrimUnderWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, manual)
+		w := newRetentionWorld(t, manual)
 		log, pack := packed(w)
 		lengthened := errors.New("no slice was read")
 		w.Faults.Hook(func(ctx context.Context, op blobtest.Op) error {
@@ -172,7 +172,7 @@ func TestLengthenedRetentionDiscardsATrimUnderWay(t *testing.T) {
 
 func TestNothingExpiresBecauseOfALossOrAnError(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, manual)
+		w := newRetentionWorld(t, manual)
 		log, pack := packed(w)
 		other := create(t, w.Client(), "other", wpd.LogConfig{RetentionBytes: 1})
 		write(t, other, 1, 1)
@@ -203,7 +203,7 @@ func TestNothingExpiresBecauseOfALossOrAnError(t *testing.T) {
 // The trim point lies in a slice that is lost. The entries behind it must not go instead.
 func TestALostSliceCostsNoOtherEntries(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, manual)
+		w := newRetentionWorld(t, manual)
 		log, pack := packed(w)
 		batch := w.batchAt(log, 1).bytes
 		require.NoError(t, log.Configure(t.Context(), func(c *wpd.LogConfig) { *c = wpd.LogConfig{RetentionBytes: 3 * batch} }))

@@ -1,4 +1,4 @@
-package tamper_test
+package corrupt
 
 import (
 	"context"
@@ -25,6 +25,9 @@ import (
 
 // seedEnv names the seed of TestNode; without it there is a new one each time.
 const seedEnv = "WPD_TEST_SEED"
+
+// patience is the timeout of waits that must succeed.
+const patience = time.Minute
 
 // requestTimeout is short, so that a fault which runs into it does not cost much. But
 // azurite takes longer than that to list some thousand objects on a busy machine, and a

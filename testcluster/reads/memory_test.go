@@ -1,4 +1,4 @@
-package readmem_test
+package reads
 
 import (
 	"context"
@@ -16,23 +16,23 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// world is a node without a cache, so that each read fetches its slices.
-type world struct {
+// memoryWorld is a node without a cache, so that each read fetches its slices.
+type memoryWorld struct {
 	*testing.T
 	node   *node.Node
 	client *wpd.Client
 }
 
-func inWorld(t *testing.T, test func(w *world)) {
+func inMemoryWorld(t *testing.T, test func(w *memoryWorld)) {
 	bubble.Test(t, func(t *testing.T) {
 		noCache := testcluster.WithConfig(func(_ int, c *node.Config) { c.Log.CacheBytes = -1 })
 		n := testcluster.New(t, 1, noCache, testcluster.WithEncryption()).Node(0)
-		test(&world{T: t, node: n.Node(), client: n.Client()})
+		test(&memoryWorld{T: t, node: n.Node(), client: n.Client()})
 	})
 }
 
 // create makes a log that has each entry in a slice of its own.
-func (w *world) create(name string, c wpd.LogConfig, entries ...wpd.Entry) *wpd.Log {
+func (w *memoryWorld) create(name string, c wpd.LogConfig, entries ...wpd.Entry) *wpd.Log {
 	log, err := w.client.Create(w.Context(), name, c)
 	require.NoError(w, err)
 	writer, err := log.Writer(w.Context())
@@ -45,11 +45,11 @@ func (w *world) create(name string, c wpd.LogConfig, entries ...wpd.Entry) *wpd.
 	return log
 }
 
-var entry = wpd.Keyed([]byte("key"), []byte("value"))
+var keyedEntry = wpd.Keyed([]byte("key"), []byte("value"))
 
 // cleaned returns a log whose entries are all in its base.
-func (w *world) cleaned(name string) *wpd.Log {
-	log := w.create(name, wpd.LogConfig{Compaction: api.Compaction{Enabled: true, DirtyRatio: api.DirtyRatioMin}}, entry, entry)
+func (w *memoryWorld) cleaned(name string) *wpd.Log {
+	log := w.create(name, wpd.LogConfig{Compaction: api.Compaction{Enabled: true, DirtyRatio: api.DirtyRatioMin}}, keyedEntry, keyedEntry)
 	report, err := w.client.RunGC(w.Context())
 	require.NoError(w, err)
 	require.EqualValues(w, 1, report.CleanedLogs)
@@ -57,10 +57,10 @@ func (w *world) cleaned(name string) *wpd.Log {
 }
 
 // transactional returns a log with one entry of a transaction, and its marker in the next slice.
-func (w *world) transactional(name string) *wpd.Log {
+func (w *memoryWorld) transactional(name string) *wpd.Log {
 	log := w.create(name, wpd.LogConfig{})
 	other := w.create(name+"-other", wpd.LogConfig{})
-	entries := []wpd.Entry{entry}
+	entries := []wpd.Entry{keyedEntry}
 	_, err := w.client.AppendAtomic(w.Context(), wpd.Atomic{Parts: []wpd.Part{{Log: log, Entries: entries}, {Log: other, Entries: entries}}})
 	require.NoError(w, err)
 	_, err = log.Tail(w.Context(), wpd.AtLeast(2))
@@ -81,13 +81,13 @@ func shutAfter(n int) *readmem.Options {
 	}}
 }
 
-func (w *world) open(r api.ReadRequest) (api.Stream, error) {
+func (w *memoryWorld) open(r api.ReadRequest) (api.Stream, error) {
 	r.Sparse = true
 	return w.node.Logs().Read(w.Context(), r)
 }
 
 // first returns the error of a read's first Next.
-func (w *world) first(log *wpd.Log, memory *readmem.Options) error {
+func (w *memoryWorld) first(log *wpd.Log, memory *readmem.Options) error {
 	stream, err := w.open(api.ReadRequest{Log: log.ID(), Memory: memory})
 	require.NoError(w, err)
 	_, err = stream.Next(w.Context())
@@ -96,7 +96,7 @@ func (w *world) first(log *wpd.Log, memory *readmem.Options) error {
 }
 
 func TestGateReachesEveryFetchOfAStream(t *testing.T) {
-	inWorld(t, func(w *world) {
+	inMemoryWorld(t, func(w *memoryWorld) {
 		cleaned := w.cleaned("cleaned") // first, because its GC cycle would merge the slices of other logs
 		fork, err := w.transactional("source").Fork(w.Context(), "fork", wpd.ForkOptions{})
 		require.NoError(w, err)
@@ -104,7 +104,7 @@ func TestGateReachesEveryFetchOfAStream(t *testing.T) {
 			log     *wpd.Log
 			fetches int // before the first chunk
 		}{
-			{w.create("plain", wpd.LogConfig{}, entry), 1},
+			{w.create("plain", wpd.LogConfig{}, keyedEntry), 1},
 			{cleaned, 1},
 			{fork, 2}, // the second looks for the marker
 		} {
@@ -116,7 +116,7 @@ func TestGateReachesEveryFetchOfAStream(t *testing.T) {
 }
 
 func TestGateReachesTheSearchForTheStart(t *testing.T) {
-	inWorld(t, func(w *world) {
+	inMemoryWorld(t, func(w *memoryWorld) {
 		for _, r := range []api.ReadRequest{
 			{Log: w.cleaned("last").ID(), From: api.FromLast, Value: 1},
 			{Log: w.cleaned("time").ID(), From: api.FromTime, Time: 1},
@@ -130,9 +130,9 @@ func TestGateReachesTheSearchForTheStart(t *testing.T) {
 }
 
 func TestGateMayBeSetAfterTheOpening(t *testing.T) {
-	inWorld(t, func(w *world) {
+	inMemoryWorld(t, func(w *memoryWorld) {
 		var memory readmem.Options
-		stream, err := w.open(api.ReadRequest{Log: w.create("plain", wpd.LogConfig{}, entry).ID(), Memory: &memory})
+		stream, err := w.open(api.ReadRequest{Log: w.create("plain", wpd.LogConfig{}, keyedEntry).ID(), Memory: &memory})
 		require.NoError(w, err)
 		memory = *shutAfter(0)
 		_, err = stream.Next(w.Context())
@@ -142,7 +142,7 @@ func TestGateMayBeSetAfterTheOpening(t *testing.T) {
 }
 
 func TestOnlyBorrowedChunksAreReused(t *testing.T) {
-	inWorld(t, func(w *world) {
+	inMemoryWorld(t, func(w *memoryWorld) {
 		entries := make([]wpd.Entry, 30) // a sync.Pool may drop some buffers
 		for i := range entries {
 			entries[i].Data = make([]byte, 100<<10)

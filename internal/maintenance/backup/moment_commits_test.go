@@ -1,4 +1,4 @@
-package moment_test
+package backup_test
 
 import (
 	"bytes"
@@ -19,7 +19,7 @@ import (
 
 // backUpSlowly is a backup with so much metadata that meanwhile runs while they are sent. A failure
 // that is not empty takes the place of the moment.
-func (w *world) backUpSlowly(failure string, meanwhile func()) *node.BackupReport {
+func (w *momentWorld) backUpSlowly(failure string, meanwhile func()) *node.BackupReport {
 	n := w.Node(0).Node()
 	save := func(ctx context.Context, to io.Writer) (backup.Moment, error) {
 		var snapshot bytes.Buffer
@@ -41,7 +41,7 @@ func (w *world) backUpSlowly(failure string, meanwhile func()) *node.BackupRepor
 }
 
 // committer creates two logs, and returns a function that appends to both atomically.
-func (w *world) committer() func(context.Context) error {
+func (w *momentWorld) committer() func(context.Context) error {
 	var a wpd.Atomic
 	for _, name := range []string{"a", "b"} {
 		a.Parts = append(a.Parts, wpd.Part{Log: must(w.Client().Create(w.Context(), name, wpd.LogConfig{})), Entries: []wpd.Entry{{Data: []byte("x")}}})
@@ -53,7 +53,7 @@ func (w *world) committer() func(context.Context) error {
 }
 
 func TestCommitsGoOnWhileTheMetadataAreSent(t *testing.T) {
-	inWorld(t, 3, func(w *world) {
+	inMomentWorld(t, 3, func(w *momentWorld) {
 		commit := w.committer()
 		require.NoError(w, commit(w.Context()))
 		var commits []error
@@ -73,7 +73,7 @@ func TestCommitsGoOnWhileTheMetadataAreSent(t *testing.T) {
 
 // Without a moment, the backup seeks the ends in the bucket. Commits must be paused from the snapshot until then.
 func TestCommitsWaitForABackupWithoutAMoment(t *testing.T) {
-	inWorld(t, 3, func(w *world) {
+	inMomentWorld(t, 3, func(w *momentWorld) {
 		commit := w.committer()
 		require.NoError(w, commit(w.Context()))
 		var passed []bool

@@ -1,4 +1,4 @@
-package cursors_test
+package reads
 
 import (
 	"slices"
@@ -18,7 +18,7 @@ type keepOpen struct{ blobstore.Raw }
 func (keepOpen) Close() error { return nil }
 
 func TestRecoverFromTheBucketAlone(t *testing.T) {
-	inWorld(t, 1, nil, func(w *world) {
+	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
 		require.NoError(w, w.open(w.log, "billing").CommitTo(w.ctx, 4))
 		_, err := w.log.HoldCursor(w.ctx, "billing", true)
 		require.NoError(w, err)
@@ -38,7 +38,7 @@ func TestRecoverFromTheBucketAlone(t *testing.T) {
 }
 
 func TestLostUpdateLeavesTheRest(t *testing.T) {
-	inWorld(t, 1, nil, func(w *world) {
+	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
 		fragments := func() (keys []string) {
 			for key, err := range w.Store.List(w.ctx, "chains/", "") {
 				require.NoError(w, err)

@@ -1,4 +1,4 @@
-package cursors_test
+package reads
 
 import (
 	"encoding/json"
@@ -29,7 +29,7 @@ func TestOverHTTP(t *testing.T) {
 	defer func() { require.NoError(t, n.Close()) }()
 	log, err := n.Client().Create(ctx, "shop/orders", wpd.LogConfig{})
 	require.NoError(t, err)
-	(&world{T: t, ctx: ctx, log: log}).add(10)
+	(&cursorWorld{T: t, ctx: ctx, log: log}).add(10)
 	token := func(name string, allow ...string) string {
 		_, secret, err := n.Client().CreateToken(ctx, name, wpd.TokenConfig{Allow: allow})
 		require.NoError(t, err)

@@ -1,4 +1,4 @@
-package retention_test
+package gc_test
 
 import (
 	"fmt"
@@ -22,12 +22,12 @@ const year = 365 * 24 * time.Hour
 
 // clocks returns a function that runs one life of the same node. Each life has a bubble of its
 // own, so its clock can begin at any offset from the same moment.
-func clocks(t *testing.T) func(offset time.Duration, life func(w *world)) {
+func clocks(t *testing.T) func(offset time.Duration, life func(w *retentionWorld)) {
 	mem, dir := blobtest.NewMem(), filepath.Join(t.TempDir(), "node")
-	return func(offset time.Duration, life func(w *world)) {
+	return func(offset time.Duration, life func(w *retentionWorld)) {
 		bubble.Test(t, func(t *testing.T) {
 			time.Sleep(2*year + offset)
-			w := &world{t: t, mem: mem, world: &testcluster.World{Raw: mem, Dir: dir, Config: node.Config{
+			w := &retentionWorld{t: t, mem: mem, world: &testcluster.World{Raw: mem, Dir: dir, Config: node.Config{
 				Log: wal.Config{CacheBytes: -1, ScrubBytesPerSec: -1}, GC: node.GCConfig{Interval: manual},
 			}}}
 			w.start()
@@ -43,14 +43,14 @@ func TestEntriesExpireOnTimeAfterAClockWasAhead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			at := clocks(t)
 			var wrong time.Time
-			at(year, func(w *world) {
+			at(year, func(w *retentionWorld) {
 				log := create(w.t, w.Client(), "a", wpd.LogConfig{RetentionAge: age})
 				for range 5 {
 					wrong = write(w.t, log, 1, 10).Time
 				}
 			})
 			for _, offset := range []time.Duration{0, age / 2} {
-				at(offset, func(w *world) {
+				at(offset, func(w *retentionWorld) {
 					for range 10 {
 						require.Equal(w.t, wrong, write(w.t, w.log("a"), 1, 10).Time, "times never decrease")
 					}
@@ -64,7 +64,7 @@ func TestEntriesExpireOnTimeAfterAClockWasAhead(t *testing.T) {
 					requireFirst(w.t, w.log("a"), 1)
 				})
 			}
-			at(age-time.Minute, func(w *world) {
+			at(age-time.Minute, func(w *retentionWorld) {
 				w.cycle()
 				requireFirst(w.t, w.log("a"), 1)
 				rows, err := w.Node.Logs().Rows(w.t.Context(), w.log("a").ID(), 6, 1)
@@ -74,7 +74,7 @@ func TestEntriesExpireOnTimeAfterAClockWasAhead(t *testing.T) {
 				w.cycle()
 				requireFirst(w.t, w.log("a"), 16)
 			})
-			at(age*3/2-time.Minute, func(w *world) {
+			at(age*3/2-time.Minute, func(w *retentionWorld) {
 				w.cycle()
 				requireFirst(w.t, w.log("a"), 16)
 				time.Sleep(2 * time.Minute)
@@ -90,14 +90,14 @@ func TestEntriesExpireOnTimeAfterAClockWasAhead(t *testing.T) {
 
 func TestAClockThatWasBehindExpiresNothingEarly(t *testing.T) {
 	at := clocks(t)
-	at(0, func(w *world) {
+	at(0, func(w *retentionWorld) {
 		write(w.t, create(w.t, w.Client(), "a", wpd.LogConfig{RetentionAge: time.Hour}), 1, 10)
 	})
-	at(-year, func(w *world) {
+	at(-year, func(w *retentionWorld) {
 		write(w.t, w.log("a"), 1, 10)
 		w.cycle()
 	})
-	at(time.Minute, func(w *world) {
+	at(time.Minute, func(w *retentionWorld) {
 		w.cycle()
 		requireFirst(w.t, w.log("a"), 1)
 	})

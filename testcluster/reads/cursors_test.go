@@ -1,4 +1,4 @@
-package cursors_test
+package reads
 
 import (
 	"context"
@@ -23,15 +23,15 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// world is a cluster in fake time with the log "orders", which has ten entries.
-type world struct {
+// cursorWorld is a cluster in fake time with the log "orders", which has ten entries.
+type cursorWorld struct {
 	*testing.T
 	*testcluster.Cluster
 	ctx context.Context
 	log *wpd.Log
 }
 
-func inWorld(t *testing.T, nodes int, configure func(*node.Config), test func(w *world)) {
+func inCursorWorld(t *testing.T, nodes int, configure func(*node.Config), test func(w *cursorWorld)) {
 	bubble.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, nodes, testcluster.WithConfig(func(_ int, c *node.Config) {
 			if c.Cluster.MovesPerSecond = -1; configure != nil {
@@ -40,7 +40,7 @@ func inWorld(t *testing.T, nodes int, configure func(*node.Config), test func(w 
 		}))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		w := &world{T: t, Cluster: c, ctx: ctx}
+		w := &cursorWorld{T: t, Cluster: c, ctx: ctx}
 		var err error
 		w.log, err = c.Client().Create(ctx, "orders", wpd.LogConfig{})
 		require.NoError(t, err)
@@ -49,7 +49,7 @@ func inWorld(t *testing.T, nodes int, configure func(*node.Config), test func(w 
 	})
 }
 
-func (w *world) add(n int) {
+func (w *cursorWorld) add(n int) {
 	w.Helper()
 	writer, err := w.log.Writer(w.ctx)
 	require.NoError(w, err)
@@ -58,14 +58,14 @@ func (w *world) add(n int) {
 }
 
 // at returns the log as one node's own client has it.
-func (w *world) at(i int) *wpd.Log {
+func (w *cursorWorld) at(i int) *wpd.Log {
 	w.Helper()
 	log, err := w.Node(i).Client().Log(w.ctx, "orders")
 	require.NoError(w, err)
 	return log
 }
 
-func (w *world) open(log *wpd.Log, name string) *wpd.CursorReader {
+func (w *cursorWorld) open(log *wpd.Log, name string) *wpd.CursorReader {
 	w.Helper()
 	r, err := log.CursorReader(w.ctx, name, wpd.Earliest)
 	require.NoError(w, err)
@@ -73,27 +73,27 @@ func (w *world) open(log *wpd.Log, name string) *wpd.CursorReader {
 	return r
 }
 
-func (w *world) cursor(name string) wpd.Cursor {
+func (w *cursorWorld) cursor(name string) wpd.Cursor {
 	w.Helper()
 	c, err := w.log.Cursor(w.ctx, name)
 	require.NoError(w, err)
 	return c
 }
 
-func (w *world) info() wpd.LogInfo {
+func (w *cursorWorld) info() wpd.LogInfo {
 	w.Helper()
 	info, err := w.log.Info(w.ctx)
 	require.NoError(w, err)
 	return info
 }
 
-func (w *world) view(f func(*fsm.State)) {
+func (w *cursorWorld) view(f func(*fsm.State)) {
 	_, err := w.Node(w.Up()[0]).Client().GCStatus(w.ctx) // catches up
 	require.NoError(w, err)
 	nodestate.View(w.Node(w.Up()[0]).Node(), f)
 }
 
-func (w *world) raftIndex() (index uint64) {
+func (w *cursorWorld) raftIndex() (index uint64) {
 	w.view(func(s *fsm.State) { index = s.AppliedIndex() })
 	return index
 }
@@ -101,7 +101,7 @@ func (w *world) raftIndex() (index uint64) {
 const shardLog = "$cursors/01"
 
 // moveShard has a node write the shard of the log.
-func (w *world) moveShard(to int) {
+func (w *cursorWorld) moveShard(to int) {
 	w.Helper()
 	w.Await("the move of the shard", func() bool { // others may not reach a restarted node yet
 		_, err := w.Node(to).Node().MoveLog(w.ctx, shardLog, w.Node(to).Name)
@@ -109,7 +109,7 @@ func (w *world) moveShard(to int) {
 	})
 }
 
-func (w *world) gc() {
+func (w *cursorWorld) gc() {
 	w.Helper()
 	_, err := w.Client().RunGC(w.ctx)
 	require.NoError(w, err)
@@ -122,7 +122,7 @@ func requireType[T error](t require.TestingT, err error) T {
 }
 
 func TestReadCommitAndFence(t *testing.T) {
-	inWorld(t, 3, nil, func(w *world) {
+	inCursorWorld(t, 3, nil, func(w *cursorWorld) {
 		_, err := w.log.Cursor(w.ctx, "billing")
 		require.ErrorIs(w, err, wpd.ErrNotFound)
 		for c, err := range w.log.Cursors(w.ctx) {
@@ -185,7 +185,7 @@ func TestCommitAcrossTakeover(t *testing.T) {
 	for name, fault := range map[string]blobtest.Fault{"stored": {After: blobtest.ErrFault}, "late": {Late: true}} {
 		for _, pause := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", paused: ", pause), func(t *testing.T) {
-				inWorld(t, 3, nil, func(w *world) {
+				inCursorWorld(t, 3, nil, func(w *cursorWorld) {
 					r := w.open(w.at(0), "billing")
 					_, err := w.Node(0).Node().MoveLog(w.ctx, "orders", "n1")
 					require.NoError(w, err)
@@ -226,7 +226,7 @@ func TestCommitAcrossTakeover(t *testing.T) {
 }
 
 func TestHoldFollowsTheSlowestCursor(t *testing.T) {
-	inWorld(t, 3, nil, func(w *world) {
+	inCursorWorld(t, 3, nil, func(w *cursorWorld) {
 		slow, fast := w.open(w.log, "slow"), w.open(w.log, "fast")
 		w.open(w.log, "no-hold")
 		for _, name := range []string{"slow", "fast"} {
@@ -260,9 +260,9 @@ func TestHoldFollowsTheSlowestCursor(t *testing.T) {
 }
 
 func TestShardIsTrimmedAndThenIdle(t *testing.T) {
-	inWorld(t, 1, func(c *node.Config) {
+	inCursorWorld(t, 1, func(c *node.Config) {
 		c.GC.Interval, c.GC.CompactionDelay, c.Log.CutAge = 5*time.Second, time.Second, 5*time.Second
-	}, func(w *world) {
+	}, func(w *cursorWorld) {
 		w.add(200)
 		w.open(w.log, "quiet")
 		r := w.open(w.log, "busy")
@@ -296,7 +296,7 @@ func TestRaftCommitsDoNotRiseWithCursors(t *testing.T) {
 	commits := map[int]uint64{}
 	for _, n := range []int{50, 1000} {
 		registry := prometheus.NewRegistry()
-		inWorld(t, 1, func(c *node.Config) { c.Registerer, c.GC.Interval, c.RequestBudget = registry, -1, 250 }, func(w *world) {
+		inCursorWorld(t, 1, func(c *node.Config) { c.Registerer, c.GC.Interval, c.RequestBudget = registry, -1, 250 }, func(w *cursorWorld) {
 			w.add(seconds)
 			log, readers := w.at(0), make([]*wpd.CursorReader, n)
 			var all sync.WaitGroup
@@ -351,7 +351,7 @@ func TestRaftCommitsDoNotRiseWithCursors(t *testing.T) {
 }
 
 func TestRepeatedCommitCostsNoCreate(t *testing.T) {
-	inWorld(t, 1, nil, func(w *world) {
+	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
 		r, err := w.log.CursorReader(w.ctx, "billing", wpd.Earliest)
 		require.NoError(w, err)
 		createsOfCommit := func() int {
