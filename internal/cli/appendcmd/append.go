@@ -195,7 +195,7 @@ func (c *appendCommand) run(cmd *cobra.Command) error {
 	if err := c.check(cmd, logFormats); err != nil {
 		return err
 	}
-	headers, err := parseHeaders(c.headers)
+	headers, err := cmdline.ParseHeaders(c.headers)
 	if err == nil {
 		err = c.keys.check(cmd, c.format)
 	}
@@ -274,21 +274,4 @@ func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client 
 		fmt.Fprintf(cmd.ErrOrStderr(), "created log %s\n", c.log)
 	}
 	return log, err
-}
-
-// parseHeaders reads the values of -H: KEY=VALUE, where VALUE may have any
-// bytes, and KEY any but "=".
-func parseHeaders(flags []string) ([]wpd.Header, error) {
-	var headers []wpd.Header
-	for _, s := range flags {
-		key, value, ok := strings.Cut(s, "=")
-		switch {
-		case !ok:
-			return nil, fmt.Errorf("-H is %q; want KEY=VALUE", s)
-		case key == "":
-			return nil, fmt.Errorf("-H is %q; the key is empty", s)
-		}
-		headers = append(headers, wpd.Header{Key: key, Value: []byte(value)})
-	}
-	return headers, nil
 }

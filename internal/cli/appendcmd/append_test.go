@@ -305,13 +305,3 @@ func TestAppendToBrokenPipe(t *testing.T) {
 	require.Equal(t, exit.Pipe, clitest.RunTo(args, out, &said))
 	require.Empty(t, said.String())
 }
-
-func TestParseHeaders(t *testing.T) {
-	headers, err := parseHeaders([]string{"a=b", "a=c=d", "k=", "x=1,2"})
-	require.NoError(t, err)
-	require.Equal(t, []wpd.Header{clitest.Header("a", "b"), clitest.Header("a", "c=d"), clitest.Header("k", ""), clitest.Header("x", "1,2")}, headers)
-	for _, in := range []string{"", "a", "=v", "="} {
-		_, err := parseHeaders([]string{in})
-		require.ErrorContains(t, err, "-H is", in)
-	}
-}

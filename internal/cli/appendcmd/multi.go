@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/appendrun"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -67,7 +68,7 @@ func (m *multiFlags) args(cmd *cobra.Command, args []string) (err error) {
 func (c *appendCommand) runMulti(cmd *cobra.Command) error {
 	c.file = cmp.Or(cmd.Flags().Arg(0), "-")
 	c.format = "json"
-	headers, err := parseHeaders(c.headers)
+	headers, err := cmdline.ParseHeaders(c.headers)
 	if err = cmp.Or(err, c.check(cmd, logFormats)); err != nil {
 		return exit.UsageError(cmd, err)
 	}

@@ -121,7 +121,7 @@ func (c *topicAppendCommand) checkPartitioning(cmd *cobra.Command) (err error) {
 }
 
 func (c *topicAppendCommand) run(cmd *cobra.Command) error {
-	headers, err := parseHeaders(c.headers)
+	headers, err := cmdline.ParseHeaders(c.headers)
 	if err = cmp.Or(err, c.keys.check(cmd, c.format), c.checkPartitioning(cmd)); err != nil {
 		return exit.UsageError(cmd, err)
 	}

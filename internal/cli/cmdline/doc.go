@@ -1,4 +1,5 @@
 // Package cmdline holds what all commands share on top of cobra: running a
 // command line until a signal, suggestions for mistyped commands and flags,
-// the syntax of values such as sizes, times and the start of a read, and the confirmation before a destructive command.
+// the syntax of values such as sizes, times and the start of a read, the prompt for a password,
+// and the confirmation before a destructive command.
 package cmdline

@@ -33,7 +33,8 @@ type duRow struct {
 	storage, requests float64 // dollars, not rounded
 }
 
-type duResult struct {
+// Usage is what wpd du prints.
+type Usage struct {
 	Bucket             string              `json:"bucket"`
 	Prices             string              `json:"prices,omitempty"`
 	Logs               []duRow             `json:"logs"`
@@ -108,7 +109,7 @@ that a cycle would delete.`,
 	})
 }
 
-func duOf(u wpd.Usage, p *price.List) *duResult {
+func duOf(u wpd.Usage, p *price.List) *Usage {
 	row := func(name string, s wpd.Space, requests notice.RequestRates) duRow {
 		r := duRow{Name: name, Bytes: s.Bytes, LiveBytes: s.LiveBytes, ReclaimableBytes: s.ReclaimableBytes, Objects: s.Objects, RequestsPerHour: output.Round(requests.Sum())}
 		if p != nil {
@@ -118,7 +119,7 @@ func duOf(u wpd.Usage, p *price.List) *duResult {
 		return r
 	}
 	all := notice.RequestRates(u.Requests)
-	r := &duResult{Bucket: u.Bucket, Logs: []duRow{}, Total: row("", u.Space, all), ReclaimableObjects: u.ReclaimableObjects, Requests: all.Rounded(), Skipped: u.Skipped}
+	r := &Usage{Bucket: u.Bucket, Logs: []duRow{}, Total: row("", u.Space, all), ReclaimableObjects: u.ReclaimableObjects, Requests: all.Rounded(), Skipped: u.Skipped}
 	if p != nil {
 		r.Prices = p.Source
 		r.trashDollars = p.StoragePerMonth(u.TrashBytes)
@@ -138,7 +139,7 @@ func duOf(u wpd.Usage, p *price.List) *duResult {
 	return r
 }
 
-func (r *duResult) print(w io.Writer, ink output.Ink) error {
+func (r *Usage) print(w io.Writer, ink output.Ink) error {
 	var rows [][]string
 	compacted := slices.ContainsFunc(r.Logs, func(x duRow) bool { return x.UncleanedShare != nil })
 	add := func(name string, x duRow) {
@@ -182,7 +183,7 @@ func (r *duResult) print(w io.Writer, ink output.Ink) error {
 	return err
 }
 
-func (r *duResult) trashRow(compacted bool) []string {
+func (r *Usage) trashRow(compacted bool) []string {
 	row := []string{"(trash)", output.Size(int64(r.TrashBytes)), "-", "-", "-", "-", "-"}
 	if r.Prices != "" {
 		row[len(row)-1] = price.Text(r.trashDollars)
@@ -193,7 +194,7 @@ func (r *duResult) trashRow(compacted bool) []string {
 	return row
 }
 
-func (r *duResult) printTrash(w io.Writer, ink output.Ink) error {
+func (r *Usage) printTrash(w io.Writer, ink output.Ink) error {
 	if len(r.Trash) == 0 {
 		return nil
 	}

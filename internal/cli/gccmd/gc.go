@@ -86,7 +86,8 @@ func pausedText(paused bool) string {
 	return "active"
 }
 
-type gcStatus struct {
+// Status is what wpd gc status prints.
+type Status struct {
 	Paused         bool       `json:"paused"`
 	Running        bool       `json:"running"` // on any node
 	Pending        bool       `json:"pending"`
@@ -127,7 +128,7 @@ For each node, the command shows whether a cycle runs there, and why its last on
 		if err != nil {
 			return err
 		}
-		v := &gcStatus{
+		v := &Status{
 			Paused: s.Paused, Pending: s.Pending, DeletedObjects: s.DeletedObjects, DeletedBytes: s.DeletedBytes,
 			Checkpoints: append([]string{}, s.Checkpoints...), RetentionPaused: s.RetentionPaused,
 			TrashItems: s.TrashItems, TrashWindowSeconds: s.TrashWindow.Seconds(),
@@ -143,7 +144,7 @@ For each node, the command shows whether a cycle runs there, and why its last on
 	})
 }
 
-func (s *gcStatus) print(w io.Writer, ink output.Ink) error {
+func (s *Status) print(w io.Writer, ink output.Ink) error {
 	last, pending, checkpoints := "never", "no", "none"
 	if s.Collected != nil {
 		last = s.Collected.Local().Format(time.DateTime)
@@ -180,7 +181,7 @@ func (s *gcStatus) print(w io.Writer, ink output.Ink) error {
 	return output.Fields(w, ink, fields)
 }
 
-func (s *gcStatus) trashText() string {
+func (s *Status) trashText() string {
 	text := itemsText(s.TrashItems) + ", kept for " + output.Duration(output.Seconds(s.TrashWindowSeconds))
 	switch {
 	case s.TrashWindowSeconds == 0 && s.TrashItems == 0:

@@ -123,7 +123,8 @@ func startGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cyc
 	})
 }
 
-type gcReport struct {
+// Report is what wpd gc run prints.
+type Report struct {
 	TrimmedLogs    uint64  `json:"trimmed_logs"`
 	CleanedLogs    uint64  `json:"cleaned_logs"`
 	RemovedEntries uint64  `json:"removed_entries"`
@@ -153,7 +154,7 @@ func runGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cycle
 	default:
 		err = exit.Advise(exit.WithCode(exit.Unknown, err), again)
 	}
-	v := gcReport{
+	v := Report{
 		r.TrimmedLogs, r.CleanedLogs, r.RemovedEntries, r.Compactions, r.ReadBytes, r.WrittenBytes, r.RetiredChains, r.DeletedObjects, r.DeletedBytes,
 		r.DeletedBytes - min(r.WrittenBytes, r.DeletedBytes), output.Round(time.Since(start).Seconds()), r.PurgedItems,
 	}
@@ -178,8 +179,8 @@ type garbageJSON struct {
 	CopiedBytes uint64 `json:"copied_bytes"`
 }
 
-// gcPlan follows the objects of a dry run.
-type gcPlan struct {
+// Plan follows the objects of a dry run.
+type Plan struct {
 	DryRun      bool     `json:"dry_run"`
 	Objects     uint64   `json:"objects"`
 	Bytes       uint64   `json:"bytes"`
@@ -201,7 +202,7 @@ func planGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cycl
 		return err
 	}
 	warnSkipped(cmd, p.Skipped)
-	v := gcPlan{true, p.Objects, p.Bytes, p.CopiedBytes, p.Bytes - p.CopiedBytes, p.Skipped, items}
+	v := Plan{true, p.Objects, p.Bytes, p.CopiedBytes, p.Bytes - p.CopiedBytes, p.Skipped, items}
 	return output.Result(cmd, v, func(w io.Writer, _ output.Ink) error {
 		if v.PurgedItems > 0 {
 			if _, err := fmt.Fprintf(w, "a cycle would purge %s of the trash\n", itemsText(v.PurgedItems)); err != nil {

@@ -20,7 +20,7 @@ func TestGCAndDuWithTrash(t *testing.T) {
 		w.OK("log", "delete", "gone", "--yes")
 		w.OK("log", "delete", "shared", "--yes")
 
-		du := resultOf[duResult](w, "du")
+		du := resultOf[Usage](w, "du")
 		require.Len(t, du.Trash, 2)
 		require.Equal(t, "gone", du.Trash[0].Name)
 		require.InEpsilon(t, size, du.Trash[0].Bytes, 0.05)
@@ -32,8 +32,8 @@ func TestGCAndDuWithTrash(t *testing.T) {
 		require.Regexp(t, `(?s)\n\(trash\) +9\d\.?\d* KiB .*\nIN THE TRASH +ID +STORED\ngone +\d+ +9[^\n]*\n\n`, w.OK("du", "g"))
 		require.Regexp(t, `trash +2 items, kept for (24h|1d)`, w.OK("gc", "status"))
 
-		spared := resultOf[gcPlan](w, "gc", "run", "--dry-run", "--keep-trash")
-		plan := resultOf[gcPlan](w, "gc", "run", "--dry-run")
+		spared := resultOf[Plan](w, "gc", "run", "--dry-run", "--keep-trash")
+		plan := resultOf[Plan](w, "gc", "run", "--dry-run")
 		require.Zero(t, spared.PurgedItems)
 		require.EqualValues(t, 2, plan.PurgedItems)
 		require.InEpsilon(t, size, plan.FreedBytes-spared.FreedBytes, 0.05)
@@ -43,15 +43,15 @@ func TestGCAndDuWithTrash(t *testing.T) {
 		w.Fails(exit.Conflict, "gc", "run")
 		w.OK("gc", "resume")
 		w.OK("gc", "run", "--keep-trash")
-		require.Zero(t, resultOf[gcReport](w, "gc", "run", "--wait", "--keep-trash").PurgedItems)
-		require.InEpsilon(t, size, resultOf[duResult](w, "du").TrashBytes, 0.05)
+		require.Zero(t, resultOf[Report](w, "gc", "run", "--wait", "--keep-trash").PurgedItems)
+		require.InEpsilon(t, size, resultOf[Usage](w, "du").TrashBytes, 0.05)
 
-		done := resultOf[gcReport](w, "gc", "run", "--wait")
+		done := resultOf[Report](w, "gc", "run", "--wait")
 		require.EqualValues(t, 2, done.PurgedItems)
-		require.Less(t, resultOf[duResult](w, "du").Total.Bytes, uint64(size*3/2))
+		require.Less(t, resultOf[Usage](w, "du").Total.Bytes, uint64(size*3/2))
 
 		w.OK("log", "delete", "fork", "--yes")
 		require.Regexp(t, `purged +1 item of the trash`, w.OK("gc", "run"))
-		require.Zero(t, resultOf[gcStatus](w, "gc", "status").TrashItems)
+		require.Zero(t, resultOf[Status](w, "gc", "status").TrashItems)
 	})
 }

@@ -66,9 +66,9 @@ func (w *keyWorld) with(base *clitest.World, store, master string) *clitest.Worl
 }
 
 func (w *keyWorld) keyOf(log string) string {
-	var s keyStatus
+	var s Status
 	require.NoError(w.T, json.Unmarshal([]byte(w.with(w.server, "keys", "old.key").OK("key", "status", "-o", "json")), &s))
-	return s.Keys[slices.IndexFunc(s.Keys, func(k keyUse) bool { return k.Log == log })].ID.String()
+	return s.Keys[slices.IndexFunc(s.Keys, func(k KeyUse) bool { return k.Log == log })].ID.String()
 }
 
 // eraseKey calls the server without the checks of wpd key erase.

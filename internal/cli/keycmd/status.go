@@ -34,12 +34,12 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// keyStatus is the result of wpd key status.
-type keyStatus struct {
+// Status is the result of wpd key status.
+type Status struct {
 	KeyStore string                `json:"key_store"`
 	ID       keys.ID               `json:"id"`
 	Masters  []keystore.MasterInfo `json:"master_keys"`
-	Keys     []keyUse              `json:"keys"`
+	Keys     []KeyUse              `json:"keys"`
 	Problems int                   `json:"problems"`
 	// WithLogs is false if no server was asked, so that the keys have no logs.
 	WithLogs bool `json:"with_logs"`
@@ -49,7 +49,8 @@ type keyStatus struct {
 	Locked      string    `json:"server_locked,omitempty"` // why the server has not opened it
 }
 
-type keyUse struct {
+// KeyUse is a key in a [Status].
+type KeyUse struct {
 	keystore.KeyInfo
 	Logs []string `json:"logs,omitempty"` // that need the key
 }
@@ -142,7 +143,7 @@ func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
 	}
 	show := func(ctx context.Context, store *keystore.Store, use keysInUse) (err error) {
 		logs := use.logs
-		s := keyStatus{KeyStore: blobstore.Redact(e.KeyStore), ID: store.ID(), Keys: []keyUse{}, WithLogs: !storeOnly}
+		s := Status{KeyStore: blobstore.Redact(e.KeyStore), ID: store.ID(), Keys: []KeyUse{}, WithLogs: !storeOnly}
 		s.ClusterKeys = store.ClusterKeys()
 		s.NotOwner = use.server.GetNotOwner()
 		s.Locked = use.server.GetLocked()
@@ -154,11 +155,11 @@ func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
 			return err
 		}
 		for _, info := range infos {
-			if s.Keys = append(s.Keys, keyUse{info, logs[info.ID]}); info.State != keystore.StateOK {
+			if s.Keys = append(s.Keys, KeyUse{info, logs[info.ID]}); info.State != keystore.StateOK {
 				s.Problems++
 			}
 		}
-		slices.SortStableFunc(s.Keys, func(a, b keyUse) int { return cmp.Or(cmp.Compare(a.Log, b.Log), a.Created.Compare(b.Created)) })
+		slices.SortStableFunc(s.Keys, func(a, b KeyUse) int { return cmp.Or(cmp.Compare(a.Log, b.Log), a.Created.Compare(b.Created)) })
 		err = output.Result(cmd, s, func(w io.Writer, ink output.Ink) error { return s.print(w, ink, all) })
 		if id := use.server.GetClusterKey(); err == nil && id != "" && !holdsClusterKey(store, id) {
 			return fmt.Errorf("%w: the server encrypts with the cluster key %s, which this key store and master key do not open", keys.ErrMissing, id)
@@ -179,7 +180,7 @@ func holdsClusterKey(store *keystore.Store, id string) bool {
 	return slices.ContainsFunc(store.ClusterKeys(), func(have keys.ID) bool { return have.String() == id })
 }
 
-func (s *keyStatus) print(w io.Writer, ink output.Ink, all bool) error {
+func (s *Status) print(w io.Writer, ink output.Ink, all bool) error {
 	var rows [][]string
 	unused := 0
 	for _, k := range s.Keys {

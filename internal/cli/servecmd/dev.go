@@ -84,7 +84,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	if d.dir, err = filepath.Abs(d.dir); err != nil {
 		return err
 	}
-	if d.objects = objectsDir(d.dir); d.objects != filepath.Join(d.dir, "objects") {
+	if d.objects = ObjectsDir(d.dir); d.objects != filepath.Join(d.dir, "objects") {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: an earlier version stored the objects of %s in %s; they stay there\n", d.dir, d.objects)
 	}
 	if err := d.setUpKeys(); err != nil {
@@ -124,9 +124,9 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	return s.Run(cmd.Context())
 }
 
-// objectsDir returns where the objects of a directory are. The first release read the path as
+// ObjectsDir returns where the objects of a directory are. The first release read the path as
 // a URL, so it put those of "C#/tour" into "C". They are still used there.
-func objectsDir(dir string) string {
+func ObjectsDir(dir string) string {
 	exists := func(path ...string) bool {
 		_, err := os.Stat(filepath.Join(path...))
 		return err == nil

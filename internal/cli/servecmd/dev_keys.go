@@ -15,7 +15,7 @@ import (
 // setUpKeys gives the development server a key store and a master key in its directory.
 func (d *dev) setUpKeys() error {
 	store, master := filepath.Join(d.dir, "keys"), filepath.Join(d.dir, "master.key")
-	if keystore.Overlap(connect.FileURL(store), connect.FileURL(d.objects)) { // see objectsDir
+	if keystore.Overlap(connect.FileURL(store), connect.FileURL(d.objects)) { // see ObjectsDir
 		return nil
 	}
 	d.Node.Encryption.KeyStore, d.Node.Encryption.MasterKeyFile = connect.FileURL(store), master

@@ -41,7 +41,7 @@ func TestDevFindsMisplacedObjects(t *testing.T) {
 	tour := filepath.Join(parent, "C#", "tour")
 	require.NoError(t, os.MkdirAll(tour, 0o700))
 	require.NoError(t, os.Rename(filepath.Join(d.Dir, "objects"), filepath.Join(parent, "C")))
-	require.Equal(t, filepath.Join(tour, "objects"), objectsDir(tour), "a new directory does not take another's objects")
+	require.Equal(t, filepath.Join(tour, "objects"), ObjectsDir(tour), "a new directory does not take another's objects")
 	require.NoError(t, os.Rename(filepath.Join(d.Dir, "node"), filepath.Join(tour, "node")))
 	d.Dir = tour
 	d.Launch()

@@ -102,7 +102,7 @@ func (s *setFlags) resolve(cmd *cobra.Command) (err error) {
 		c.LogsMax = &s.logsMax
 	}
 	if s.askPassword || f.Changed("password-file") {
-		c.Password, err = readPassword(cmd, s.passwordFile)
+		c.Password, err = cmdline.ReadPassword(cmd, s.passwordFile)
 	}
 	return err
 }
@@ -111,7 +111,7 @@ func (s *setFlags) resolveExpires(cmd *cobra.Command) error {
 	if !cmd.Flags().Changed("expires") {
 		return nil
 	}
-	lifetime, err := parseExpires(s.expires, time.Now())
+	lifetime, err := cmdline.ParseExpires(s.expires, time.Now())
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}

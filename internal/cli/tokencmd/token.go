@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"strings"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
@@ -119,7 +117,7 @@ the place of a log.`,
 		}
 		lifetime := func() (err error) {
 			if f.Changed("expires") {
-				config.Lifetime, err = parseExpires(*expires, time.Now())
+				config.Lifetime, err = cmdline.ParseExpires(*expires, time.Now())
 			}
 			return err
 		}
@@ -169,9 +167,9 @@ func checkGrants(grants []string) error {
 // resolveLogin checks the flags that take the place of a secret, and reads the password.
 func resolveLogin(cmd *cobra.Command, name, passwordFile string, config *wpd.TokenConfig) (err error) {
 	f := cmd.Flags()
-	warnOfInvisible(cmd, "--user", config.User)
-	warnOfInvisible(cmd, "--certificate", config.Certificate)
-	warnOfInvisible(cmd, "--claim", config.Claim)
+	cmdline.WarnOfInvisible(cmd, "--user", config.User)
+	cmdline.WarnOfInvisible(cmd, "--certificate", config.Certificate)
+	cmdline.WarnOfInvisible(cmd, "--claim", config.Claim)
 	hasUser, hasSubject := f.Changed("user") || f.Changed("password-file"), f.Changed("certificate")
 	switch {
 	case f.Changed("claim") && (hasUser || hasSubject || config.ClientCertificate):
@@ -188,35 +186,9 @@ func resolveLogin(cmd *cobra.Command, name, passwordFile string, config *wpd.Tok
 		return exit.Usagef(cmd, "--user is empty; want the name with which the Kafka client logs in")
 	case hasUser:
 		config.User = cmp.Or(config.User, name)
-		config.Password, err = readPassword(cmd, passwordFile)
+		config.Password, err = cmdline.ReadPassword(cmd, passwordFile)
 	}
 	return err
-}
-
-// parseExpires returns the lifetime that --expires asks for. A date alone is the start of that day.
-func parseExpires(s string, now time.Time) (time.Duration, error) {
-	if s == "never" {
-		return 0, nil
-	}
-	d, err := cmdline.ParseDuration(s)
-	if err != nil {
-		t, err := cmdline.ParseTime(s, now)
-		if errors.Is(err, syntax.ErrTimeSyntax) {
-			err = errors.New("want a duration such as 12h or 30d, or a time such as 2030-01-31 or 2030-01-31T15:04:05Z")
-		}
-		if err != nil {
-			return 0, fmt.Errorf("--expires is %q; %w", s, err)
-		}
-		if d = t.Sub(now); d == math.MaxInt64 {
-			return 0, fmt.Errorf("--expires %s is more than 292 years away; for a token that never expires, give never, or leave it out when you create one", s)
-		}
-	} else if d == 0 {
-		return 0, errors.New("--expires is 0; for a token that never expires, give never, or leave it out when you create one")
-	}
-	if d <= 0 {
-		return 0, fmt.Errorf("--expires %s lies in the past", s)
-	}
-	return d, nil
 }
 
 func printNewToken(cmd *cobra.Command, t wpd.Token, secret string) error {

@@ -20,16 +20,17 @@ import (
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-// forkedTopicJSON is what wpd topic fork prints.
-type forkedTopicJSON struct {
-	topicJSON
+// ForkedTopicJSON is what wpd topic fork prints.
+type ForkedTopicJSON struct {
+	TopicJSON
 	EndOffsets []uint64          `json:"end_offsets"` // of the shared records, by partition
-	Groups     []copiedGroupJSON `json:"groups,omitempty"`
+	Groups     []CopiedGroupJSON `json:"groups,omitempty"`
 	Warnings   []string          `json:"warnings,omitempty"`
 	Existed    bool              `json:"existed"`
 }
 
-type copiedGroupJSON struct {
+// CopiedGroupJSON is a consumer group whose offsets a fork has copied.
+type CopiedGroupJSON struct {
 	From       string   `json:"from"`
 	To         string   `json:"to"`
 	Partitions uint32   `json:"partitions"`
@@ -97,13 +98,13 @@ unknown, run the command again with --if-not-exists. -o json prints the new topi
 
 func tellForkedTopic(cmd *cobra.Command, forked *logv1.ForkTopicResponse) error {
 	t, source := forked.GetTopic(), cmd.Flags().Arg(0)
-	j := forkedTopicJSON{topicJSON: makeTopicJSON(t, nil), EndOffsets: forked.GetEndOffsets(), Warnings: forked.GetWarnings(), Existed: forked.GetExisted()}
+	j := ForkedTopicJSON{TopicJSON: makeTopicJSON(t, nil), EndOffsets: forked.GetEndOffsets(), Warnings: forked.GetWarnings(), Existed: forked.GetExisted()}
 	said := fmt.Sprintf("forked %s as %s", source, topicText(t))
 	if j.Existed {
 		said = fmt.Sprintf("%s is a fork of %s already, and keeps its records", topicText(t), source)
 	}
 	for _, g := range forked.GetGroups() {
-		j.Groups = append(j.Groups, copiedGroupJSON{g.GetFrom(), g.GetTo(), g.GetPartitions(), g.GetLowered()})
+		j.Groups = append(j.Groups, CopiedGroupJSON{g.GetFrom(), g.GetTo(), g.GetPartitions(), g.GetLowered()})
 		said += fmt.Sprintf("\ncopied the offsets of group %q to %q in %s", g.GetFrom(), g.GetTo(), output.Plural(int(g.GetPartitions()), "partition"))
 	}
 	for _, warning := range j.Warnings {

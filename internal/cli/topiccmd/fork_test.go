@@ -24,10 +24,10 @@ func TestTopicForkCommand(t *testing.T) {
 		require.NotZero(t, code, args)
 		require.Contains(t, stderr, says)
 	}
-	var j forkedTopicJSON
+	var j ForkedTopicJSON
 	require.NoError(t, json.Unmarshal([]byte(w.OK("topic", "fork", "t", "f", "--group", "a=b=c", "-o", "json")), &j))
 	require.Equal(t, []uint64{0, 1}, j.EndOffsets)
-	require.Equal(t, []copiedGroupJSON{{From: "a=b", To: "c", Partitions: 2}}, j.Groups)
+	require.Equal(t, []CopiedGroupJSON{{From: "a=b", To: "c", Partitions: 2}}, j.Groups)
 	require.Equal(t, shownTopic(w, "t").Settings, j.Settings)
 	require.Regexp(t, `(?si)cleanup policy\W+none.*fork of\W+t \(id 1\).*forked at`, w.OK("topic", "show", "f"))
 	require.Contains(t, w.Said("topic", "fork", "t", "f", "--if-not-exists"), "already")

@@ -26,8 +26,8 @@ import (
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-// topicJSON tells about a topic.
-type topicJSON struct {
+// TopicJSON tells about a topic.
+type TopicJSON struct {
 	Name       string          `json:"name"` // for Kafka clients
 	ID         uint64          `json:"id"`   // of partition 0's log
 	Partitions uint32          `json:"partitions"`
@@ -110,8 +110,8 @@ func (p partitionJSON) hasUncleaned() bool {
 	return p.EndOffset > p.FirstOffset
 }
 
-func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
-	j := topicJSON{Name: t.GetKafkaName(), ID: t.GetId(), Partitions: t.GetPartitions(), Created: time.UnixMicro(t.GetCreatedMicros()).UTC(), Settings: logconfig.SettingsOf(t)}
+func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) TopicJSON {
+	j := TopicJSON{Name: t.GetKafkaName(), ID: t.GetId(), Partitions: t.GetPartitions(), Created: time.UnixMicro(t.GetCreatedMicros()).UTC(), Settings: logconfig.SettingsOf(t)}
 	j.Compaction = jsonlines.CompactionOf(rpc.ConfigFrom(t.GetConfig()).Compaction)
 	j.Importing, j.ImportSource = t.GetImporting(), t.GetImportSource()
 	j.MirrorStopped, j.MirrorOverrides = t.GetMirror().GetStopReason(), t.GetMirror().GetOverrides()
@@ -226,7 +226,7 @@ values and the offsets that an import has skipped.`,
 	})
 }
 
-func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) error {
+func printTopic(w io.Writer, ink output.Ink, t TopicJSON, config wpd.LogConfig) error {
 	var rows [][]string
 	var records, bytes uint64
 	all := wpd.LogInfo{Config: config}
@@ -282,7 +282,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 }
 
 // remarkOn says what the value of a setting does not tell.
-func (t topicJSON) remarkOn(name string) string {
+func (t TopicJSON) remarkOn(name string) string {
 	if slices.Contains(t.Inherited, name) {
 		return " (from the cluster's defaults)"
 	}

@@ -389,7 +389,7 @@ That cannot be undone.`,
 		defer preview.SayUndo()
 		if output.WantsObjects(cmd) {
 			return output.Object(cmd, struct {
-				topicJSON
+				TopicJSON
 				warn.Unerased
 			}{makeTopicJSON(t, nil), preview.Unerased()})
 		}

@@ -14,13 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/node"
 )
 
-func shownTopic(w *clitest.World, name string) (j topicJSON) {
+func shownTopic(w *clitest.World, name string) (j TopicJSON) {
 	w.T.Helper()
 	require.NoError(w.T, json.Unmarshal([]byte(w.OK("topic", "show", name, "-o", "json")), &j))
 	return j

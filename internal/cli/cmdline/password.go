@@ -1,4 +1,4 @@
-package tokencmd
+package cmdline
 
 import (
 	"errors"
@@ -16,9 +16,9 @@ import (
 	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
-// readPassword reads a file, or stdin for "-". Without a file it asks at the terminal. No flag takes
+// ReadPassword reads a file, or stdin for "-". Without a file it asks at the terminal. No flag takes
 // a password, because other users can see a process's arguments.
-func readPassword(cmd *cobra.Command, file string) (string, error) {
+func ReadPassword(cmd *cobra.Command, file string) (string, error) {
 	var content []byte
 	var err error
 	switch in := cmd.InOrStdin(); {
@@ -38,7 +38,7 @@ func readPassword(cmd *cobra.Command, file string) (string, error) {
 	if err != nil {
 		return "", exit.UsageError(cmd, fmt.Errorf("read the password: %w", err))
 	}
-	warnOfInvisible(cmd, "the password", password)
+	WarnOfInvisible(cmd, "the password", password)
 	return password, nil
 }
 
@@ -47,8 +47,8 @@ func readPassword(cmd *cobra.Command, file string) (string, error) {
 // filler and the null notehead.
 const blanks = "\u2800\u303f\ufffc\U00013441\U00013442\U00016fe4\U0001d159"
 
-// warnOfInvisible names what a login must repeat although nobody sees it. It may be meant, so it is not refused.
-func warnOfInvisible(cmd *cobra.Command, what, text string) {
+// WarnOfInvisible names what a login must repeat although nobody sees it. It may be meant, so it is not refused.
+func WarnOfInvisible(cmd *cobra.Command, what, text string) {
 	err := secret.CheckVisible(text)
 	unusual := func(r rune) bool { return r != ' ' && unicode.IsSpace(r) || strings.ContainsRune(blanks, r) }
 	switch {

@@ -1,13 +1,14 @@
-package tokencmd
+package cmdline
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/security/auth/secret"
 )
 
@@ -31,12 +32,14 @@ func TestInvisibleTextInAPasswordIsStrippedOrNamed(t *testing.T) {
 		{saved: "password\x1a", says: "U+001A"},
 		{saved: "p\xe4ssword", says: "not in UTF-8"},
 	} {
-		for _, file := range []string{"-", clitest.InputFile(t, c.saved)} {
+		path := filepath.Join(t.TempDir(), "input")
+		require.NoError(t, os.WriteFile(path, []byte(c.saved), 0o600))
+		for _, file := range []string{"-", path} {
 			var said strings.Builder
 			cmd := new(cobra.Command)
 			cmd.SetIn(strings.NewReader(c.saved))
 			cmd.SetErr(&said)
-			got, err := readPassword(cmd, file)
+			got, err := ReadPassword(cmd, file)
 			require.Equal(t, c.want, got, "%q from %s", c.saved, file)
 			switch {
 			case c.want == "":
