@@ -1,5 +1,5 @@
 // Command wpd is the write-ahead log service and its command line. Package internal/cli/rootcmd
-// lists the commands, each of which has a package in internal/cli. The tests here span several commands.
+// lists the commands, each of which has a package in internal/cli. Most commands have their tests here.
 package main
 
 import (

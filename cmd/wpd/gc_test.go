@@ -1,0 +1,177 @@
+package main
+
+import (
+	"encoding/json"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/gccmd"
+	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster"
+)
+
+// resultOf runs a command with -o json, and decodes the last line that it prints.
+func resultOf[T any](w *clitest.World, args ...string) (v T) {
+	w.T.Helper()
+	lines := strings.Split(strings.TrimSpace(w.OK(append(args, "-o", "json")...)), "\n")
+	require.NoError(w.T, json.Unmarshal([]byte(lines[len(lines)-1]), &v))
+	return v
+}
+
+// filesIn returns the checksum of each file below a directory or in a file:// bucket.
+func filesIn(t *testing.T, dir string) map[string]uint32 {
+	files, root := make(map[string]uint32), os.DirFS(strings.TrimPrefix(dir, "file://"))
+	require.NoError(t, fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		b, err := fs.ReadFile(root, path)
+		files[path] = crc32.ChecksumIEEE(b)
+		return err
+	}))
+	return files
+}
+
+func TestGCAndDu(t *testing.T) {
+	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
+		w.OK("append", "kept", clitest.InputFile(t, "1\n2\n"), "--create")
+		w.OK("append", "old", clitest.InputFile(t, strings.Repeat("x", 100_000)+"\n"), "--create")
+		w.OK("trash", "window", "0")
+		w.OK("log", "trim", "old", "--before", "2", "--yes")
+
+		du := resultOf[gccmd.Usage](w, "du", "--prices", "storage=10000,create=0")
+		require.Equal(t, []string{"kept", "old"}, []string{du.Logs[0].Name, du.Logs[1].Name})
+		require.Zero(t, du.Logs[1].LiveBytes)
+		require.Greater(t, du.Logs[1].ReclaimableBytes, uint64(100_000))
+		require.InEpsilon(t, 10000*float64(du.Total.Bytes)/(1<<30), *du.Total.Dollars, 1e-3)
+		require.Regexp(t, `(?s)^LOG +STORED +LIVE +RECLAIMABLE +OBJECTS +REQUESTS/H +\$/MONTH\nold .*\n\(total\) .*no list prices`, w.OK("du", "o"))
+		require.Contains(t, w.OK("du", "--prices", "s3"), "Amazon S3 Standard")
+
+		require.Equal(t, "garbage collection is paused\n", w.OK("gc", "pause"))
+		require.True(t, resultOf[gccmd.Status](w, "gc", "status").Paused)
+		require.Contains(t, w.Fails(exit.Conflict, "gc", "run", "--wait"), "try: wpd gc resume")
+		w.Fails(exit.Conflict, "gc", "run")
+
+		embedded := slices.Contains(w.Flags, "--data-dir")
+		require.Eventually(t, func() bool { // a server stores the pause a little later
+			interim, _ := filepath.Glob(filepath.Join(strings.TrimPrefix(w.Bucket, "file://"), "interim", "checkpoints", "*"))
+			return embedded || len(interim) > 0
+		}, time.Minute, 10*time.Millisecond)
+		before := filesIn(t, w.Bucket)
+		require.Regexp(t, `(?s)chains/\S+  no live entries\n.*a cycle would delete \d+ objects`, w.OK("gc", "run", "--dry-run"))
+		plan := resultOf[gccmd.Plan](w, "gc", "run", "--dry-run")
+		require.Greater(t, plan.FreedBytes, uint64(100_000))
+		require.Len(t, before, int(resultOf[gccmd.Usage](w, "du").Total.Objects))
+		w.OK("gc", "status")
+		require.Equal(t, before, filesIn(t, w.Bucket))
+
+		w.OK("gc", "resume")
+		done := resultOf[gccmd.Report](w, "gc", "run", "--wait")
+		require.GreaterOrEqual(t, done.DeletedObjects, plan.Objects)
+		require.InEpsilon(t, plan.FreedBytes, done.FreedBytes, 0.05)
+		require.Equal(t, done.DeletedBytes, resultOf[gccmd.Status](w, "gc", "status").DeletedBytes)
+		require.Regexp(t, `state +active\n(?s:.*)node n1 +idle\n`, w.OK("gc", "status"))
+		require.Zero(t, resultOf[gccmd.Usage](w, "du").Logs[1].Bytes)
+		require.Equal(t, "1\n2\n", w.OK("read", "kept"))
+		require.Regexp(t, `^started a cycle|\nfreed `, w.OK("gc", "run"))
+	})
+}
+
+// A wrong directory or bucket is refused, and nothing is created in either.
+func TestGCRefusesWrongTargets(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	good, other := clitest.EmbeddedWorld(t, filepath.Join(dir, "good")), clitest.EmbeddedWorld(t, filepath.Join(dir, "other"))
+	good.OK("log", "create", "a")
+	other.OK("log", "create", "a")
+	goodDir, empty, absent := good.Flags[3], filepath.Join(dir, "empty"), filepath.Join(dir, "absent")
+	require.NoError(t, os.Mkdir(empty, 0o700))
+	before := filesIn(t, dir)
+	for _, c := range []struct {
+		bucket, dataDir string
+		code            int
+		why             string
+	}{
+		{good.Bucket, absent, exit.NotFound, "is not the data directory of a node"},
+		{good.Bucket, empty, exit.NotFound, "is not the data directory of a node"},
+		{"mem://", "", exit.NotFound, "holds no wpd cluster"},
+		{connect.FileURL(absent), goodDir, exit.NotFound, "no such file or directory"},
+		{connect.FileURL(empty), goodDir, exit.NotFound, "holds no wpd cluster"},
+		{other.Bucket, goodDir, exit.Conflict, goodDir},
+		{good.Bucket, "", exit.Usage, "--bucket needs --data-dir"},
+	} {
+		w := &clitest.World{T: t, Flags: []string{"--bucket", c.bucket, "--data-dir", c.dataDir}}
+		for _, args := range [][]string{{"gc", "run"}, {"du"}} {
+			require.Contains(t, w.Fails(c.code, args...), c.why)
+		}
+		require.Equal(t, before, filesIn(t, dir), c)
+		require.NoDirExists(t, absent)
+	}
+	require.Contains(t, good.Fails(exit.Usage, "du", "--prices", "storage=-1"), "is no price")
+	good.Fails(exit.Usage, "du", "a", "b")
+	good.Fails(exit.Usage, "gc", "run", "a")
+
+	n, err := node.Open(t.Context(), node.Config{Bucket: good.Bucket, DataDir: goodDir})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	require.Regexp(t, `in use(?s:.*)--addr`, good.Fails(exit.Conflict, "gc", "status"))
+}
+
+// The data directory of one node of several is refused, and stays as it is.
+func TestGCRefusesAClusterMember(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	store, err := blobstore.Open(t.Context(), connect.FileURL(dir), blobstore.Options{})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, store.Close()) })
+	c := testcluster.New(t, 3, testcluster.WithStore(store.Raw()))
+	c.AwaitReady()
+	c.Kill(c.All()...)
+	member := c.SaveDir(0)
+	w := &clitest.World{T: t, Flags: []string{"--bucket", connect.FileURL(dir), "--data-dir", member}}
+	bucket, before := filesIn(t, dir), filesIn(t, member)
+	require.Regexp(t, `belongs to a member of a cluster(?s:.*)--addr`, w.Fails(exit.Conflict, "gc", "run"))
+	require.Equal(t, bucket, filesIn(t, dir))
+	require.Equal(t, before, filesIn(t, member))
+}
+
+// On the released data, the commands ask for the upgrade, and work after it.
+func TestGCNeedsUpgrade(t *testing.T) {
+	t.Parallel()
+	data := compat.ReleasedData(t)
+	commands := [][]string{{"gc", "status"}, {"gc", "pause"}, {"gc", "resume"}, {"gc", "run", "--dry-run"}, {"du"}, {"gc", "run", "--wait"}, {"gc", "run"}}
+	refused := func(w *clitest.World, commands [][]string) {
+		for _, args := range commands {
+			require.Regexp(t, `this needs feature level 2, the cluster is at 1.*\n  try: wpd cluster upgrade`, w.Fails(exit.Conflict, args...))
+		}
+	}
+	// The released node has crashed. A dry run leaves even its open chain as it is.
+	embedded := &clitest.World{T: t, Flags: []string{"--bucket", data.Bucket, "--data-dir", data.DataDir}}
+	bucket, dir := filesIn(t, data.Bucket), filesIn(t, data.DataDir)
+	require.Contains(t, embedded.Fails(exit.Conflict, "gc", "run", "--dry-run"), "feature level 2")
+	require.Equal(t, bucket, filesIn(t, data.Bucket))
+	require.Equal(t, dir, filesIn(t, data.DataDir))
+	refused(embedded, commands[:2])
+	n, err := node.Open(t.Context(), node.Config{Bucket: data.Bucket, DataDir: data.DataDir, Listen: "127.0.0.1:0"})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
+	refused(w, commands)
+	w.OK("cluster", "upgrade")
+	for _, args := range commands {
+		w.OK(args...)
+	}
+}
