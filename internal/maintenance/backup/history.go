@@ -25,8 +25,8 @@ const (
 	levelHistory = 6
 )
 
-// runsMax bounds the runs of a history. It is enough for one a minute over two months. Only tests change it.
-var runsMax uint64 = 100_000
+// RunsMax bounds the runs of a history. It is enough for one a minute over two months. Only tests change it.
+var RunsMax uint64 = 100_000
 
 // history is what a record says of the runs that the copy keeps.
 type history struct {
@@ -151,8 +151,8 @@ func (c *Config) plan(ctx context.Context, last *record) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
-	if p.history != nil && p.history.Runs > runsMax {
-		return Plan{}, refuse("the target keeps %d runs, and the limit is %d; keep them for a shorter period than %v, and back up less often", p.Runs, runsMax, p.Keep)
+	if p.history != nil && p.history.Runs > RunsMax {
+		return Plan{}, refuse("the target keeps %d runs, and the limit is %d; keep them for a shorter period than %v, and back up less often", p.Runs, RunsMax, p.Keep)
 	}
 	p.KeptBefore = last.History.keep()
 	return p.Plan, nil
@@ -186,7 +186,7 @@ func (c *Config) begin(ctx context.Context, last *record, state *fsm.State) (*re
 		return nil, fmt.Errorf("keep a history of runs: %w", &api.LevelError{Need: levelHistory, Have: state.Cluster().Feature})
 	}
 	shortens := c.keepAfter(last.History) < last.History.keep()
-	mayBeFull := last.History != nil && last.History.Runs >= runsMax
+	mayBeFull := last.History != nil && last.History.Runs >= RunsMax
 	if shortens || mayBeFull {
 		plan, err := c.plan(ctx, last)
 		if err == nil && shortens && c.Approve != nil {
@@ -236,7 +236,7 @@ func (c *Config) prune(ctx context.Context, r *record, run *runFacts, damaged bo
 		asOf = h.AsOf
 	}
 	// An old run may hold the only intact copy of damaged entries.
-	sparesAll := damaged && p.Keep == p.KeptBefore && p.Runs < runsMax
+	sparesAll := damaged && p.Keep == p.KeptBefore && p.Runs < RunsMax
 
 	var listed, tooOld uint64
 	for k, err := range r.keptRuns(ctx, c.Target) {

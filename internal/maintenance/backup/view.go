@@ -17,9 +17,9 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// skipAfter is after how many hidden keys in a row a listing starts again behind them: one page on most stores.
+// SkipAfter is after how many hidden keys in a row a listing starts again behind them: one page on most stores.
 // Only tests change it.
-var skipAfter = 1000
+var SkipAfter = 1000
 
 // ErrUnfinished means that the first backup into a bucket has not committed.
 var ErrUnfinished = errors.New("the bucket holds only the beginning of a backup: run wpd backup again")
@@ -152,7 +152,7 @@ func (r *record) listCommitted(ctx context.Context, store segment.Store, prefix,
 					continue
 				}
 				hidden++
-				if hidden < skipAfter {
+				if hidden < SkipAfter {
 					continue
 				}
 				if end := r.endOfUncommitted(key); end > key {

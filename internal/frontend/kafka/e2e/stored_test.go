@@ -1,0 +1,289 @@
+package e2e
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// beforeUpgrade makes a cluster that stores records as entries.
+func beforeUpgrade(c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelKafkaBatches - 1 }
+
+// at returns a batch as a consumer gets it at an offset.
+func at(offset int64, batch []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(nil, uint64(offset)), batch[8:]...)
+}
+
+func numbered(n int) []recordtest.Record {
+	all := make([]recordtest.Record, n)
+	for i := range all {
+		all[i] = recordtest.Record{Offset: int64(i), Time: int64(i), Key: fmt.Append(nil, i), Value: fmt.Appendf(nil, `{"n":%d}`, i)}
+	}
+	return all
+}
+
+func entriesOf(t *testing.T, log *wpd.Log, opts ...wpd.ReadOption) (all []fragment.Entry) {
+	t.Helper()
+	for e, err := range log.Read(t.Context(), wpd.Earliest, opts...) {
+		require.NoError(t, err)
+		all = append(all, fragment.Entry{Headers: e.Headers, Data: e.Data})
+	}
+	return all
+}
+
+// releasedEntriesOf reads as a client that does not know batches of Kafka records.
+func releasedEntriesOf(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) (all []fragment.Entry, _ error) {
+	t.Helper()
+	stream, err := c.Node(c.Up()[0]).Node().Logs().Read(t.Context(), api.ReadRequest{Log: log.ID()})
+	require.NoError(t, err)
+	defer stream.Close()
+	for {
+		chunk, err := stream.Next(t.Context())
+		if err != nil {
+			return all, err
+		}
+		for _, b := range chunk.Batches {
+			require.NotEqual(t, fragment.CodecKafka, b.Codec())
+			require.NoError(t, b.Verify(log.ID()))
+			entries, err := b.Entries()
+			require.NoError(t, err)
+			for lsn := b.From(); lsn < min(b.To(), chunk.To); lsn++ {
+				if e, ok := entries.Next(); ok && lsn >= chunk.From {
+					all = append(all, e)
+				}
+			}
+			require.NoError(t, entries.Err())
+		}
+	}
+}
+
+type keepOpen struct{ blobstore.Raw }
+
+func (keepOpen) Close() error { return nil }
+
+func requireWholeBucket(t *testing.T, c *kafkatest.Cluster) {
+	t.Helper()
+	report, err := offline.Verify(t.Context(), blobstore.New(keepOpen{c.Store}, blobstore.Options{}), offline.VerifyOptions{})
+	require.NoError(t, err)
+	require.Empty(t, report.Problems)
+}
+
+func TestFetchGivesWholeBatches(t *testing.T) {
+	onOneNode(t, 2, nil, func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
+		first, second := sequenced(0, "a", "b", "c"), recordtest.Encode(3, numbered(2000)...)
+		for p := range int32(2) {
+			produce(t, conn, p, first)
+			produce(t, conn, p, second)
+		}
+		second = at(3, second)
+		limited := func(partitionBytes, bytes int32, offsets ...int64) (all [][]byte) {
+			req := kafkatest.FetchRequest("t", 0, offsets...)
+			req.MaxBytes = bytes
+			for i := range offsets {
+				req.Topics[0].Partitions[i].PartitionMaxBytes = partitionBytes
+			}
+			for _, p := range kafkatest.Ask[*kmsg.FetchResponse](conn, req).Topics[0].Partitions {
+				require.EqualValues(t, 2003, p.HighWatermark)
+				all = append(all, p.RecordBatches)
+			}
+			return all
+		}
+		require.Equal(t, [][]byte{slices.Concat(first, second), second}, limited(1<<20, 1<<20, 1, 2002), "inside a batch")
+		require.Equal(t, [][]byte{second, {}}, limited(1000, 1<<20, 3, 3), "only the first batch may exceed a limit")
+		require.Equal(t, [][]byte{{}, second}, limited(1000, 1000, 2003, 3))
+		require.Equal(t, [][]byte{first, {}}, limited(0, 0, 0, 0))
+		require.Equal(t, [][]byte{first, first}, limited(1000, 1<<20, 0, 0))
+		require.Equal(t, [][]byte{first, {}}, limited(1000, int32(2*len(first)-1), 0, 0))
+	})
+}
+
+func TestAppendTimeIsFetched(t *testing.T) {
+	onOneNode(t, 1, nil, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+		c.CreateTopic("timed", 1, "message.timestamp.type", "LogAppendTime")
+		out := kafkatest.Ask[*kmsg.ProduceResponse](conn, kafkatest.ProduceRequest("timed", 0, recordtest.Encode(4, numbered(2)...))).Topics[0].Partitions[0]
+		require.InDelta(t, time.Now().UnixMilli(), out.LogAppendTime, 1000)
+		want := numbered(2)
+		want[0].Time, want[1].Time = out.LogAppendTime, out.LogAppendTime
+		require.Equal(t, want, recordsOf(t, conn.Fetch("timed", 0, 0)))
+		require.Equal(t, []wpd.Header{{Key: "kafka.key", Value: []byte("0")}}, entriesOf(t, openLog(t, c, "timed"))[0].Headers)
+	})
+}
+
+// The same records are stored before and after an upgrade. Every reader gets the same of both,
+// also after a trim and a fork inside a batch, a compaction and a restart.
+func TestBothKindsOfBatch(t *testing.T) {
+	for _, encrypt := range []string{"false", "true"} {
+		onOneNode(t, 1, beforeUpgrade, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+			const n = 1200
+			c.CreateTopic("both", 1, "wpd.encrypt", encrypt)
+			log, ctx := openLog(t, c, "both"), t.Context()
+			records := append(numbered(n-7), recordtest.Awkward()...)
+			send := func(sequence int32) (int64, []byte) {
+				b := recordtest.Batch(3, records...)
+				b.ProducerID, b.ProducerEpoch, b.FirstSequence = 7, 0, sequence
+				offset, err := conn.Produce("both", 0, recordtest.Seal(b))
+				require.NoError(t, err)
+				return offset, at(offset, recordtest.Seal(b))
+			}
+			_, sent := send(0)
+			require.NotEqual(t, sent, conn.Fetch("both", 0, 0).RecordBatches)
+			_, err := conn.Produce("both", 0, recordtest.Encode(0, recordtest.Record{Key: make([]byte, 24_000)}))
+			require.ErrorIs(t, err, kerr.MessageTooLarge)
+
+			_, _, err = c.Node(0).Node().UpgradeCluster(ctx)
+			require.NoError(t, err)
+			offset, _ := send(0)
+			require.Zero(t, offset, "it is stored already")
+			_, sent = send(n)
+			require.Equal(t, sent, conn.Fetch("both", 0, n).RecordBatches)
+
+			want := entriesOf(t, log)
+			require.Equal(t, want[:n], want[n:])
+			requireRead := func(name string, from, to int) {
+				t.Helper()
+				log := openLog(t, c, name)
+				require.Equal(t, want[from:to], entriesOf(t, log))
+				released, err := releasedEntriesOf(t, c, log)
+				require.Equal(t, io.EOF, err)
+				require.Equal(t, want[from:to], released)
+				require.Len(t, entriesOf(t, log, wpd.Where(`headers["kafka.key"] == "500"`)), 2-from/n)
+				got := recordsOf(t, conn.Fetch(name, 0, int64(from)))
+				require.Len(t, got, to-from)
+				for i, r := range got {
+					want := records[(from+i)%n]
+					want.Offset = int64(from + i)
+					require.Equal(t, want, r)
+				}
+			}
+			requireRead("both", 0, 2*n)
+			reader, err := log.Reader(ctx, wpd.From(n+1))
+			require.NoError(t, err)
+			batch, err := reader.NextBatch(ctx)
+			require.NoError(t, err)
+			require.Len(t, batch, 1000)
+			require.NoError(t, reader.Close())
+
+			_, err = log.Fork(ctx, "fork", wpd.ForkOptions{At: n + 601})
+			require.NoError(t, err)
+			require.NoError(t, log.Trim(ctx, n+101))
+			requireRead("both", n+100, 2*n)
+			_, err = c.Client().RunGC(ctx)
+			require.NoError(t, err)
+			c.Kill(0)
+			c.Start(0)
+			c.AwaitBrokers()
+			conn = c.Conn(0)
+			requireRead("both", n+100, 2*n)
+			requireRead("fork", 0, n+600)
+			requireWholeBucket(t, c)
+		}, testcluster.WithEncryption())
+	}
+}
+
+func TestLargeHeadersAreTaken(t *testing.T) {
+	onOneNode(t, 1, nil, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+		key, stack := bytes.Repeat([]byte("k"), 20_000), bytes.Repeat([]byte("s"), 24_000)
+		want := []recordtest.Record{{Key: key, Value: []byte("dead"), Headers: []kmsg.Header{{Key: "stack", Value: stack}}}, {Offset: 1, Value: []byte("good")}}
+		produce(t, conn, 0, recordtest.Encode(1, want...))
+		require.Equal(t, want, recordsOf(t, conn.Fetch("t", 0, 0)))
+		log, timestamp := openLog(t, c, "t"), wpd.Header{Key: "kafka.time", Value: []byte("0")}
+		whole := []wpd.Header{{Key: "kafka.key", Value: key}, timestamp, {Key: "stack", Value: stack}}
+		require.Equal(t, whole, entriesOf(t, log)[0].Headers)
+		require.Equal(t, whole, entriesOf(t, log, wpd.Where("lsn == 1"))[0].Headers)
+		released, err := releasedEntriesOf(t, c, log)
+		require.Equal(t, io.EOF, err)
+		require.Equal(t, []wpd.Header{timestamp, {Key: "kafka.omitted", Value: []byte(`"kafka.key" (20000 bytes), "stack" (24000 bytes)`)}}, released[0].Headers)
+	})
+}
+
+func TestMessageLimitIsNotLowered(t *testing.T) {
+	onOneNode(t, 1, beforeUpgrade, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+		refusal := func(limit string, size int) error {
+			require.NoError(t, alter(conn, kmsg.IncrementalAlterConfigOpSet, "max.message.bytes", limit))
+			require.Equal(t, limit, changed(conn, kmsg.ConfigResourceTypeTopic, "t")["max.message.bytes"])
+			_, err := conn.Produce("t", 0, make([]byte, size))
+			require.ErrorIs(t, err, kerr.MessageTooLarge)
+			return err
+		}
+		require.ErrorContains(t, refusal("9000000", 8<<20+1), "wpd cluster upgrade")
+		_, _, err := c.Node(0).Node().UpgradeCluster(t.Context())
+		require.NoError(t, err)
+		require.ErrorContains(t, refusal("9000000", 9_000_001), "(max.message.bytes)")
+		require.ErrorContains(t, refusal("20000000", 16_000_001), "the most that wpd stores")
+		require.NoError(t, openLog(t, c, "t").Configure(t.Context(), func(c *wpd.LogConfig) { c.EntryBytesMax = 5000 }))
+		require.Equal(t, "5000", changed(conn, kmsg.ConfigResourceTypeTopic, "t")["max.message.bytes"])
+	})
+}
+
+// sizedZstd returns a batch whose zstd frame states its size. A node would otherwise add that to a large one.
+func sizedZstd(t *testing.T, value []byte) []byte {
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
+	require.NoError(t, err)
+	b := recordtest.Batch(0, recordtest.Record{Value: value})
+	b.Attributes = 4
+	b.Records = encoder.EncodeAll(b.Records, nil)
+	return recordtest.Seal(b)
+}
+
+// The largest batches rest on journals when their writer dies, and are read whole afterwards.
+func TestLargestBatches(t *testing.T) {
+	testlevel.FullOnly(t, "it stores and reads 80 MB several times")
+	noise := make([]byte, fragment.KafkaBytesMax-74)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // it never fails
+	zeros := make([]byte, fragment.KafkaRawBytesMax-13)
+	sent := [][]byte{recordtest.Encode(0, recordtest.Record{Value: noise}), at(1, sizedZstd(t, zeros))}
+	bubble.Test(t, func(t *testing.T) {
+		c := kafkatest.Start(t, 3, func(c *node.Config) { c.Log.UploadInterval = time.Minute })
+		c.CreateTopic("t", 1, "max.message.bytes", "16000000", "wpd.durability", "journal")
+		conn := c.Conn(0)
+		for _, b := range sent {
+			produce(t, conn, 0, b)
+		}
+		require.Len(t, sent[0], fragment.KafkaBytesMax)
+		_, err := conn.Produce("t", 0, recordtest.Encode(4, recordtest.Record{Value: append(zeros, 0)}))
+		require.ErrorIs(t, err, kerr.MessageTooLarge)
+		c.Kill(c.Writer("t"))
+		c.Await("another leader", func() bool {
+			return slices.ContainsFunc(c.Up(), func(i int) bool {
+				conn = c.Conn(i)
+				return conn.Fetch("t", 0, 2).ErrorCode == 0
+			})
+		})
+		for offset, want := range sent {
+			got := conn.Fetch("t", 0, int64(offset))
+			require.NoError(t, kerr.ErrorForCode(got.ErrorCode), "offset %d", offset)
+			require.True(t, bytes.Equal(want, got.RecordBatches), "offset %d: %d bytes, want %d", offset, len(got.RecordBatches), len(want))
+		}
+		log := openLog(t, c, "t")
+		for _, opts := range [][]wpd.ReadOption{nil, {wpd.Where("lsn > 0")}} {
+			got := entriesOf(t, log, opts...)
+			require.True(t, len(got) == 2 && bytes.Equal(noise, got[0].Data) && bytes.Equal(zeros, got[1].Data))
+		}
+		_, err = releasedEntriesOf(t, c, log)
+		require.ErrorContains(t, err, "too old for the Kafka record at LSN 1")
+		requireWholeBucket(t, c)
+	})
+}
