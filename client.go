@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/contract/inflight"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
@@ -20,8 +21,8 @@ import (
 // Client is a program's access to a log service. Safe for concurrent use.
 type Client struct {
 	service   api.Service
-	budget    byteBudget   // shared by all writers
-	submitted atomic.Int64 // the bytes of budget whose batches were passed to the service at least once
+	budget    *inflight.Budget // shared by all writers
+	submitted atomic.Int64     // the bytes of budget whose batches were passed to the service at least once
 
 	node     embeddedNode    // the service, if it is a node of this process; otherwise nil
 	dialled  bool            // the service is in another process
@@ -54,7 +55,7 @@ type Client struct {
 // get a client from Dial or from package node instead.
 func NewClient(s api.Service, closers ...func() error) *Client {
 	c := &Client{
-		service: s, budget: byteBudget{limit: clientBytes}, writers: map[*Writer]struct{}{},
+		service: s, budget: inflight.NewBudget(clientBytes), writers: map[*Writer]struct{}{},
 		closeService: sync.OnceValue(func() error { return closeAll(closers) }),
 	}
 	_, c.dialled = s.(*client.Service)

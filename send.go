@@ -118,7 +118,7 @@ func (w *Writer) submit(b *batch) (readyBytes int) {
 		b.submitted = true
 		c.submitted.Add(int64(b.cost))
 	}
-	return max(0, c.budget.taken()-int(c.submitted.Load())) + b.cost
+	return max(0, c.budget.Taken()-int(c.submitted.Load())) + b.cost
 }
 
 // answered records the answer to an attempt. taken says whether the service had accepted the batch

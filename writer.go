@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/inflight"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -65,8 +66,8 @@ type Writer struct {
 
 	nodeKnowsValues atomic.Bool // see checkNodeKnowsValues
 
-	budget  byteBudget    // this writer's; the client has another for all writers
-	stopped chan struct{} // closed when err is set
+	budget  *inflight.Budget // this writer's; the client has another for all writers
+	stopped chan struct{}    // closed when err is set
 
 	mu       sync.Mutex // guards what follows, and the batches in it
 	batcher  batcher
@@ -109,7 +110,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		closable: reuse && opened.Closable, exclusive: o.exclusive, linger: o.linger, limits: limits,
 		tracer: l.client.tracer.Load(), handle: l, stopOnError: o.stopOnError, openedAt: opened.Tail,
 		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), cancel: cancel, ended: make(chan struct{}), closed: make(chan struct{}),
-		budget:  byteBudget{limit: o.inFlight},
+		budget:  inflight.NewBudget(o.inFlight),
 		stopped: make(chan struct{}),
 		batcher: batcher{limits: limits, inFlight: o.inFlight},
 		pipeline: pipeline{
@@ -132,7 +133,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		cancel()
 		return nil, err
 	}
-	l.client.budget.raise(o.inFlight)
+	l.client.budget.Raise(o.inFlight)
 	go w.run(running)
 	return w, nil
 }
@@ -246,7 +247,7 @@ func (w *Writer) lingerLocked() time.Duration {
 	if w.linger != lingerAdaptive {
 		return w.linger
 	}
-	share := lingerShareMin + (lingerShareMax-lingerShareMin)*min(1, float64(w.client.budget.taken())/heavyLoadBytes)
+	share := lingerShareMin + (lingerShareMax-lingerShareMin)*min(1, float64(w.client.budget.Taken())/heavyLoadBytes)
 	return min(max(lingerMin, time.Duration(share*float64(w.latency))), lingerMax)
 }
 
@@ -263,12 +264,12 @@ func (w *Writer) checkEntry(headers []Header, data []byte, size int) error {
 
 // admit takes bytes from the writer's budget and from the client's, and waits for them if it must.
 func (w *Writer) admit(ctx context.Context, bytes int) error {
-	err := w.budget.acquire(ctx, w.stopped, bytes)
+	err := w.budget.Acquire(ctx, w.stopped, bytes)
 	if err == nil {
-		if err = w.client.budget.acquire(ctx, w.stopped, bytes); err == nil {
+		if err = w.client.budget.Acquire(ctx, w.stopped, bytes); err == nil {
 			return nil
 		}
-		w.budget.free(bytes)
+		w.budget.Free(bytes)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -283,8 +284,8 @@ func (w *Writer) admit(ctx context.Context, bytes int) error {
 }
 
 func (w *Writer) release(bytes int) {
-	w.client.budget.free(bytes)
-	w.budget.free(bytes)
+	w.client.budget.Free(bytes)
+	w.budget.Free(bytes)
 }
 
 // Stored returns how many entries the named producer had stored, through all its earlier writers,

@@ -1,4 +1,4 @@
-package wpd
+package inflight
 
 import (
 	"context"
@@ -8,20 +8,21 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Bytes are granted in the order of the calls, a large call is not passed by small
 // ones, and who leaves makes way.
 func TestByteBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r := byteBudget{limit: 10}
+		r := NewBudget(10)
 		stopped := make(chan struct{})
 		got := make(chan int, 10)
 		ask := func(ctx context.Context, bytes int) {
 			go func() {
-				if err := r.acquire(ctx, stopped, bytes); err == nil {
+				if err := r.Acquire(ctx, stopped, bytes); err == nil {
 					got <- bytes
-				} else if !errors.Is(err, context.DeadlineExceeded) && err != ErrClosed {
+				} else if !errors.Is(err, context.DeadlineExceeded) && err != api.ErrClosed {
 					t.Error(err)
 				}
 			}()
@@ -49,7 +50,7 @@ func TestByteBudget(t *testing.T) {
 		ask(t.Context(), 100) // alone
 		ask(t.Context(), 1)
 		check(100)
-		r.free(100)
+		r.Free(100)
 		check(1)
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -61,7 +62,7 @@ func TestByteBudget(t *testing.T) {
 		check(9)
 		close(stopped)
 		check()
-		r.free(10)
+		r.Free(10)
 		if r.used != 0 || len(r.waiting) != 0 {
 			t.Errorf("%d bytes used, %d waiting; want none", r.used, len(r.waiting))
 		}

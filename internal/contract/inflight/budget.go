@@ -1,29 +1,35 @@
-package wpd
+// Package inflight limits the bytes that a client and its writers have in flight.
+package inflight
 
 import (
 	"context"
 	"sync"
+
+	"github.com/wpd-io/wpd/wal/api"
 )
 
-// byteBudget limits the bytes in flight. It grants them in the order of the
+// Budget limits the bytes in flight. It grants them in the order of the
 // calls. Safe for concurrent use.
-type byteBudget struct {
+type Budget struct {
 	mu      sync.Mutex // guards what follows
 	limit   int
 	used    int
 	waiting []*waiter
 }
 
+// NewBudget returns a budget of limit bytes, of which none is taken.
+func NewBudget(limit int) *Budget { return &Budget{limit: limit} }
+
 // waiter is a call that waits for bytes.
 type waiter struct {
 	bytes   int
-	granted bool          // guarded by byteBudget.mu
+	granted bool          // guarded by Budget.mu
 	ready   chan struct{} // closed when granted
 }
 
-// acquire waits until bytes are available, and takes them. If ctx ends or stopped is closed first,
-// it takes nothing and returns ctx.Err() or ErrClosed.
-func (b *byteBudget) acquire(ctx context.Context, stopped <-chan struct{}, bytes int) error {
+// Acquire waits until bytes are available, and takes them. If ctx ends or stopped is closed first,
+// it takes nothing and returns ctx.Err() or api.ErrClosed.
+func (b *Budget) Acquire(ctx context.Context, stopped <-chan struct{}, bytes int) error {
 	b.mu.Lock()
 	if len(b.waiting) == 0 && b.fits(bytes) {
 		b.used += bytes
@@ -41,28 +47,28 @@ func (b *byteBudget) acquire(ctx context.Context, stopped <-chan struct{}, bytes
 		return ctx.Err()
 	case <-stopped:
 		b.leave(w)
-		return ErrClosed
+		return api.ErrClosed
 	}
 }
 
-// free gives bytes back.
-func (b *byteBudget) free(bytes int) {
+// Free gives bytes back.
+func (b *Budget) Free(bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.used -= bytes
 	b.grantLocked()
 }
 
-// raise makes the limit at least so many bytes.
-func (b *byteBudget) raise(limit int) {
+// Raise makes the limit at least so many bytes.
+func (b *Budget) Raise(limit int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.limit = max(b.limit, limit)
 	b.grantLocked()
 }
 
-// taken is how many bytes are taken.
-func (b *byteBudget) taken() int {
+// Taken is how many bytes are taken.
+func (b *Budget) Taken() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.used
@@ -70,9 +76,9 @@ func (b *byteBudget) taken() int {
 
 // fits reports whether bytes can be granted now. A request above the limit is granted once nothing
 // else is in use, or it would wait for ever.
-func (b *byteBudget) fits(bytes int) bool { return b.used == 0 || b.used+bytes <= b.limit }
+func (b *Budget) fits(bytes int) bool { return b.used == 0 || b.used+bytes <= b.limit }
 
-func (b *byteBudget) grantLocked() {
+func (b *Budget) grantLocked() {
 	for len(b.waiting) > 0 && b.fits(b.waiting[0].bytes) {
 		w := b.waiting[0]
 		b.used += w.bytes
@@ -84,7 +90,7 @@ func (b *byteBudget) grantLocked() {
 }
 
 // leave removes a waiter that gives up. If it was granted its bytes meanwhile, they are freed.
-func (b *byteBudget) leave(w *waiter) {
+func (b *Budget) leave(w *waiter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if w.granted {
