@@ -70,7 +70,7 @@ func checkProducer(w *write) verdict {
 	case v != producers.Next:
 	case b.Producer() > l.producers.Highest(l.attachment):
 		w.err = api.ErrUnknownProducer // it was never given out
-	case l.stream.closed():
+	case l.protocols.Closed():
 		w.err = errLogClosed
 	case l.generation != 0 && b.Generation() != l.generation:
 		w.err = &api.FencedError{What: "generation", Have: uint64(b.Generation()), Want: uint64(l.generation)}

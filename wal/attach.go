@@ -182,15 +182,16 @@ func (l *log) enter(c *chains.Chain, r fsm.Result, withDeleted bool) {
 	if withDeleted {
 		deleted = l.deletedSince(c)
 	}
+	state := fragment.LogState{
+		Log: l.id, Attachment: r.Attachment, End: tail, Time: l.time,
+		Dropped: l.producers.Dropped(), Producers: l.producers.States(), Deleted: deleted, RecordTimes: l.recordTimes,
+	}
+	l.protocols.Store(&state)
 	n, err := c.Writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
 		Generation: l.generation, First: tail, Trim: r.Log.Start(), Fork: attachedFork(r.Log),
 		Attributes: r.Log.Config.Attributes, Topic: topic, Key: l.keyID, Cleaning: attachedCleaning(r.Log), Import: r.Log.Import,
-	}, fragment.LogState{
-		Log: l.id, Attachment: r.Attachment, End: tail, Time: l.time,
-		Dropped: l.producers.Dropped(), Producers: l.producers.States(), Deleted: deleted,
-		Stream: l.stream.state, Kafka: l.kafka.State(), Txns: l.txns, RecordTimes: l.recordTimes,
-	})
+	}, state)
 	if err != nil {
 		return // load and attach again
 	}

@@ -35,7 +35,8 @@
 //
 // This package has the state of each log's writer, and the one write path (write.go). Below
 // wal/internal, package reading serves reads, package chains opens and seals chains, and package
-// metadata talks to Meta. Each of them imports only the later ones.
+// metadata talks to Meta. Each of them imports only the later ones. Package protocols has the state of
+// HTTP streams, Kafka producers and transactions, and the steps by which a write changes it.
 //
 // # Lock order
 //

@@ -51,9 +51,9 @@ func (s *Service) loadGated(ctx context.Context, l *log, m *fsm.Log) error {
 	l.generation, l.released = m.Generation, m.Released
 	l.assigned, l.time = state.End, max(l.time, state.Time)
 	l.producers = producers.New(state, s.cfg.AnonymousProducersMax)
-	l.kafka, l.txns = producers.NewKafka(state), state.Txns
+	l.protocols.Load(state)
 	l.read.PublishTxns(state.Txns, true)
-	l.stream.state, l.recordTimes = state.Stream, state.RecordTimes
+	l.recordTimes = state.RecordTimes
 	l.read.PublishUploaded(state.End) // never lowers the tail, which another writer may have advanced since
 	l.read.PublishState(state)
 	return nil

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/catalog"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/producers"
+	"github.com/wpd-io/wpd/wal/internal/protocols"
 	"github.com/wpd-io/wpd/wal/internal/reading"
 )
 
@@ -53,11 +54,10 @@ type log struct {
 	// from the bucket alone then knows every log that may have lost entries.
 	entering    bool
 	producers   producers.Table
-	kafka       producers.Kafka
-	txns        *fragment.TxnState // as of the assigned tail
+	protocols   protocols.State // of streams, Kafka producers and transactions
 	tickets     txn.Tickets
 	recordTimes fragment.TimeSteps // the next attachment begins with them
-	stream      streamLog
+	ttl         ttlState
 	imports     importState
 	cipher      logCipher
 	blocked     chan struct{} // while not nil, appends wait until it is closed

@@ -2,7 +2,6 @@ package wal
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -15,28 +14,16 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
-// kafkaProducerBytes is about what a new Kafka producer adds to an index.
-const kafkaProducerBytes = 32
-
 // newProducerBytes returns about how much an index grows by the write's producer; 0 if the log knows
 // that producer. The log's lock is held.
 func (w *write) newProducerBytes() int {
 	l := w.log
-	switch {
-	case w.kafka != nil:
-		if !l.kafka.Has(w.kafka.ID) {
-			return kafkaProducerBytes
-		}
-	case w.change != nil && len(w.change.Producers) > 0:
-		p := w.change.Producers[0]
-		same := func(q fragment.StreamProducer) bool { return q.Name == p.Name }
-		if l.stream.state == nil || !slices.ContainsFunc(l.stream.state.Producers, same) {
-			return p.EncodedMax()
-		}
-	case len(w.batches) > 0 && w.batches[0].Producer() != 0:
-		if l.producers.Find("", w.batches[0].Producer()) == nil {
-			return indexstore.ProducerBytes(&fragment.ProducerState{})
-		}
+	if bytes, hasProducer := l.protocols.NewProducerBytes(&w.change); hasProducer {
+		return bytes
+	}
+	hasProducer := len(w.batches) > 0 && w.batches[0].Producer() != 0
+	if hasProducer && l.producers.Find("", w.batches[0].Producer()) == nil {
+		return indexstore.ProducerBytes(&fragment.ProducerState{})
 	}
 	return 0
 }
@@ -52,7 +39,7 @@ func (l *log) openedBytes(r api.OpenRequest) int {
 // admitProducer is log.admitProducer for the write's producer.
 func (w *write) admitProducer(c *chains.Chain) error {
 	err := w.log.admitProducer(c, w.newProducerBytes())
-	if err == nil || w.kafka == nil {
+	if err == nil || w.change.Kafka == nil {
 		return err
 	}
 	// To a Kafka producer a *LimitError says that its batch is too large, so it would split the batch and go on.

@@ -18,6 +18,13 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/undo"
 )
 
+// ttlState is what a log's writer knows of its time to live, beyond what is stored. Guarded by log.mu.
+type ttlState struct {
+	used    fragment.Micros     // when it was last renewed
+	usedIn  fragment.Attachment // the attachment for which used and expired are valid
+	expired bool                // the log is being deleted, and nothing renews it
+}
+
 // expire deletes the log if it has expired, and then returns api.ErrDeleted. Deleting it keeps it from reappearing on a
 // writer whose clock is behind. Otherwise expire returns when the log will expire.
 func (w streamWriter) expire(ctx context.Context, l *log, renew bool) (fragment.Micros, error) {
@@ -79,11 +86,8 @@ func (l *log) use(c *chains.Chain, m *fsm.Log, a streams.Attributes, renew bool)
 	if l.chain != c || l.blocked != nil {
 		return 0, false, 0, errLogMoving
 	}
-	s, now := &l.stream, fragment.Micros(time.Now().UnixMicro())
-	stored := max(m.Created, l.time)
-	if s.state != nil {
-		stored = max(stored, s.state.Used)
-	}
+	s, now := &l.ttl, fragment.Micros(time.Now().UnixMicro())
+	stored := max(m.Created, l.time, l.protocols.Renewed())
 	if s.usedIn != l.attachment {
 		s.used, s.usedIn, s.expired = min(now, stored+a.RenewalStep()), l.attachment, false
 	}
@@ -96,12 +100,13 @@ func (l *log) use(c *chains.Chain, m *fsm.Log, a streams.Attributes, renew bool)
 		return at, s.expired, 0, nil
 	}
 	if now > stored+a.RenewalStep() {
-		change := &fragment.StreamState{Used: now}
-		n, err = c.Writer.Note(nil, fragment.LogState{Log: l.id, Attachment: l.attachment, End: l.assigned, Time: l.time, Stream: change})
+		record := fragment.LogState{Log: l.id, Attachment: l.attachment, End: l.assigned, Time: l.time, Stream: &fragment.StreamState{Used: now}}
+		n, err = c.Writer.Note(nil, record)
 		if err != nil {
 			return 0, false, 0, errLogMoving
 		}
-		s.state, l.last = s.state.Merge(change), n
+		l.protocols.Apply(&record) // a renewal closes nothing
+		l.last = n
 	}
 	s.used = now
 	return a.Expiry(now), false, n, nil

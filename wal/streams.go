@@ -17,17 +17,6 @@ import (
 // errLogClosed refuses a batch for a log that was closed over HTTP.
 var errLogClosed = fmt.Errorf("%w (Stream-Closed), and takes no more entries", api.ErrLogClosed)
 
-// streamLog is a log's state for the Durable Streams protocol. Guarded by log.mu.
-type streamLog struct {
-	state *fragment.StreamState // as of the assigned tail; nil: there is none
-
-	used    fragment.Micros     // when its time to live was last renewed
-	usedIn  fragment.Attachment // the attachment for which used and expired are valid
-	expired bool                // it is being deleted, and nothing renews it
-}
-
-func (s *streamLog) closed() bool { return s.state != nil && s.state.Closed != 0 }
-
 // streamWriter serves the logs that this node writes, and those without a writer.
 type streamWriter struct{ s *Service }
 
@@ -99,7 +88,7 @@ func (w streamWriter) state(ctx context.Context, l *log) (streams.Result, error)
 		return streams.Result{}, err
 	}
 	l.mu.Lock()
-	r := streams.Result{Tail: l.read.Durable(), Closed: l.stream.closed()}
+	r := streams.Result{Tail: l.read.Durable(), Closed: l.protocols.Closed()}
 	end := l.assigned
 	c, n := l.chain, l.last
 	sealed := c == nil && !l.loaded // sealed in the meantime; what was not durable is gone
@@ -151,7 +140,7 @@ func (w streamWriter) wait(ctx context.Context, l *log, tail fragment.LSN, most 
 		first = &st
 		l.mu.Lock()
 		durable, moved := l.read.Watch()
-		news := l.read.Stable(st.Log, durable) != tail || l.stream.closed() || l.seen != st.Last.Attachment && l.chain == nil
+		news := l.read.Stable(st.Log, durable) != tail || l.protocols.Closed() || l.seen != st.Last.Attachment && l.chain == nil
 		l.mu.Unlock()
 		if news {
 			return
@@ -186,12 +175,13 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 		return streams.Result{}, err
 	}
 	w.check = func(w *write) verdict {
-		switch result, w.change = streams.Decide(l.stream.state, l.assigned, p, level); {
+		result, w.change.Stream = l.protocols.CheckPost(p, l.assigned, level)
+		switch {
 		case result.Verdict != streams.Stored:
 			return verdictAnswer
 		case l.exclusive():
 			w.err = &api.FencedError{What: "generation", Want: uint64(l.generation)}
-		case p.Close && len(l.txns.AllOpen()) > 0:
+		case p.Close && len(l.protocols.Txns().AllOpen()) > 0:
 			w.err = errTxnsOpen
 		case generation != l.generation:
 			var again []fragment.Batch // the same limits and codec give the size that is reserved

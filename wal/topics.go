@@ -101,7 +101,7 @@ func (t *localTopics) write(b topics.Batch, resumes func() bool, done func(api.A
 	k := &kafkaWrite{write: write{batches: b.Batches, ready: b.ReadyBytes, pipelined: true}, producer: b.Producer, resumes: resumes, answer: done}
 	k.check, k.done = k.checkBatch, k.settled
 	if b.Producer.ID >= 0 {
-		k.kafka = &k.producer
+		k.change.Kafka = &k.producer
 	}
 	k.member.Producer, k.member.join = txn.Producer{ID: b.Producer.ID, Epoch: b.Producer.Epoch}, b.Join
 	return k
@@ -109,8 +109,8 @@ func (t *localTopics) write(b topics.Batch, resumes func() bool, done func(api.A
 
 func (k *kafkaWrite) checkBatch(w *write) verdict {
 	l := w.log
-	if w.kafka != nil {
-		w.ack, w.err = l.kafka.Check(k.producer, w.entries)
+	if w.change.Kafka != nil {
+		w.ack, w.err = l.protocols.CheckKafka(k.producer, w.entries)
 		if w.err == topics.ErrUnknownProducer && k.resumes() {
 			w.err = nil
 		}
@@ -125,7 +125,7 @@ func (k *kafkaWrite) checkBatch(w *write) verdict {
 func (m *membership) checkLog(w *write) verdict {
 	l := w.log
 	switch {
-	case l.stream.closed():
+	case l.protocols.Closed():
 		w.err = errLogClosed
 		return verdictAnswer
 	case m.isFenced(l):

@@ -18,7 +18,7 @@ func (t *localTopics) Producers(ctx context.Context, id fragment.LogID) ([]*frag
 		return nil, err
 	}
 	l.mu.Lock()
-	state := l.kafka.State()
+	state := l.protocols.Kafka()
 	c, n := l.chain, l.last
 	l.mu.Unlock()
 	if state == nil {

@@ -55,27 +55,27 @@ func (m *membership) isFenced(l *log) bool {
 // opens that. It refuses with errWouldWait if the coordinator must be asked first.
 func (m *membership) admit(w *write) verdict {
 	l := w.log
-	o, open := l.txns.Find(m.ID)
-	w.txns = nil
+	o, open := l.protocols.Txns().Find(m.ID)
+	w.change.Txns = nil
 	switch {
 	case open && m.join == nil:
 		w.err = fmt.Errorf("%w: producer %d has an open transaction, and the batch is not marked as transactional", api.ErrInvalid, m.ID)
 	case m.join == nil:
 		return verdictStore
 	case open && o.Epoch == m.Epoch:
-		if len(l.txns.Open) <= repeatedTxnsMax {
-			w.txns = l.txns
+		if len(l.protocols.Txns().Open) <= repeatedTxnsMax {
+			w.change.Txns = l.protocols.Txns()
 		}
 	case m.ticket == nil:
 		w.err = errWouldWait
 		return verdictDefer
 	case open, m.attachment != l.attachment, !m.ticket.Allows(m.grant):
 		w.err = txn.ErrOvertaken
-	case len(l.txns.AllOpen()) >= fragment.TxnsOpenMax:
+	case len(l.protocols.Txns().AllOpen()) >= fragment.TxnsOpenMax:
 		w.err = &api.BusyError{What: fmt.Sprintf("the log has %d open transactions, which is the limit", fragment.TxnsOpenMax)}
 	default:
 		o = fragment.OpenTxn{First: l.assigned, Producer: m.ID, Epoch: m.Epoch, Serial: m.grant.Serial, Time: fragment.Micros(time.Now().UnixMicro())}
-		w.txns = l.txns.Begin(o)
+		w.change.Txns = l.protocols.Txns().Begin(o)
 	}
 	if w.err != nil {
 		return verdictRefuse
@@ -100,7 +100,7 @@ func (m *membership) offer(ctx context.Context, s *Service, w *write) (err error
 		return err
 	}
 	l.mu.Lock()
-	_, open := l.txns.Find(m.ID)
+	_, open := l.protocols.Txns().Find(m.ID)
 	l.mu.Unlock()
 	if open {
 		marker := markerWrite(l, txn.End{Decision: m.grant.Last}, new(fragment.Micros))
@@ -116,18 +116,18 @@ func (m *membership) offer(ctx context.Context, s *Service, w *write) (err error
 func markerWrite(l *log, e txn.End, began *fragment.Micros) *write {
 	return &write{log: l, endsTxn: true, batches: []fragment.Batch{txn.MarkerInfo{}.Marker(1, false, 0)}, check: func(w *write) (v verdict) {
 		l.tickets.End(e)
-		v, w.txns = verdictAnswer, nil
-		o, open := l.txns.Find(e.Producer)
+		v, w.change.Txns = verdictAnswer, nil
+		o, open := l.protocols.Txns().Find(e.Producer)
 		if ends, commit := e.Ends(o); open && ends {
-			v, w.txns = verdictStore, l.txns.End(o.First, l.assigned, commit)
+			v, w.change.Txns = verdictStore, l.protocols.Txns().End(o.First, l.assigned, commit)
 			info := txn.MarkerInfo{ID: txn.ID{Producer: o.Producer, Serial: o.Serial}, Began: o.Time}
 			info.Stable, info.StableTime = l.assigned+1, fragment.Micros(time.Now().UnixMicro())
-			if len(w.txns.Open) > 0 {
-				info.Stable, info.StableTime = w.txns.Open[0].First, w.txns.Open[0].Time
+			if len(w.change.Txns.Open) > 0 {
+				info.Stable, info.StableTime = w.change.Txns.Open[0].First, w.change.Txns.Open[0].Time
 			}
 			w.batches[0] = info.Marker(o.First, commit, l.generation)
 		}
-		o, _ = cmp.Or(w.txns, l.txns).Find(e.Probe)
+		o, _ = cmp.Or(w.change.Txns, l.protocols.Txns()).Find(e.Probe)
 		*began = o.Time
 		return v
 	}}
@@ -183,7 +183,7 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 		return api.Ack{}, err
 	}
 	w.check = func(w *write) verdict {
-		switch o, open := l.txns.Find(producer.ID); {
+		switch o, open := l.protocols.Txns().Find(producer.ID); {
 		case open && o.Epoch == producer.Epoch:
 			w.ack = api.Ack{From: o.First, To: o.First + fragment.LSN(w.entries), Time: o.Time}
 			return verdictAnswer

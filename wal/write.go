@@ -8,26 +8,24 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/internal/protocols"
 )
 
 // write is one append on its way into a chain: batches of a log and a change of its state, which
 // are stored together or not at all. Every front end's append becomes one.
 type write struct {
 	batches []fragment.Batch
-	change  *fragment.StreamState // nil: none
-	kafka   *topics.Producer      // whose state changes; nil: none
-	txns    *fragment.TxnState    // after the write; nil: as before
-	ready   int                   // see api.AppendRequest.ReadyBytes
+	change  protocols.Change
+	ready   int // see api.AppendRequest.ReadyBytes
 	times   timestamps
 	done    func(api.Ack, error)
 
 	// check applies the rules of the append's protocol, under the log's lock. It may run several
-	// times. It stores and publishes nothing, but may set change, txns, ack and err.
+	// times. It stores and publishes nothing, but may set change, ack and err.
 	check func(*write) verdict
 	// stored, if set, updates what check looks at. It runs under the same lock, once the chain has the batches.
 	stored func(*write)
@@ -227,7 +225,7 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 // when the bucket has them (Service.durable), or the journals do (Settled). The log's lock is held.
 func (w *write) commit(c *chains.Chain) (decided, error) {
 	l, clock := w.log, time.Now()
-	state := fragment.LogState{Log: l.id, Attachment: l.attachment, End: l.assigned, Time: l.time, Stream: w.change, Txns: w.txns}
+	state := fragment.LogState{Log: l.id, Attachment: l.attachment, End: l.assigned, Time: l.time}
 	for _, b := range w.batches {
 		state.Time = max(state.Time, w.stampTime(clock))
 		b.Stamp(fragment.Stamp{Log: l.id, Attachment: l.attachment, Epoch: c.Epoch, From: state.End, Time: state.Time})
@@ -245,9 +243,7 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 	if c.Journaled() {
 		w.journal, w.ack.Durability = c, api.DurabilityJournal
 	}
-	if w.kafka != nil {
-		state.Kafka = l.kafka.Change(*w.kafka, w.ack)
-	}
+	l.protocols.Record(&w.change, w.ack, &state)
 	n, err := c.Writer.AppendBounded(state, w.batches, w.times.bound(state.Time), w.ready, w.trace.waiter(c, w))
 	if err != nil {
 		w.unstamp(plain)
@@ -256,15 +252,13 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 		return decidedOver, err
 	}
 	l.assigned, l.time, l.last = state.End, state.Time, n
-	l.txns = l.txns.Merge(w.txns)
 	l.countLocked(clock, uint64(w.entries), w.bytes)
 	c.Taken.Add(uint64(w.bytes))
-	if w.change != nil {
-		if l.stream.state = l.stream.state.Merge(w.change); l.stream.closed() {
-			l.read.Wake() // the tail may never move again
-		}
+	effects := l.protocols.Apply(&state)
+	if effects.Closed {
+		l.read.Wake() // the tail may never move again
 	}
-	if w.kafka != nil && l.kafka.Apply(state.Kafka) {
+	if effects.Evicted {
 		w.metrics.evicted.Add(1)
 	}
 	if w.stored != nil {
@@ -284,12 +278,12 @@ func (w *write) Settled(err error) {
 	} else if err = w.err; w.journal != nil {
 		w.log.mu.Lock()
 		if w.log.chain == w.journal {
-			w.log.read.PublishTxns(w.txns, false)
+			w.log.read.PublishTxns(w.change.Txns, false)
 			w.log.read.PublishCommitted(w.batches, ack.To)
 		}
 		w.log.mu.Unlock()
 	}
-	if err == nil && w.change != nil && w.change.Closed != 0 {
+	if err == nil && w.change.Closes() {
 		w.log.read.PublishClosed(ack.To)
 	}
 	m.inFlight.Add(-int64(w.bytes))

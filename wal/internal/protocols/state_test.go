@@ -1,0 +1,55 @@
+package protocols
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+func TestChangeCountsOnceApplied(t *testing.T) {
+	var s State
+	producer := topics.Producer{ID: 7}
+	at := api.Ack{From: 1, To: 3, Time: 100}
+	change := Change{
+		Stream: &fragment.StreamState{Closed: 3},
+		Kafka:  &producer,
+		Txns:   s.Txns().Begin(fragment.OpenTxn{First: 1, Producer: 7}),
+	}
+	var record fragment.LogState
+	s.Record(&change, at, &record)
+	require.Equal(t, State{}, s, "the chain may still refuse the record")
+	bytes, _ := s.NewProducerBytes(&change)
+	require.Positive(t, bytes)
+
+	require.Equal(t, Effects{Closed: true}, s.Apply(&record))
+
+	var attach fragment.LogState
+	s.Store(&attach)
+	var next State
+	next.Load(attach)
+	for _, s := range []*State{&s, &next} {
+		require.True(t, s.Closed())
+		require.Len(t, s.Txns().AllOpen(), 1)
+		original, err := s.CheckKafka(producer, 2)
+		require.NoError(t, err)
+		require.Equal(t, at, original, "a retry")
+		bytes, hasProducer := s.NewProducerBytes(&change)
+		require.True(t, hasProducer)
+		require.Zero(t, bytes)
+	}
+}
+
+func TestPlainWriteAllocatesNothing(t *testing.T) {
+	var s State
+	allocations := testing.AllocsPerRun(10, func() {
+		var record fragment.LogState
+		s.Record(&Change{}, api.Ack{From: 1, To: 2}, &record)
+		s.Apply(&record)
+	})
+	require.Zero(t, allocations)
+	require.Equal(t, State{}, s)
+}
