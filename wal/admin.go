@@ -122,7 +122,7 @@ func (s *Service) Info(ctx context.Context, id fragment.LogID) (api.LogInfo, err
 // info describes a log from this node's metadata. It reads every index that holds a part of the log.
 func (s *Service) info(ctx context.Context, id fragment.LogID) (info api.LogInfo, err error) {
 	err = s.meta.RetryStale(ctx, func() error {
-		l, err := s.log(ctx, id)
+		l, err := s.logs.find(ctx, id)
 		if err == nil {
 			info, err = s.reads.Describe(ctx, l.read, infoOf)
 		}
@@ -172,7 +172,7 @@ func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]
 
 // Configure implements api.Service.
 func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint64, c api.LogConfig) (api.LogInfo, error) {
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return api.LogInfo{}, err
 	}
@@ -189,7 +189,7 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 		return api.LogInfo{}, err
 	}
 	if m, err := s.meta.Log(id); err == nil {
-		s.applyMetadata(l, m) // takes effect here at once; a writer on another node follows shortly
+		s.logs.applyMetadata(l, m) // takes effect here at once; a writer on another node follows shortly
 	}
 	return s.info(ctx, id)
 }
@@ -259,7 +259,7 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err := s.meta.Writable(); err != nil {
 		return 0, err
 	}
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return 0, err
 	}

@@ -24,7 +24,7 @@ func (s *Service) AppendQueued(ctx context.Context, arrived time.Time, r api.App
 		if err := checkBatch(r.Batch); err != nil {
 			return err
 		}
-		if w.log, err = s.log(ctx, r.Log); err != nil {
+		if w.log, err = s.logs.find(ctx, r.Log); err != nil {
 			return err
 		}
 		return s.offer(ctx, w)

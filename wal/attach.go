@@ -217,7 +217,7 @@ func (s *Service) awaitDurable(ctx context.Context, l *log) error {
 // because the previous writer has only just released the log. It returns nil if this node is the writer already. Errors:
 // *api.ElsewhereError, ErrDeleted, ErrNotFound, *api.LimitError, ErrMoved, ErrUnavailable.
 func (s *Service) Take(ctx context.Context, id fragment.LogID) error {
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return err
 	}

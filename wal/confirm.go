@@ -35,7 +35,7 @@ func (s *Service) stillOpen(ctx context.Context, l *log, c *chains.Chain) (bool,
 		x, ok := m.Chain(c.Epoch)
 		open = ok && x.State == fsm.ChainOpen
 	})
-	s.applyMetadata(l, log)
+	s.logs.applyMetadata(l, log)
 	if !open {
 		s.chains.Over(c, segment.ErrSealed)
 		return false, nil

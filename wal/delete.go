@@ -26,7 +26,7 @@ func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o undo.Option
 	if err := s.meta.Writable(); err != nil {
 		return err
 	}
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o undo.Option
 	st, err := s.chains.Locate(id)
 	switch {
 	case err != nil: // already deleted, but this node still has its state
-		s.forget(l)
+		s.logs.forget(l)
 		return err
 	case s.chains.Elsewhere(st) != nil:
 		return s.chains.Elsewhere(st)
@@ -48,7 +48,7 @@ func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o undo.Option
 	}
 	was, err := s.proposeDelete(ctx, st, o)
 	if err == nil || errors.Is(err, api.ErrNotFound) {
-		s.forget(l)
+		s.logs.forget(l)
 	}
 	if err != nil {
 		return err
@@ -107,37 +107,5 @@ func (s *Service) deletedFrom(ctx context.Context, l *log, m *fsm.Log) error {
 		if err := s.chains.AwaitSeal(ctx, c.Epoch); err != nil {
 			return fmt.Errorf("%w: log %q is deleted, but its chain is being sealed: %w", api.ErrUnavailable, l.name, err)
 		}
-	}
-}
-
-// forgetDeleted is forget for a log that may still exist, or be unknown here.
-func (s *Service) forgetDeleted(id fragment.LogID) {
-	if _, gone := s.meta.Log(id); gone == nil {
-		return
-	}
-	if l, err := s.logHere(id); err == nil {
-		s.forget(l)
-	}
-}
-
-// forget drops this node's state of a deleted log.
-func (s *Service) forget(l *log) {
-	s.mu.Lock()
-	delete(s.logs, l.id)
-	s.mu.Unlock()
-	l.mu.Lock()
-	c, last := l.chain, l.last
-	l.deleted, l.chain = true, nil
-	l.read.SetDeleted()
-	l.mu.Unlock()
-	if c == nil {
-		return
-	}
-	if c.Journaled() { // the trash may keep the log, and a recovery asks for no journals of a deleted log
-		c.Writer.Upload(last)
-	}
-	c.Logs.Add(-1)
-	if c.Log != 0 {
-		s.chains.Retire(c)
 	}
 }

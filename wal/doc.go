@@ -40,6 +40,6 @@
 //
 // # Lock order
 //
-// A log's gate comes first. Then Service.mu, log.mu, and the locks of a chain writer or of a
+// A log's gate comes first. Then logTable.mu, log.mu, and the locks of a chain writer or of a
 // reading.Log. Waiters are settled and woken without any lock of the chain writer.
 package wal

@@ -13,10 +13,8 @@ import (
 
 // Retains returns a function that reports whether the present state of a log is still in memory.
 func (s *Service) Retains(t testing.TB, id fragment.LogID) func() bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	require.NotNil(t, s.logs[id])
-	state := weak.Make(s.logs[id])
+	require.NotNil(t, s.logs.known(id))
+	state := weak.Make(s.logs.known(id))
 	return func() bool {
 		runtime.GC()
 		return state.Value() != nil

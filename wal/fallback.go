@@ -34,7 +34,7 @@ func (s *Service) watchFallback() {
 		if retry.Sleep(s.tasks.Context(), chains.JournalRetry) != nil {
 			return
 		}
-		for _, l := range s.attachedLogs() {
+		for _, l := range s.logs.attached() {
 			if l.fallsBack() {
 				s.lookAtLog(l)
 			}

@@ -97,7 +97,7 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 
 // planFork checks a fork of a log at an LSN, or at its tail for 0. It returns the log, and the command without its Create.
 func (s *Service) planFork(ctx context.Context, id fragment.LogID, at fragment.LSN) (*fsm.Log, *fsmpb.ForkLog, error) {
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -26,7 +26,7 @@ import (
 // It returns nil if this node does not write the log. Errors: ErrDeleted, ErrNotFound, ErrUnavailable. After ErrUnavailable
 // the log is not released, though the release may still complete if the cause was the end of ctx.
 func (s *Service) Release(ctx context.Context, id fragment.LogID) error {
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (s *Service) detach(l *log, c *chains.Chain) error {
 		s.chains.Over(c, segment.ErrSealed) // the seal ends the attachment
 		return fmt.Errorf("%w: detach log %q: %w", api.ErrUnavailable, l.name, err)
 	case errors.Is(err, fsm.ErrNotFound):
-		s.forget(l)
+		s.logs.forget(l)
 	}
 	return fmt.Errorf("detach log %q: %w", l.name, metadata.Harmless(metadata.Refusal(err)))
 }

@@ -149,7 +149,7 @@ func (i importer) SetMirrorState(ctx context.Context, first fragment.LogID, vers
 // Open implements importing.Local.
 func (i importer) Open(ctx context.Context, id fragment.LogID) (importing.Opened, error) {
 	s := i.s
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return importing.Opened{}, err
 	}
@@ -190,7 +190,7 @@ func (i importer) Open(ctx context.Context, id fragment.LogID) (importing.Opened
 // Promote implements importing.Local.
 func (i importer) Promote(ctx context.Context, id fragment.LogID) error {
 	s := i.s
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func (s *Service) JournalStatus() (st JournalStatus) {
 			st.Failing = append(st.Failing, c.FailingJournals()...)
 		}
 	}
-	if st.Fallback = s.fallbackLogs(); st.Fallback > 0 {
+	if st.Fallback = s.logs.fallbacks(); st.Fallback > 0 {
 		st.Reason = "they are about to move to a journal chain"
 		if err := s.chains.NoJournals(); err != nil {
 			st.Reason = err.Error()
@@ -40,15 +40,6 @@ func (s *Service) JournalStatus() (st JournalStatus) {
 	}
 	st.Blocked = s.chains.Blocked()
 	return st
-}
-
-func (s *Service) fallbackLogs() (n int) {
-	for _, l := range s.attachedLogs() {
-		if l.fallsBack() {
-			n++
-		}
-	}
-	return n
 }
 
 // AcceptJournalLoss lets a journal chain be sealed although too few of its journals answer, and waits for the seal. It

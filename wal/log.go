@@ -2,10 +2,7 @@ package wal
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -194,94 +191,10 @@ func (l *log) detached() {
 	l.read.SetChain(nil)
 }
 
-// durable publishes a fragment that has become durable. The chain calls it in order, and before it acknowledges anything in
-// the fragment.
-func (s *Service) durable(f *fragment.Frozen) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	for _, a := range f.Directory.Attached {
-		if l := s.logs[a.Log]; l != nil {
-			l.mu.Lock()
-			l.entering = l.entering && l.attachment != a.Attachment
-			l.mu.Unlock()
-		}
-	}
-	for i := range f.Directory.States {
-		if state := &f.Directory.States[i]; state.Txns != nil && s.logs[state.Log] != nil {
-			s.logs[state.Log].read.PublishTxns(state.Txns, true)
-		}
-	}
-	for _, slice := range f.Directory.Slices {
-		l := s.logs[slice.Log]
-		if l == nil {
-			continue // deleted
-		}
-		l.mu.Lock()
-		if l.attachment == slice.Attachment {
-			l.read.PublishUploaded(slice.End())
-		}
-		l.mu.Unlock()
-	}
-}
-
-// log finds a log that exists. Errors: ErrDeleted, ErrNotFound.
-func (s *Service) log(ctx context.Context, id fragment.LogID) (*log, error) {
-	l, err := s.logHere(id)
-	if !notKnownYet(err) {
-		return l, err
-	}
-	if err := s.meta.Confirm(ctx); err != nil {
-		return nil, err
-	}
-	return s.logHere(id)
-}
-
-// notKnownYet reports whether an error of logHere may only mean that this node's metadata lags: another node may have
-// created the log.
-func notKnownYet(err error) bool {
-	return errors.Is(err, api.ErrNotFound) && !errors.Is(err, api.ErrDeleted)
-}
-
-// logHere finds a log that exists as far as this node knows.
-func (s *Service) logHere(id fragment.LogID) (*log, error) {
-	s.mu.RLock()
-	l := s.logs[id]
-	s.mu.RUnlock()
-	if err := s.tasks.Err(); err != nil {
-		return nil, err
-	}
-	if l != nil {
-		return l, nil
-	}
-	var m *fsm.Log
-	var highest fragment.LogID
-	s.meta.View(func(st *fsm.State) {
-		m, _ = st.Log(id)
-		highest = st.HighestLog()
-	})
-	switch {
-	case m == nil && id != 0 && id <= highest:
-		return nil, fmt.Errorf("log %d: %w", id, api.ErrDeleted)
-	case m == nil:
-		return nil, fmt.Errorf("log %d: %w", id, api.ErrNotFound)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if l = s.logs[id]; l == nil {
-		// It may have been deleted since; then it must not come back.
-		if _, err := s.meta.Log(id); err != nil {
-			return nil, err
-		}
-		l = newLog(s, m)
-		s.logs[id] = l
-	}
-	return l, nil
-}
-
 // Limits returns the limits for a log's batches, from this node's metadata alone. An unknown log gets the largest limits,
 // because another node may have created it; Append checks again. Errors: ErrDeleted, ErrClosed.
 func (s *Service) Limits(id fragment.LogID) (fragment.Limits, error) {
-	_, err := s.logHere(id)
+	_, err := s.logs.findHere(id)
 	if notKnownYet(err) {
 		return fragment.Limits{EntryBytesMax: fragment.EntryBytesMax}, nil
 	}
@@ -293,24 +206,4 @@ func (s *Service) Limits(id fragment.LogID) (fragment.Limits, error) {
 		return fragment.Limits{}, err
 	}
 	return limitsOf(m.Config), nil
-}
-
-// sealed takes the logs off a chain whose seal is committed.
-func (s *Service) sealed(c *chains.Chain) {
-	for _, l := range s.allLogs() {
-		l.mu.Lock()
-		if l.chain == c {
-			c.Logs.Add(-1)
-			l.loaded, l.chain, l.attachment = false, nil, 0
-			l.read.SetChain(nil)
-			l.read.Wake() // followers continue with the entries before the seal
-		}
-		l.mu.Unlock()
-	}
-}
-
-func (s *Service) allLogs() []*log {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return slices.Collect(maps.Values(s.logs))
 }

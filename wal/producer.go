@@ -23,7 +23,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	if r.Name != "" && r.ID != 0 {
 		return api.Opened{}, fmt.Errorf("%w: a producer is opened by name or by id, not by both", api.ErrInvalid)
 	}
-	l, err := s.log(ctx, r.Log)
+	l, err := s.logs.find(ctx, r.Log)
 	if err != nil {
 		return api.Opened{}, err
 	}
@@ -303,7 +303,7 @@ func (s *Service) newGeneration(l *log, what string, term uint32, release bool) 
 		l.generation, l.released = next, release
 		return next, nil
 	case errors.Is(err, fsm.ErrNotFound):
-		s.forget(l) // waiting calls must learn that the log is deleted
+		s.logs.forget(l) // waiting calls must learn that the log is deleted
 	case errs.Has[*fsm.ChainStateError](err), errs.Has[*fsm.StaleError](err):
 		return 0, fmt.Errorf("%w: %s: the log is moving to another writer: %w", api.ErrUnavailable, what, err)
 	}

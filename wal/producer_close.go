@@ -12,7 +12,7 @@ var _ api.Writers = (*Service)(nil)
 // CloseProducer implements api.Writers. It changes memory only, and does nothing
 // unless this node writes the log.
 func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error {
-	l, err := s.log(ctx, log)
+	l, err := s.logs.find(ctx, log)
 	if err != nil {
 		return err
 	}
@@ -26,7 +26,7 @@ func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id frag
 
 // ReleaseExclusive implements api.Writers.
 func (s *Service) ReleaseExclusive(ctx context.Context, log fragment.LogID) error {
-	l, err := s.log(ctx, log)
+	l, err := s.logs.find(ctx, log)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func (s *Service) DeleteProducer(ctx context.Context, id fragment.LogID, name st
 	if name == "" {
 		return fmt.Errorf("%w: the producer's name is empty; only a named producer can be deleted", api.ErrInvalid)
 	}
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return err
 	}

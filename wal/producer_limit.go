@@ -77,22 +77,10 @@ func (l *log) checkIndexSpace(c *chains.Chain, bytes int) error {
 func (s *Service) limitGauges() []prometheus.Collector {
 	named := func(t *producers.Table) float64 { return float64(t.NamedLen()) / float64(s.cfg.NamedProducersMax) }
 	return []prometheus.Collector{
-		limits.Gauge("named_producers", func() float64 { return s.fullestTable(named) }),
-		limits.Gauge("producer_bytes", func() float64 { return s.fullestTable((*producers.Table).Used) }),
+		limits.Gauge("named_producers", func() float64 { return s.logs.fullestProducers(named) }),
+		limits.Gauge("producer_bytes", func() float64 { return s.logs.fullestProducers((*producers.Table).Used) }),
 		limits.Gauge("unsplit_index", s.fullestIndex),
 	}
-}
-
-// fullestTable returns the highest use among the logs that this node writes. The tables of others are outdated.
-func (s *Service) fullestTable(used func(*producers.Table) float64) (most float64) {
-	for _, l := range s.allLogs() {
-		l.mu.Lock()
-		if l.chain != nil {
-			most = max(most, used(&l.producers))
-		}
-		l.mu.Unlock()
-	}
-	return most
 }
 
 func (s *Service) fullestIndex() float64 {

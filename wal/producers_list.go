@@ -33,7 +33,7 @@ func (s *Service) Producers(ctx context.Context, id fragment.LogID, after string
 
 // named returns the named producers that pick selects. The result is durable, and current as of the start of the call.
 func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(*producers.Table) []api.ProducerInfo) ([]api.ProducerInfo, error) {
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return nil, err
 	}

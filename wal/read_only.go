@@ -16,7 +16,7 @@ func (s *Service) doReadOnly(ctx context.Context, r streams.Request) (streams.Re
 	if r.Post != nil {
 		return streams.Result{}, api.ErrReadOnly
 	}
-	l, err := s.log(ctx, r.Log)
+	l, err := s.logs.find(ctx, r.Log)
 	if err != nil {
 		return streams.Result{}, err
 	}

@@ -115,7 +115,7 @@ type Owned struct {
 func (s *Service) Owned() iter.Seq[Owned] {
 	return func(yield func(Owned) bool) {
 		now := time.Now()
-		for _, l := range s.attachedLogs() {
+		for _, l := range s.logs.attached() {
 			l.mu.Lock()
 			c := l.chain
 			o := Owned{Log: l.id, Name: l.name, BytesPerSec: l.load.perSec(now), Tail: l.read.Durable(), Entries: l.accepted.entries, Bytes: l.accepted.bytes}

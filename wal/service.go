@@ -3,10 +3,10 @@ package wal
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -37,6 +37,7 @@ type Service struct {
 	tasks    *tasks.Group
 	meta     *metadata.Client
 	chains   *chains.Set
+	logs     *logTable
 	reads    *reading.Service
 	times    timeIndexer
 	keys     *encryption.Keys
@@ -49,9 +50,6 @@ type Service struct {
 	draining atomic.Bool
 	reports  reports
 	fellBack chan struct{} // wakes watchFallback
-
-	mu   sync.RWMutex
-	logs map[fragment.LogID]*log
 }
 
 var _ api.Service = (*Service)(nil)
@@ -65,23 +63,26 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	}
 	s := &Service{
 		cfg: cfg, tasks: tasks.New(), cache: segment.NewCache(cfg.CacheBytes), segments: segment.NewMetrics(cfg.Registerer),
-		metrics: newMetrics(), fellBack: make(chan struct{}, 1), logs: make(map[fragment.LogID]*log),
+		metrics: newMetrics(), fellBack: make(chan struct{}, 1),
 	}
 	s.meta = &metadata.Client{Source: cfg.Meta, Self: cfg.Identity, Store: cfg.Store, Tasks: s.tasks, Logger: cfg.Logger, SoleProposer: cfg.Stateless}
 	s.meta.ReadOnly = cfg.ReadOnly
+	s.logs = &logTable{meta: s.meta, tasks: s.tasks, byID: make(map[fragment.LogID]*log)}
+	s.logs.newLog = func(m *fsm.Log) *log { return newLog(s, m) }
 	s.chains = chains.New(s.meta, chains.Config{
 		Options: segment.Options{
 			FragmentBytes: cfg.FragmentBytes, FlushInterval: cfg.FlushInterval, CutBytes: cfg.CutBytes, CutAge: cfg.CutAge, CutFragments: cfg.CutFragments,
-			PartialMax: given.partialMax(), Budget: cfg.Budget, Durable: s.durable, Applied: cfg.Meta.Applied, Cache: s.cache, Logger: cfg.Logger, Metrics: s.segments,
+			PartialMax: given.partialMax(), Budget: cfg.Budget, Durable: s.logs.durable, Applied: cfg.Meta.Applied, Cache: s.cache, Logger: cfg.Logger, Metrics: s.segments,
 		},
 		Journals: cfg.Journals, Window: cfg.Window, UploadInterval: cfg.UploadInterval, BufferBytes: cfg.BufferBytes, ChainsMax: cfg.ChainsMax,
-		JournalBufferBytes: given.journalBufferBytes(), OnJournalBuffer: cfg.OnJournalBuffer, Alone: cfg.Peers == nil, Stateless: cfg.Stateless, Sealed: s.sealed,
+		JournalBufferBytes: given.journalBufferBytes(), OnJournalBuffer: cfg.OnJournalBuffer, Alone: cfg.Peers == nil, Stateless: cfg.Stateless, Sealed: s.logs.sealed,
 	})
+	s.logs.chains = s.chains
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
-		Keys: s.keys, Read: s.Read, ForgetDeleted: s.forgetDeleted,
+		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted,
 	})
 	s.scrub = newScrubber(s)
 	s.undo = newUndo(s)
@@ -115,7 +116,7 @@ func (s *Service) Close(ctx context.Context) error {
 		return nil
 	}
 	defer s.free()
-	for _, l := range s.allLogs() {
+	for _, l := range s.logs.all() {
 		l.read.Wake() // followers see that the service is closed
 	}
 	return end(ctx)
@@ -136,7 +137,7 @@ func (s *Service) Fail(err error) {
 		return
 	}
 	s.tasks.Refuse(err)
-	for _, l := range s.allLogs() {
+	for _, l := range s.logs.all() {
 		l.read.Wake()
 	}
 	s.chains.Abandon(err)

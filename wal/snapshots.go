@@ -29,7 +29,7 @@ func (s *Service) TrimFenced(ctx context.Context, id fragment.LogID, g fragment.
 	if _, err := s.meta.ProposeAtLevel(ctx, trim); err != nil {
 		return snapshots.Refusal(err)
 	}
-	if l, err := s.logHere(id); err == nil {
+	if l, err := s.logs.findHere(id); err == nil {
 		l.read.Wake()
 	}
 	return nil
@@ -50,7 +50,7 @@ func (s *Service) awaitUploaded(ctx context.Context, id fragment.LogID, before f
 	if err := s.meta.Writable(); err != nil {
 		return err
 	}
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func (s *Service) awaitSnapshotted(ctx context.Context, id fragment.LogID, befor
 	if err := s.awaitUploaded(ctx, id, before); err != nil {
 		return err
 	}
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil || !l.hasOpenTxnBefore(before) {
 		return err
 	}
@@ -141,7 +141,7 @@ func (s *Service) dropSplitSnapshots(ctx context.Context, checked, fork *fsm.Log
 }
 
 func (s *Service) checkLateSnapshot(ctx context.Context, source *fsm.Log, next, at fragment.LSN) error {
-	l, err := s.log(ctx, source.ID)
+	l, err := s.logs.find(ctx, source.ID)
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func (w streamWriter) Do(ctx context.Context, r streams.Request) (res streams.Re
 		ctx, cancel = context.WithTimeout(ctx, streams.AdmitTimeout)
 		defer cancel()
 	}
-	l, err := w.s.log(ctx, r.Log)
+	l, err := w.s.logs.find(ctx, r.Log)
 	if err != nil {
 		return res, err
 	}

@@ -21,9 +21,7 @@ type LogAhead struct {
 // those without a writer that it has read or applied retention to since it started.
 func (s *Service) LogsAhead() (ahead []LogAhead) {
 	now := fragment.Micros(time.Now().UnixMicro())
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	for _, l := range s.logs {
+	for _, l := range s.logs.all() {
 		l.mu.Lock()
 		if retention.TimeAhead(l.time, now) && !fsm.Internal(l.name) {
 			ahead = append(ahead, LogAhead{l.name, time.UnixMicro(int64(l.time))})
@@ -38,7 +36,7 @@ func (s *Service) LogsAhead() (ahead []LogAhead) {
 // It is 0 if that is unknown: the entry is in a pack, or its fragment is missing or damaged.
 // Errors: those of Rows.
 func (s *Service) StoredAt(ctx context.Context, id fragment.LogID, lsn fragment.LSN) (fragment.Micros, error) {
-	l, err := s.log(ctx, id)
+	l, err := s.logs.find(ctx, id)
 	if err != nil {
 		return 0, err
 	}

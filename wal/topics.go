@@ -45,11 +45,8 @@ func (t *localTopics) Drop(ctx context.Context, name string) (elsewhere map[frag
 		return nil, err
 	}
 	for _, m := range was {
-		t.s.mu.RLock()
-		l := t.s.logs[m.ID]
-		t.s.mu.RUnlock()
-		if l != nil {
-			t.s.forget(l)
+		if l := t.s.logs.known(m.ID); l != nil {
+			t.s.logs.forget(l)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadata.ProposeTimeout)
@@ -71,7 +68,7 @@ func (t *localTopics) Append(ctx context.Context, b topics.Batch, resumes func()
 	s, k := t.s, t.write(b, resumes, done)
 	w := &k.write
 	return s.submit(ctx, w, func() (err error) {
-		if w.log, err = s.log(ctx, b.Log); err != nil {
+		if w.log, err = s.logs.find(ctx, b.Log); err != nil {
 			return err
 		}
 		return k.member.offer(ctx, s, w)

@@ -44,7 +44,7 @@ func (t *localTopics) Fork(ctx context.Context, source *topics.Topic, name strin
 
 // MarkersEnd implements topics.Forker.
 func (t *localTopics) MarkersEnd(ctx context.Context, id fragment.LogID, tail fragment.LSN) (fragment.LSN, error) {
-	l, err := t.s.log(ctx, id)
+	l, err := t.s.logs.find(ctx, id)
 	if err == nil {
 		err = t.s.reads.AwaitUploaded(ctx, l.read, tail)
 	}

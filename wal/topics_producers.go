@@ -10,7 +10,7 @@ import (
 
 // Producers implements topics.Extended. The result is durable.
 func (t *localTopics) Producers(ctx context.Context, id fragment.LogID) ([]*fragment.KafkaProducer, error) {
-	l, err := t.s.log(ctx, id)
+	l, err := t.s.logs.find(ctx, id)
 	if err == nil {
 		err = t.s.current(ctx, l)
 	}

@@ -90,7 +90,7 @@ func (w *watcher) look(ctx context.Context, id fragment.LogID, follow bool) (top
 		return x.bounds, nil
 	}
 	w.mu.Unlock()
-	l, err := w.s.log(ctx, id)
+	l, err := w.s.logs.find(ctx, id)
 	x := w.replace(id, l)
 	switch {
 	case err != nil:
@@ -200,13 +200,13 @@ func (s *Service) watchWaited() {
 		}
 		lastApplied, lastLapsed = applied, lapsed
 		next := make(map[*log]waitedFacts, len(seen))
-		for _, l := range s.allLogs() {
+		for _, l := range s.logs.all() {
 			if !l.read.Notifies() {
 				continue
 			}
 			facts := waitedFacts{lapsed: lapsed}
 			if at, err := s.chains.Locate(l.id); err != nil {
-				s.forget(l)
+				s.logs.forget(l)
 				continue
 			} else if facts.log = at.Log; at.Chain != nil {
 				facts.state = at.Chain.State

@@ -150,7 +150,7 @@ func (p participant) await(ctx context.Context, w *write, send func() error) (ap
 
 // End implements txn.Participants.
 func (p participant) End(ctx context.Context, id fragment.LogID, e txn.End) (began fragment.Micros, _ error) {
-	l, err := p.s.log(ctx, id)
+	l, err := p.s.logs.find(ctx, id)
 	if err != nil {
 		return 0, err
 	}
@@ -161,7 +161,7 @@ func (p participant) End(ctx context.Context, id fragment.LogID, e txn.End) (beg
 
 // Stage implements txn.Logs.
 func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.Join, part api.AtomicPart) (api.Ack, error) {
-	l, err := p.s.log(ctx, part.Log)
+	l, err := p.s.logs.find(ctx, part.Log)
 	if err != nil {
 		return api.Ack{}, err
 	}
@@ -198,7 +198,7 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 
 // Open implements txn.Logs.
 func (p participant) Open(ctx context.Context, id fragment.LogID) ([]fragment.OpenTxn, error) {
-	l, err := p.s.log(ctx, id)
+	l, err := p.s.logs.find(ctx, id)
 	if err == nil {
 		err = p.s.current(ctx, l)
 	}
@@ -214,7 +214,7 @@ func (s *Service) SetSettle(settle txn.Settle) { s.reads.SetSettle(settle) }
 // AllOpen implements txn.Participants.
 func (p participant) AllOpen(context.Context) map[fragment.LogID][]fragment.OpenTxn {
 	all := map[fragment.LogID][]fragment.OpenTxn{}
-	for _, l := range p.s.allLogs() {
+	for _, l := range p.s.logs.all() {
 		open := l.read.Txns().AllOpen()
 		if len(open) == 0 {
 			continue

@@ -79,7 +79,7 @@ func (s *Service) targetChain(ctx context.Context, l *log) (c, next *chains.Chai
 	if err != nil {
 		return nil, nil, err
 	}
-	s.applyMetadata(l, m)
+	s.logs.applyMetadata(l, m)
 	want := s.chains.SlotFor(m)
 	if c = l.currentChain(); c == nil || !c.Alive() || c.Slot() == want && !l.awaitsPromotion() {
 		return c, nil, nil

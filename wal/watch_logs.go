@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
@@ -21,7 +20,7 @@ func (s *Service) watchLogs() {
 	defer tick.Stop()
 	var freed uint64 // how many logs had been deleted at the last complete freeDeleted
 	s.meta.Watch(tick.C, watchLogsPause, metadata.WatchShare, func() {
-		for _, l := range s.attachedLogs() {
+		for _, l := range s.logs.attached() {
 			s.lookAtLog(l)
 		}
 		var deleted uint64
@@ -37,7 +36,7 @@ func (s *Service) watchLogs() {
 // false if it had to leave one for the next call.
 func (s *Service) freeDeleted() (complete bool) {
 	complete = true
-	for _, l := range s.allLogs() {
+	for _, l := range s.logs.all() {
 		if _, gone := s.meta.Log(l.id); gone == nil {
 			continue
 		}
@@ -45,7 +44,7 @@ func (s *Service) freeDeleted() (complete bool) {
 			complete = false
 			continue
 		}
-		s.forget(l)
+		s.logs.forget(l)
 		l.gate.unlock()
 	}
 	s.reads.FreeDeleted()
@@ -53,19 +52,11 @@ func (s *Service) freeDeleted() (complete bool) {
 	return complete
 }
 
-// attachedLogs returns the logs that are attached to a live chain of this node.
-func (s *Service) attachedLogs() []*log {
-	return slices.DeleteFunc(s.allLogs(), func(l *log) bool {
-		c := l.currentChain()
-		return c == nil || !c.Alive()
-	})
-}
-
 // lookAtLog applies the current metadata to a log that is attached here, and starts any upkeep that it needs.
 func (s *Service) lookAtLog(l *log) {
 	var m *fsm.Log
 	s.meta.View(func(st *fsm.State) { m, _ = st.Log(l.id) })
-	s.applyMetadata(l, m)
+	s.logs.applyMetadata(l, m)
 	if m == nil {
 		return
 	}
@@ -79,15 +70,4 @@ func (s *Service) lookAtLog(l *log) {
 	case m.Config.ProducerExpiry != 0 && l.hasExpiredProducers():
 		s.upkeep(l, "delete the expired producers of a log", s.expireProducers)
 	}
-}
-
-// applyMetadata applies a log's metadata m. A nil m means that the log is deleted.
-func (s *Service) applyMetadata(l *log, m *fsm.Log) {
-	if m == nil {
-		s.forget(l)
-		return
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.configureLocked(m)
 }

@@ -147,7 +147,7 @@ func (s *Service) offer(ctx context.Context, w *write) error {
 
 // offerNow is offer, but returns errWouldWait if the log is not ready.
 func (s *Service) offerNow(ctx context.Context, id fragment.LogID, w *write) (err error) {
-	if w.log, err = s.logHere(id); err != nil {
+	if w.log, err = s.logs.findHere(id); err != nil {
 		return errWouldWait // leave the lookup to Append
 	}
 	c := w.log.currentChain()
@@ -222,7 +222,7 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 }
 
 // commit stamps the batches and hands them to the chain with the change of state. Readers get them
-// when the bucket has them (Service.durable), or the journals do (Settled). The log's lock is held.
+// when the bucket has them (logTable.durable), or the journals do (Settled). The log's lock is held.
 func (w *write) commit(c *chains.Chain) (decided, error) {
 	l, clock := w.log, time.Now()
 	state := fragment.LogState{Log: l.id, Attachment: l.attachment, End: l.assigned, Time: l.time}
