@@ -1,10 +1,8 @@
 package wal
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -38,7 +36,7 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 		return api.LogInfo{}, metadata.Refusal(err)
 	}
 	s.meta.CatchUp(ctx) // the configuration may have been changed through another node
-	source, point, err := s.planFork(ctx, r.Source, r.At)
+	source, point, err := s.forks.planFork(ctx, r.Source, r.At)
 	if err != nil {
 		return api.LogInfo{}, err
 	}
@@ -86,90 +84,13 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 	if err != nil {
 		return api.LogInfo{}, metadata.Refusal(err)
 	}
-	fork, err := s.dropSplitSnapshots(ctx, source, done.Log)
+	fork, err := s.forks.dropSplitSnapshots(ctx, source, done.Log)
 	if err != nil {
 		return api.LogInfo{}, err
 	}
 	info := infoOf(fork)
 	info.Tail = at
 	return info, nil
-}
-
-// planFork checks a fork of a log at an LSN, or at its tail for 0. It returns the log, and the command without its Create.
-func (s *Service) planFork(ctx context.Context, id fragment.LogID, at fragment.LSN) (*fsm.Log, *fsmpb.ForkLog, error) {
-	l, err := s.logs.find(ctx, id)
-	if err != nil {
-		return nil, nil, err
-	}
-	// The base is read before the tail, so that the markers of all its entries lie before that.
-	source, err := s.meta.Log(id)
-	if err != nil {
-		return nil, nil, err
-	}
-	at, last, err := s.forkPoint(ctx, l, at)
-	if err == nil {
-		err = cmp.Or(checkForkDepth(source, at), checkForkOfImport(l, source, at), s.checkForkOfCleaned(ctx, l, source, at))
-	}
-	if err == nil {
-		err = s.checkForkOfSnapshots(ctx, l, source, at)
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	point := fsm.NewForkLog(nil, id, at, last).GetForkLog()
-	if s.reads.MaySkip(l.read, source) {
-		point.Base = new(uint64(source.Base.ID()))
-	}
-	return source, point, nil
-}
-
-func errForkInCleanedPart(m *fsm.Log, at, cleanedTo fragment.LSN) error {
-	return fmt.Errorf("%w: log %q is compacted by key, and no longer has its state as of LSN %d: fork it at LSN %d or later",
-		api.ErrInvalid, m.Name, at, cleanedTo)
-}
-
-// checkForkOfImport refuses a fork point inside the part that was cleaned in the source of an import. The metadata
-// cannot: an import that is still inside that part may be forked at its tail, which they do not know.
-func checkForkOfImport(l *log, m *fsm.Log, at fragment.LSN) error {
-	cleanedTo := m.CleanedPart().To
-	if m.Import == nil || at < m.Start() || at >= cleanedTo {
-		return nil
-	}
-	tail, err := l.read.Tail()
-	if err != nil || at >= tail {
-		return err
-	}
-	return errForkInCleanedPart(m, at, min(cleanedTo, tail))
-}
-
-// forkPoint returns the LSN to fork at, once all entries before it are in the bucket, and an upper bound of their times.
-func (s *Service) forkPoint(ctx context.Context, l *log, at fragment.LSN) (_ fragment.LSN, last fragment.Micros, err error) {
-	if err := s.reads.Reach(ctx, l.read, at); err != nil {
-		return 0, 0, err
-	}
-	tail, err := l.read.Tail()
-	if err != nil {
-		return 0, 0, err
-	}
-	if at = cmp.Or(at, tail); at > tail {
-		return 0, 0, &api.BeyondTailError{LSN: at, Tail: tail}
-	}
-	// Entries that are only in journals may still be lost, and their LSNs skipped.
-	if err := s.reads.AwaitUploaded(ctx, l.read, at); err != nil || at == 1 {
-		return at, 0, err
-	}
-	rows, err := s.Rows(ctx, l.id, at-1, 1)
-	switch {
-	case errs.Has[*api.TrimmedError](err): // nothing is shared, or the fork will be refused
-		return at, 0, nil
-	case err != nil:
-		return 0, 0, err
-	case len(rows) == 0:
-		return 0, 0, fmt.Errorf("%w: LSN %d of log %q is durable, but this node cannot locate it yet", api.ErrUnavailable, at-1, l.name)
-	case rows[0].Lost:
-		return at, fragment.Micros(time.Now().UnixMicro()), nil
-	}
-	return at, rows[0].TimeMax, nil
 }
 
 // DeletedSource reports whether a deleted log of that name still has forks, or forks of

@@ -46,6 +46,7 @@ type Service struct {
 	segments *segment.Metrics
 	metrics  *metrics
 	topics   *localTopics
+	forks    *forkPlanner
 	undo     *undo.Service
 	draining atomic.Bool
 	reports  reports
@@ -85,6 +86,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted,
 	})
 	s.scrub = newScrubber(s)
+	s.forks = &forkPlanner{meta: s.meta, logs: s.logs, reads: s.reads, entries: s, snapshots: s.snapshots()}
 	s.undo = newUndo(s)
 	s.topics = newLocalTopics(s)
 	err := s.metrics.register(cfg.Registerer, s)

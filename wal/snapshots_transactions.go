@@ -70,32 +70,32 @@ func (e *splitError) Error() string {
 func (e *splitError) Unwrap() error { return api.ErrInvalid }
 
 // checkForkOfSnapshots returns a *splitError if a fork at an LSN would disagree with a snapshot that it gets.
-func (s *Service) checkForkOfSnapshots(ctx context.Context, l *log, m *fsm.Log, at fragment.LSN) error {
+func (p *forkPlanner) checkForkOfSnapshots(ctx context.Context, l *log, m *fsm.Log, at fragment.LSN) error {
 	for _, x := range slices.Backward(m.Snapshots) {
 		if x.Next <= at { // it includes all that the older ones do
-			return s.checkForkOfSnapshot(ctx, l, m, x.Next, at)
+			return p.checkForkOfSnapshot(ctx, l, m, x.Next, at)
 		}
 	}
 	return nil
 }
 
 // checkForkOfSnapshot is checkForkOfSnapshots for the snapshot of the entries before next.
-func (s *Service) checkForkOfSnapshot(ctx context.Context, l *log, m *fsm.Log, next, at fragment.LSN) error {
+func (p *forkPlanner) checkForkOfSnapshot(ctx context.Context, l *log, m *fsm.Log, next, at fragment.LSN) error {
 	if at < m.First { // the metadata refuse the fork
 		return nil
 	}
 	if l.hasOpenTxnBefore(next) { // the log's writer has the marker
-		tail, err := s.Tail(ctx, l.id, api.Level{Linearizable: true})
+		tail, err := p.entries.Tail(ctx, l.id, api.Level{Linearizable: true})
 		if err != nil {
 			return err
 		}
-		if err := s.reads.AwaitUploaded(ctx, l.read, tail); err != nil {
+		if err := p.reads.AwaitUploaded(ctx, l.read, tail); err != nil {
 			return err
 		}
 	}
 	split := &splitError{log: l.name, at: at, next: next}
 	nextEntry := at // the first LSN from at on that is no marker
-	err := txn.Markers(ctx, s.Read, l.id, at, s.markersEnd(l, m, l.read.Durable()), func(b fragment.Batch, info txn.MarkerInfo) bool {
+	err := txn.Markers(ctx, p.entries.Read, l.id, at, p.markersEnd(l, m, l.read.Durable()), func(b fragment.Batch, info txn.MarkerInfo) bool {
 		if b.From() == nextEntry {
 			nextEntry = b.To()
 		}
@@ -117,20 +117,20 @@ func (s *Service) checkForkOfSnapshot(ctx context.Context, l *log, m *fsm.Log, n
 
 // dropSplitSnapshots checks the snapshots that were committed between the check of a fork and its creation. It takes
 // those from the fork that disagree with it, as if the fork had come first. checked is the source as it was checked.
-func (s *Service) dropSplitSnapshots(ctx context.Context, checked, fork *fsm.Log) (*fsm.Log, error) {
+func (p *forkPlanner) dropSplitSnapshots(ctx context.Context, checked, fork *fsm.Log) (*fsm.Log, error) {
 	kept := *fork
 	kept.Snapshots = nil
 	for _, x := range fork.Snapshots {
 		var err error
 		if !slices.Contains(checked.Snapshots, x) {
-			err = s.checkLateSnapshot(ctx, checked, x.Next, fork.Fork.At)
+			err = p.checkLateSnapshot(ctx, checked, x.Next, fork.Fork.At)
 		}
 		if err == nil {
 			kept.Snapshots = append(kept.Snapshots, x)
 			continue
 		}
 		if errs.Has[*splitError](err) {
-			err = s.snapshots().DeleteSnapshot(ctx, fork.ID, x.Data)
+			err = p.snapshots.DeleteSnapshot(ctx, fork.ID, x.Data)
 		}
 		if err != nil { // not wrapped: a client would take most errors for "nothing was done"
 			return nil, fmt.Errorf("%w: the fork %q was created, but its snapshot %d may include a transaction that the fork has aborted: %v",
@@ -140,10 +140,10 @@ func (s *Service) dropSplitSnapshots(ctx context.Context, checked, fork *fsm.Log
 	return &kept, nil
 }
 
-func (s *Service) checkLateSnapshot(ctx context.Context, source *fsm.Log, next, at fragment.LSN) error {
-	l, err := s.logs.find(ctx, source.ID)
+func (p *forkPlanner) checkLateSnapshot(ctx context.Context, source *fsm.Log, next, at fragment.LSN) error {
+	l, err := p.logs.find(ctx, source.ID)
 	if err != nil {
 		return err
 	}
-	return s.checkForkOfSnapshot(ctx, l, source, next, at)
+	return p.checkForkOfSnapshot(ctx, l, source, next, at)
 }

@@ -19,7 +19,7 @@ func (t *localTopics) Fork(ctx context.Context, source *topics.Topic, name strin
 	g.SetLimit(topics.ForksAtOnce)
 	for i, p := range source.Partitions {
 		g.Go(func() (err error) {
-			checked[i], points[i], err = t.s.planFork(each, p.Log, at[i])
+			checked[i], points[i], err = t.s.forks.planFork(each, p.Log, at[i])
 			return err
 		})
 	}
@@ -35,7 +35,7 @@ func (t *localTopics) Fork(ctx context.Context, source *topics.Topic, name strin
 		if err != nil {
 			continue // it is deleted already
 		}
-		if _, err := t.s.dropSplitSnapshots(ctx, checked[i], m); err != nil {
+		if _, err := t.s.forks.dropSplitSnapshots(ctx, checked[i], m); err != nil {
 			return nil, err
 		}
 	}
@@ -55,5 +55,5 @@ func (t *localTopics) MarkersEnd(ctx context.Context, id fragment.LogID, tail fr
 	if err != nil {
 		return 0, err
 	}
-	return t.s.markersEnd(l, m, tail), nil
+	return t.s.forks.markersEnd(l, m, tail), nil
 }

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
@@ -230,36 +228,4 @@ func (p participant) AllOpen(context.Context) map[fragment.LogID][]fragment.Open
 		}
 	}
 	return all
-}
-
-// markersEnd returns an LSN from which on a log has no marker up to a durable tail; 0 if it has had no transaction.
-func (s *Service) markersEnd(l *log, m *fsm.Log, tail fragment.LSN) fragment.LSN {
-	if state := l.read.Txns(); state != nil {
-		return min(state.Version, tail)
-	} else if s.reads.MaySkip(l.read, m) {
-		return m.Fork.Start()
-	}
-	return 0
-}
-
-// checkForkOfCleaned refuses a fork point before the marker of a transaction that begins in the cleaned part.
-// The fork would have the cleaned entries, and take the others for aborted.
-func (s *Service) checkForkOfCleaned(ctx context.Context, l *log, m *fsm.Log, at fragment.LSN) error {
-	if m.Base == nil || at < m.First {
-		return nil
-	}
-	safe, after := at, time.Time{}
-	err := txn.Markers(ctx, s.Read, l.id, at, s.markersEnd(l, m, l.read.Durable()), func(b fragment.Batch, info txn.MarkerInfo) bool {
-		if b.Commits() && b.Txn() < m.First {
-			safe, after = b.To(), time.UnixMicro(int64(b.Time()))
-		}
-		return info.Stable < m.First
-	})
-	if err != nil && !errs.Has[*api.DataLossError](err) { // a fork must be able to end before a loss
-		return err
-	} else if safe > at {
-		return fmt.Errorf("%w: log %q is compacted by key, and has cleaned a transaction that was open at LSN %d: fork it at LSN %d or later, which is after %s",
-			api.ErrInvalid, l.name, at, safe, after.UTC().Format(time.RFC3339Nano))
-	}
-	return nil
 }
