@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/topics"
@@ -20,8 +19,7 @@ var _ topics.Extended = (*localTopics)(nil)
 type localTopics struct {
 	*catalog.Catalog
 	s        *Service
-	watching sync.Once // starts watchWaited
-	watchers sync.Map  // the open ones, as keys
+	watchers *watcherSet
 }
 
 func newLocalTopics(s *Service) *localTopics {
@@ -29,7 +27,8 @@ func newLocalTopics(s *Service) *localTopics {
 	if s.cfg.Journals != nil {
 		c.JournalCopies = s.cfg.Journals.Copies
 	}
-	return &localTopics{Catalog: c, s: s}
+	watchers := &watcherSet{meta: s.meta, tasks: s.tasks, chains: s.chains, reads: s.reads, logs: s.logs}
+	return &localTopics{Catalog: c, s: s, watchers: watchers}
 }
 
 // Topics returns the service's side of the Kafka protocol. It is for the router.

@@ -11,7 +11,10 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/internal/reading"
+	"github.com/wpd-io/wpd/wal/internal/tasks"
 )
 
 // leaseCheckEvery is how soon waiting consumers are sent away from a node that is cut off.
@@ -21,24 +24,42 @@ const leaseCheckEvery = time.Second
 func (t *localTopics) Watch() topics.Watcher { return t.NewFollower() }
 
 // NewFollower implements topics.Extended.
-func (t *localTopics) NewFollower() topics.Follower {
-	t.watching.Do(func() { t.s.tasks.Go(t.s.watchWaited) })
-	w := &watcher{s: t.s, changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*watched)}
-	t.watchers.Store(w, nil)
-	return w
-}
+func (t *localTopics) NewFollower() topics.Follower { return t.watchers.add() }
 
 // freeDeleted drops deleted topics from the catalog, and forgotten logs from the watchers.
 func (t *localTopics) freeDeleted() {
 	t.Catalog.FreeDeleted()
-	for w := range t.watchers.Range {
+	t.watchers.freeDeleted()
+}
+
+// watcherSet holds the open watchers, finds the bounds of logs for them, and wakes them when the metadata change.
+type watcherSet struct {
+	meta   *metadata.Client
+	tasks  *tasks.Group
+	chains *chains.Set
+	reads  *reading.Service
+	logs   *logTable
+
+	watching sync.Once // starts watchWaited
+	open     sync.Map  // has the watchers as keys
+}
+
+func (s *watcherSet) add() *watcher {
+	s.watching.Do(func() { s.tasks.Go(s.watchWaited) })
+	w := &watcher{set: s, changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*watched)}
+	s.open.Store(w, nil)
+	return w
+}
+
+func (s *watcherSet) freeDeleted() {
+	for w := range s.open.Range {
 		w.(*watcher).freeDeleted()
 	}
 }
 
 // watcher implements topics.Follower.
 type watcher struct {
-	s       *Service
+	set     *watcherSet
 	changed chan struct{}
 
 	mu   sync.Mutex
@@ -90,7 +111,7 @@ func (w *watcher) look(ctx context.Context, id fragment.LogID, follow bool) (top
 		return x.bounds, nil
 	}
 	w.mu.Unlock()
-	l, err := w.s.logs.find(ctx, id)
+	l, err := w.set.logs.find(ctx, id)
 	x := w.replace(id, l)
 	switch {
 	case err != nil:
@@ -98,7 +119,7 @@ func (w *watcher) look(ctx context.Context, id fragment.LogID, follow bool) (top
 	case x == nil:
 		return topics.Bounds{}, api.ErrClosed
 	}
-	b, err := w.s.bounds(ctx, l, follow)
+	b, err := w.set.bounds(ctx, l, follow)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	x.bounds = b
@@ -139,7 +160,7 @@ func (w *watcher) freeDeleted() {
 }
 
 func (w *watcher) Close() {
-	w.s.topics.watchers.Delete(w)
+	w.set.open.Delete(w)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, x := range w.logs {
@@ -150,7 +171,7 @@ func (w *watcher) Close() {
 
 // bounds returns the bounds of a log that this node writes, or that no node does. With follow,
 // another node may write it.
-func (s *Service) bounds(ctx context.Context, l *log, follow bool) (topics.Bounds, error) {
+func (s *watcherSet) bounds(ctx context.Context, l *log, follow bool) (topics.Bounds, error) {
 	at, err := s.chains.Locate(l.id)
 	elsewhere := s.chains.Elsewhere(at)
 	switch {
@@ -172,12 +193,12 @@ func (s *Service) bounds(ctx context.Context, l *log, follow bool) (topics.Bound
 	return topics.Bounds{First: at.Log.Start(), Tail: tail, Unstable: tail - l.read.Stable(at.Log, tail), Followed: elsewhere != nil}, nil
 }
 
-func (s *Service) leaseLapsed() bool {
+func (s *watcherSet) leaseLapsed() bool {
 	c := s.chains.Shared()
 	return c != nil && !s.meta.LeaseHeld(c.Epoch)
 }
 
-// waitedFacts is what Service.bounds depends on beside the tail. The metadata replace a record when it changes.
+// waitedFacts is what watcherSet.bounds depends on beside the tail. The metadata replace a record when it changes.
 type waitedFacts struct {
 	log    *fsm.Log
 	state  fsm.ChainState
@@ -185,7 +206,7 @@ type waitedFacts struct {
 }
 
 // watchWaited wakes the watchers of the logs that were trimmed, moved or deleted.
-func (s *Service) watchWaited() {
+func (s *watcherSet) watchWaited() {
 	tick := time.NewTicker(leaseCheckEvery)
 	defer tick.Stop()
 	var seen map[*log]waitedFacts

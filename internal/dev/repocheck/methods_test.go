@@ -25,7 +25,7 @@ var largeTypes = []struct {
 
 	{"node", "Node", methodCount{Exported: 31, Unexported: 95}},
 
-	{"wal", "Service", methodCount{Exported: 69, Unexported: 72}},
+	{"wal", "Service", methodCount{Exported: 69, Unexported: 69}},
 }
 
 func TestLargeTypesDoNotGrow(t *testing.T) {
