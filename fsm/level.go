@@ -53,25 +53,21 @@ const LevelShardParts uint64 = 6
 const LevelDeleteProducers uint64 = 6
 
 // levels are the feature levels of the commands, and of the fields in commands, that
-// came after the first. A new command or field must be listed here by its full name.
+// came after the first. A new command or field must be listed here by its full name, or in configLevels.
 var levels = map[protoreflect.FullName]uint64{
-	"wpd.fsm.v1.LogConfig.retention_age_micros": LevelCollection,
-	"wpd.fsm.v1.LogConfig.retention_bytes":      LevelCollection,
-	"wpd.fsm.v1.Command.release_exclusive":      LevelReleaseExclusive,
-	"wpd.fsm.v1.Command.set_hold":               LevelCollection,
-	"wpd.fsm.v1.Command.release_hold":           LevelCollection,
-	"wpd.fsm.v1.Command.expire":                 LevelCollection,
-	"wpd.fsm.v1.Command.begin_compaction":       LevelCollection,
-	"wpd.fsm.v1.Command.compact":                LevelCollection,
-	"wpd.fsm.v1.Command.retire_chains":          LevelCollection,
-	"wpd.fsm.v1.Command.request_cuts":           LevelCollection,
-	"wpd.fsm.v1.Command.cuts_done":              LevelCollection,
-	"wpd.fsm.v1.Command.pause_collection":       LevelCollection,
-	"wpd.fsm.v1.Command.begin_collection":       LevelCollection,
-	"wpd.fsm.v1.LogConfig.attributes":           LevelStreams,
-	"wpd.fsm.v1.LogConfig.journal":              LevelJournal,
-	"wpd.fsm.v1.GrantChain.journals":            LevelJournal,
-	"wpd.fsm.v1.Command.accept_journal_loss":    LevelJournal,
+	"wpd.fsm.v1.Command.release_exclusive":   LevelReleaseExclusive,
+	"wpd.fsm.v1.Command.set_hold":            LevelCollection,
+	"wpd.fsm.v1.Command.release_hold":        LevelCollection,
+	"wpd.fsm.v1.Command.expire":              LevelCollection,
+	"wpd.fsm.v1.Command.begin_compaction":    LevelCollection,
+	"wpd.fsm.v1.Command.compact":             LevelCollection,
+	"wpd.fsm.v1.Command.retire_chains":       LevelCollection,
+	"wpd.fsm.v1.Command.request_cuts":        LevelCollection,
+	"wpd.fsm.v1.Command.cuts_done":           LevelCollection,
+	"wpd.fsm.v1.Command.pause_collection":    LevelCollection,
+	"wpd.fsm.v1.Command.begin_collection":    LevelCollection,
+	"wpd.fsm.v1.GrantChain.journals":         LevelJournal,
+	"wpd.fsm.v1.Command.accept_journal_loss": LevelJournal,
 
 	"wpd.fsm.v1.OpenExclusive.term": LevelTerms,
 
@@ -85,18 +81,13 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.delete_topic":    LevelTopics,
 	"wpd.fsm.v1.Command.register_broker": LevelTopics,
 	"wpd.fsm.v1.DeleteLog.partition":     LevelTopics,
-	"wpd.fsm.v1.LogConfig.topic":         LevelTopics,
 
 	"wpd.fsm.v1.RegisterBroker.listeners": LevelListeners,
 
-	"wpd.fsm.v1.LogConfig.key_id":    LevelEncryption,
 	"wpd.fsm.v1.SharedExtent.key_id": LevelEncryption,
 
-	"wpd.fsm.v1.LogConfig.compaction": LevelCleaning,
-	"wpd.fsm.v1.Command.set_base":     LevelCleaning,
-	"wpd.fsm.v1.AdoptLog.base":        LevelCleaning,
-
-	"wpd.fsm.v1.LogConfig.producer_expiry_micros": LevelDeleteProducers,
+	"wpd.fsm.v1.Command.set_base": LevelCleaning,
+	"wpd.fsm.v1.AdoptLog.base":    LevelCleaning,
 
 	"wpd.fsm.v1.Command.begin_snapshot":  LevelSnapshots,
 	"wpd.fsm.v1.Command.commit_snapshot": LevelSnapshots,
@@ -169,7 +160,7 @@ func (s *State) Proposable(c *fsmpb.Command) error {
 	need := uint64(1)
 	anyPart(c.ProtoReflect(), func(m protoreflect.Message) bool {
 		m.Range(func(fd protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-			need = max(need, levels[fd.FullName()])
+			need = max(need, levels[fd.FullName()], configLevels[fd.FullName()])
 			return true
 		})
 		return false

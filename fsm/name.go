@@ -88,33 +88,6 @@ func checkRef(field string, r Ref) error {
 	return nil
 }
 
-const attributesBytesMax = 1 << 10
-
-func checkConfig(c LogConfig) error {
-	if c.EntryBytesMax == 0 || c.EntryBytesMax > EntryBytesMaxLimit {
-		return &InvalidError{
-			Field:  "entry_bytes_max",
-			Reason: fmt.Sprintf("%d is outside of [1, %d]", c.EntryBytesMax, EntryBytesMaxLimit),
-		}
-	}
-	if c.RetentionAge < 0 {
-		return &InvalidError{Field: "retention_age", Reason: "is negative"}
-	}
-	if c.ProducerExpiry < 0 {
-		return &InvalidError{Field: "producer_expiry", Reason: "is negative"}
-	}
-	if !c.Compaction.Valid() {
-		return &InvalidError{Field: "compaction", Reason: fmt.Sprintf("%+v is out of range", c.Compaction)}
-	}
-	if err := checkText("attributes", c.Attributes, attributesBytesMax, ' '); err != nil {
-		return err
-	}
-	if err := checkTopicConfig(c.Topic); err != nil {
-		return err
-	}
-	return checkLabel("zone", c.Zone)
-}
-
 func notKeyRune(r rune) bool {
 	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' ||
 		r == '.' || r == '_' || r == '/' || r == '-')

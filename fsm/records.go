@@ -135,24 +135,6 @@ func refOf(r *fsmpb.Ref) Ref {
 	return Ref{Key: r.GetKey(), Size: r.GetSize(), Checksum: r.GetChecksum()}
 }
 
-func (c LogConfig) proto() *fsmpb.LogConfig {
-	return &fsmpb.LogConfig{
-		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone,
-		RetentionAgeMicros: int64(c.RetentionAge), RetentionBytes: c.RetentionBytes, Journal: c.Journal,
-		Attributes: c.Attributes, Topic: topicProto(c.Topic), KeyId: keyProto(c.Key), Compaction: compactionProto(c.Compaction),
-		ProducerExpiryMicros: int64(c.ProducerExpiry),
-	}
-}
-
-func configOf(c *fsmpb.LogConfig) LogConfig {
-	return LogConfig{
-		EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: c.GetZone(),
-		RetentionAge: fragment.Micros(c.GetRetentionAgeMicros()), RetentionBytes: c.GetRetentionBytes(), Journal: c.GetJournal(),
-		Attributes: c.GetAttributes(), Topic: topicOf(c.GetTopic()), Key: keyOf(c.GetKeyId()), Compaction: compactionOf(c.GetCompaction()),
-		ProducerExpiry: fragment.Micros(c.GetProducerExpiryMicros()),
-	}
-}
-
 func jobProto(j fragment.Job) *fsmpb.Job {
 	return &fsmpb.Job{Incarnation: j.Incarnation, Index: j.Index}
 }

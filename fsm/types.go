@@ -119,30 +119,6 @@ type Ref struct {
 	Checksum uint32 // CRC32C of its bytes
 }
 
-// LogConfig is what a log's owner may configure.
-type LogConfig struct {
-	EntryBytesMax uint32 // largest payload, 1 to EntryBytesMaxLimit
-	Dedicated     bool   // written to a chain of its own
-	Zone          string // where it is best written, a hint; may be empty
-	// RetentionAge and RetentionBytes say when the oldest entries are trimmed: once they
-	// are older, or the log is larger. 0 means no limit. Both need feature level 2.
-	RetentionAge   fragment.Micros
-	RetentionBytes uint64
-	Journal        bool // written to a KindJournal chain where there can be one; needs feature level 3
-	// Attributes are what a log was created with over HTTP, such as its content type: at most
-	// 1 KiB of printable ASCII. ConfigureLog keeps them unless it says otherwise. They need feature level 3.
-	Attributes string
-	// Topic is changed only by the commands for topics. It needs feature level 4.
-	Topic fragment.Topic
-	// Key names the key of an encrypted log, which all partitions of a topic share. It never changes,
-	// and needs feature level 4.
-	Key fragment.KeyID
-	// Compaction needs feature level 5, unless it is zero.
-	Compaction fragment.Compaction
-	// ProducerExpiry is how long the log's writer keeps an idle named producer. 0 means for ever. It needs feature level 6.
-	ProducerExpiry fragment.Micros
-}
-
 // Log is a named sequence of entries.
 type Log struct {
 	ID            fragment.LogID
