@@ -1,13 +1,13 @@
 package rpc
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logsettings"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -16,44 +16,13 @@ import (
 // zero value.
 
 func ConfigTo(c api.LogConfig) *logv1.LogConfig {
-	age := settingTo(c.RetentionAge)
-	return &logv1.LogConfig{
-		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAgeMicros: &age, RetentionBytes: &c.RetentionBytes,
-		Durability: logv1.Durability(c.Durability).Enum(), ContentType: strings.ToValidUTF8(c.ContentType, "\ufffd"),
-		Encrypt: c.Encrypt, Compaction: compactionTo(c.Compaction), ProducerExpiryMicros: new(settingTo(c.ProducerExpiry)),
-	}
+	c.ContentType = strings.ToValidUTF8(c.ContentType, "\ufffd")
+	m := &logv1.LogConfig{}
+	logsettings.ToMessage(c, m)
+	return m
 }
 
-func ConfigFrom(m *logv1.LogConfig) api.LogConfig {
-	return api.LogConfig{
-		EntryBytesMax: m.GetEntryBytesMax(), Dedicated: m.GetDedicated(), Zone: m.GetZone(),
-		RetentionAge: settingFrom(m.GetRetentionAgeMicros()), RetentionBytes: m.GetRetentionBytes(),
-		Durability:  api.Durability(min(uint32(m.GetDurability()), math.MaxUint8)), // an unknown one stays unknown
-		ContentType: m.GetContentType(), Encrypt: m.GetEncrypt(), Compaction: compactionFrom(m.GetCompaction()),
-		ProducerExpiry: settingFrom(m.GetProducerExpiryMicros()),
-	}
-}
-
-func compactionTo(c api.Compaction) *logv1.Compaction {
-	return &logv1.Compaction{
-		Enabled: c.Enabled, TombstoneAgeMicros: settingTo(c.TombstoneAge), MinLagMicros: settingTo(c.MinLag), MaxLagMicros: settingTo(c.MaxLag), DirtyRatio: c.DirtyRatio,
-	}
-}
-
-func compactionFrom(m *logv1.Compaction) api.Compaction {
-	return api.Compaction{
-		Enabled: m.GetEnabled(), TombstoneAge: settingFrom(m.GetTombstoneAgeMicros()),
-		MinLag: settingFrom(m.GetMinLagMicros()), MaxLag: settingFrom(m.GetMaxLagMicros()), DirtyRatio: m.GetDirtyRatio(),
-	}
-}
-
-// settingTo keeps the sign of a fraction of a microsecond, because 0 means "no limit" or the default.
-func settingTo(d time.Duration) int64 { return cmp.Or(d.Microseconds(), int64(cmp.Compare(d, 0))) }
-
-func settingFrom(us int64) time.Duration {
-	const most = math.MaxInt64 / int64(time.Microsecond)
-	return time.Duration(min(max(us, -most), most)) * time.Microsecond
-}
+func ConfigFrom(m *logv1.LogConfig) api.LogConfig { return logsettings.FromMessage(m) }
 
 func HoldTo(h api.Hold) *logv1.Hold { return &logv1.Hold{Name: h.Name, FromLsn: uint64(h.From)} }
 

@@ -13,6 +13,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logsettings"
+	"github.com/wpd-io/wpd/internal/contract/logsettings/stored"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -50,36 +52,12 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 	return info, nil
 }
 
-// producerExpiryMin is above the time that a take-over or the restart of a program usually takes.
-const producerExpiryMin = time.Minute
-
+// configOf checks settings, and returns them as the metadata keep them.
 func (s *Service) configOf(c api.LogConfig) (fsm.LogConfig, error) {
-	switch {
-	case c.EntryBytesMax == 0:
-		c.EntryBytesMax = fragment.EntryBytesDefault
-	case c.EntryBytesMax > fragment.EntryBytesMax:
-		return fsm.LogConfig{}, &api.LimitError{What: "configured entry bytes", Limit: fragment.EntryBytesMax, Value: uint64(c.EntryBytesMax)}
-	}
-	if c.RetentionAge < 0 {
-		return fsm.LogConfig{}, fmt.Errorf("%w: the retention age %v is negative; 0 means no limit", api.ErrInvalid, c.RetentionAge)
-	}
-	if c.ProducerExpiry != 0 && c.ProducerExpiry < producerExpiryMin {
-		return fsm.LogConfig{}, fmt.Errorf("%w: the producer expiry is %v; want at least a minute, or 0 for never", api.ErrInvalid, c.ProducerExpiry)
-	}
-	if c.Durability > api.DurabilityJournal {
-		return fsm.LogConfig{}, fmt.Errorf("%w: %s, want bucket or journal", api.ErrInvalid, c.Durability)
-	}
-	if c.Durability == api.DurabilityJournal && s.cfg.Stateless {
-		return fsm.LogConfig{}, fmt.Errorf("%w: durability journal needs a disk that outlives the process, and this node is stateless: choose durability bucket", api.ErrInvalid)
-	}
-	compaction, err := compactionOf(c.Compaction)
-	if err != nil {
+	if err := logsettings.Check(c, s.cfg.Stateless); err != nil {
 		return fsm.LogConfig{}, err
 	}
-	return fsm.LogConfig{
-		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAge: settingMicros(c.RetentionAge), RetentionBytes: c.RetentionBytes,
-		Journal: c.Durability == api.DurabilityJournal, Compaction: compaction, ProducerExpiry: settingMicros(c.ProducerExpiry),
-	}, nil
+	return stored.Config(c), nil
 }
 
 func infoOf(m *fsm.Log) api.LogInfo { return loginfo.Of(m) }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logsettings"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -25,17 +26,12 @@ func (s *forkService) ForkLog(ctx context.Context, r *logv1.ForkLogRequest) (*lo
 	}
 	if m := r.GetConfig(); m != nil {
 		q.Config = new(rpc.ConfigFrom(m))
-		if m.Compaction == nil || m.ProducerExpiryMicros == nil { // the client does not know these settings
+		if inherited := logsettings.Inherited(m); len(inherited) > 0 { // the client does not know these settings
 			source, err := s.sources.Info(ctx, q.Source)
 			if err != nil {
 				return nil, err
 			}
-			if m.Compaction == nil {
-				q.Config.Compaction = source.Config.Compaction
-			}
-			if m.ProducerExpiryMicros == nil {
-				q.Config.ProducerExpiry = source.Config.ProducerExpiry
-			}
+			inherited.Copy(q.Config, source.Config)
 		}
 	}
 	info, err := s.logs.Fork(ctx, q)

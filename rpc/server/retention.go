@@ -1,25 +1,24 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logsettings"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// keepRetention returns the requested configuration, with the log's present retention limits,
-// durability, compaction and producer expiry where the request has none. A client that does not know them must not reset them.
+// keepRetention returns the requested configuration, with the log's present values for the settings that the request
+// lacks. A client that does not know them must not reset them.
 func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogRequest) (api.LogConfig, error) {
-	m := cmp.Or(r.GetConfig(), &logv1.LogConfig{})
-	config := rpc.ConfigFrom(m)
-	complete := m.RetentionAgeMicros != nil && m.RetentionBytes != nil && m.Durability != nil && m.Compaction != nil && m.ProducerExpiryMicros != nil
-	if l.s.logs.Retention == nil || complete {
+	config := rpc.ConfigFrom(r.GetConfig())
+	absent := logsettings.Absent(r.GetConfig())
+	if l.s.logs.Retention == nil || len(absent) == 0 {
 		return config, nil
 	}
 	info, err := l.logs().Info(ctx, fragment.LogID(r.GetLogId()))
@@ -30,21 +29,7 @@ func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogReq
 	if info.ConfigVersion < r.GetConfigVersion() {
 		return api.LogConfig{}, &api.StaleError{What: fmt.Sprintf("config version of log %d", info.ID), Have: r.GetConfigVersion(), Want: info.ConfigVersion}
 	}
-	if m.RetentionAgeMicros == nil {
-		config.RetentionAge = info.Config.RetentionAge
-	}
-	if m.RetentionBytes == nil {
-		config.RetentionBytes = info.Config.RetentionBytes
-	}
-	if m.Compaction == nil {
-		config.Compaction = info.Config.Compaction
-	}
-	if m.ProducerExpiryMicros == nil {
-		config.ProducerExpiry = info.Config.ProducerExpiry
-	}
-	if m.Durability == nil {
-		config.Durability = info.Config.Durability
-	}
+	absent.Copy(&config, info.Config)
 	return config, nil
 }
 

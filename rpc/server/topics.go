@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/contract/logsettings"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
@@ -77,12 +78,7 @@ func changeTopicConfig(c *topics.Config, defaults topics.Defaults, config *logv1
 	if config != nil {
 		next := rpc.ConfigFrom(config)
 		next.Encrypt = next.Encrypt || c.Encrypt
-		if older {
-			next.Compaction = c.Compaction
-		}
-		if config.ProducerExpiryMicros == nil {
-			next.ProducerExpiry = c.ProducerExpiry
-		}
+		logsettings.Inherited(config).Copy(&next, c.LogConfig)
 		c.SetLogConfig(next)
 	}
 	if c.RetentionAge < 0 { // Store would take it for no limit

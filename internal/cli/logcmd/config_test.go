@@ -26,7 +26,7 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// A log setting passes through many hand-written conversions. These tests send a configuration with
+// A log setting passes through many conversions. These tests send a configuration with
 // every field set through each of them. A new field fails them until fullLogConfig sets it, and then
 // until each conversion carries it or the test names it as an exception.
 

@@ -180,7 +180,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, source sourceState)
 		{"created", output.Moment(info.Created)},
 		{"last append", output.Moment(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, logconfig.ImportFields(info.Importing, info.ImportSource), logconfig.MirrorFields(info.Importing, info.MirrorStopped, info.MirrorOverrides), streamFields(info), forkFields(info, source), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), producerFields(info), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, logconfig.ImportFields(info.Importing, info.ImportSource), logconfig.MirrorFields(info.Importing, info.MirrorStopped, info.MirrorOverrides), streamFields(info), forkFields(info, source), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), logconfig.LabeledFields(info.Config), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string
@@ -234,15 +234,6 @@ func durabilityFields(info wpd.LogInfo) [][2]string {
 		fields = append(fields, [2]string{"tails", fmt.Sprintf("%d acknowledged, %d in the bucket", info.Tail, info.Tail-wpd.LSN(info.NotUploaded))})
 	}
 	return fields
-}
-
-// producerFields is the line of wpd log show about named producers, if they expire.
-func producerFields(info wpd.LogInfo) [][2]string {
-	expiry := cmdline.Duration(info.Config.ProducerExpiry)
-	if expiry == 0 {
-		return nil
-	}
-	return [][2]string{{"producer expiry", expiry.String()}}
 }
 
 func newLogProducersCommand() *cobra.Command {

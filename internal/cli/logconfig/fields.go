@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/logsettings"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
@@ -95,4 +96,20 @@ func EntryBytesMax(info wpd.LogInfo) uint32 {
 		return fragment.EntryBytesDefault
 	}
 	return info.Config.EntryBytesMax
+}
+
+// LabeledFields are the lines about the settings that have a label in logsettings.All, and are not zero.
+func LabeledFields(c wpd.LogConfig) (fields [][2]string) {
+	for _, s := range logsettings.All {
+		value := s.Value(&c)
+		if s.Label == "" || value.IsZero() {
+			continue
+		}
+		text := fmt.Sprint(value.Interface())
+		if d, isDuration := s.Field(&c).(*time.Duration); isDuration {
+			text = (*cmdline.Duration)(d).String()
+		}
+		fields = append(fields, [2]string{s.Label, text})
+	}
+	return fields
 }

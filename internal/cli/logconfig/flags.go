@@ -4,119 +4,133 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/logsettings"
 	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Flags are the flags for what can be set per log.
+// Flags are the flags for what can be set per log: one for each row of logsettings.All.
 type Flags struct {
-	entryBytesMax  cmdline.ByteSize
-	dedicated      bool
-	Encrypt        bool
-	zone           string
-	contentType    string
-	RetentionAge   cmdline.Duration
-	RetentionBytes cmdline.ByteSize
-	producerExpiry cmdline.Duration
-	durability     DurabilityFlag
-	compaction     compactionFlags
+	wpd.LogConfig // as the flags give it
+
+	sizes map[string]*cmdline.ByteSize // by flag; a size may be too large for its field
 }
 
 // AddFlags adds the flags to a command that creates or changes a log or topic.
 func AddFlags(cmd *cobra.Command) *Flags {
-	f := &Flags{}
-	flags := cmd.Flags()
-	flags.Var(&f.entryBytesMax, "entry-bytes-max", "maximum size of an entry including its headers, up to 8MiB (0: 1MiB)")
-	flags.BoolVar(&f.dedicated, "dedicated", false, "give a busy log its own chain, so that it shares no objects with other logs and never waits for them")
-	flags.StringVar(&f.zone, "zone", "", "preferred zone of the log's writer (\"\": any)")
-	flags.StringVar(&f.contentType, "content-type", "", "media type under which /v1/stream serves the log, such as application/json")
-	flags.Var(&f.RetentionAge, "retention-age", "trim entries older than this, for example 12h, 7d or 2w (0: no limit)")
-	flags.Var(&f.RetentionBytes, "retention-bytes", "trim the oldest entries beyond this stored size, for example 10GiB (0: no limit)")
-	flags.Var(&f.durability, "durability", "acknowledge appends from the bucket, or sooner from the nodes' journals: bucket or journal")
-	flags.Var(&f.producerExpiry, "producer-expiry", "delete a named producer that has neither appended nor been opened for this long, for example 30d; it then cannot resume (0: never)")
-	f.compaction.add(cmd)
-	if cmd.Name() != "set" { // it is decided at creation
-		flags.BoolVar(&f.Encrypt, "encrypt", false, "store the entries encrypted, with a key of their own; the nodes need --key-store")
+	f := &Flags{sizes: make(map[string]*cmdline.ByteSize)}
+	for _, s := range logsettings.All {
+		if !s.CreateOnly || cmd.Name() != "set" {
+			f.add(cmd.Flags(), s)
+		}
 	}
 	_ = cmd.RegisterFlagCompletionFunc("durability", cobra.FixedCompletions([]string{"bucket", "journal"}, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 	return f
 }
 
-// Given says whether any of the flags was.
-func (f *Flags) Given(cmd *cobra.Command) bool {
-	return compactionGiven(cmd) ||
-		slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "content-type", "retention-age", "retention-bytes", "durability", "encrypt", "producer-expiry"}, cmd.Flags().Changed)
+func (f *Flags) add(flags *pflag.FlagSet, s logsettings.Setting) {
+	switch p := s.Field(&f.LogConfig).(type) {
+	case *bool:
+		flags.BoolVar(p, s.Name, false, s.Help)
+	case *string:
+		flags.StringVar(p, s.Name, "", s.Help)
+	case *time.Duration:
+		flags.Var((*cmdline.Duration)(p), s.Name, s.Help)
+	case *float64:
+		flags.Var((*ratioFlag)(p), s.Name, s.Help)
+	case *wpd.Durability:
+		word := &DurabilityFlag{}
+		flags.Var(&convertedFlag{word, func() { *p = word.Durability }}, s.Name, s.Help)
+	case *uint32, *uint64:
+		size := new(cmdline.ByteSize)
+		f.sizes[s.Name] = size
+		flags.Var(&convertedFlag{size, func() { s.Value(&f.LogConfig).SetUint(uint64(*size)) }}, s.Name, s.Help)
+	default:
+		panic(fmt.Sprintf("setting %s has the type %T, for which there is no flag", s.Name, p))
+	}
 }
+
+// convertedFlag is a flag whose value is stored in a field of another type.
+type convertedFlag struct {
+	pflag.Value
+	store func()
+}
+
+func (f *convertedFlag) Set(text string) error {
+	if err := f.Value.Set(text); err != nil {
+		return err
+	}
+	f.store()
+	return nil
+}
+
+// givenSettings returns the settings whose flags were given.
+func givenSettings(cmd *cobra.Command) (given logsettings.List) {
+	for _, s := range logsettings.All {
+		if cmd.Flags().Changed(s.Name) {
+			given = append(given, s)
+		}
+	}
+	return given
+}
+
+// Given says whether any of the flags was.
+func (f *Flags) Given(cmd *cobra.Command) bool { return len(givenSettings(cmd)) > 0 }
 
 // Check refuses what no log can have, and warns of a zone that no node can have.
 func (f *Flags) Check(cmd *cobra.Command) error {
 	if cmd.Flags().Changed("content-type") {
-		if f.contentType == "" {
+		if f.ContentType == "" {
 			return exit.Usagef(cmd, "--content-type is empty, and a content type cannot be removed; application/octet-stream stands for any bytes")
 		}
-		if err := streams.CheckContentType(f.contentType); err != nil {
+		if err := streams.CheckContentType(f.ContentType); err != nil {
 			return exit.UsageError(cmd, err)
 		}
 	}
-	if f.entryBytesMax > fragment.EntryBytesMax {
+	if size := f.sizes["entry-bytes-max"]; *size > fragment.EntryBytesMax {
 		limit := cmdline.ByteSize(fragment.EntryBytesMax)
-		return exit.WithCode(exit.Limit, fmt.Errorf("--entry-bytes-max: %s is over the limit of %s", f.entryBytesMax.String(), limit.String()))
+		return exit.WithCode(exit.Limit, fmt.Errorf("--entry-bytes-max: %s is over the limit of %s", size.String(), limit.String()))
 	}
-	WarnOfZone(cmd, f.zone)
+	WarnOfZone(cmd, f.Zone)
 	return nil
 }
 
 // WantsJournal reports whether --durability asks for journals.
-func (f *Flags) WantsJournal() bool { return f.durability.Durability == wpd.DurabilityJournal }
+func (f *Flags) WantsJournal() bool { return f.Durability == wpd.DurabilityJournal }
 
 // Apply changes a configuration by the flags that were given.
 func (f *Flags) Apply(cmd *cobra.Command, c *wpd.LogConfig) {
-	if cmd.Flags().Changed("entry-bytes-max") {
-		c.EntryBytesMax = uint32(f.entryBytesMax)
+	encrypted := c.Encrypt
+	givenSettings(cmd).Copy(c, f.LogConfig)
+	c.Encrypt = encrypted || f.Encrypt
+	// A flag's 0 means the least value. In the configuration it would mean the default.
+	if cmd.Flags().Changed("tombstone-age") {
+		c.Compaction.TombstoneAge = max(c.Compaction.TombstoneAge, api.TombstoneAgeMin)
 	}
-	if cmd.Flags().Changed("dedicated") {
-		c.Dedicated = f.dedicated
+	if cmd.Flags().Changed("compact-dirty-ratio") {
+		c.Compaction.DirtyRatio = max(c.Compaction.DirtyRatio, api.DirtyRatioMin)
 	}
-	if cmd.Flags().Changed("zone") {
-		c.Zone = f.zone
-	}
-	if cmd.Flags().Changed("content-type") {
-		c.ContentType = f.contentType
-	}
-	if cmd.Flags().Changed("retention-age") {
-		c.RetentionAge = time.Duration(f.RetentionAge)
-	}
-	if cmd.Flags().Changed("retention-bytes") {
-		c.RetentionBytes = uint64(f.RetentionBytes)
-	}
-	if cmd.Flags().Changed("durability") {
-		c.Durability = f.durability.Durability
-	}
-	if cmd.Flags().Changed("producer-expiry") {
-		c.ProducerExpiry = time.Duration(f.producerExpiry)
-	}
-	f.compaction.apply(cmd, &c.Compaction)
-	c.Encrypt = c.Encrypt || f.Encrypt
 }
 
 // EchoRetention spells out on stderr the limits that the flags have set. 10 is easily meant as gigabytes,
 // or 6m as months. undoable says that the trash has kept the log as it was.
 func (f *Flags) EchoRetention(cmd *cobra.Command, log string, undoable bool) {
 	if f.RetentionAge > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed%s\n", log, DurationInWords(time.Duration(f.RetentionAge)), permanently(undoable))
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed%s\n", log, DurationInWords(f.RetentionAge), permanently(undoable))
 	}
 	if f.RetentionBytes > 0 {
-		kept := SizeInWords(uint64(f.RetentionBytes))
+		kept := SizeInWords(f.RetentionBytes)
 		if f.RetentionBytes == newestBatchOnly {
 			kept = "batch"
 		}

@@ -182,10 +182,10 @@ func tellChangedTopic(cmd *cobra.Command, before, t *logv1.Topic, said string, u
 	was, is := rpc.ConfigFrom(before.GetConfig()), rpc.ConfigFrom(t.GetConfig())
 	var limits logconfig.Flags
 	if is.RetentionAge != was.RetentionAge {
-		limits.RetentionAge = cmdline.Duration(is.RetentionAge)
+		limits.RetentionAge = is.RetentionAge
 	}
 	if is.RetentionBytes != was.RetentionBytes {
-		limits.RetentionBytes = cmdline.ByteSize(is.RetentionBytes)
+		limits.RetentionBytes = is.RetentionBytes
 	}
 	limits.EchoRetention(cmd, "each partition of "+t.GetKafkaName(), undoable)
 	if before != t {

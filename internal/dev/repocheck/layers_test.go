@@ -20,11 +20,11 @@ var layers = []struct {
 }{
 	{"formats", []string{"fragment", "fsm/fsmpb", "rpc/wpdpb"}},
 	{"base", []string{"internal/base", "internal/security/certs", "internal/telemetry/metricset"}},
-	{"metadata and buckets", []string{"fsm", "wal/api", "blobstore"}},
+	{"metadata and buckets", []string{"fsm", "wal/api", "internal/contract/logsettings", "blobstore"}},
 	{"telemetry", []string{"internal/telemetry"}},
 	{"security", []string{"internal/security"}},
 	{"wire", []string{"rpc"}},
-	{"contract", []string{"internal/contract", "internal/telemetry/changelog"}},
+	{"contract", []string{"internal/contract", "internal/contract/logsettings/stored", "internal/telemetry/changelog"}},
 	{"client", []string{".", "rpc/client"}},
 	{"storage", []string{"internal/storage"}},
 	{"one chain", []string{"segment"}},

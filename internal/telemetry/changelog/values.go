@@ -5,7 +5,9 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/wpd-io/wpd/internal/contract/logsettings"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 )
 
@@ -16,21 +18,9 @@ func text(v any) string { return fmt.Sprint(v) }
 
 // valuesOf names the fields of a configuration after their flags, and a topic's other settings as Kafka does.
 func valuesOf(c topics.Config) values {
-	v := values{
-		"entry_bytes_max":     text(c.EntryBytesMax),
-		"dedicated":           text(c.Dedicated),
-		"zone":                c.Zone,
-		"retention_age":       text(c.RetentionAge),
-		"retention_bytes":     text(c.RetentionBytes),
-		"durability":          text(c.Durability),
-		"content_type":        c.ContentType,
-		"encrypt":             text(c.Encrypt),
-		"producer_expiry":     text(c.ProducerExpiry),
-		"compact":             text(c.Compaction.Enabled),
-		"tombstone_age":       text(c.Compaction.TombstoneAge),
-		"compact_min_lag":     text(c.Compaction.MinLag),
-		"compact_max_lag":     text(c.Compaction.MaxLag),
-		"compact_dirty_ratio": text(c.Compaction.DirtyRatio),
+	v := values{}
+	for _, s := range logsettings.All {
+		v[strings.ReplaceAll(s.Name, "-", "_")] = text(s.Value(&c.LogConfig).Interface())
 	}
 	maps.Copy(v, c.Settings)
 	delete(v, topics.InheritedKey)

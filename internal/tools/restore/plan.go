@@ -6,16 +6,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logsettings/stored"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/internal/tools/restore/source"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -77,7 +76,7 @@ func (r *restore) noteDeleted(ctx context.Context) error {
 // spec describes the importing log.
 func (r *restore) spec() (importing.Spec, error) {
 	config := r.logs[0].Config
-	spec := importing.Spec{Name: r.As, Source: r.origin.String(), Config: configOf(config), Topic: r.isTopic, Attributes: config.Attributes}
+	spec := importing.Spec{Name: r.As, Source: r.origin.String(), Config: stored.Settings(config), Topic: r.isTopic, Attributes: config.Attributes}
 	for _, l := range r.logs {
 		spec.First = append(spec.First, l.Start())
 		spec.Cleaned = append(spec.Cleaned, l.CleanedPart().Before(l.End))
@@ -94,24 +93,6 @@ func (r *restore) spec() (importing.Spec, error) {
 		}
 	}
 	return spec, nil
-}
-
-func configOf(c fsm.LogConfig) api.LogConfig {
-	info := api.LogInfo{Config: api.LogConfig{
-		EntryBytesMax:  c.EntryBytesMax,
-		Dedicated:      c.Dedicated,
-		Zone:           c.Zone,
-		RetentionAge:   time.Duration(c.RetentionAge) * time.Microsecond,
-		RetentionBytes: c.RetentionBytes,
-		Encrypt:        !c.Key.IsZero(),
-		ProducerExpiry: time.Duration(c.ProducerExpiry) * time.Microsecond,
-	}}
-	if c.Journal {
-		info.Config.Durability = api.DurabilityJournal
-	}
-	streams.Describe(c.Attributes, &info)
-	base.Describe(c.Compaction, nil, &info)
-	return info.Config
 }
 
 // needsHold reports whether a new log gets api.RecoveryHold. Unlike a recovery it does not ask whether an entry has expired:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logsettings/stored"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
@@ -17,12 +18,7 @@ import (
 // Of describes a log. It leaves out what needs the log's chains: its writer, tail, extents and sizes.
 func Of(m *fsm.Log) api.LogInfo {
 	info := api.LogInfo{
-		Name: m.Name, ID: m.ID, ConfigVersion: m.ConfigVersion,
-		Config: api.LogConfig{
-			EntryBytesMax: m.Config.EntryBytesMax, Dedicated: m.Config.Dedicated, Zone: m.Config.Zone,
-			RetentionAge: time.Duration(m.Config.RetentionAge) * time.Microsecond, RetentionBytes: m.Config.RetentionBytes,
-			Encrypt: !m.Config.Key.IsZero(), ProducerExpiry: time.Duration(m.Config.ProducerExpiry) * time.Microsecond,
-		},
+		Name: m.Name, ID: m.ID, Config: stored.Settings(m.Config), ConfigVersion: m.ConfigVersion,
 		Generation: m.Generation, Exclusive: m.Generation != 0 && !m.Released, Created: time.UnixMicro(int64(m.Created)), First: m.Start(),
 		Keys: m.Keys(), Snapshots: snapshots.Describe(m),
 	}
@@ -32,10 +28,7 @@ func Of(m *fsm.Log) api.LogInfo {
 	if m.Mirror != nil {
 		info.MirrorStopped, info.MirrorOverrides = m.Mirror.StopReason, slices.Clone(m.Mirror.Overrides)
 	}
-	if m.Config.Journal {
-		info.Config.Durability = api.DurabilityJournal
-	}
-	base.Describe(m.Config.Compaction, m.Base, &info)
+	base.Describe(m.Base, &info)
 	streams.Describe(m.Config.Attributes, &info)
 	if m.Partitions() > 1 {
 		info.Partitions = m.Partitions()

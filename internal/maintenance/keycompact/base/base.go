@@ -215,12 +215,8 @@ func (r *Reader) Unload(lsn fragment.LSN) (api.Stream, fragment.LSN) {
 // Close frees the reader.
 func (r *Reader) Close() { _ = r.pieces.Close() } // it only frees
 
-// Describe fills in what the metadata say of a log's compaction by key. b may be nil.
-func Describe(c fragment.Compaction, b *fragment.Base, info *api.LogInfo) {
-	info.Config.Compaction = api.Compaction{
-		Enabled: c.Enabled, TombstoneAge: time.Duration(c.TombstoneAge) * time.Microsecond,
-		MinLag: time.Duration(c.MinLag) * time.Microsecond, MaxLag: time.Duration(c.MaxLag) * time.Microsecond, DirtyRatio: c.DirtyRatio,
-	}
+// Describe adds how far compaction by key has got to a log's description. b may be nil.
+func Describe(b *fragment.Base, info *api.LogInfo) {
 	if b != nil {
 		info.Cleaning = api.CleaningInfo{To: b.To, Entries: b.Entries, Bytes: b.Bytes, Time: time.UnixMicro(int64(b.Time)), DroppedTombstone: b.Dropped}
 	}
