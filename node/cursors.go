@@ -7,17 +7,17 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/trash"
-	"github.com/wpd-io/wpd/internal/service/carry"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/trashpositions"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // openCursors makes the services of cursors, consumer groups and transactions. Their rounds end as soon as the node begins to close.
 func (n *Node) openCursors() {
-	n.positions = &carry.Service{Context: n.draining, Meta: n.member, Router: n.router}
+	n.positions = &trashpositions.Service{Context: n.draining, Meta: n.member, Router: n.router}
 	n.cursors = cursors.New(n.draining, cursors.Config{
 		Meta: n.member, History: n.router.History, Logs: n.router, AtWriter: n.router.CursorsAtWriter, Restore: n.positions.RestoreCursors,
 		HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
@@ -29,7 +29,7 @@ func (n *Node) openCursors() {
 	n.positions.Groups = n.groups
 	n.positions.Cursors = n.cursors
 	n.groups.SampleLag(n.router.WriterTail)
-	n.txns = coordinator.New(n.draining, coordinator.Config{
+	n.txns = txncoordinator.New(n.draining, txncoordinator.Config{
 		Meta: n.member, History: n.router.History, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
 		Checkpoint: n.checkpointForTransactions, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 )
 
 const kafkaListener = "kafka"
@@ -64,8 +64,8 @@ func (k *KafkaConfig) validate() error {
 	switch {
 	case k.Partitions < 0 || k.Partitions > topics.PartitionsMax:
 		return fmt.Errorf("new Kafka topics are to have %d partitions; want 1 to %d", k.Partitions, topics.PartitionsMax)
-	case k.TransactionRetention != 0 && k.TransactionRetention < coordinator.RetentionMin:
-		return fmt.Errorf("the retention of transactional ids is %v; want at least %v", k.TransactionRetention, coordinator.RetentionMin)
+	case k.TransactionRetention != 0 && k.TransactionRetention < txncoordinator.RetentionMin:
+		return fmt.Errorf("the retention of transactional ids is %v; want at least %v", k.TransactionRetention, txncoordinator.RetentionMin)
 	case k.Connections < 0:
 		return errors.New("the limit of Kafka connections is negative")
 	}

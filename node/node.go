@@ -25,11 +25,11 @@ import (
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/auth/tokenstore"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/service/carry"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/router"
+	"github.com/wpd-io/wpd/internal/service/trashpositions"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -63,8 +63,8 @@ type Node struct {
 	retention *retention.Service
 	cursors   *cursors.Service
 	groups    *groups.Service
-	positions *carry.Service
-	txns      *coordinator.Service
+	positions *trashpositions.Service
+	txns      *txncoordinator.Service
 	router    *router.Router
 	peers     *peers      // nil: there are none
 	reach     *reachWatch // nil without peers

@@ -5,8 +5,8 @@ import (
 
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/kafka"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 )
 
 func (s *Settings) kafkaGroup() group {
@@ -27,7 +27,7 @@ func (s *Settings) kafkaGroup() group {
 		{key: "kafka_group_session_timeout", value: duration(&k.GroupSession, time.Second, 30*time.Minute), help: "Remove a member with `group.protocol=consumer` from its group after this long without a heartbeat."},
 		{key: "kafka_group_heartbeat_interval", value: duration(&k.GroupHeartbeat, 10*time.Millisecond, time.Minute), help: "Time between the heartbeats of a member with `group.protocol=consumer`. A partition moves within two of them."},
 		{key: "kafka_group_token_percent", value: count(&k.GroupTokenPercent, 1, 100), help: "Quota of one token's consumer groups, in percent of the room that all other groups leave. 100: no quota."},
-		{key: "transaction_retention", value: durationOrZero(&k.TransactionRetention, coordinator.RetentionMin, 36500*24*time.Hour), help: "How long an unused transactional id is kept, also that of atomic appends. A full shard then refuses new ids. 0: 7 days, but a full shard [forgets idle ids early](../use/transactions.md#limits). Set it alike at all nodes."},
+		{key: "transaction_retention", value: durationOrZero(&k.TransactionRetention, txncoordinator.RetentionMin, 36500*24*time.Hour), help: "How long an unused transactional id is kept, also that of atomic appends. A full shard then refuses new ids. 0: 7 days, but a full shard [forgets idle ids early](../use/transactions.md#limits). Set it alike at all nodes."},
 		{key: "kafka_connections", value: count(&k.Connections, 1, 1_000_000), help: "Maximum number of connections of Kafka clients. Further ones are closed at once."},
 	}}
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/wpd-io/wpd/internal/contract/logcall"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -18,8 +18,8 @@ type adminHandler struct {
 	logs         logcall.Logs
 	cursors      api.Cursors
 	offsets      *offsetHandler
-	groups       *groups.Service      // for its settings
-	transactions *coordinator.Service // for the open transactions of a partition
+	groups       *groups.Service         // for its settings
+	transactions *txncoordinator.Service // for the open transactions of a partition
 
 	// As in Config.
 	moveLog    func(ctx context.Context, log, node string) (from string, _ error)

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 )
 
 // The kinds of coordinators.
@@ -23,7 +23,7 @@ const (
 // coordinatorHandler tells clients which broker coordinates a group or a transactional id.
 type coordinatorHandler struct {
 	groups       *groups.Service
-	transactions *coordinator.Service
+	transactions *txncoordinator.Service
 }
 
 func (h *coordinatorHandler) apis() []*endpoint {

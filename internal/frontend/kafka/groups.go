@@ -12,15 +12,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // groupHandler serves the APIs of consumer groups and their offsets.
 type groupHandler struct {
 	groups       *groups.Service
-	transactions *coordinator.Service // decides the offsets that transactions have sent
+	transactions *txncoordinator.Service // decides the offsets that transactions have sent
 }
 
 func (h *groupHandler) apis() []*endpoint {

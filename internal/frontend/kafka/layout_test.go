@@ -18,8 +18,8 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -176,7 +176,7 @@ func FuzzProduce(f *testing.F) {
 	state := fsm.New()
 	_, err := state.Apply(1, fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	require.NoError(f, err)
-	transactions := coordinator.New(f.Context(), coordinator.Config{Meta: newCluster{state: state}})
+	transactions := txncoordinator.New(f.Context(), txncoordinator.Config{Meta: newCluster{state: state}})
 	s := New(Config{Topics: sink{}, Transactions: transactions, Logger: slog.New(slog.DiscardHandler)})
 	f.Fuzz(func(t *testing.T, version int16, rest []byte) {
 		client, server := net.Pipe()

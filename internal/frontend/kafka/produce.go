@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -42,7 +42,7 @@ var errNoAnswer = fmt.Errorf("%w: the batch was not durable within the request's
 // produceHandler serves Produce.
 type produceHandler struct {
 	topics       topics.Service
-	transactions *coordinator.Service
+	transactions *txncoordinator.Service
 	coders       slots           // shared with fetchHandler
 	closing      context.Context // ends when Server.Close stops waiting
 }

@@ -30,8 +30,8 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -54,7 +54,7 @@ type Config struct {
 	MoveLog func(ctx context.Context, log, node string) (from string, _ error)
 	Zone    string // of this node; empty: none
 
-	Transactions *coordinator.Service
+	Transactions *txncoordinator.Service
 	Cursors      api.Cursors
 
 	// AutoCreate lets a Metadata request create the topics that it names.

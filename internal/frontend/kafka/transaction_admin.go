@@ -16,8 +16,8 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 )
 
 func (h *transactionHandler) listTransactions(ctx context.Context, r *request, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
@@ -27,7 +27,7 @@ func (h *transactionHandler) listTransactions(ctx context.Context, r *request, r
 	states, producers := map[string]bool{}, map[int64]bool{}
 	for _, state := range req.StateFilters {
 		states[state] = true
-		known := slices.Contains(coordinator.States, state) || state == "Dead" || state == "PrepareEpochFence"
+		known := slices.Contains(txncoordinator.States, state) || state == "Dead" || state == "PrepareEpochFence"
 		if !known {
 			resp.UnknownStateFilters = append(resp.UnknownStateFilters, state)
 		}

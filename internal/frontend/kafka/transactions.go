@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -34,7 +34,7 @@ var fencedSince = map[kmsg.Key]int16{kmsg.InitProducerID: 4, kmsg.AddPartitionsT
 
 // transactionHandler serves the APIs of the transaction coordinator.
 type transactionHandler struct {
-	transactions *coordinator.Service
+	transactions *txncoordinator.Service
 	groups       *groups.Service // stores the offsets that transactions send
 }
 
@@ -52,7 +52,7 @@ func (h *transactionHandler) apis() []*endpoint {
 }
 
 // announceTransactions tells clients that they may use version 2 of KIP-890.
-func announceTransactions(resp *kmsg.ApiVersionsResponse, transactions *coordinator.Service) {
+func announceTransactions(resp *kmsg.ApiVersionsResponse, transactions *txncoordinator.Service) {
 	const feature = "transaction.version"
 	if transactions.Ready() == nil {
 		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: feature, MinVersion: 1, MaxVersion: 2})
@@ -79,7 +79,7 @@ func ofTxnError(key kmsg.Key, version int16, err error) error {
 		code = kerr.InvalidProducerIDMapping
 	case errors.Is(err, txn.ErrState):
 		code = kerr.InvalidTxnState
-	case errors.Is(err, coordinator.ErrTimeout):
+	case errors.Is(err, txncoordinator.ErrTimeout):
 		code = kerr.InvalidTransactionTimeout
 	case errors.Is(err, api.ErrInvalid):
 		code = kerr.InvalidRequest
@@ -104,17 +104,17 @@ func (r *request) txnCode(req kmsg.Request, err error) int16 {
 }
 
 // inTransaction calls f if the caller may use the id.
-func (r *request) inTransaction(ctx context.Context, id string, producer int64, epoch int16, f func(context.Context, coordinator.Caller) error) error {
+func (r *request) inTransaction(ctx context.Context, id string, producer int64, epoch int16, f func(context.Context, txncoordinator.Caller) error) error {
 	if err := r.call.AllowTransaction(id); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	return f(ctx, coordinator.Caller{ID: id, Producer: txn.Producer{ID: producer, Epoch: epoch}, Connected: r.conn.opened})
+	return f(ctx, txncoordinator.Caller{ID: id, Producer: txn.Producer{ID: producer, Epoch: epoch}, Connected: r.conn.opened})
 }
 
 // joinWithCodes returns a txn.Join whose errors have their codes, so that they are not taken for the participant's.
-func joinWithCodes(transactions *coordinator.Service, key kmsg.Key, id string, p txn.Producer, implicit bool) txn.Join {
+func joinWithCodes(transactions *txncoordinator.Service, key kmsg.Key, id string, p txn.Producer, implicit bool) txn.Join {
 	return func(ctx context.Context, log fragment.LogID) (txn.Grant, error) {
 		g, err := transactions.Join(id, p, implicit)(ctx, log)
 		return g, ofTxnError(key, 0, err)
@@ -127,13 +127,13 @@ func (h *transactionHandler) initProducerID(ctx context.Context, r *request, req
 	if req.TransactionalID != nil {
 		return h.initTransactions(ctx, r, req), nil
 	}
-	resp.ProducerID = coordinator.NewIdempotentID()
+	resp.ProducerID = txncoordinator.NewIdempotentID()
 	return resp, nil
 }
 
 func (h *transactionHandler) initTransactions(ctx context.Context, r *request, req *kmsg.InitProducerIDRequest) *kmsg.InitProducerIDResponse {
 	resp := &kmsg.InitProducerIDResponse{ProducerID: -1, ProducerEpoch: -1}
-	resp.ErrorCode = r.txnCode(req, r.inTransaction(ctx, *req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
+	resp.ErrorCode = r.txnCode(req, r.inTransaction(ctx, *req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who txncoordinator.Caller) error {
 		if (req.ProducerID < 0) != (req.ProducerEpoch < 0) {
 			return refuse(kerr.InvalidRequest, "the producer id is %d and its epoch %d; want both or neither", req.ProducerID, req.ProducerEpoch)
 		}
@@ -160,7 +160,7 @@ func (h *transactionHandler) addPartitionsToTxn(ctx context.Context, r *request,
 		}
 		resp.Topics = append(resp.Topics, out)
 	}
-	code := r.txnCode(req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) (refused error) {
+	code := r.txnCode(req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who txncoordinator.Caller) (refused error) {
 		var logs []fragment.LogID
 		for _, t := range resp.Topics {
 			find := r.partitionsOf(ctx, auth.Append, t.Topic)
@@ -190,7 +190,7 @@ func (h *transactionHandler) addPartitionsToTxn(ctx context.Context, r *request,
 }
 
 func (h *transactionHandler) addOffsetsToTxn(ctx context.Context, r *request, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
-	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
+	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who txncoordinator.Caller) error {
 		return r.inGroup(ctx, req.Group, func(ctx context.Context) error {
 			log, err := h.groups.Locate(ctx, req.Group)
 			if err != nil {
@@ -207,7 +207,7 @@ func (h *transactionHandler) txnOffsetCommit(ctx context.Context, r *request, re
 	for _, asked := range req.Topics {
 		resp.Topics = append(resp.Topics, kmsg.TxnOffsetCommitResponseTopic{Topic: asked.Topic, Partitions: make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(asked.Partitions))})
 	}
-	code := r.txnCode(req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
+	code := r.txnCode(req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who txncoordinator.Caller) error {
 		return r.inGroup(ctx, req.Group, func(ctx context.Context) error { return h.stageOffsets(ctx, r, req, who.Producer, resp) })
 	}))
 	for i, t := range resp.Topics {
@@ -249,14 +249,14 @@ func (h *transactionHandler) stageOffsets(ctx context.Context, r *request, req *
 
 func (h *transactionHandler) endTxn(ctx context.Context, r *request, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
 	resp := &kmsg.EndTxnResponse{ProducerID: -1, ProducerEpoch: -1}
-	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
+	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who txncoordinator.Caller) error {
 		next, err := h.transactions.End(ctx, who, req.Commit, req.Version >= raisingEndSince)
 		if err == nil {
 			resp.ProducerID, resp.ProducerEpoch = next.ID, next.Epoch
 		}
 		return err
 	})
-	if errors.Is(err, coordinator.ErrOldConnection) {
+	if errors.Is(err, txncoordinator.ErrOldConnection) {
 		return nil, err // a client that still means it sends it again on a new connection
 	}
 	resp.ErrorCode = r.txnCode(req, err)

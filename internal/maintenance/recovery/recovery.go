@@ -21,9 +21,9 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -144,7 +144,7 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
 		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
-		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: coordinator.Stored,
+		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: txncoordinator.Stored,
 		PauseRetention: c.PauseRetention, Stateless: c.Stateless, Convert: convert, DryRun: c.DryRun,
 	})
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/service/coordinator"
+	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -70,7 +70,7 @@ func (r *restore) loadDecisions(ctx context.Context) error {
 	if r.decisions != nil {
 		return nil
 	}
-	ids, err := coordinator.Stored(ctx, tables{r, "transactions"})
+	ids, err := txncoordinator.Stored(ctx, tables{r, "transactions"})
 	if err != nil {
 		return err
 	}
