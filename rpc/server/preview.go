@@ -19,10 +19,17 @@ type previewer interface {
 	ConfigureLog(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (*logv1.PreviewChangeResponse, error)
 	ConfigureTopic(ctx context.Context, t *topics.Topic, change func(*topics.Config) error) (*logv1.PreviewChangeResponse, error)
 	GrowTopic(ctx context.Context, t *topics.Topic, partitions int) (*logv1.PreviewChangeResponse, error)
-	Trim(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error)
-	TrimByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error)
+	Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) (*logv1.PreviewChangeResponse, error)
+	TrimByTime(ctx context.Context, log fragment.LogID, before fragment.Micros) (*logv1.PreviewChangeResponse, error)
 	DeleteLog(ctx context.Context, log fragment.LogID, erase bool) (*logv1.PreviewChangeResponse, error)
 	DeleteTopic(ctx context.Context, t *topics.Topic, erase bool) (*logv1.PreviewChangeResponse, error)
+}
+
+// trimPreviewer is the part of a preview.Service that takes requests. previewer is the type of a
+// released field, so it cannot change.
+type trimPreviewer interface {
+	TrimLog(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error)
+	TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error)
 }
 
 // previewService is wpd.log.v1.PreviewService.
@@ -73,12 +80,26 @@ func changeIn(r *logv1.PreviewChangeRequest) any {
 	return m.Get(field).Message().Interface()
 }
 
+func (s *previewService) previewTrim(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error) {
+	if own, ok := s.previews.(trimPreviewer); ok {
+		return own.TrimLog(ctx, r)
+	}
+	return s.previews.Trim(ctx, r.Log, r.Before)
+}
+
+func (s *previewService) previewTrimByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error) {
+	if own, ok := s.previews.(trimPreviewer); ok {
+		return own.TrimLogByTime(ctx, r)
+	}
+	return s.previews.TrimByTime(ctx, r.Log, r.Before)
+}
+
 func (s *previewService) previewLog(ctx context.Context, log fragment.LogID, r *logv1.PreviewChangeRequest) (*logv1.PreviewChangeResponse, error) {
 	switch {
 	case r.GetTrimLog() != nil:
-		return s.previews.Trim(ctx, trimFrom(r.GetTrimLog()))
+		return s.previewTrim(ctx, trimFrom(r.GetTrimLog()))
 	case r.GetTrimLogByTime() != nil:
-		return s.previews.TrimByTime(ctx, trimByTimeFrom(r.GetTrimLogByTime()))
+		return s.previewTrimByTime(ctx, trimByTimeFrom(r.GetTrimLogByTime()))
 	case r.GetDeleteLog() != nil:
 		return s.previews.DeleteLog(ctx, log, r.GetDeleteLog().GetErase())
 	}

@@ -152,7 +152,17 @@ func nothing() *logv1.PreviewChangeResponse {
 }
 
 // Trim previews api.Service.Trim.
-func (s *Service) Trim(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error) {
+func (s *Service) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) (*logv1.PreviewChangeResponse, error) {
+	return s.TrimLog(ctx, trashcall.TrimFrom(ctx, log, before))
+}
+
+// TrimByTime previews api.Retention.TrimBefore.
+func (s *Service) TrimByTime(ctx context.Context, log fragment.LogID, before fragment.Micros) (*logv1.PreviewChangeResponse, error) {
+	return s.TrimLogByTime(ctx, trashcall.TrimByTimeFrom(ctx, log, before))
+}
+
+// TrimLog previews that call of trashcall.Logs.
+func (s *Service) TrimLog(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
 		return nil, err
@@ -160,8 +170,8 @@ func (s *Service) Trim(ctx context.Context, r trashcall.Trim) (*logv1.PreviewCha
 	return s.trim(ctx, t, r.Before, r.Keep)
 }
 
-// TrimByTime previews api.Retention.TrimBefore.
-func (s *Service) TrimByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error) {
+// TrimLogByTime previews that call of trashcall.Logs.
+func (s *Service) TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
 		return nil, err
