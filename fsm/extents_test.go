@@ -147,7 +147,7 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		"internal/cli/demo/demo.go", "internal/cli/logcmd/show.go", "internal/frontend/jsonlines/log.go",
 		"rpc/convert.go", "wal/offline/info.go", "wal/offline/read.go", "wal/offline/verify.go",
 	}
-	use := regexp.MustCompile(`(?m)^[^/\n]*\.Extents\b`)
+	use := regexp.MustCompile(`(?m)^[^/\n]*\.Extents([^\w(]|$)`) // a call is not the field
 	module := os.DirFS("..")
 	err := fs.WalkDir(module, ".", func(path string, d fs.DirEntry, err error) error {
 		switch {
