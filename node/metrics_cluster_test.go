@@ -110,6 +110,14 @@ func TestMetricsOfFailedJournalsAndWaitingSeals(t *testing.T) {
 		c := newMeteredCluster(t, 3, 0)
 		log := c.fill("a", 1, wpd.LogConfig{Durability: wpd.DurabilityJournal})
 		writer := c.Writer("a")
+		// A node that has just started may not know yet that its peers are up.
+		c.Await("a journal chain", func() bool {
+			w, err := log.Writer(t.Context())
+			require.NoError(t, err)
+			p := w.AppendAsync(t.Context(), wpd.Entry{Data: []byte("x")})
+			require.NoError(t, w.Close())
+			return p.Durability() == wpd.DurabilityJournal
+		})
 		require.Equal(t, map[string]float64{"": 0}, c.values(writer, failing))
 		require.Equal(t, map[string]float64{"": 0}, c.values(writer, sealing))
 
