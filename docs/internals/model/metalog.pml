@@ -212,6 +212,12 @@ inline follow() {
 	assert(!wrong && (recovered == 0 || have <= recovered))
 }
 
+#ifdef BUG_LIST_ONE_KEY
+#define LAST_LISTED (have + 1)
+#else
+#define LAST_LISTED K
+#endif
+
 /* A follower stops when it finds a later incarnation. Each of its calls is a
  * Confirm, of which a Poll is the first part. */
 proctype follower() {
@@ -261,7 +267,14 @@ call:	owed = (recovered > 0 -> K + 1 : committed);
 			if :: claimed -> wrong = false; have = 0; owed = 0; goto end :: else fi;
 #endif
 			follow() }
-	:: MAY_BE_FREE(have + 1) ->
+	:: d_step { MAY_BE_FREE(have + 1) -> key = have + 1 }
+		/* It lists the keys from there on, which is not atomic. An empty listing
+		 * needs no staleness check: collection never frees the newest key. */
+		do
+		:: d_step { key <= LAST_LISTED && MAY_BE_FREE(key) -> key++ }
+		:: atomic { key > LAST_LISTED -> assert(have >= owed); key = 0; owed = 0; goto call }
+		:: atomic { key <= LAST_LISTED && MAY_HOLD(key, RECORDS | FENCES) -> key = 0; break }
+		od;
 		atomic {
 			if
 #ifndef BUG_CONFIRM_UNCHECKED
