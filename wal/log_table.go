@@ -149,7 +149,9 @@ func (t *logTable) sealed(c *chains.Chain) {
 		l.mu.Lock()
 		if l.chain == c {
 			c.Logs.Add(-1)
-			l.loaded, l.chain, l.attachment = false, nil, 0
+			l.loaded = false
+			l.chain = nil
+			l.attachment = 0
 			l.read.SetChain(nil)
 			l.read.Wake() // followers continue with the entries before the seal
 		}

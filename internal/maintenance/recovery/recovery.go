@@ -445,7 +445,9 @@ func (r *Recovery) unsealed(f cluster.Found) (all []segment.SealRequest) {
 		}
 		q := segment.SealRequest{Chain: segment.Chain{Epoch: x.Epoch, Window: fsm.WindowMax}}
 		if o := x.Opening; o != nil {
-			q.Chain.Node, q.Chain.Boot, q.Chain.Window = o.Node, o.Boot, uint64(o.Window)
+			q.Chain.Node = o.Node
+			q.Chain.Boot = o.Boot
+			q.Chain.Window = uint64(o.Window)
 		}
 		all = append(all, q)
 	}
