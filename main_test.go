@@ -6,9 +6,11 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 func TestMain(m *testing.M) {
+	testenv.Prepare()
 	// The zstd coders are made on first use and hold channels, which must not
 	// belong to the bubble of whichever test comes first.
 	var b fragment.BatchBuilder

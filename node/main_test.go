@@ -9,6 +9,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 var (
@@ -30,6 +31,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(childEnv) != "" {
 		os.Exit(child())
 	}
+	testenv.Prepare()
 	// The zstd coders are made on first use and hold channels, which must not
 	// belong to the bubble of whichever test comes first.
 	var b fragment.BatchBuilder

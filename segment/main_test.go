@@ -7,9 +7,14 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testenv.Prepare()
+	goleak.VerifyTestMain(m)
+}
 
 var seedFlag = flag.Uint64("seed", 0, "seed of the random worlds; 0 picks one")
 

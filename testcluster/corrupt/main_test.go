@@ -7,11 +7,16 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 var seedFlag = flag.Uint64("seed", 0, "the seed of all that is drawn; 0: a new one each time")
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testenv.Prepare()
+	goleak.VerifyTestMain(m)
+}
 
 // newSeed returns a seed that a failing test prints.
 func newSeed(t *testing.T) uint64 {

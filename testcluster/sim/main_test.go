@@ -3,12 +3,14 @@ package sim
 import (
 	"testing"
 
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // TestMain lowers the sizes at which structures are split, so that the few logs of a seed reach them.
 func TestMain(m *testing.M) {
+	testenv.Prepare()
 	indexstore.Limits = indexstore.Sizes{Whole: 400, Block: 200, RowPart: 1200, StatePart: 1200}
 	shardlog.PartBytes = 200
 	m.Run()

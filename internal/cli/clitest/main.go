@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // RunEnv makes the test binary run as wpd: commands start themselves again.
@@ -24,6 +25,7 @@ func Main(m *testing.M, run func(args []string, stdout, stderr io.Writer) int) i
 	if os.Getenv(RunEnv) != "" && !slices.Contains(os.Args, "-test.fuzzworker") {
 		os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
 	}
+	testenv.Prepare()
 	os.Setenv(RunEnv, "1") //nolint:errcheck // for our children
 	program = run
 	code := m.Run()

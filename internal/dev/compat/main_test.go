@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 const moduleRoot = "../../.."
@@ -25,6 +26,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	testenv.Prepare()
 	var err error
 	if buildDir, err = os.MkdirTemp("", "wpd-compat"); err != nil {
 		panic(err)

@@ -40,14 +40,14 @@ var layers = []struct {
 	{"cli", []string{"internal/cli", "cmd"}},
 	{"dev", []string{
 		"internal/dev", "testcluster", "examples", "deploy",
-		"blobstore/blobtest", "internal/maintenance/gc/chaintest",
+		"blobstore/blobtest", "internal/maintenance/gc/chaintest", "internal/cli/clitest",
 		"internal/frontend/kafka/kafkatest", "internal/frontend/kafka/kafkaload",
 	}},
 }
 
 // TestLayers checks that no package imports one of a higher layer. Tests may.
 func TestLayers(t *testing.T) {
-	imports := listAll(t, "Imports")
+	imports := importsOfAll(t)
 	require.Contains(t, imports[module+"/node"], module+"/wal")
 	require.Empty(t, layerViolations(imports))
 

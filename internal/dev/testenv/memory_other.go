@@ -1,0 +1,7 @@
+//go:build !linux
+
+package testenv
+
+const memoryDir = ""
+
+func isUsable(string) bool { return false }
