@@ -1,7 +1,6 @@
 package repocheck
 
 import (
-	"os/exec"
 	"path"
 	"slices"
 	"strings"
@@ -214,7 +213,7 @@ var bans = map[string]map[string]string{
 // others and of ours all that is linked counts, for the standard library only
 // what the room itself imports.
 func TestLayout(t *testing.T) {
-	allImports, allDeps := listAll(t, "Imports"), listAll(t, "Deps")
+	allImports, allDeps := importsOfAll(t), depsOfAll(t)
 	for room, banned := range bans {
 		imports, deps := allImports[path.Join(module, room)], allDeps[path.Join(module, room)]
 		require.Greater(t, len(deps), 10, "go list says nothing of room %s", room)
@@ -250,16 +249,17 @@ var known = map[string]struct {
 func TestKnownInOneRoom(t *testing.T) {
 	within := func(path, root string) bool { return path == root || strings.HasPrefix(path, root+"/") }
 	met := make(map[string]bool)
-	for _, line := range lines(t, `{{$p := .ImportPath}}{{range .Imports}}{{$p}} {{.}}{{"\n"}}{{end}}`, "./...") {
-		importer, imported, _ := strings.Cut(line, " ")
+	for importer, imports := range importsOfAll(t) {
 		room := strings.TrimPrefix(importer, module+"/")
-		for library, who := range known {
-			switch {
-			case !within(imported, library):
-			case within(room, who.room):
-				met[library] = true
-			case !slices.ContainsFunc(who.except, func(root string) bool { return within(room, root) }):
-				t.Errorf("%s must not import %s: it is known in %s only", room, imported, who.room)
+		for _, imported := range imports {
+			for library, who := range known {
+				switch {
+				case !within(imported, library):
+				case within(room, who.room):
+					met[library] = true
+				case !slices.ContainsFunc(who.except, func(root string) bool { return within(room, root) }):
+					t.Errorf("%s must not import %s: it is known in %s only", room, imported, who.room)
+				}
 			}
 		}
 	}
@@ -269,7 +269,7 @@ func TestKnownInOneRoom(t *testing.T) {
 // TestOnlyTheCommandExportsTraces: a program that embeds or dials wpd chooses its own exporter.
 func TestOnlyTheCommandExportsTraces(t *testing.T) {
 	var linking []string
-	for pkg, deps := range listAll(t, "Deps") {
+	for pkg, deps := range depsOfAll(t) {
 		if slices.ContainsFunc(deps, func(dep string) bool {
 			return strings.HasPrefix(dep, "go.opentelemetry.io/otel/exporters/") || dep == "go.opentelemetry.io/otel/sdk/trace"
 		}) {
@@ -284,7 +284,7 @@ func TestOnlyTheCommandExportsTraces(t *testing.T) {
 // change; nothing of ours may import it.
 func TestTestsStayOutside(t *testing.T) {
 	bans := []string{module + "/testcluster", module + "/blobstore/blobtest", module + "/internal/cli/clitest", "github.com/stretchr/testify"}
-	imports, deps := listAll(t, "Imports"), listAll(t, "Deps")[module+"/cmd/wpd"]
+	imports, deps := importsOfAll(t), depsOfAll(t)[module+"/cmd/wpd"]
 	require.Contains(t, deps, module)
 	for _, dep := range deps {
 		if dep != module && !strings.HasPrefix(dep, module+"/") {
@@ -303,7 +303,7 @@ func TestTestsStayOutside(t *testing.T) {
 // TestOnlyTheCommandLinksParquet keeps a large library out of the programs that import wpd.
 func TestOnlyTheCommandLinksParquet(t *testing.T) {
 	var linkers []string
-	for pkg, deps := range listAll(t, "Deps") {
+	for pkg, deps := range depsOfAll(t) {
 		if slices.Contains(deps, "github.com/parquet-go/parquet-go") {
 			linkers = append(linkers, pkg)
 		}
@@ -314,7 +314,7 @@ func TestOnlyTheCommandLinksParquet(t *testing.T) {
 // TestOnlyTheCommandLinksKeyServices: a program that embeds wpd chooses its own key service.
 func TestOnlyTheCommandLinksKeyServices(t *testing.T) {
 	var linkers []string
-	for pkg, deps := range listAll(t, "Deps") {
+	for pkg, deps := range depsOfAll(t) {
 		if slices.ContainsFunc(deps, func(dep string) bool {
 			return strings.HasPrefix(dep, "gocloud.dev/secrets/") && dep != "gocloud.dev/secrets/driver"
 		}) {
@@ -327,7 +327,7 @@ func TestOnlyTheCommandLinksKeyServices(t *testing.T) {
 // TestOnlyTheCommandLinksPostgreSQL keeps its driver out of the programs that import wpd.
 func TestOnlyTheCommandLinksPostgreSQL(t *testing.T) {
 	var linkers []string
-	for pkg, deps := range listAll(t, "Deps") {
+	for pkg, deps := range depsOfAll(t) {
 		if slices.Contains(deps, "github.com/jackc/pgx/v5/pgconn") {
 			linkers = append(linkers, pkg)
 		}
@@ -345,32 +345,10 @@ func commandAnd(others ...string) (paths []string) {
 
 // TestEnginesKnowNoFlags: the engines of commands take plain options. Only the commands parse flags.
 func TestEnginesKnowNoFlags(t *testing.T) {
-	for _, engine := range []string{"./internal/cli/appendrun", "./internal/cli/readrun"} {
-		imports := lines(t, `{{join .Imports "\n"}}`, engine)
+	for _, engine := range []string{"internal/cli/appendrun", "internal/cli/readrun"} {
+		imports := importsOfAll(t)[path.Join(module, engine)]
 		require.Contains(t, imports, module)
 		require.NotContains(t, imports, "github.com/spf13/cobra", engine)
 		require.NotContains(t, imports, "github.com/spf13/pflag", engine)
 	}
-}
-
-// listAll returns a field of go list, such as Imports, for each package of the module.
-func listAll(t *testing.T, field string) map[string][]string {
-	t.Helper()
-	all := make(map[string][]string)
-	for _, line := range lines(t, `{{.ImportPath}} {{join .`+field+` " "}}`, "./...") {
-		pkg, values, _ := strings.Cut(line, " ")
-		if pkg != "" { // the output ends with a newline
-			all[pkg] = strings.Fields(values)
-		}
-	}
-	return all
-}
-
-func lines(t *testing.T, format, pkg string) []string {
-	t.Helper()
-	list := exec.Command("go", "list", "-f", format, pkg)
-	list.Dir = root
-	out, err := list.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return strings.Split(string(out), "\n")
 }
