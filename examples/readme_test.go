@@ -1,4 +1,4 @@
-package wpd_test
+package examples_test
 
 import (
 	"encoding/json"
@@ -61,9 +61,9 @@ import (
 `+strings.Join(slices.Concat(goBlocks(t, "docs/use/go.md"), goBlocks(t, "docs/use/snapshots.md"), goBlocks(t, "docs/operations/stateless.md")), "\n"))
 }
 
-// goBlocks returns the Go code blocks of a Markdown file.
+// goBlocks returns the Go code blocks of a Markdown file. Its path is relative to the top of the repository.
 func goBlocks(t *testing.T, file string) (blocks []string) {
-	page, err := os.ReadFile(file)
+	page, err := os.ReadFile(filepath.Join("..", file))
 	require.NoError(t, err)
 	for _, rest := range strings.Split(string(page), "```go\n")[1:] {
 		block, _, found := strings.Cut(rest, "```")
