@@ -116,6 +116,9 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 // *LargeValueError (see LargeValues); ErrClosed; ErrUnavailable and ctx.Err(), after which the call
 // may be repeated. With Strict, also *OpenTransactionError. With Strict or Restore, also
 // *MissedDeletionsError and *ReplacedValuesError.
+//
+// If ctx ends during a call, the error may match both ctx.Err() and ErrUnavailable. The error of a call
+// whose ctx had ended before does not match ErrUnavailable, so a loop that repeats after that one ends.
 func (r *Reader) Next(ctx context.Context) (Entry, error) {
 	if r.filter != nil {
 		return r.nextMatch(ctx)
@@ -451,6 +454,9 @@ func (r *Reader) noteCaughtUp(ctx context.Context) error {
 		return nil
 	}
 	if c.afterMarkers == 0 {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		stable, err := r.warner.log.awaitTail(ctx, api.Level{Linearizable: true, Stable: true})
 		if err != nil {
 			return err

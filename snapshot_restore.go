@@ -178,6 +178,9 @@ func (r *Reader) fillGap(ctx context.Context) error {
 func (r *Reader) restore(ctx context.Context, gap stateGap) error {
 	x := r.restorer
 	x.gap = gap
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	later, err := whileOpen(ctx, r.client, func(ctx context.Context) (*Reader, error) {
 		next, err := x.loadNewest(ctx, gap.last+1)
 		if next == 0 {

@@ -2,8 +2,11 @@ package wpd_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -213,5 +216,53 @@ func TestFencedTrimOrSnapshotEndsTheWriter(t *testing.T) {
 		d.promote()
 		require.ErrorAs(t, old.Trim(d.ctx, 2), new(*wpd.FencedError))
 		require.ErrorAs(t, old.Err(), new(*wpd.FencedError))
+	})
+}
+
+// A program that repeats Next after ErrUnavailable must get out of its loop when its context ends.
+func TestEndedContextStopsARepeatedRestore(t *testing.T) {
+	bucket := "file://" + filepath.ToSlash(t.TempDir())
+	bubble.Test(t, func(t *testing.T) {
+		primary, err := node.Open(t.Context(), node.Config{Bucket: bucket, Stateless: true})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, primary.Close()) }()
+		d := newDatabase(t, primary.Client(), wpd.LogConfig{})
+		readOnly, err := node.Open(d.ctx, node.Config{Bucket: bucket, ReadOnly: true})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, readOnly.Close()) }()
+		log, err := readOnly.Client().Log(d.ctx, "db")
+		require.NoError(t, err)
+
+		diskFull := errors.New("disk full")
+		loadErr := diskFull
+		var r replica
+		follower, err := log.Reader(d.ctx, wpd.From(1), wpd.Follow(), wpd.Linearizable(), wpd.Restore(func(s *wpd.Snapshot) error {
+			if loadErr != nil {
+				return loadErr
+			}
+			return r.load(s)
+		}))
+		require.NoError(t, err)
+		defer follower.Close()
+		d.write("ab")
+		d.save(wpd.SnapshotOptions{Trim: true})
+		d.write("c")
+		_, err = log.Tail(d.ctx, wpd.Linearizable()) // the instance learns of the trim
+		require.NoError(t, err)
+		_, err = follower.Next(d.ctx)
+		require.ErrorIs(t, err, diskFull)
+
+		loadErr = nil
+		ended, cancel := context.WithCancel(d.ctx)
+		cancel()
+		for range 20 { // a call with an ended context may fail at any of its steps
+			_, err = follower.Next(ended)
+			require.ErrorIs(t, err, context.Canceled)
+			require.NotErrorIs(t, err, wpd.ErrUnavailable)
+		}
+
+		e, err := follower.Next(d.ctx)
+		require.NoError(t, err)
+		require.Equal(t, "[ab]c", r.state+string(e.Data))
 	})
 }
