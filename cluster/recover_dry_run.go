@@ -18,8 +18,11 @@ func (r *Recovery) openDirUnchanged(c Config) error {
 		return &DataDirError{Dir: c.Dir, Reason: "has no absolute path", Err: err}
 	}
 	r.stores = raftstore.InMemory()
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+	switch info, err := os.Stat(path); {
+	case errors.Is(err, fs.ErrNotExist):
 		return nil
+	case err == nil && !info.IsDir():
+		return &DataDirError{Dir: path, Reason: "is not a directory"}
 	}
 	if err := checkOurs(path); err != nil {
 		return err

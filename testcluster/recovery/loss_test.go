@@ -2,6 +2,9 @@ package recovery
 
 import (
 	"context"
+	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -116,6 +119,29 @@ func TestOnlyJournalIsEnough(t *testing.T) {
 			w.omitJournalCounts()
 			require.Equal(w, "none", w.recoverWhole(node.RecoverConfig{JournalDirs: journals}).Base)
 		})
+	})
+}
+
+func TestDryRunWithJournalsNeedsNoDataDirectory(t *testing.T) {
+	inWorld(t, 3, nil, func(w *world) {
+		journals := w.unknownJournalChain()
+		empty := w.TempDir()
+		for _, dir := range []string{empty, filepath.Join(empty, "new")} {
+			r, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: w.bucket(), DataDir: dir, JournalDirs: journals, DryRun: true})
+			require.NoError(w, err)
+			report, err := r.Look(w.Context())
+			require.NoError(w, errors.Join(err, r.Close()))
+			require.Len(w, report.Logs, 1)
+			require.Empty(w, report.Lost, "the journals count")
+		}
+		created, err := os.ReadDir(empty)
+		require.NoError(w, err)
+		require.Empty(w, created)
+
+		file := filepath.Join(empty, "file")
+		require.NoError(w, os.WriteFile(file, nil, 0o600))
+		_, err = node.OpenRecovery(w.Context(), node.RecoverConfig{Store: w.bucket(), DataDir: file, DryRun: true})
+		require.ErrorContains(w, err, "is not a directory")
 	})
 }
 

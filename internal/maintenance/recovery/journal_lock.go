@@ -44,11 +44,9 @@ func (r *Recovery) findRunningOwners(ctx context.Context) error {
 
 // findLockedJournals notes the journals that a process has locked, and reports whether any is new.
 func (r *Recovery) findLockedJournals() (found bool, err error) {
-	var own fs.FileInfo // a recovery to a stateless node may have no data directory
-	if r.cfg.DataDir != "" {
-		if own, err = os.Stat(filepath.Join(r.cfg.DataDir, journal.LockName)); err != nil {
-			return false, err
-		}
+	own, err := r.ownLock()
+	if err != nil {
+		return false, err
 	}
 	for _, j := range r.journals {
 		dir, err := filepath.EvalSymlinks(j.dir)
@@ -70,6 +68,19 @@ func (r *Recovery) findLockedJournals() (found bool, err error) {
 		}
 	}
 	return found, nil
+}
+
+// ownLock returns the lock file that this recovery holds, or nil. A recovery to a stateless node may have
+// no data directory, and a dry run creates no lock file.
+func (r *Recovery) ownLock() (fs.FileInfo, error) {
+	if r.cfg.DataDir == "" {
+		return nil, nil
+	}
+	own, err := os.Stat(filepath.Join(r.cfg.DataDir, journal.LockName))
+	if r.cfg.DryRun && errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return own, err
 }
 
 // lockedByOther reports whether a file other than own exists and is locked.
