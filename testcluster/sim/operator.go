@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -73,11 +74,13 @@ func (w *world) onSomeNode(ctx context.Context, rnd *rand.Rand, what string, f f
 	return err == nil
 }
 
-// collectAll runs a whole cycle after the faults have ended. It must succeed, and leave no more
-// fragments than the last cuts of the open chains hold.
+// collectAll runs a whole cycle after the faults have ended. It must succeed, and leave no more of the
+// earlier fragments than the last cuts of the open chains hold. The nodes write new ones meanwhile,
+// for example when the session of a group's member ends.
 func (w *world) collectAll(ctx context.Context) {
 	nodes := w.running()
 	up := nodes[0].Node()
+	before := w.fragmentKeys(ctx)
 	err := errors.Join(resume(ctx, up), wholeCycle(ctx, up))
 	// A node trusts its clock again only some seconds after a step has ended.
 	for err != nil && strings.Contains(err.Error(), "trims nothing by age") && retry.Sleep(ctx, time.Second) == nil {
@@ -87,6 +90,22 @@ func (w *world) collectAll(ctx context.Context) {
 		w.Errorf("a whole cycle after all faults have ended: %v", err)
 		return
 	}
+	fragments := slices.DeleteFunc(w.fragmentKeys(ctx), func(key string) bool { return !slices.Contains(before, key) })
+	chains := len(nodes)
+	nodestate.View(up, func(s *fsm.State) {
+		for c := range s.Unsealed() {
+			if c.Kind == fsm.KindJournal {
+				chains++
+			}
+		}
+	})
+	if len(fragments) > chains*cutFragments {
+		w.Errorf("a whole cycle has left %d fragments: %s", len(fragments), strings.Join(fragments, " "))
+	}
+}
+
+// fragmentKeys lists the fragments of all chains.
+func (w *world) fragmentKeys(ctx context.Context) []string {
 	var fragments []string
 	for key, err := range w.Store.List(ctx, fragment.ChainsPrefix(), "") {
 		var b []byte
@@ -100,17 +119,7 @@ func (w *world) collectAll(ctx context.Context) {
 			fragments = append(fragments, key)
 		}
 	}
-	chains := len(nodes)
-	nodestate.View(up, func(s *fsm.State) {
-		for c := range s.Unsealed() {
-			if c.Kind == fsm.KindJournal {
-				chains++
-			}
-		}
-	})
-	if len(fragments) > chains*cutFragments {
-		w.Errorf("a whole cycle has left %d fragments: %s", len(fragments), strings.Join(fragments, " "))
-	}
+	return fragments
 }
 
 func wholeCycle(ctx context.Context, n *node.Node) error {
