@@ -18,10 +18,12 @@ func (r *Recovery) openDirUnchanged(c Config) error {
 		return &DataDirError{Dir: c.Dir, Reason: "has no absolute path", Err: err}
 	}
 	r.stores = raftstore.InMemory()
-	switch info, err := os.Stat(path); {
-	case errors.Is(err, fs.ErrNotExist):
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
-	case err == nil && !info.IsDir():
+	}
+	info, err := os.Stat(path)
+	brokenLink := errors.Is(err, fs.ErrNotExist)
+	if brokenLink || err == nil && !info.IsDir() {
 		return &DataDirError{Dir: path, Reason: "is not a directory"}
 	}
 	if err := checkOurs(path); err != nil {
@@ -50,7 +52,7 @@ func (r *Recovery) openDirUnchanged(c Config) error {
 // lockUnchanged locks a data directory without writing to it. It returns nil if the directory has no lock
 // file, which a running node would have.
 func lockUnchanged(path string) (*dataDir, error) {
-	f, err := os.Open(filepath.Join(path, lockName))
+	f, err := os.OpenFile(filepath.Join(path, lockName), os.O_RDWR, 0) // as the real run needs it
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -66,6 +68,6 @@ func lockUnchanged(path string) (*dataDir, error) {
 	default:
 		return &dataDir{path: path, lock: f}, nil
 	}
-	_ = f.Close() // it was only read
+	_ = f.Close() // nothing was written
 	return nil, err
 }

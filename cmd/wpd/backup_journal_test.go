@@ -51,6 +51,32 @@ func TestEmbeddedCommandsTakeTheJournalDirectory(t *testing.T) {
 	require.Contains(t, server.Fails(exit.Usage, "log", "list"), "--journal-dir needs")
 }
 
+func TestRecoveryDryRunFailsWhereTheRealRunWould(t *testing.T) {
+	t.Parallel()
+	dir := crashedWithJournals(t)
+	w := &clitest.World{T: t, Flags: []string{"--bucket", connect.FileURL(filepath.Join(dir, "objects")), "--dry-run"}}
+	fresh := filepath.Join(dir, "new")
+	w.OK("cluster", "recover", "--data-dir", fresh, "--journal-dir", filepath.Join(dir, "journals"))
+
+	code, _, stderr := w.Run("cluster", "recover", "--data-dir", fresh)
+	require.Equal(t, exit.DataLoss, code, stderr)
+	require.Contains(t, stderr, "add --journal-dir")
+	require.Contains(t, w.Fails(exit.NotFound, "cluster", "recover", "--data-dir", fresh, "--stateless"), "leave it out")
+	require.NoDirExists(t, fresh)
+
+	require.NoError(t, os.Symlink("gone", fresh))
+	code, _, stderr = w.Run("cluster", "recover", "--data-dir", fresh)
+	require.NotZero(t, code)
+	require.Contains(t, stderr, "is not a directory")
+
+	lock := filepath.Join(dir, "node", "LOCK")
+	require.NoError(t, os.Remove(lock))
+	require.NoError(t, os.Mkdir(lock, 0o700))
+	code, _, stderr = w.Run("cluster", "recover", "--data-dir", filepath.Join(dir, "node"))
+	require.NotZero(t, code)
+	require.Contains(t, stderr, "can't be locked")
+}
+
 func TestBackupAndSnapshotNameIncompleteLogs(t *testing.T) {
 	testlevel.FullOnly(t, "each command waits twelve seconds for a writer")
 	t.Parallel()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"strings"
 	"sync"
@@ -186,7 +187,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (er
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: nodes of the cluster are running: %s. A recovery stops them for good, and needs --force while they run\n", strings.Join(names, ", "))
 	}
 	if c.DryRun {
-		return cmp.Or(tellRecovery(cmd, found, r.Backup(), c, false, names...), lossError(found, "nothing was changed; if this bucket is a copy, complete it first"))
+		return cmp.Or(tellRecovery(cmd, found, r.Backup(), c, false, names...), lossError(found, dryRunAdvice(found)))
 	}
 	if !output.WantsObjects(cmd) {
 		if err := tellRecovery(cmd, found, r.Backup(), c, false); err != nil {
@@ -307,7 +308,7 @@ func runAdvice(err error) error {
 		return recoverAdvice(err)
 	}
 	if errs.Has[*node.JournalLossError](err) {
-		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop the nodes whose journals are in use, add --journal-dir with the journal directory of another node, or give those entries up with --accept-journal-loss")
+		return exit.Advise(exit.WithCode(exit.Conflict, err), journalAdvice)
 	}
 	if errors.Is(err, backup.ErrRunGone) {
 		return exit.Advise(exit.WithCode(exit.NotFound, err), "run it again for a run that wpd backup list shows: it keeps what the two share. Pause wpd backup meanwhile, or raise its --keep")
@@ -327,8 +328,22 @@ func recoverAdvice(err error) error {
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "use the file and the bucket that belong together")
 	case errs.Has[*cluster.BaseError](err):
 		return exit.WithCode(exit.DataLoss, err)
+	case errs.Has[*cluster.DataDirError](err) && errors.Is(err, fs.ErrNotExist): // only --stateless creates none
+		return exit.Advise(err, "check --data-dir; with --stateless, leave it out if no data directory is left")
 	case errs.Has[*cluster.DataDirError](err):
 		return exit.Advise(err, "use a new --data-dir, with a saved snapshot if there is one")
 	}
 	return daemon.OpenAdvice(connect.RunError(err))
+}
+
+const journalAdvice = "stop the nodes whose journals are in use, add --journal-dir with the journal directory of another node, " +
+	"or give those entries up with --accept-journal-loss"
+
+// dryRunAdvice says how to avoid the loss that a dry run has found.
+func dryRunAdvice(r *cluster.RecoveryReport) string {
+	const copyAdvice = "nothing was changed; if this bucket is a copy, complete it first"
+	if r.JournalsLostSince.IsZero() {
+		return copyAdvice
+	}
+	return copyAdvice + ". Journals are missing: " + journalAdvice
 }
