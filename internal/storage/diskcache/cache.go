@@ -3,8 +3,9 @@
 // as used when they were written.
 //
 // No disk fault reaches the caller: a bad file is a miss, and a failed write is dropped.
-// Both are counted and logged. Nothing is synced, because the checksum exposes a file that
-// a crash has torn. One goroutine makes all changes to the directory.
+// Both are counted and logged. A read that hangs is a miss too, and so are all further reads
+// until it returns. Nothing is synced, because the checksum exposes a file that a crash has
+// torn. One goroutine makes all changes to the directory.
 package diskcache
 
 import (
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/localdisk"
+	"github.com/wpd-io/wpd/internal/base/waits"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 )
 
@@ -35,6 +37,10 @@ const (
 	filesMax = 250_000
 	// queueBytesMax bounds the data that waits to be written. It holds one reader's prefetch.
 	queueBytesMax = 64 << 20
+	// readWait is how long a reader waits for the disk. By then the bucket would have answered.
+	readWait = 500 * time.Millisecond
+	// closeWait is how long Close waits for one change to the directory.
+	closeWait = 2 * time.Second
 )
 
 // Config says where a Cache is and how large it may grow.
@@ -45,6 +51,8 @@ type Config struct {
 	// next write evicts as much. nil: the disk has room.
 	Spare  func() int64
 	Logger *slog.Logger
+	// IO lets a test delay or fail each read, write and deletion of a file, which it does by calling do.
+	IO func(do func() error) error
 }
 
 // Cache is an open cache directory. Safe for concurrent use.
@@ -58,6 +66,8 @@ type Cache struct {
 	queue   chan pending
 	abandon atomic.Bool   // Close has given up on the queue
 	done    chan struct{} // closed when the writer has ended and unlocked the directory
+
+	reads, changes waits.Tracker // the operations that wait for the disk
 
 	metrics           metrics
 	readLog, writeLog loglimit.Limiter
@@ -82,6 +92,9 @@ type entry struct {
 func Open(cfg Config) (*Cache, error) { return open(cfg, osDisk) }
 
 func open(cfg Config, d disk) (*Cache, error) {
+	if cfg.IO == nil {
+		cfg.IO = func(do func() error) error { return do() }
+	}
 	c := &Cache{
 		cfg: cfg, disk: d, filesMax: filesMax, metrics: newMetrics(), entries: make(map[id]*list.Element),
 		queue: make(chan pending, queueBytesMax/blockBytes), done: make(chan struct{}),
@@ -129,11 +142,15 @@ func (c *Cache) unlock() error {
 	if c.lock == nil {
 		return nil
 	}
+	defer c.changes.Begin().End()
 	return errors.Join(localdisk.Unlock(c.lock), c.lock.Close())
 }
 
+// Delay returns for how long the oldest unfinished operation has waited for the disk, or 0.
+func (c *Cache) Delay() time.Duration { return max(c.reads.Oldest(), c.changes.Oldest()) }
+
 // Close writes what is queued, as long as ctx allows, and unlocks the directory. If the
-// disk hangs, Close returns a second after ctx has ended, and the lock ends with the write.
+// disk hangs, Close returns within closeWait, and the lock ends with the write.
 func (c *Cache) Close(ctx context.Context) {
 	c.mu.Lock()
 	if !c.closed {
@@ -141,17 +158,16 @@ func (c *Cache) Close(ctx context.Context) {
 		close(c.queue)
 	}
 	c.mu.Unlock()
-	select {
-	case <-c.done:
-		return
-	case <-ctx.Done():
-		c.abandon.Store(true)
+	defer context.AfterFunc(ctx, func() { c.abandon.Store(true) })()
+	for waited := c.changes.Oldest(); waited < closeWait; waited = c.changes.Oldest() {
+		select {
+		case <-c.done:
+			return
+		case <-time.After(closeWait - waited):
+		}
 	}
-	select {
-	case <-c.done:
-	case <-time.After(time.Second):
-		c.cfg.Logger.Warn("a write to the disk cache has not returned", "dir", c.cfg.Dir)
-	}
+	c.abandon.Store(true)
+	c.cfg.Logger.Warn("a write to the disk cache has not returned", "dir", c.cfg.Dir)
 }
 
 // Scope is a part of a Cache with keys of its own. It implements segment.DiskCache.
@@ -168,25 +184,58 @@ func (c *Cache) Scope(name string) Scope { return Scope{c, name} }
 func (s Scope) Has(key string) bool { return s.c.use(idOf(s.name, key)) != nil }
 
 // Get passes the bytes under key to accept, and reports whether they were found and
-// accepted. A file that is damaged or refused is not read again.
+// accepted. A file that is damaged or refused is not read again. Get waits for the disk
+// for at most readWait.
 func (s Scope) Get(key string, accept func(data []byte) error) bool {
 	c := s.c
 	if e := c.use(idOf(s.name, key)); e != nil {
-		data, err := readFile(c.cfg.Dir, e)
+		data, err := c.read(e)
 		if err == nil {
 			err = accept(data)
 		}
-		if err == nil {
+		switch {
+		case err == nil:
 			c.metrics.hits.Inc()
 			return true
-		}
-		if c.invalidate(e) {
+		case errors.Is(err, errHangs):
+			c.warn(&c.readLog, "the disk of the cache does not answer; reading from the bucket until it does", "dir", c.cfg.Dir)
+		case c.invalidate(e):
 			c.metrics.readErrors.Inc()
 			c.warn(&c.readLog, "a file of the disk cache is unusable; reading from the bucket", "file", e.id.path(c.cfg.Dir), "key", key, "err", err)
 		}
 	}
 	c.metrics.misses.Inc()
 	return false
+}
+
+var errHangs = errors.New("the disk does not answer")
+
+// read returns the data of an entry, or errHangs. A system call cannot be interrupted, so it runs
+// on a goroutine that read may leave behind. None starts while such a one exists, which bounds
+// them by the number of concurrent callers.
+func (c *Cache) read(e *entry) ([]byte, error) {
+	if c.reads.Oldest() >= readWait {
+		return nil, errHangs
+	}
+	var data []byte
+	result := make(chan error, 1)
+	op := c.reads.Begin()
+	go func() {
+		err := c.cfg.IO(func() (err error) {
+			data, err = readFile(c.cfg.Dir, e)
+			return err
+		})
+		op.End()
+		result <- err
+	}()
+	timeout := time.NewTimer(readWait)
+	defer timeout.Stop()
+	select {
+	case err := <-result:
+		return data, err
+	case <-timeout.C:
+		return nil, errHangs
+	}
 }
 
 // Put queues data to be written, or drops it if the queue is full. It never waits for the

@@ -273,6 +273,52 @@ func TestHangingWriteBlocksNothing(t *testing.T) {
 	})
 }
 
+// While the disk hangs, only the first readers wait for it. Afterwards the cache serves again.
+func TestHangingReadIsAMiss(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := start(t, t.TempDir(), 10, osDisk)
+		r.put("ab")
+		release := make(chan struct{})
+		var started atomic.Int64
+		r.cfg.IO = func(do func() error) error {
+			started.Add(1)
+			<-release
+			return do()
+		}
+		began := time.Now()
+		require.Empty(t, r.served(strings.Repeat("ab", 100)))
+		require.Equal(t, readWait, time.Since(began))
+		require.EqualValues(t, 1, started.Load())
+		require.Equal(t, readWait, r.Delay())
+		require.Contains(t, r.log.String(), "does not answer")
+
+		close(release)
+		synctest.Wait()
+		require.Zero(t, r.Delay())
+		require.Equal(t, "ab", r.served("ab"))
+		require.Zero(t, count(r.metrics.readErrors))
+	})
+}
+
+func TestCloseGivesUpOnAHangingWrite(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := start(t, t.TempDir(), 10, osDisk)
+		release := make(chan struct{})
+		r.cfg.IO = func(do func() error) error {
+			<-release
+			return do()
+		}
+		r.put("ab")
+		r.Close(t.Context())
+		require.Equal(t, closeWait, r.Delay())
+
+		close(release)
+		<-r.done
+		require.Zero(t, r.Delay())
+		require.Equal(t, 1, r.files(), "the queue is dropped")
+	})
+}
+
 func TestOtherFilesAreLeftAlone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		dir, name := t.TempDir(), idOf("s", "x").name()

@@ -52,7 +52,7 @@ func (c *Cache) write(p pending) error {
 	limit := c.cfg.Bytes
 	if c.cfg.Spare != nil {
 		held, _ := c.size()
-		limit = min(limit, held+min(c.cfg.Spare(), limit))
+		limit = min(limit, held+min(c.spare(), limit))
 	}
 	if p.blocks() > limit {
 		return errors.Join(errFull, c.evictTo(max(limit, 0), c.filesMax))
@@ -60,7 +60,11 @@ func (c *Cache) write(p pending) error {
 	if err := c.evictTo(limit-p.blocks(), c.filesMax-1); err != nil {
 		return err
 	}
-	created, err := c.disk.writeFile(c.cfg.Dir, p)
+	created := false
+	err := c.change(func() (err error) {
+		created, err = c.disk.writeFile(c.cfg.Dir, p)
+		return err
+	})
 	if created {
 		c.add(&entry{id: p.id, size: p.size(), invalid: err != nil})
 	}
@@ -69,6 +73,18 @@ func (c *Cache) write(p pending) error {
 	}
 	c.metrics.writes.Inc()
 	return nil
+}
+
+// change runs one change to the directory.
+func (c *Cache) change(do func() error) error {
+	defer c.changes.Begin().End()
+	return c.cfg.IO(do)
+}
+
+// spare is Config.Spare, which asks the disk too.
+func (c *Cache) spare() int64 {
+	defer c.changes.Begin().End()
+	return c.cfg.Spare()
 }
 
 func (c *Cache) size() (bytes int64, files int) {
@@ -108,7 +124,7 @@ func (c *Cache) remove(id id) error {
 	e.invalid = true
 	c.mu.Unlock()
 
-	err := c.disk.removeFile(id.path(c.cfg.Dir))
+	err := c.change(func() error { return c.disk.removeFile(id.path(c.cfg.Dir)) })
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
