@@ -99,6 +99,10 @@ type Config struct {
 	// Write, in tests, does each write of the metadata to the disk, by calling
 	// write: late, with an error, or not at all, as a disk may.
 	Write func(write func() error) error
+	// JournalWrite, in tests, takes the place of Write for the files of the journals.
+	JournalWrite func(write func() error) error
+	// CacheIO, in tests, does each read, write and deletion of a file in CacheDir, by calling do.
+	CacheIO func(do func() error) error
 	// Wall, in tests, is the wall clock that the node judges leases by.
 	Wall func() time.Time
 

@@ -60,7 +60,7 @@ func (n *Node) openMemberAndDiskCache(ctx context.Context) (segment.DiskCache, e
 		}
 	}
 	cache, err := diskcache.Open(diskcache.Config{
-		Dir: c.CacheDir, Bytes: cmp.Or(c.CacheDirBytes, diskcache.BytesDefault), Spare: c.cacheSpare, Logger: c.Logger,
+		Dir: c.CacheDir, Bytes: cmp.Or(c.CacheDirBytes, diskcache.BytesDefault), Spare: c.cacheSpare, Logger: c.Logger, IO: c.CacheIO,
 	})
 	if err != nil {
 		return nil, err

@@ -57,6 +57,9 @@ func (n *Node) openJournals() (*journal.Cluster, error) {
 		Dir: journal.Dir(c.JournalDir, c.DataDir, me), Registry: cluster.JournalRegistry(n.member), Admit: n.journals.admit,
 		MaxBytes: c.JournalBytes, Logger: c.Logger, NoSync: c.NoSync, Write: c.Write,
 	}
+	if c.JournalWrite != nil {
+		o.Write = c.JournalWrite
+	}
 	// Other nodes' records arrive whatever this disk has left. Raft's store must never be the one to find it full.
 	o.Spare = func() int64 { return c.spare(o.Dir, c.minFree()/2) }
 	if c.DataDir == "" {

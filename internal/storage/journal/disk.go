@@ -16,7 +16,17 @@ type disk struct {
 	direct bool
 }
 
+// Delay returns for how long the oldest unfinished operation has waited for the disk, or 0.
+func (s *Store) Delay() time.Duration { return s.waits.Oldest() }
+
+// write runs one change to the disk, with its sync.
+func (s *Store) write(do func() error) error {
+	defer s.waits.Begin().End()
+	return s.opts.Write(do)
+}
+
 func (s *Store) openDisk(path string, flag int) (*disk, error) {
+	defer s.waits.Begin().End()
 	f, err := os.OpenFile(path, os.O_RDWR|flag, 0o600)
 	if err != nil {
 		return nil, err
@@ -35,6 +45,7 @@ func (d *disk) fallBack(err error) bool {
 
 // ReadAt implements io.ReaderAt.
 func (d *disk) ReadAt(b []byte, offset int64) (int, error) {
+	defer d.store.waits.Begin().End()
 	n, err := d.f.ReadAt(b, offset)
 	if d.fallBack(err) {
 		return d.f.ReadAt(b, offset)
@@ -54,7 +65,7 @@ func (d *disk) write(b []byte, offset int64) error {
 // dropped the data, and a later sync would succeed without them.
 func (d *disk) commit(write func() error) error {
 	s, began := d.store, time.Now()
-	err := s.opts.Write(func() error {
+	err := s.write(func() error {
 		if err := write(); err != nil || s.opts.NoSync {
 			return err
 		}

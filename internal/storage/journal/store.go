@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/waits"
 )
 
 const (
@@ -65,6 +66,7 @@ type Options struct {
 type Store struct {
 	opts    Options
 	metrics *metrics
+	waits   waits.Tracker // the operations that wait for the disk
 
 	registering lock                    // orders the calls of Registry.Save, and guards registered
 	registered  map[fragment.Epoch]bool // as in the registry
@@ -324,7 +326,7 @@ func (s *Store) load(ctx context.Context, j *journal, fence bool) (c contents, e
 
 // create makes an empty file with a durable name.
 func (s *Store) create(path string) (d *disk, err error) {
-	err = s.opts.Write(func() error {
+	err = s.write(func() error {
 		if err := s.MakeDir(); err != nil {
 			return err
 		}
@@ -443,7 +445,7 @@ func (s *Store) Delete(ctx context.Context, epoch fragment.Epoch) error {
 		return err
 	}
 	// The name is not synced. If the file comes back, Open finds it, and it is deleted again.
-	err = s.opts.Write(func() error { return os.Remove(s.path(epoch)) })
+	err = s.write(func() error { return os.Remove(s.path(epoch)) })
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
