@@ -138,6 +138,9 @@ type Config struct {
 	TTL time.Duration
 	// Renew is the interval between lease renewals. 0: a sixth of TTL.
 	Renew time.Duration
+	// NoEarlyVerdicts leaves a silent node its chains until its lease expires, and a sick one for
+	// as long as it renews its lease. It should be the same on all members.
+	NoEarlyVerdicts bool
 
 	// wrap lets tests inject faults into Raft's stores.
 	wrap func(*raftstore.Stores)

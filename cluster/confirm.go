@@ -34,7 +34,7 @@ func confirmError(err error) error {
 
 // confirmOnce runs one round of Member.confirms.
 func (m *Member) confirmOnce(ctx context.Context) (index uint64, err error) {
-	err = m.atLeader(ctx, func() error {
+	err = m.atLeader(ctx, 0, func() error {
 		_, err := m.leaderChecks.do(ctx)
 		return err
 	}, func(ctx context.Context, addr string) error {

@@ -100,6 +100,15 @@
 // move (Moves). What it knows of nodes beyond the metadata is kept in memory and
 // discarded at the end of its term.
 //
+// # Silent and sick nodes
+//
+// A lease can end early. The leader gives a verdict about a node that a majority of
+// the voters finds silent, or whose process, bucket or disks are far slower than
+// theirs. It has that node's chains sealed, and gives it no work until it has passed
+// its checks for a while. Followers replace a silent leader in the same way. Verdicts
+// travel with the renewals, so that the next leader knows them. Package
+// internal/contract/membership/health has the limits.
+//
 // # Recovery
 //
 // If the metadata or a majority of voters is lost, a Recovery builds the next

@@ -32,8 +32,9 @@ const (
 	// forwardTimeout bounds one call to the leader. It exceeds enqueueTimeout, so that a busy
 	// leader has time to return ErrBusy.
 	forwardTimeout = enqueueTimeout + 2*time.Second
-	// forwardGrace is how long a call to the leader may continue after leadership has changed.
-	// The response may already be on its way, and it spares the caller an uncertain outcome.
+	// forwardGrace is how long a proposal or a renewal may continue after leadership has changed.
+	// The response may already be on its way, and it spares the caller an uncertain outcome. Other
+	// calls are repeated at once, because the old leader may be silent.
 	forwardGrace = time.Second
 
 	retryMin = 20 * time.Millisecond
@@ -78,8 +79,9 @@ func (m *Member) mayRetry(err error) bool {
 }
 
 // atLeader makes one attempt at the leader. It calls local if this member leads, and otherwise
-// remote with the leader's gRPC address.
-func (m *Member) atLeader(ctx context.Context, local func() error, remote func(ctx context.Context, addr string) error) error {
+// remote with the leader's gRPC address. remote is canceled once leadership has changed and grace
+// has passed.
+func (m *Member) atLeader(ctx context.Context, grace time.Duration, local func() error, remote func(ctx context.Context, addr string) error) error {
 	identity, changed := m.leader()
 	if identity == m.me.Identity {
 		return local()
@@ -92,7 +94,7 @@ func (m *Member) atLeader(ctx context.Context, local func() error, remote func(c
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		defer cancel()
-		m.awaitChange(ctx, changed)
+		m.awaitChange(ctx, changed, grace)
 	})
 	err := remote(ctx, addr)
 	cancel()
@@ -100,9 +102,9 @@ func (m *Member) atLeader(ctx context.Context, local func() error, remote func(c
 	return err
 }
 
-// awaitChange returns when a call to the leader should be canceled: forwardGrace after a
+// awaitChange returns when a call to the leader should be canceled: grace after a
 // change of leadership, or when the member stops.
-func (m *Member) awaitChange(ctx context.Context, changed <-chan struct{}) {
+func (m *Member) awaitChange(ctx context.Context, changed <-chan struct{}, grace time.Duration) {
 	select {
 	case <-ctx.Done():
 		return
@@ -112,13 +114,13 @@ func (m *Member) awaitChange(ctx context.Context, changed <-chan struct{}) {
 		return
 	case <-changed:
 	}
-	grace := time.NewTimer(forwardGrace)
-	defer grace.Stop()
+	timer := time.NewTimer(grace)
+	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 	case <-m.closing:
 	case <-m.failed:
-	case <-grace.C:
+	case <-timer.C:
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 )
 
 // Lease is this node's permission to write a chain, judged by its own clocks. While it is
@@ -71,6 +72,7 @@ type leaseHolder struct {
 	skew     time.Duration
 	nodes    map[string]time.Duration // age by identity
 	takes    map[string]bool          // NodeAge.Takes by identity
+	sick     []health.Sick            // immutable
 	// renewing has the ages of the nodes that renew their leases. A new leader knows of no
 	// node at first, so entries from earlier responses stay until they are too old.
 	renewing map[string]time.Duration
@@ -154,6 +156,7 @@ func (h *leaseHolder) renewed(number uint64, sent instant, r Renewed) {
 		h.sent = sent
 		h.received = h.clock.now()
 		h.skew = skewOf(sent, h.received, r.Clock)
+		h.sick = r.Sick
 		h.nodes = make(map[string]time.Duration, len(r.Nodes))
 		h.takes = make(map[string]bool, len(r.Nodes))
 		for _, n := range r.Nodes {

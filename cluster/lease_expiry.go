@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/notify"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 )
 
 // leaseTable is the leader's record of lease renewals, per node and per chain. It lives in
@@ -19,6 +20,8 @@ import (
 type leaseTable struct {
 	clock clock
 	ttl   time.Duration
+	// inherit returns the verdicts with which a term begins. It may be nil.
+	inherit func() []health.Sick
 
 	mu         sync.Mutex
 	term       uint64
@@ -28,6 +31,7 @@ type leaseTable struct {
 	chains     map[fragment.Epoch]*chainStatus
 	renewed    notify.Signal // fires at each renewal
 	placements placements
+	verdicts   health.Table
 
 	wake chan struct{} // holds one when the next expiry check must not wait for its tick
 }
@@ -87,6 +91,9 @@ func (t *leaseTable) enterLocked(term uint64) bool {
 	t.nodes = make(map[string]*nodeStatus)
 	t.chains = make(map[fragment.Epoch]*chainStatus)
 	t.placements = placements{}
+	if t.inherit != nil {
+		t.verdicts = health.Inherit(t.inherit())
+	}
 	return true
 }
 
@@ -135,6 +142,11 @@ func (t *leaseTable) aliveLocked(identity string, now time.Duration) bool {
 	return n != nil && !n.crashed && now-n.answered < t.ttl
 }
 
+// wellLocked reports whether a node is alive and not sick.
+func (t *leaseTable) wellLocked(identity string, now time.Duration) bool {
+	return t.aliveLocked(identity, now) && t.verdicts.Cause(identity, t.nodes[identity].boot) == 0
+}
+
 // crashed reports whether a probe found that a node has crashed, and it has not renewed since.
 func (t *leaseTable) crashed(identity string) bool {
 	t.mu.Lock()
@@ -157,6 +169,7 @@ type sealOrder struct {
 	sealer  string
 	expired bool          // false: only the sealer changes
 	crashed bool          // the lease ends early, because the writer has crashed
+	sick    health.Cause  // if not 0, the lease ends early for this cause
 	silent  time.Duration // time since the lease's start
 }
 
@@ -184,13 +197,14 @@ func (t *leaseTable) dueSealsLocked(s *fsm.State, self string) (orders []sealOrd
 			o.expired = true
 			o.crashed = t.crashedLocked(c.Node, c.Boot)
 			o.silent = now - t.leaseStartLocked(c, w)
+			o.sick = t.sickWriterLocked(s, c)
 			// A failed proposal is repeated even if the node has come back,
 			// because the leader has already refused to renew this chain.
-			if o.silent < t.ttl && !o.crashed && !w.ending {
+			if o.silent < t.ttl && !o.crashed && o.sick == 0 && !w.ending {
 				continue
 			}
 			w.ending = true
-		} else if t.aliveLocked(w.replacement, now) {
+		} else if t.wellLocked(w.replacement, now) {
 			o.sealer = w.replacement
 			orders = append(orders, o)
 			continue
@@ -204,6 +218,19 @@ func (t *leaseTable) dueSealsLocked(s *fsm.State, self string) (orders []sealOrd
 	return orders
 }
 
+// sickWriterLocked returns why a chain's writer is sick, if the chain has logs; otherwise 0. A node
+// opens a new chain whenever it loses one, so an empty chain is left alone.
+func (t *leaseTable) sickWriterLocked(s *fsm.State, c *fsm.Chain) health.Cause {
+	cause := t.verdicts.Cause(c.Node, c.Boot)
+	if cause == 0 {
+		return 0
+	}
+	for range s.LogsOn(c.Epoch) {
+		return cause
+	}
+	return 0
+}
+
 // leaseStartLocked returns the moment from which an open chain's lease lasts one TTL. The
 // chain was granted, and every renewal that its writer relies on was sent, no later.
 func (t *leaseTable) leaseStartLocked(c *fsm.Chain, w *chainStatus) time.Duration {
@@ -214,10 +241,10 @@ func (t *leaseTable) leaseStartLocked(c *fsm.Chain, w *chainStatus) time.Duratio
 	return from
 }
 
-// sealerOverdueLocked reports whether a chain's sealer is gone or takes too long.
+// sealerOverdueLocked reports whether a chain's sealer is gone, is sick or takes too long.
 func (t *leaseTable) sealerOverdueLocked(s *fsm.State, c *fsm.Chain, w *chainStatus, now time.Duration) bool {
 	n, ok := s.Node(c.Sealer)
-	if !ok || n.Removed || t.crashedLocked(n.Identity, n.Boot) {
+	if !ok || n.Removed || t.crashedLocked(n.Identity, n.Boot) || t.verdicts.Cause(n.Identity, n.Boot) != 0 {
 		return true
 	}
 	from := max(t.since, w.sealerSince)
@@ -247,14 +274,14 @@ func (t *leaseTable) pruneLocked(s *fsm.State) {
 // sealerPicker spreads chains over the nodes that can seal.
 type sealerPicker struct {
 	self  string
-	nodes []string       // alive, in the order of their identities
+	nodes []string       // alive and not sick, in the order of their identities
 	busy  map[string]int // chains that each was asked to seal
 }
 
 func newSealerPicker(t *leaseTable, s *fsm.State, self string, now time.Duration) *sealerPicker {
 	p := &sealerPicker{self: self, busy: make(map[string]int)}
 	for n := range s.Nodes() {
-		if !n.Removed && t.aliveLocked(n.Identity, now) {
+		if !n.Removed && t.wellLocked(n.Identity, now) {
 			p.nodes = append(p.nodes, n.Identity)
 		}
 	}

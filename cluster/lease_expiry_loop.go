@@ -122,6 +122,10 @@ func (m *Member) reportSeal(o sealOrder, err error) {
 		m.metrics.lease.crashes.Inc()
 		m.logger.Warn("a node has crashed: a majority finds its ports closed; its chain is being sealed", "chain", o.epoch, "node", o.node,
 			"durable", o.hint, "sealer", o.sealer)
+	case o.sick != 0:
+		m.metrics.lease.takeovers.Inc()
+		m.logger.Warn("a node is sick, its chain is being sealed", "chain", o.epoch, "node", o.node, "cause", o.sick.String(),
+			"durable", o.hint, "sealer", o.sealer)
 	case o.expired:
 		m.metrics.lease.takeovers.Inc()
 		m.logger.Warn("the lease of a node has expired, its chain is being sealed", "chain", o.epoch, "node", o.node,

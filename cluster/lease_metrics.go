@@ -22,6 +22,7 @@ type leaseMetrics struct {
 	served      *prometheus.CounterVec
 	takeovers   prometheus.Counter
 	crashes     prometheus.Counter
+	verdicts    *prometheus.CounterVec
 	sealers     prometheus.Counter
 	forwardings *prometheus.CounterVec
 }
@@ -37,8 +38,9 @@ func newLeaseMetrics() *leaseMetrics {
 		renewals:    s.CounterVec("lease_renewals_total", "Renewals that this node sent, by outcome. Any outcome other than renewed risks lease expiry: refused means that the node was removed or started twice, the others that no leader answers.", "outcome"),
 		renewSecs:   s.Histogram("lease_renew_seconds", "Time from sending a renewal to its answer. Near the lease's time to live, leases expire.", prometheus.ExponentialBuckets(0.0005, 2, 14)),
 		served:      s.CounterVec("lease_answers_total", "Renewals that this node answered as the leader, by outcome. Refused ones come from removed nodes and old starts.", "outcome"),
-		takeovers:   s.Counter("lease_takeovers_total", "Chains that this node, as the leader, gave to another node to seal because their writer crashed or its lease expired. Each moves logs and costs a seal."),
+		takeovers:   s.Counter("lease_takeovers_total", "Chains that this node, as the leader, gave to another node to seal because their writer crashed, was sick or let its lease expire. Each moves logs and costs a seal."),
 		crashes:     s.Counter("lease_crash_takeovers_total", "Takeovers that did not wait for the lease, because a majority found the writer's ports closed. If no process died, a firewall rejects connections between nodes."),
+		verdicts:    s.CounterVec("verdicts_total", "Times that this node, as the leader, found a node sick, by cause. Each moves that node's logs. A steady rise means a fault that comes and goes, or a lease_ttl that is too short for the machines.", "cause"),
 		sealers:     s.Counter("lease_sealers_replaced_total", "Times that this node, as the leader, asked another node to seal a chain because the first was gone or slow. A rise means a slow store, or dying nodes."),
 		forwardings: s.CounterVec("forwarded_total", "Calls that this node forwarded to the leader, by call and outcome. Proposals grow with chains and moves of logs, never with appends; uncertain ones mean that leaders die or can't be reached.", "call", "outcome"),
 	}

@@ -11,6 +11,9 @@ func (m *Member) initLeases() {
 	}
 	m.machine.keepResults()
 	m.prober = newProber(m)
+	if m.prober != nil {
+		m.leaseTable.inherit = m.prober.inheritedVerdicts
+	}
 }
 
 // startLeases starts the background loops for leases. The backend must have started.
@@ -27,5 +30,7 @@ func (m *Member) startLeases() {
 	if m.prober != nil {
 		m.group.streams.OnBreak(m.prober.suspect)
 		m.spawn(m.prober.watchReach)
+		m.spawn(m.prober.watchSilence)
+		m.spawn(m.prober.watchHealth)
 	}
 }

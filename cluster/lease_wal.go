@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/contract/membership/probe"
 )
 
@@ -16,14 +17,17 @@ func (m *Member) LeaseHeld(e fragment.Epoch) bool { return m.Lease(e).Held() }
 func (m *Member) LeaseChanged(e fragment.Epoch) <-chan struct{} { return m.Lease(e).Changed() }
 
 // MayAttach returns nil if this node may take further logs. Otherwise the error says why not:
-// its disk is nearly full, the other nodes cannot reach it, or its clock is too far off to
-// stamp entries.
+// its disk is nearly full, the other nodes cannot reach it, it is sick, or its clock is too far
+// off to stamp entries.
 func (m *Member) MayAttach() error {
 	if err := m.Space(); err != nil {
 		return err
 	}
 	if m.renewer.cutOff.Load() {
 		return probe.ErrCutOff
+	}
+	if v, sick := ownVerdict(m); sick {
+		return &health.SickError{Verdict: v}
 	}
 	skew, ok := m.ClockSkew()
 	switch {

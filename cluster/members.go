@@ -82,10 +82,11 @@ func roleOf(s raft.Server) Role {
 const healthyHeartbeats = 2
 
 // healthy reports whether a member responds to this leader. A member that is known to have
-// crashed is not healthy, however recent its last response.
+// crashed, or that fails its checks, is not healthy, however recent its last response.
 func (m *Member) healthy(id raft.ServerID) bool {
 	c, ok := m.backend.contact(id)
-	return ok && time.Since(c.at) < healthyHeartbeats*m.config.Heartbeat && !m.leaseTable.crashed(string(id))
+	responds := ok && time.Since(c.at) < healthyHeartbeats*m.config.Heartbeat
+	return responds && !m.leaseTable.crashed(string(id)) && !m.leaseTable.failing(string(id))
 }
 
 // Snapshot writes the metadata to w, with everything that was committed before the call. The

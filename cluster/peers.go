@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 )
 
 // Peers makes calls to other members. Package node implements it with rpc/peer. Addresses are
@@ -59,6 +60,11 @@ type Report struct {
 
 	Draining  bool          // it must get no logs: it is draining, short of disk space or cut off
 	ClockSkew time.Duration // how far its wall clock is ahead of the leader's; 0 if within ClockSkewMax
+	// Unready says that it should get logs only if no other node can. It has not called SetReport
+	// yet, or has not heard that it is well again.
+	Unready bool
+	// Suspicion is the cause for which the leader should check it, or 0.
+	Suspicion health.Cause
 }
 
 // LogRate is the traffic of one log.
@@ -86,6 +92,8 @@ type Renewed struct {
 	Applied uint64
 	// CutOff says that a majority of the voters cannot reach the node's gRPC port.
 	CutOff bool
+	// Sick has the leader's verdicts.
+	Sick []health.Sick
 }
 
 // NodeAge says how long ago the leader answered a node's last renewal.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +23,7 @@ func (m *Member) Place(ctx context.Context, log fragment.LogID) (identity string
 		return m.me.Identity, m.usable(ctx)
 	}
 	err = m.retrying(ctx, func() error {
-		return m.atLeader(ctx, func() (err error) {
+		return m.atLeader(ctx, 0, func() (err error) {
 			identity, err = m.ServePlace(ctx, log)
 			return err
 		}, func(ctx context.Context, addr string) (err error) {
@@ -82,14 +83,15 @@ func (m *Member) tryPlace(term uint64, log fragment.LogID) (identity string, ren
 }
 
 // placementDelayLocked returns how much longer a new leader waits for all nodes to renew.
-// Without the wait it would place every log on the first node that renews.
+// Without the wait it would place every log on the first node that renews. Sick nodes get no logs
+// anyway.
 func (t *leaseTable) placementDelayLocked(s *fsm.State) time.Duration {
 	left := t.since + t.ttl/3 - t.clock.now().mono
 	if left <= 0 {
 		return 0
 	}
 	for n := range s.Nodes() {
-		if !n.Removed && t.nodes[n.Identity] == nil {
+		if !n.Removed && t.nodes[n.Identity] == nil && t.verdicts.Cause(n.Identity, n.Boot) == 0 {
 			return left
 		}
 	}
@@ -133,8 +135,13 @@ type nodeLoad struct {
 	draining       bool    // its logs must move to other nodes
 }
 
-// loadsLocked returns the loads of the live nodes, and a reason for each node that cannot take
-// logs.
+// takesLocked reports whether the leader may place logs on a live node.
+func (t *leaseTable) takesLocked(identity string, n *nodeStatus) bool {
+	return !n.report.Draining && !n.skewed && t.verdicts.Cause(identity, n.boot) == 0
+}
+
+// loadsLocked returns the loads of the live nodes that are not sick, and a reason for each node
+// that cannot take logs.
 func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeLoad, faults []string) {
 	for n := range s.Nodes() {
 		if n.Removed {
@@ -145,8 +152,12 @@ func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeL
 			faults = append(faults, n.Identity+" is not alive")
 			continue
 		}
+		if cause := t.verdicts.Cause(n.Identity, n.Boot); cause != 0 {
+			faults = append(faults, n.Identity+" is sick: "+cause.Symptom())
+			continue
+		}
 		x := nodeLoad{
-			identity: n.Identity, zone: n.Zone, draining: at.report.Draining, eligible: !at.report.Draining && !at.skewed,
+			identity: n.Identity, zone: n.Zone, draining: at.report.Draining, eligible: t.takesLocked(n.Identity, at),
 			logs: at.report.Logs + at.load.pending(), rate: at.load.rate, steady: float64(at.report.SteadyBytesPerSec),
 		}
 		if busiest := at.report.Busiest; len(busiest) >= lograte.BusiestMax {
@@ -160,7 +171,20 @@ func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeL
 		}
 		nodes = append(nodes, x)
 	}
+	t.preferReadyLocked(nodes)
 	return nodes, faults
+}
+
+// preferReadyLocked makes the unready nodes ineligible, unless no other node is eligible. Appends to
+// a log would wait until its node is ready.
+func (t *leaseTable) preferReadyLocked(nodes []nodeLoad) {
+	ready := func(n nodeLoad) bool { return n.eligible && !t.nodes[n.identity].report.Unready }
+	if !slices.ContainsFunc(nodes, ready) {
+		return
+	}
+	for i, n := range nodes {
+		nodes[i].eligible = ready(n)
+	}
 }
 
 // choose returns the identity of the node that is best for a log, empty if none

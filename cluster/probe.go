@@ -4,22 +4,31 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/contract/membership/probe"
 )
 
 // prober probes other nodes, and asks the voters to do the same. It finds nodes that have
-// crashed (probe_crash.go), and nodes that run but cannot be reached (probe_reach.go).
+// crashed (probe_crash.go), that run but cannot be reached (probe_reach.go), that are silent
+// (probe_silence.go), and that are slow (probe_health.go).
 type prober struct {
-	m      *Member
-	client probe.Client
+	m       *Member
+	client  probe.Client
+	limits  health.Limits
+	sensors *sensors
 
 	mu sync.Mutex
 	// suspects has the nodes that are being probed for a crash. The value is true if another
 	// hint has arrived since the probe began.
 	suspects map[string]bool
+	// polling has the nodes about whose silence the voters are being asked.
+	polling map[string]bool
+	// foundSilent has the nodes that this member has just found silent, with the time.
+	foundSilent map[string]time.Time
 }
 
 func newProber(m *Member) *prober {
@@ -27,7 +36,11 @@ func newProber(m *Member) *prober {
 	if !ok {
 		return nil
 	}
-	return &prober{m: m, client: client, suspects: make(map[string]bool)}
+	limits := health.LimitsFor(m.config.TTL, m.config.Heartbeat)
+	return &prober{
+		m: m, client: client, limits: limits, sensors: &sensors{group: m.group, pauses: health.NewPauses(limits)},
+		suspects: make(map[string]bool), polling: make(map[string]bool), foundSilent: make(map[string]time.Time),
+	}
 }
 
 // ServeProbe answers another node's probe.Request. It is for package node.
@@ -46,15 +59,20 @@ func ServeProbe(ctx context.Context, m *Member, r probe.Request) probe.Finding {
 func (p *prober) try(ctx context.Context, r probe.Request) (f probe.Finding) {
 	m := p.m
 	switch n := m.group.roster.node(r.Identity); {
+	case r.Check:
+		f.Check = health.Run(ctx, p.sensors, p.limits, r.BucketLimit)
 	case n == nil || n.Removed || n.Boot != r.Boot:
 	case n.Identity == m.me.Identity:
 		f.Reached = true
+	case r.Silence:
+		f.Silent = p.isSilent(ctx, n)
 	case r.Ping:
 		f.Reached = p.ping(ctx, n)
 	default:
 		f.Refused = p.portsRefuse(ctx, n)
 	}
 	f.LastIndex = m.group.raft.LastIndex()
+	f.Stalled = Stalled(m) != nil
 	return f
 }
 

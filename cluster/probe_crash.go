@@ -70,7 +70,9 @@ func (p *prober) decide(identity string) (done bool) {
 	if m.leads() {
 		return p.replaceWriter(ctx, n)
 	}
-	return p.replaceLeader(ctx, n)
+	return p.replaceLeader(n, "the leader has crashed: a majority finds its ports closed", func() map[string]probe.Finding {
+		return p.crashed(ctx, n, false)
+	})
 }
 
 // crashed returns the findings of the voters if they show that a boot has crashed, else nil.
@@ -84,10 +86,8 @@ func (p *prober) crashed(ctx context.Context, n *fsm.Node, early bool) map[strin
 // replaceWriter ends the lease of a crashed boot. This member leads.
 func (p *prober) replaceWriter(ctx context.Context, n *fsm.Node) (done bool) {
 	m, t := p.m, p.m.leaseTable
-	for _, x := range m.group.roster.all() {
-		if !x.Removed && x.Feature < verdictLevel {
-			return true
-		}
+	if !m.group.roster.allKnow(verdictLevel) {
+		return true
 	}
 	term, err := m.leadingTerm(ctx)
 	if err != nil {
@@ -133,10 +133,11 @@ func (t *leaseTable) noteCrashLocked(s *fsm.State, identity string, boot uint64,
 	return true
 }
 
-// replaceLeader starts an election if this member's leader has crashed, and this member is the
-// best candidate. The election skips the pre-vote, which followers refuse until their own
-// timeouts. It raises the term, so there is at most one such campaign per member and term.
-func (p *prober) replaceLeader(ctx context.Context, n *fsm.Node) (done bool) {
+// replaceLeader starts an election if n is this member's leader, poll returns the findings of a
+// majority against it, and this member is the best candidate. The election skips the pre-vote,
+// which followers refuse until their own timeouts. It raises the term, so there is at most one such
+// campaign per member and term.
+func (p *prober) replaceLeader(n *fsm.Node, why string, poll func() map[string]probe.Finding) (done bool) {
 	m := p.m
 	term := m.group.raft.CurrentTerm()
 	follows := func() bool {
@@ -146,10 +147,10 @@ func (p *prober) replaceLeader(ctx context.Context, n *fsm.Node) (done bool) {
 	if !follows() {
 		return true
 	}
-	if bestCandidate(p.crashed(ctx, n, false)) != m.me.Identity || !follows() {
+	if bestCandidate(poll()) != m.me.Identity || !follows() {
 		return false
 	}
-	m.logger.Info("the leader has crashed: a majority finds its ports closed; starting an election", "leader", n.Identity)
+	m.logger.Info(why+"; starting an election", "leader", n.Identity)
 	header := m.group.rpcHeader()
 	err := m.group.transport.TimeoutNow(raft.ServerID(m.me.Identity), m.group.streams.Self().Server(),
 		&raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{RPCHeader: header})

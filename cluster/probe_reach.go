@@ -142,7 +142,8 @@ func (p *prober) checkSealers(ctx context.Context, term uint64, alive []*fsm.Nod
 		}
 		i := slices.IndexFunc(alive, func(n *fsm.Node) bool {
 			yes, _ := enough(n.Identity)
-			return yes
+			_, sick := Verdicts(p.m)[n.Identity]
+			return yes && !sick
 		})
 		_ = t.inTerm(term, func() error { // the next leader checks for itself
 			if w := t.chains[c.Epoch]; i >= 0 && w != nil && w.sealer == c.Sealer {

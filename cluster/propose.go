@@ -51,7 +51,7 @@ func (m *Member) propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, err
 	var r fsm.Result
 	err = m.retrying(ctx, func() error {
 		var index uint64
-		err := m.atLeader(ctx, func() (err error) {
+		err := m.atLeader(ctx, forwardGrace, func() (err error) {
 			_, r, err = m.commit(ctx, command)
 			return err
 		}, func(ctx context.Context, addr string) (err error) {

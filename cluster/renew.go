@@ -112,7 +112,7 @@ func (r *renewer) renew(ctx context.Context) {
 	number, sent := m.leaseHolder.send()
 	renewal := r.renewal(sent)
 	var answer Renewed
-	err := m.atLeader(ctx, func() (err error) {
+	err := m.atLeader(ctx, forwardGrace, func() (err error) {
 		answer, err = m.ServeRenew(ctx, renewal)
 		return err
 	}, func(ctx context.Context, addr string) (err error) {
@@ -124,7 +124,9 @@ func (r *renewer) renew(ctx context.Context) {
 		m.fail(&LeaseTTLError{Have: m.config.TTL, Want: answer.Lease})
 		return
 	case err == nil:
+		_, wasSick := ownVerdict(m)
 		m.leaseHolder.renewed(number, sent, answer)
+		r.noteVerdict(wasSick)
 		m.metrics.lease.renewals.WithLabelValues("renewed").Inc()
 		m.metrics.lease.renewSecs.Observe((m.leaseHolder.clock.now().mono - sent.mono).Seconds())
 		m.leaseHolder.prune(r.sealed)
@@ -151,6 +153,21 @@ func (r *renewer) setCutOff(cutOff bool) {
 	case was && !cutOff:
 		r.m.logger.Info("this node takes logs again: it no longer counts as cut off")
 	}
+}
+
+// noteVerdict logs a change of the leader's verdict about this node, and tells the leader that it has
+// arrived.
+func (r *renewer) noteVerdict(wasSick bool) {
+	v, sick := ownVerdict(r.m)
+	if sick == wasSick {
+		return
+	}
+	if sick {
+		r.m.logger.Error("this node is sick, and its logs go to other nodes: "+v.Cause.Symptom(), "cause", v.Cause.String())
+	} else {
+		r.m.logger.Info("this node takes logs again: it no longer counts as sick")
+	}
+	r.renewNow()
 }
 
 // logRefusal logs why the leader refuses renewals, unless the reason is the same as last time.
@@ -187,6 +204,11 @@ func (r *renewer) renewal(sent instant) Renewal {
 		x.Report = report()
 	}
 	x.Report.Draining = draining || m.Space() != nil || r.cutOff.Load()
+	_, sick := ownVerdict(m)
+	x.Report.Unready = report == nil || sick
+	if m.prober != nil {
+		x.Report.Suspicion = m.prober.sensors.Delays().Suspicion(m.prober.limits)
+	}
 	if skew, ok := m.ClockSkew(); !ok {
 		x.Report.ClockSkew = skew
 	}

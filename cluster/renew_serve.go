@@ -66,7 +66,7 @@ func (t *leaseTable) answerLocked(s *fsm.State, r Renewal) Renewed {
 	for _, c := range r.Report.Chains {
 		durable[c.Epoch] = c.Durable
 	}
-	answer := Renewed{Clock: now.wall, Lease: t.ttl, Applied: s.AppliedIndex(), CutOff: n.cutOff}
+	answer := Renewed{Clock: now.wall, Lease: t.ttl, Applied: s.AppliedIndex(), CutOff: n.cutOff, Sick: t.verdicts.All()}
 	for c := range s.Unsealed() {
 		if c.Node != r.Identity || c.Boot != r.Boot {
 			continue
@@ -79,7 +79,7 @@ func (t *leaseTable) answerLocked(s *fsm.State, r Renewal) Renewed {
 	}
 	for identity, n := range t.nodes {
 		if n.renewed() {
-			answer.Nodes = append(answer.Nodes, NodeAge{Identity: identity, Age: now.mono - n.answered, Takes: !n.report.Draining && !n.skewed})
+			answer.Nodes = append(answer.Nodes, NodeAge{Identity: identity, Age: now.mono - n.answered, Takes: t.takesLocked(identity, n)})
 		}
 	}
 	slices.SortFunc(answer.Nodes, func(a, b NodeAge) int { return cmp.Compare(a.Identity, b.Identity) })

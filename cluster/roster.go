@@ -29,6 +29,16 @@ func (r *roster) all() map[string]*fsm.Node {
 	return nil
 }
 
+// allKnow reports whether every node knows a feature level.
+func (r *roster) allKnow(level uint64) bool {
+	for _, n := range r.all() {
+		if !n.Removed && n.Feature < level {
+			return false
+		}
+	}
+	return true
+}
+
 // refresh copies the nodes from s. It is not safe for concurrent use.
 func (r *roster) refresh(s *fsm.State) {
 	before := r.all()

@@ -1,12 +1,9 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 const (
@@ -67,7 +64,7 @@ func (m *Member) watchSpace() {
 		}
 		m.checkSpace()
 		if m.Space() != nil && m.config.networked() && m.leads() {
-			m.transferForSpace()
+			m.stepAside("this leader's disk is nearly full")
 		}
 	}
 }
@@ -99,30 +96,5 @@ func (m *Member) checkSpace() {
 		s.low.Store(nil)
 		m.metrics.short.Set(0)
 		m.logger.Warn("this node takes writes again: the disk of the data directory has free space", "dir", m.config.Dir, "free", free)
-	}
-}
-
-// transferForSpace transfers leadership to a live voter that is not draining, if there is one.
-// A voter that is short of space itself reports that it is draining.
-func (m *Member) transferForSpace() {
-	ctx, cancel := context.WithTimeout(m.life, 2*m.config.Heartbeat)
-	defer cancel()
-	standings, err := m.Standings(ctx)
-	if err != nil {
-		return // it no longer leads
-	}
-	for _, s := range m.group.servers() {
-		for _, x := range standings {
-			if s.Suffrage != raft.Voter || x.Identity != string(s.ID) || x.Identity == m.me.Identity || !x.Alive || x.Report.Draining {
-				continue
-			}
-			err := m.TransferLeader(ctx, x.Identity)
-			if err == nil {
-				m.metrics.abdications.Inc()
-				m.logger.Error("this leader's disk is nearly full; it has transferred leadership", "to", x.Identity)
-				return
-			}
-			m.logger.Warn("this leader's disk is nearly full, and it could not transfer leadership", "to", x.Identity, "err", err)
-		}
 	}
 }

@@ -49,6 +49,33 @@ func (m *Member) TransferLeader(ctx context.Context, identity string) error {
 	return fmt.Errorf("transfer leadership: %w", err)
 }
 
+// stepAside transfers leadership to a live voter that is neither draining nor sick, if there is one.
+// A voter that is short of space reports that it is draining.
+func (m *Member) stepAside(why string) {
+	ctx, cancel := context.WithTimeout(m.life, 2*m.config.Heartbeat)
+	defer cancel()
+	standings, err := m.Standings(ctx)
+	if err != nil {
+		return // it no longer leads
+	}
+	verdicts := Verdicts(m)
+	for _, s := range m.group.otherVoters() {
+		identity := string(s.ID)
+		_, sick := verdicts[identity]
+		staying := slices.ContainsFunc(standings, func(x Standing) bool { return x.Identity == identity && x.Alive && !x.Report.Draining })
+		if sick || !staying {
+			continue
+		}
+		err := m.TransferLeader(ctx, identity)
+		if err == nil {
+			m.metrics.abdications.Inc()
+			m.logger.Error(why+"; it has transferred leadership", "to", identity)
+			return
+		}
+		m.logger.Warn(why+", and it could not transfer leadership", "to", identity, "err", err)
+	}
+}
+
 // voters returns the voters of Raft's latest configuration.
 func (g *raftBackend) voters() []raft.Server { return votersAmong(g.servers()) }
 

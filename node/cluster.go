@@ -69,6 +69,8 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	member.Join, member.Expect, member.Bootstrap, member.Network = x.Join, x.Expect, x.Bootstrap, x.Network
 	member.Logger = slog.New(quietWhileClosing{c.Logger.Handler(), n.stopping})
 	member.Heartbeat, member.Security = x.Heartbeat, n.credentials.memberSecurity()
+	member.NoEarlyVerdicts = x.NoEarlyVerdicts
+	member.StallMax = x.stallMax()
 	member.Autopilot = cluster.Autopilot{Voters: x.Voters, RemoveDeadAfter: x.RemoveDead}
 	if n.grpcAddr, err = advertised(grpcListener, x.AdvertiseGRPC, n.Addr()); err != nil {
 		return err

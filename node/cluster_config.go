@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 )
 
 // Cluster says how a node finds the others. The zero value is a node that is
@@ -44,6 +45,10 @@ type Cluster struct {
 	// LeaseTTL is how long a node that is not heard of keeps what it writes;
 	// others take over then. Default 3 s.
 	LeaseTTL time.Duration
+	// NoEarlyVerdicts leaves a silent node its logs for all of LeaseTTL, and leaves them with a
+	// node that is starved, cut off from the bucket or stuck on a disk. It should be the same
+	// on all nodes.
+	NoEarlyVerdicts bool
 	// Heartbeat is after how long without a word from the leader the others elect
 	// another. Default 600 ms; more makes idle nodes cheaper.
 	Heartbeat time.Duration
@@ -65,6 +70,16 @@ const (
 
 // on says whether the node is one of several.
 func (c *Cluster) on() bool { return c.RaftListen != "" }
+
+// stallMax returns cluster.Config.StallMax. With early verdicts, a leader whose disk hangs gives up
+// before the leases that it no longer renews have expired.
+func (c *Cluster) stallMax() time.Duration {
+	if c.NoEarlyVerdicts {
+		return 0
+	}
+	const longest = 3 * time.Second // the default; a long lease does not make proposals more patient
+	return min(health.LimitsFor(c.LeaseTTL, c.Heartbeat).Stall, longest)
+}
 
 func (c *Config) validateCluster() error {
 	x := &c.Cluster

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
@@ -19,6 +20,7 @@ func renewalTo(r cluster.Renewal) *peerv1.RenewRequest {
 		Identity: r.Identity, Boot: r.Boot, Incarnation: r.Incarnation, Applied: r.Applied, ClockMicros: r.Clock.UnixMicro(),
 		Logs: r.Report.Logs, BytesPerSec: r.Report.BytesPerSec, SteadyBytesPerSec: r.Report.SteadyBytesPerSec,
 		Draining: r.Report.Draining, ClockSkewMicros: r.Report.ClockSkew.Microseconds(),
+		Unready: r.Report.Unready, Suspicion: uint32(r.Report.Suspicion),
 	}
 	for _, c := range r.Report.Chains {
 		q.Chains = append(q.Chains, &peerv1.ChainReport{Epoch: uint64(c.Epoch), Durable: c.Durable})
@@ -36,6 +38,7 @@ func renewalFrom(q *peerv1.RenewRequest) cluster.Renewal {
 		Report: cluster.Report{
 			Logs: q.GetLogs(), BytesPerSec: q.GetBytesPerSec(), Draining: q.GetDraining(),
 			ClockSkew: micros(q.GetClockSkewMicros()), SteadyBytesPerSec: q.GetSteadyBytesPerSec(),
+			Unready: q.GetUnready(), Suspicion: health.Cause(q.GetSuspicion()),
 		},
 	}
 	for _, c := range q.GetChains() {
@@ -55,6 +58,11 @@ func renewedTo(r cluster.Renewed) *peerv1.RenewResponse {
 	for _, n := range r.Nodes {
 		a.Nodes = append(a.Nodes, &peerv1.NodeAge{Identity: n.Identity, AgeMicros: uint64(max(n.Age, 0).Microseconds()), Takes: n.Takes})
 	}
+	for _, x := range r.Sick {
+		a.Sick = append(a.Sick, &peerv1.SickNode{
+			Identity: x.Identity, Boot: x.Boot, Cause: uint32(x.Cause), SinceMicros: x.Since.UnixMicro(), Relapses: x.Relapses,
+		})
+	}
 	return a
 }
 
@@ -66,6 +74,10 @@ func renewedFrom(a *peerv1.RenewResponse) cluster.Renewed {
 	for _, n := range a.GetNodes() {
 		age := int64(min(n.GetAgeMicros(), math.MaxInt64))
 		r.Nodes = append(r.Nodes, cluster.NodeAge{Identity: n.GetIdentity(), Age: micros(age), Takes: n.GetTakes()})
+	}
+	for _, x := range a.GetSick() {
+		verdict := health.Verdict{Cause: health.Cause(x.GetCause()), Since: time.UnixMicro(x.GetSinceMicros())}
+		r.Sick = append(r.Sick, health.Sick{Verdict: verdict, Identity: x.GetIdentity(), Boot: x.GetBoot(), Relapses: x.GetRelapses()})
 	}
 	return r
 }

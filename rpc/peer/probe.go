@@ -2,20 +2,27 @@ package peer
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/contract/membership/probe"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
 // Probe asks the node at addr about another node. It waits for no other call. It is for package node.
 func (c *Client) Probe(ctx context.Context, addr string, r probe.Request) (probe.Finding, error) {
-	q := &peerv1.ProbeRequest{Identity: r.Identity, Boot: r.Boot, Ping: r.Ping}
+	q := &peerv1.ProbeRequest{
+		Identity: r.Identity, Boot: r.Boot, Ping: r.Ping, Silence: r.Silence, Check: r.Check, BucketLimitMicros: r.BucketLimit.Microseconds(),
+	}
 	a, err := askOn(ctx, c, addr, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.ProbeResponse, error) {
 		return peerv1.NewProbeServiceClient(x).Probe(ctx, q, opts...)
 	})
-	return probe.Finding{Refused: a.GetRefused(), Reached: a.GetReached(), LastIndex: a.GetLastIndex()}, err
+	return probe.Finding{
+		Refused: a.GetRefused(), Reached: a.GetReached(), LastIndex: a.GetLastIndex(), Silent: a.GetSilent(), Stalled: a.GetStalled(),
+		Check: health.Check{Fault: health.Cause(a.GetFault()), Quick: a.GetQuick(), Bucket: time.Duration(a.GetBucketMicros()) * time.Microsecond},
+	}, err
 }
 
 // RegisterProbes returns a function that registers wpd.peer.v1.ProbeService. It is for package node.
@@ -36,6 +43,12 @@ func (s *probeService) Probe(ctx context.Context, q *peerv1.ProbeRequest) (*peer
 	if err != nil {
 		return nil, err
 	}
-	f := s.try(ctx, probe.Request{Identity: q.GetIdentity(), Boot: q.GetBoot(), Ping: q.GetPing()})
-	return &peerv1.ProbeResponse{Refused: f.Refused, Reached: f.Reached, LastIndex: f.LastIndex}, nil
+	f := s.try(ctx, probe.Request{
+		Identity: q.GetIdentity(), Boot: q.GetBoot(), Ping: q.GetPing(), Silence: q.GetSilence(),
+		Check: q.GetCheck(), BucketLimit: time.Duration(q.GetBucketLimitMicros()) * time.Microsecond,
+	})
+	return &peerv1.ProbeResponse{
+		Refused: f.Refused, Reached: f.Reached, LastIndex: f.LastIndex, Silent: f.Silent, Stalled: f.Stalled,
+		Fault: uint32(f.Check.Fault), Quick: f.Check.Quick, BucketMicros: f.Check.Bucket.Microseconds(),
+	}, nil
 }

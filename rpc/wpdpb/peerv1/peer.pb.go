@@ -403,8 +403,13 @@ type RenewRequest struct {
 	// Traffic of the logs whose rate has lasted, and the 32 busiest of them in descending order.
 	SteadyBytesPerSec uint64     `protobuf:"varint,20,opt,name=steady_bytes_per_sec,json=steadyBytesPerSec,proto3" json:"steady_bytes_per_sec,omitempty"`
 	Busiest           []*LogRate `protobuf:"bytes,21,rep,name=busiest,proto3" json:"busiest,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// It is starting, or has not yet heard that it is well again. It shall get logs only if no other
+	// node can.
+	Unready bool `protobuf:"varint,22,opt,name=unready,proto3" json:"unready,omitempty"`
+	// The leader should check it for this cause, as in SickNode.cause; 0: for none.
+	Suspicion     uint32 `protobuf:"varint,23,opt,name=suspicion,proto3" json:"suspicion,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RenewRequest) Reset() {
@@ -519,6 +524,20 @@ func (x *RenewRequest) GetBusiest() []*LogRate {
 		return x.Busiest
 	}
 	return nil
+}
+
+func (x *RenewRequest) GetUnready() bool {
+	if x != nil {
+		return x.Unready
+	}
+	return false
+}
+
+func (x *RenewRequest) GetSuspicion() uint32 {
+	if x != nil {
+		return x.Suspicion
+	}
+	return 0
 }
 
 // LogRate is the traffic of one log.
@@ -640,7 +659,8 @@ type RenewResponse struct {
 	// Raft index that the leader had applied.
 	Applied uint64 `protobuf:"varint,5,opt,name=applied,proto3" json:"applied,omitempty"`
 	// A majority of the voters cannot reach the node's gRPC port.
-	CutOff        bool `protobuf:"varint,6,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
+	CutOff        bool        `protobuf:"varint,6,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
+	Sick          []*SickNode `protobuf:"bytes,7,rep,name=sick,proto3" json:"sick,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -717,6 +737,93 @@ func (x *RenewResponse) GetCutOff() bool {
 	return false
 }
 
+func (x *RenewResponse) GetSick() []*SickNode {
+	if x != nil {
+		return x.Sick
+	}
+	return nil
+}
+
+// SickNode is the leader's verdict about one boot of a node.
+type SickNode struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Identity string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	Boot     uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
+	// 1: silent, 2: paused, 3: bucket, 4: data disk, 5: journal disk, 6: cache disk.
+	Cause uint32 `protobuf:"varint,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	// By the leader's wall clock.
+	SinceMicros int64 `protobuf:"varint,4,opt,name=since_micros,json=sinceMicros,proto3" json:"since_micros,omitempty"`
+	// How often it became sick again soon after it was well.
+	Relapses      uint32 `protobuf:"varint,5,opt,name=relapses,proto3" json:"relapses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SickNode) Reset() {
+	*x = SickNode{}
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SickNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SickNode) ProtoMessage() {}
+
+func (x *SickNode) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SickNode.ProtoReflect.Descriptor instead.
+func (*SickNode) Descriptor() ([]byte, []int) {
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *SickNode) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *SickNode) GetBoot() uint64 {
+	if x != nil {
+		return x.Boot
+	}
+	return 0
+}
+
+func (x *SickNode) GetCause() uint32 {
+	if x != nil {
+		return x.Cause
+	}
+	return 0
+}
+
+func (x *SickNode) GetSinceMicros() int64 {
+	if x != nil {
+		return x.SinceMicros
+	}
+	return 0
+}
+
+func (x *SickNode) GetRelapses() uint32 {
+	if x != nil {
+		return x.Relapses
+	}
+	return 0
+}
+
 // NodeAge says how long ago the leader answered a node's last renewal.
 type NodeAge struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -730,7 +837,7 @@ type NodeAge struct {
 
 func (x *NodeAge) Reset() {
 	*x = NodeAge{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -742,7 +849,7 @@ func (x *NodeAge) String() string {
 func (*NodeAge) ProtoMessage() {}
 
 func (x *NodeAge) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -755,7 +862,7 @@ func (x *NodeAge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAge.ProtoReflect.Descriptor instead.
 func (*NodeAge) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NodeAge) GetIdentity() string {
@@ -788,7 +895,7 @@ type PlaceRequest struct {
 
 func (x *PlaceRequest) Reset() {
 	*x = PlaceRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +907,7 @@ func (x *PlaceRequest) String() string {
 func (*PlaceRequest) ProtoMessage() {}
 
 func (x *PlaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +920,7 @@ func (x *PlaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceRequest.ProtoReflect.Descriptor instead.
 func (*PlaceRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PlaceRequest) GetLogId() uint64 {
@@ -832,7 +939,7 @@ type PlaceResponse struct {
 
 func (x *PlaceResponse) Reset() {
 	*x = PlaceResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +951,7 @@ func (x *PlaceResponse) String() string {
 func (*PlaceResponse) ProtoMessage() {}
 
 func (x *PlaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +964,7 @@ func (x *PlaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceResponse.ProtoReflect.Descriptor instead.
 func (*PlaceResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PlaceResponse) GetIdentity() string {
@@ -885,7 +992,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +1004,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +1017,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JoinRequest) GetIdentity() string {
@@ -965,7 +1072,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -977,7 +1084,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -990,7 +1097,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JoinResponse) GetRefusal() Refusal {
@@ -1016,7 +1123,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1135,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1148,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReleaseRequest) GetLogId() uint64 {
@@ -1059,7 +1166,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1178,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1191,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 type TakeRequest struct {
@@ -1096,7 +1203,7 @@ type TakeRequest struct {
 
 func (x *TakeRequest) Reset() {
 	*x = TakeRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1108,7 +1215,7 @@ func (x *TakeRequest) String() string {
 func (*TakeRequest) ProtoMessage() {}
 
 func (x *TakeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1121,7 +1228,7 @@ func (x *TakeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeRequest.ProtoReflect.Descriptor instead.
 func (*TakeRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TakeRequest) GetLogId() uint64 {
@@ -1139,7 +1246,7 @@ type TakeResponse struct {
 
 func (x *TakeResponse) Reset() {
 	*x = TakeResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1258,7 @@ func (x *TakeResponse) String() string {
 func (*TakeResponse) ProtoMessage() {}
 
 func (x *TakeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1271,7 @@ func (x *TakeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeResponse.ProtoReflect.Descriptor instead.
 func (*TakeResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 type FollowRequest struct {
@@ -1176,7 +1283,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1188,7 +1295,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1201,7 +1308,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FollowRequest) GetChainEpoch() uint64 {
@@ -1221,7 +1328,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1340,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1353,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FollowResponse) GetMessage() []byte {
@@ -1266,7 +1373,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1385,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1398,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TailRequest) GetLogId() uint64 {
@@ -1317,7 +1424,7 @@ type TailResponse struct {
 
 func (x *TailResponse) Reset() {
 	*x = TailResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1329,7 +1436,7 @@ func (x *TailResponse) String() string {
 func (*TailResponse) ProtoMessage() {}
 
 func (x *TailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1342,7 +1449,7 @@ func (x *TailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailResponse.ProtoReflect.Descriptor instead.
 func (*TailResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TailResponse) GetTailLsn() uint64 {
@@ -1367,7 +1474,7 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\x10\n" +
 	"\x0eConfirmRequest\"'\n" +
 	"\x0fConfirmResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xb0\x03\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xe8\x03\n" +
 	"\fRenewRequest\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x18\n" +
@@ -1381,20 +1488,29 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\x11clock_skew_micros\x18\n" +
 	" \x01(\x03R\x0fclockSkewMicros\x12/\n" +
 	"\x14steady_bytes_per_sec\x18\x14 \x01(\x04R\x11steadyBytesPerSec\x12.\n" +
-	"\abusiest\x18\x15 \x03(\v2\x14.wpd.peer.v1.LogRateR\abusiest\"D\n" +
+	"\abusiest\x18\x15 \x03(\v2\x14.wpd.peer.v1.LogRateR\abusiest\x12\x18\n" +
+	"\aunready\x18\x16 \x01(\bR\aunready\x12\x1c\n" +
+	"\tsuspicion\x18\x17 \x01(\rR\tsuspicion\"D\n" +
 	"\aLogRate\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\"\n" +
 	"\rbytes_per_sec\x18\x02 \x01(\x04R\vbytesPerSec\"=\n" +
 	"\vChainReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
-	"\adurable\x18\x02 \x01(\x04R\adurable\"\xcc\x01\n" +
+	"\adurable\x18\x02 \x01(\x04R\adurable\"\xf7\x01\n" +
 	"\rRenewResponse\x12\x16\n" +
 	"\x06epochs\x18\x01 \x03(\x04R\x06epochs\x12!\n" +
 	"\fclock_micros\x18\x02 \x01(\x03R\vclockMicros\x12*\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x14.wpd.peer.v1.NodeAgeR\x05nodes\x12!\n" +
 	"\flease_micros\x18\x04 \x01(\x03R\vleaseMicros\x12\x18\n" +
 	"\aapplied\x18\x05 \x01(\x04R\aapplied\x12\x17\n" +
-	"\acut_off\x18\x06 \x01(\bR\x06cutOff\"Z\n" +
+	"\acut_off\x18\x06 \x01(\bR\x06cutOff\x12)\n" +
+	"\x04sick\x18\a \x03(\v2\x15.wpd.peer.v1.SickNodeR\x04sick\"\x8f\x01\n" +
+	"\bSickNode\x12\x1a\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
+	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\rR\x05cause\x12!\n" +
+	"\fsince_micros\x18\x04 \x01(\x03R\vsinceMicros\x12\x1a\n" +
+	"\brelapses\x18\x05 \x01(\rR\brelapses\"Z\n" +
 	"\aNodeAge\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x1d\n" +
 	"\n" +
@@ -1467,7 +1583,7 @@ func file_wpd_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wpd_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_wpd_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_wpd_peer_v1_peer_proto_goTypes = []any{
 	(ErrorReason)(0),        // 0: wpd.peer.v1.ErrorReason
 	(Refusal)(0),            // 1: wpd.peer.v1.Refusal
@@ -1480,49 +1596,51 @@ var file_wpd_peer_v1_peer_proto_goTypes = []any{
 	(*LogRate)(nil),         // 8: wpd.peer.v1.LogRate
 	(*ChainReport)(nil),     // 9: wpd.peer.v1.ChainReport
 	(*RenewResponse)(nil),   // 10: wpd.peer.v1.RenewResponse
-	(*NodeAge)(nil),         // 11: wpd.peer.v1.NodeAge
-	(*PlaceRequest)(nil),    // 12: wpd.peer.v1.PlaceRequest
-	(*PlaceResponse)(nil),   // 13: wpd.peer.v1.PlaceResponse
-	(*JoinRequest)(nil),     // 14: wpd.peer.v1.JoinRequest
-	(*JoinResponse)(nil),    // 15: wpd.peer.v1.JoinResponse
-	(*ReleaseRequest)(nil),  // 16: wpd.peer.v1.ReleaseRequest
-	(*ReleaseResponse)(nil), // 17: wpd.peer.v1.ReleaseResponse
-	(*TakeRequest)(nil),     // 18: wpd.peer.v1.TakeRequest
-	(*TakeResponse)(nil),    // 19: wpd.peer.v1.TakeResponse
-	(*FollowRequest)(nil),   // 20: wpd.peer.v1.FollowRequest
-	(*FollowResponse)(nil),  // 21: wpd.peer.v1.FollowResponse
-	(*TailRequest)(nil),     // 22: wpd.peer.v1.TailRequest
-	(*TailResponse)(nil),    // 23: wpd.peer.v1.TailResponse
+	(*SickNode)(nil),        // 11: wpd.peer.v1.SickNode
+	(*NodeAge)(nil),         // 12: wpd.peer.v1.NodeAge
+	(*PlaceRequest)(nil),    // 13: wpd.peer.v1.PlaceRequest
+	(*PlaceResponse)(nil),   // 14: wpd.peer.v1.PlaceResponse
+	(*JoinRequest)(nil),     // 15: wpd.peer.v1.JoinRequest
+	(*JoinResponse)(nil),    // 16: wpd.peer.v1.JoinResponse
+	(*ReleaseRequest)(nil),  // 17: wpd.peer.v1.ReleaseRequest
+	(*ReleaseResponse)(nil), // 18: wpd.peer.v1.ReleaseResponse
+	(*TakeRequest)(nil),     // 19: wpd.peer.v1.TakeRequest
+	(*TakeResponse)(nil),    // 20: wpd.peer.v1.TakeResponse
+	(*FollowRequest)(nil),   // 21: wpd.peer.v1.FollowRequest
+	(*FollowResponse)(nil),  // 22: wpd.peer.v1.FollowResponse
+	(*TailRequest)(nil),     // 23: wpd.peer.v1.TailRequest
+	(*TailResponse)(nil),    // 24: wpd.peer.v1.TailResponse
 }
 var file_wpd_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: wpd.peer.v1.Error.reason:type_name -> wpd.peer.v1.ErrorReason
 	9,  // 1: wpd.peer.v1.RenewRequest.chains:type_name -> wpd.peer.v1.ChainReport
 	8,  // 2: wpd.peer.v1.RenewRequest.busiest:type_name -> wpd.peer.v1.LogRate
-	11, // 3: wpd.peer.v1.RenewResponse.nodes:type_name -> wpd.peer.v1.NodeAge
-	1,  // 4: wpd.peer.v1.JoinResponse.refusal:type_name -> wpd.peer.v1.Refusal
-	3,  // 5: wpd.peer.v1.PeerService.Propose:input_type -> wpd.peer.v1.ProposeRequest
-	5,  // 6: wpd.peer.v1.PeerService.Confirm:input_type -> wpd.peer.v1.ConfirmRequest
-	7,  // 7: wpd.peer.v1.PeerService.Renew:input_type -> wpd.peer.v1.RenewRequest
-	12, // 8: wpd.peer.v1.PeerService.Place:input_type -> wpd.peer.v1.PlaceRequest
-	14, // 9: wpd.peer.v1.PeerService.Join:input_type -> wpd.peer.v1.JoinRequest
-	16, // 10: wpd.peer.v1.PeerService.Release:input_type -> wpd.peer.v1.ReleaseRequest
-	18, // 11: wpd.peer.v1.PeerService.Take:input_type -> wpd.peer.v1.TakeRequest
-	20, // 12: wpd.peer.v1.PeerService.Follow:input_type -> wpd.peer.v1.FollowRequest
-	22, // 13: wpd.peer.v1.PeerService.Tail:input_type -> wpd.peer.v1.TailRequest
-	4,  // 14: wpd.peer.v1.PeerService.Propose:output_type -> wpd.peer.v1.ProposeResponse
-	6,  // 15: wpd.peer.v1.PeerService.Confirm:output_type -> wpd.peer.v1.ConfirmResponse
-	10, // 16: wpd.peer.v1.PeerService.Renew:output_type -> wpd.peer.v1.RenewResponse
-	13, // 17: wpd.peer.v1.PeerService.Place:output_type -> wpd.peer.v1.PlaceResponse
-	15, // 18: wpd.peer.v1.PeerService.Join:output_type -> wpd.peer.v1.JoinResponse
-	17, // 19: wpd.peer.v1.PeerService.Release:output_type -> wpd.peer.v1.ReleaseResponse
-	19, // 20: wpd.peer.v1.PeerService.Take:output_type -> wpd.peer.v1.TakeResponse
-	21, // 21: wpd.peer.v1.PeerService.Follow:output_type -> wpd.peer.v1.FollowResponse
-	23, // 22: wpd.peer.v1.PeerService.Tail:output_type -> wpd.peer.v1.TailResponse
-	14, // [14:23] is the sub-list for method output_type
-	5,  // [5:14] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	12, // 3: wpd.peer.v1.RenewResponse.nodes:type_name -> wpd.peer.v1.NodeAge
+	11, // 4: wpd.peer.v1.RenewResponse.sick:type_name -> wpd.peer.v1.SickNode
+	1,  // 5: wpd.peer.v1.JoinResponse.refusal:type_name -> wpd.peer.v1.Refusal
+	3,  // 6: wpd.peer.v1.PeerService.Propose:input_type -> wpd.peer.v1.ProposeRequest
+	5,  // 7: wpd.peer.v1.PeerService.Confirm:input_type -> wpd.peer.v1.ConfirmRequest
+	7,  // 8: wpd.peer.v1.PeerService.Renew:input_type -> wpd.peer.v1.RenewRequest
+	13, // 9: wpd.peer.v1.PeerService.Place:input_type -> wpd.peer.v1.PlaceRequest
+	15, // 10: wpd.peer.v1.PeerService.Join:input_type -> wpd.peer.v1.JoinRequest
+	17, // 11: wpd.peer.v1.PeerService.Release:input_type -> wpd.peer.v1.ReleaseRequest
+	19, // 12: wpd.peer.v1.PeerService.Take:input_type -> wpd.peer.v1.TakeRequest
+	21, // 13: wpd.peer.v1.PeerService.Follow:input_type -> wpd.peer.v1.FollowRequest
+	23, // 14: wpd.peer.v1.PeerService.Tail:input_type -> wpd.peer.v1.TailRequest
+	4,  // 15: wpd.peer.v1.PeerService.Propose:output_type -> wpd.peer.v1.ProposeResponse
+	6,  // 16: wpd.peer.v1.PeerService.Confirm:output_type -> wpd.peer.v1.ConfirmResponse
+	10, // 17: wpd.peer.v1.PeerService.Renew:output_type -> wpd.peer.v1.RenewResponse
+	14, // 18: wpd.peer.v1.PeerService.Place:output_type -> wpd.peer.v1.PlaceResponse
+	16, // 19: wpd.peer.v1.PeerService.Join:output_type -> wpd.peer.v1.JoinResponse
+	18, // 20: wpd.peer.v1.PeerService.Release:output_type -> wpd.peer.v1.ReleaseResponse
+	20, // 21: wpd.peer.v1.PeerService.Take:output_type -> wpd.peer.v1.TakeResponse
+	22, // 22: wpd.peer.v1.PeerService.Follow:output_type -> wpd.peer.v1.FollowResponse
+	24, // 23: wpd.peer.v1.PeerService.Tail:output_type -> wpd.peer.v1.TailResponse
+	15, // [15:24] is the sub-list for method output_type
+	6,  // [6:15] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_wpd_peer_v1_peer_proto_init() }
@@ -1536,7 +1654,7 @@ func file_wpd_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_peer_v1_peer_proto_rawDesc), len(file_wpd_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,9 +27,15 @@ type ProbeRequest struct {
 	// A node that knows another boot finds nothing.
 	Boot uint64 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
 	// Make a call instead of dialing the ports.
-	Ping          bool `protobuf:"varint,3,opt,name=ping,proto3" json:"ping,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Ping bool `protobuf:"varint,3,opt,name=ping,proto3" json:"ping,omitempty"`
+	// Find out whether the node is silent, instead of either.
+	Silence bool `protobuf:"varint,4,opt,name=silence,proto3" json:"silence,omitempty"`
+	// The answering node checks itself instead.
+	Check bool `protobuf:"varint,5,opt,name=check,proto3" json:"check,omitempty"`
+	// If positive, that check tries the bucket for this long.
+	BucketLimitMicros int64 `protobuf:"varint,6,opt,name=bucket_limit_micros,json=bucketLimitMicros,proto3" json:"bucket_limit_micros,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ProbeRequest) Reset() {
@@ -83,6 +89,27 @@ func (x *ProbeRequest) GetPing() bool {
 	return false
 }
 
+func (x *ProbeRequest) GetSilence() bool {
+	if x != nil {
+		return x.Silence
+	}
+	return false
+}
+
+func (x *ProbeRequest) GetCheck() bool {
+	if x != nil {
+		return x.Check
+	}
+	return false
+}
+
+func (x *ProbeRequest) GetBucketLimitMicros() int64 {
+	if x != nil {
+		return x.BucketLimitMicros
+	}
+	return 0
+}
+
 type ProbeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The Raft and gRPC ports both refused a connection. A timeout does not count.
@@ -90,7 +117,17 @@ type ProbeResponse struct {
 	// The ping was answered.
 	Reached bool `protobuf:"varint,2,opt,name=reached,proto3" json:"reached,omitempty"`
 	// Of the answering node's Raft log.
-	LastIndex     uint64 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	LastIndex uint64 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	// The node sent nothing by Raft and answered no ping, for a tenth of a lease.
+	Silent bool `protobuf:"varint,4,opt,name=silent,proto3" json:"silent,omitempty"`
+	// The answering node's Raft log or state machine hangs.
+	Stalled bool `protobuf:"varint,5,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// What its check found, as in SickNode.cause; 0 if it passed.
+	Fault uint32 `protobuf:"varint,6,opt,name=fault,proto3" json:"fault,omitempty"`
+	// It is so far from a fault that others can be compared with it.
+	Quick bool `protobuf:"varint,7,opt,name=quick,proto3" json:"quick,omitempty"`
+	// The duration of the check's slowest request to the bucket.
+	BucketMicros  int64 `protobuf:"varint,8,opt,name=bucket_micros,json=bucketMicros,proto3" json:"bucket_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,20 +183,63 @@ func (x *ProbeResponse) GetLastIndex() uint64 {
 	return 0
 }
 
+func (x *ProbeResponse) GetSilent() bool {
+	if x != nil {
+		return x.Silent
+	}
+	return false
+}
+
+func (x *ProbeResponse) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
+func (x *ProbeResponse) GetFault() uint32 {
+	if x != nil {
+		return x.Fault
+	}
+	return 0
+}
+
+func (x *ProbeResponse) GetQuick() bool {
+	if x != nil {
+		return x.Quick
+	}
+	return false
+}
+
+func (x *ProbeResponse) GetBucketMicros() int64 {
+	if x != nil {
+		return x.BucketMicros
+	}
+	return 0
+}
+
 var File_wpd_peer_v1_probe_proto protoreflect.FileDescriptor
 
 const file_wpd_peer_v1_probe_proto_rawDesc = "" +
 	"\n" +
-	"\x17wpd/peer/v1/probe.proto\x12\vwpd.peer.v1\"R\n" +
+	"\x17wpd/peer/v1/probe.proto\x12\vwpd.peer.v1\"\xb2\x01\n" +
 	"\fProbeRequest\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x12\n" +
-	"\x04ping\x18\x03 \x01(\bR\x04ping\"b\n" +
+	"\x04ping\x18\x03 \x01(\bR\x04ping\x12\x18\n" +
+	"\asilence\x18\x04 \x01(\bR\asilence\x12\x14\n" +
+	"\x05check\x18\x05 \x01(\bR\x05check\x12.\n" +
+	"\x13bucket_limit_micros\x18\x06 \x01(\x03R\x11bucketLimitMicros\"\xe5\x01\n" +
 	"\rProbeResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\bR\arefused\x12\x18\n" +
 	"\areached\x18\x02 \x01(\bR\areached\x12\x1d\n" +
 	"\n" +
-	"last_index\x18\x03 \x01(\x04R\tlastIndex2N\n" +
+	"last_index\x18\x03 \x01(\x04R\tlastIndex\x12\x16\n" +
+	"\x06silent\x18\x04 \x01(\bR\x06silent\x12\x18\n" +
+	"\astalled\x18\x05 \x01(\bR\astalled\x12\x14\n" +
+	"\x05fault\x18\x06 \x01(\rR\x05fault\x12\x14\n" +
+	"\x05quick\x18\a \x01(\bR\x05quick\x12#\n" +
+	"\rbucket_micros\x18\b \x01(\x03R\fbucketMicros2N\n" +
 	"\fProbeService\x12>\n" +
 	"\x05Probe\x12\x19.wpd.peer.v1.ProbeRequest\x1a\x1a.wpd.peer.v1.ProbeResponseB/Z-github.com/wpd-io/wpd/rpc/wpdpb/peerv1;peerv1b\x06proto3"
 
