@@ -60,6 +60,7 @@ func (a *appends) put(b *batch) bool {
 	}
 	a.queue = append(a.queue, b)
 	a.queued += b.Batch.Len()
+	a.node.silence.expect()
 	select {
 	case a.wake <- struct{}{}:
 	default:
@@ -90,6 +91,7 @@ func (a *appends) readyBytes(b *batch) int {
 
 // answer delivers the outcome of a batch.
 func (a *appends) answer(b *batch, ack api.Ack, err error) {
+	a.node.silence.settle()
 	a.node.pool.routes.answered(a.node, b, ack, err)
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -25,6 +26,7 @@ type kind int
 const (
 	idempotent    kind = iota // repeating it does no harm
 	nonIdempotent             // if it fails after it was sent, its outcome is unknown
+	deduplicated              // likewise, but its caller sends it again, and it takes effect once
 )
 
 // request makes a call on a connection.
@@ -64,7 +66,12 @@ func (p *pool) once(ctx context.Context, k kind, f request) (sent bool, err erro
 
 // call makes a call. If the node is unreachable, the error says why.
 func (n *node) call(ctx context.Context, k kind, f request) error {
-	sent, err := n.once(ctx, k, f)
+	return n.callWriter(ctx, anyNode, k, f)
+}
+
+// callWriter is call for what only the writer of log serves.
+func (n *node) callWriter(ctx context.Context, log fragment.LogID, k kind, f request) error {
+	sent, err := n.once(ctx, k, n.silence.watched(log, k, f))
 	if !sent && errors.Is(err, api.ErrUnavailable) {
 		return n.unreached(ctx, err)
 	}
@@ -84,7 +91,7 @@ func (n *node) once(ctx context.Context, k kind, f request) (sent bool, err erro
 	err = f(p.outgoing(ctx, newRequest(), used.token), c, grpc.Peer(&to))
 	sent = to.Addr != nil
 	n.noteOutcome(ctx, sent, err)
-	err = p.foreign(n, p.callError(ctx, err, sent && k == nonIdempotent))
+	err = p.foreign(n, p.callError(ctx, err, sent && k != idempotent))
 	if sent && ctx.Err() == nil {
 		n.noteResponse(err)
 	}

@@ -26,9 +26,9 @@
 //   - All batches for a node share one stream, and one message can carry several logs.
 //     Every accepted batch gets exactly one result, even if the connection breaks or the
 //     client is closed.
-//   - If batches get no response for 2 seconds, the client asks other nodes whether the
-//     log has a new writer. If it has, the client ends the stream, and the outcome of the
-//     unanswered batches is unknown.
+//   - If batches wait for a silent node for about half a second, or for any node for 2
+//     seconds, the client asks other nodes whether the log has left it. If it has, the client
+//     ends the stream, and the outcome of the unanswered batches is unknown.
 //   - At most 64 MiB and 16,384 batches may be unanswered. Beyond that, Append waits
 //     until its context ends. Config.CallerLimitsBytes raises the bytes.
 //
@@ -36,6 +36,9 @@
 //
 //   - A broken connection is redialled with a backoff of at most 2 seconds. A silent peer
 //     is dropped after 15 seconds.
+//   - A node that sends nothing while it is waited for is probed. If it stays silent while
+//     another node answers, calls that are safe to repeat move there after about a second,
+//     and reads within 5 seconds. Any other call waits for its answer.
 //   - A read stream resumes at its position after a broken connection. It returns only
 //     data that continues what it has already returned.
 //   - Close ends every call with a defined outcome and waits for all goroutines.

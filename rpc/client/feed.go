@@ -21,12 +21,13 @@ import (
 // feed is one gRPC stream of a reader. A goroutine receives chunks and checks that they match the request. It is at
 // most two chunks ahead of the reader: one ready, and one arriving.
 type feed struct {
-	node   *node
-	conn   *conn
-	used   credentials
-	cancel context.CancelFunc
-	in     grpc.ServerStreamingClient[logv1.ReadResponse]
-	frame  rpc.ReadFrame
+	node    *node
+	conn    *conn
+	used    credentials
+	cancel  context.CancelFunc
+	unwatch func()
+	in      grpc.ServerStreamingClient[logv1.ReadResponse]
+	frame   rpc.ReadFrame
 
 	r      api.ReadRequest // Limit is what is left of it
 	start  fragment.LSN
@@ -57,7 +58,11 @@ func openFeed(ctx context.Context, n *node, r api.ReadRequest) (*feed, error) {
 	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest(), used.token))
 	f := &feed{node: n, conn: c, used: used, cancel: cancel, r: r, items: make(chan item, 1), done: life.Done()}
 	stop := context.AfterFunc(ctx, cancel)
-	err = f.open(life)
+	watched, unwatch := n.silence.watchRead(life)
+	f.unwatch = unwatch
+	n.silence.expect()
+	err = f.open(watched)
+	n.silence.settle()
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -132,6 +137,7 @@ func (f *feed) discard(x item) {
 // end frees what the feed holds.
 func (f *feed) end() {
 	f.cancel()
+	f.unwatch()
 	f.frame.Free()
 	f.conn.release()
 }
@@ -141,6 +147,7 @@ func (f *feed) receive() item {
 	if err := f.in.RecvMsg(&f.frame); err != nil {
 		return item{chunk: api.Chunk{OpenTransaction: endedAtTransaction(f.in, err)}, err: err, last: true}
 	}
+	f.node.silence.heard.Add(1)
 	switch kind := f.frame.Message.GetKind().(type) {
 	case *logv1.ReadResponse_Chunk:
 		c, err := f.chunk(kind.Chunk)
@@ -216,6 +223,7 @@ func (f *feed) fill(b []byte) error {
 			}
 			return err
 		}
+		f.node.silence.heard.Add(1)
 		have := f.frame.DataBytes()
 		if f.frame.Message != nil || have == 0 || have > len(b) {
 			return protocolErrorf("%d bytes of a chunk where %d are left", have, len(b))

@@ -81,12 +81,16 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 	p := st.pool
 	used := n.credentials(conn)
 	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest(), used.token))
+	watched, unwatch := n.silence.watchRead(life)
 	end := func() {
 		cancel()
+		unwatch()
 		conn.release()
 	}
 	stop := context.AfterFunc(ctx, cancel)
-	in, first, err := st.begin(life, conn)
+	n.silence.expect()
+	in, first, err := st.begin(watched, conn)
+	n.silence.settle()
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -140,6 +144,7 @@ func (c *filterCall) receive(ctx context.Context, in logv1.FilterService_FilterE
 		if err != nil {
 			return err
 		}
+		c.used.node.silence.heard.Add(1)
 		select {
 		case c.responses <- m:
 		case <-ctx.Done():

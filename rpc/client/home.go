@@ -84,32 +84,48 @@ type helloResult struct {
 	err     error
 }
 
-// run tries the candidates. It ends when one answers successfully, or all have failed.
+// run tries the candidates. It ends when one answers successfully, or all have failed once. While a silent one keeps it
+// waiting, it tries those again that it could not reach: one of them may be the silent node's successor.
 func (e *homeSearch) run(p *pool) {
 	ctx, cancel := context.WithTimeout(p.ctx, helloTimeout)
 	all := p.candidates()
 	slices.SortStableFunc(all, func(a, b *node) int { return cmp.Compare(rank(a), rank(b)) })
 	results := make(chan helloResult, len(all))
 	asked, open := 0, 0
+	failed := make(map[*node]bool)
+	var again []*node // they could not be reached, and are not being asked
+	ask := func(n *node) {
+		open++
+		p.wg.Go(func() {
+			reached, err := n.hello(ctx)
+			results <- helloResult{n, reached, err}
+		})
+	}
 	stagger := time.NewTimer(0)
 	defer stagger.Stop()
-	for e.node == nil && (open > 0 || asked < len(all)) {
+	for e.node == nil && len(failed) < len(all) {
 		select {
 		case <-stagger.C:
 			if asked < len(all) {
-				n := all[asked]
+				ask(all[asked])
 				asked++
-				open++
-				p.wg.Go(func() {
-					reached, err := n.hello(ctx)
-					results <- helloResult{n, reached, err}
-				})
-				stagger.Reset(staggerAfter)
+			} else {
+				for _, n := range again {
+					ask(n)
+				}
+				again = nil
 			}
+			stagger.Reset(staggerAfter)
 		case v := <-results:
 			open--
 			e.count(v)
-			stagger.Reset(0) // try the next one at once
+			failed[v.node] = true
+			if !v.reached && errors.Is(v.err, api.ErrUnavailable) {
+				again = append(again, v.node)
+			}
+			if asked < len(all) {
+				stagger.Reset(0) // try the next one at once
+			}
 		}
 	}
 	cancel()

@@ -76,7 +76,7 @@ func (i imports) Open(ctx context.Context, log fragment.LogID) (importing.Opened
 	var answered *node
 	err := i.s.pool.attempt(ctx, log, writerTries, func(n *node) error {
 		answered = n
-		return n.call(ctx, idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+		return n.callWriter(ctx, log, idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
 			a, err = importsOf(c).OpenImport(ctx, &logv1.OpenImportRequest{LogId: uint64(log)}, opts...)
 			return err
 		})

@@ -136,7 +136,7 @@ func (s *Service) TailAge(ctx context.Context, log fragment.LogID, level api.Lev
 func askWriter[Q, A any](ctx context.Context, s *Service, log fragment.LogID, tries int, q Q, f func(logv1.LogServiceClient, context.Context, Q, ...grpc.CallOption) (A, error)) (a A, n *node, err error) {
 	err = s.pool.attempt(ctx, log, tries, func(at *node) error {
 		n = at
-		return at.call(ctx, idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+		return at.callWriter(ctx, log, idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
 			a, err = f(c.log, ctx, q, opts...)
 			return err
 		})

@@ -36,6 +36,7 @@ type node struct {
 	pool    *pool
 	addr    string
 	appends *appends
+	silence *silenceWatch
 	near    atomic.Bool // it is in the client's zone
 
 	// Guarded by pool.mu.
@@ -67,6 +68,7 @@ type conn struct {
 func newNode(p *pool, addr string) *node {
 	n := &node{pool: p, addr: addr}
 	n.appends = newAppends(n)
+	n.silence = newSilenceWatch(n)
 	return n
 }
 

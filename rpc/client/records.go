@@ -27,7 +27,7 @@ func (s *Service) AppendRecords(ctx context.Context, topic string, log fragment.
 
 func (p *pool) appendRecords(ctx context.Context, topic string, log fragment.LogID, batch []byte) (fragment.LSN, error) {
 	var answer *logv1.AppendRecordsResponse
-	err := p.call(ctx, nonIdempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) error {
+	err := p.call(ctx, deduplicated, func(ctx context.Context, c *conn, opts ...grpc.CallOption) error {
 		stream, err := logv1.NewRecordServiceClient(c).AppendRecords(ctx, opts...)
 		if err != nil {
 			return err

@@ -58,6 +58,8 @@ func (s *session) run(ctx context.Context) error {
 	if err := s.node.greetQuickly(ctx); err != nil {
 		if errors.Is(err, api.ErrNotAllowed) {
 			s.refused, err = p.forbidden(ctx, err)
+		} else if errors.Is(context.Cause(ctx), errStuck) {
+			err = errStuck
 		}
 		return err
 	}
@@ -202,6 +204,7 @@ func (s *session) receive(stream grpc.ClientStream) error {
 		if err := stream.RecvMsg(&m); err != nil {
 			return err
 		}
+		s.node.silence.heard.Add(1)
 		s.node.pool.routes.hinted(s.node, m.GetHints())
 		for _, r := range m.GetResults() {
 			if err := s.result(r); err != nil {

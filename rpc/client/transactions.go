@@ -36,7 +36,7 @@ func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.
 	q, doubt := rpc.AtomicTo(r), false
 	err = s.pool.resume(ctx, &pauses{}, time.Now().Add(resumeWait), func(ctx context.Context, n *node) error {
 		var sent error
-		err := n.call(ctx, nonIdempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) error {
+		err := n.call(ctx, deduplicated, func(ctx context.Context, c *conn, opts ...grpc.CallOption) error {
 			a, sent = send(transactionsOf(c), ctx, q, opts...)
 			return sent
 		})

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -19,7 +20,8 @@ const (
 	// askTimeout bounds the query for a log's writer.
 	askTimeout = time.Second
 	// stuckAfter is how long a log's batches may go unanswered before the client asks other nodes for the log's writer.
-	// A paused or partitioned node may keep its connections long after a takeover. A store is seldom this slow.
+	// It is for a node that answers probes, but may be partitioned from the others. A store is seldom this slow. For a
+	// node that does not answer them, see silenceWatch.
 	stuckAfter = 2 * time.Second
 	// askedMax bounds how many nodes are asked at a time.
 	askedMax = 8
@@ -94,19 +96,14 @@ func (r *routes) ask(n *node, log fragment.LogID) {
 	others := slices.DeleteFunc(r.pool.candidates(), func(x *node) bool { return x == n || x.isDown() })
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	others = others[:min(len(others), askedMax)]
-	type answer struct {
-		from *node
-		addr string
-		err  error
-	}
-	answers := make(chan answer, len(others))
+	answers := make(chan writerAnswer, len(others))
 	for _, x := range others {
 		r.pool.wg.Go(func() {
 			addr, err := x.writerOf(ctx, log)
 			if err != nil {
 				x.closeUnconnected()
 			}
-			answers <- answer{x, addr, err}
+			answers <- writerAnswer{from: x, log: log, addr: addr, err: err}
 		})
 	}
 	for range others {
@@ -114,12 +111,34 @@ func (r *routes) ask(n *node, log fragment.LogID) {
 		if a.err != nil || n.isAt(a.addr) {
 			continue
 		}
-		if a.addr == "" {
-			a.addr = a.from.addr // the log has no writer; any node that gets its batches arranges for one
-		}
-		r.learn(a.from, log, a.addr, true)
+		r.learnFrom(a)
 		return
 	}
+}
+
+// writerAnswer is what a node says about a log's writer.
+type writerAnswer struct {
+	from *node
+	log  fragment.LogID
+	addr string // empty: the log has no writer
+	err  error
+}
+
+// learnFrom records an answer. Any node that gets the batches of a log without a writer arranges for one.
+func (r *routes) learnFrom(a writerAnswer) {
+	r.learn(a.from, a.log, cmp.Or(a.addr, a.from.addr), true)
+}
+
+// anyLogAt returns a log that has unanswered batches at n, or anyNode.
+func (r *routes) anyLogAt(n *node) fragment.LogID {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for log, f := range r.flows {
+		if f.at == n {
+			return log
+		}
+	}
+	return anyNode
 }
 
 // writerOf asks the node where a log is written.
