@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/outage"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
@@ -133,6 +134,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n.router = router.New(router.Config{
 		Draining: n.draining, Closing: n.closing, LeaseTTL: c.Cluster.LeaseTTL, Zone: c.Cluster.Zone, Logger: c.Logger,
 		Superseded: func() error { return supersededBy(n.member) },
+		Verdicts:   func() map[string]health.Verdict { return cluster.Verdicts(n.member) },
 	})
 	defer func() {
 		if err == nil {

@@ -81,7 +81,11 @@ func (s *Router) appendWaiting(ctx context.Context, arrived time.Time, r api.App
 // forward connects to the node at addr and sends it a batch. The caller has entered the
 // log's route.
 func (s *Router) forward(ctx context.Context, addr string, r api.AppendRequest, done func(api.Ack, error)) error {
-	at, err := s.remotes.at(ctx, addr)
+	var at api.Service
+	err := s.untilTakeover(ctx, r.Log, addr, true, func(ctx context.Context) (err error) {
+		at, err = s.remotes.at(ctx, addr)
+		return err
+	})
 	if err != nil {
 		s.routes.leave(r.Log)
 		return err
@@ -96,11 +100,11 @@ func (s *Router) sendTo(ctx context.Context, at api.Service, r api.AppendRequest
 	err := at.Append(span.Into(ctx), r, func(a api.Ack, err error) {
 		span.End(err)
 		s.routes.leave(r.Log)
-		done(a, err)
+		done(a, s.unlessDropped(err))
 	})
 	if err != nil {
 		span.End(err)
 		s.routes.leave(r.Log)
 	}
-	return err
+	return s.unlessDropped(err)
 }

@@ -113,7 +113,7 @@ func (s *Router) checkClaims(ctx context.Context, logs *wal.Service, claims []fe
 }
 
 func (s *Router) checkClaimsAt(ctx context.Context, addr string, claims []fencing.Claim, confirm bool) (result fencing.Result, err error) {
-	err = s.untilTakeover(ctx, addr, true, func(ctx context.Context) error {
+	err = s.untilTakeover(ctx, claims[0].Log, addr, true, func(ctx context.Context) error {
 		writer, err := s.remotes.at(ctx, addr)
 		if err == nil {
 			result, err = writer.CheckFences(ctx, claims, confirm)

@@ -22,7 +22,7 @@ func (s *Router) CarryPositions(ctx context.Context, log fragment.LogID, q *peer
 			a, err = here(ctx, q)
 			return err
 		}
-		return s.untilTakeover(ctx, addr, true, func(ctx context.Context) error {
+		return s.untilTakeover(ctx, log, addr, true, func(ctx context.Context) error {
 			a, err = s.peers.CarryPositions(ctx, addr, q)
 			return PeerError(err)
 		})

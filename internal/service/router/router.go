@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/topics"
@@ -46,6 +47,8 @@ type Config struct {
 	// Superseded says why a newer instance or a recovery has replaced the node, and returns nil before that.
 	// It is called only after Start, and may be nil.
 	Superseded func() error
+	// Verdicts returns the sick nodes by identity. A node with peers needs it, from SetMeta on.
+	Verdicts func() map[string]health.Verdict
 }
 
 // Router implements logcall.Logs. Calls wait for Start. Safe for concurrent use.
@@ -87,7 +90,7 @@ func New(c Config) *Router {
 func (s *Router) SetPeers(peers *peer.Client, dialer rpc.Dialer) {
 	s.peers = peers
 	s.remotes.init(s.cfg.Closing, client.Config{Forwarded: true, Zone: s.cfg.Zone, Dialer: dialer, Logger: s.cfg.Logger})
-	s.routes.init(s.remotes.drop)
+	s.routes.init(s.remotes.drop, s.watchRoute)
 	s.queues.init()
 }
 
@@ -250,7 +253,7 @@ type writer interface {
 }
 
 // atWriter calls f with a log's writer. If that is another node and the log is taken over
-// from it meanwhile, a repeatable f is called again with the next writer.
+// from it meanwhile, f is cancelled, and a repeatable f is called again with the next writer.
 func (s *Router) atWriter(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, writer) error) error {
 	logs, err := s.AwaitLocal(ctx)
 	if err != nil {
@@ -263,7 +266,7 @@ func (s *Router) atWriter(ctx context.Context, log fragment.LogID, repeatable bo
 		if addr == "" {
 			return f(ctx, logs)
 		}
-		return s.untilTakeover(ctx, addr, repeatable, func(ctx context.Context) error {
+		return s.untilTakeover(ctx, log, addr, repeatable, func(ctx context.Context) error {
 			at, err := s.remotes.at(ctx, addr)
 			if err != nil {
 				return err

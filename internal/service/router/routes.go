@@ -20,21 +20,28 @@ const routeTimeout = time.Second
 // answered yet. A log's are all at one node.
 type routes struct {
 	drop  func(addr string) // ends the connection to a node
-	count atomic.Int64      // of batches; 0 spares those that are written here the lock
+	watch routeWatch
+	count atomic.Int64 // of batches; 0 spares those that are written here the lock
 
 	mu  sync.Mutex
 	all map[fragment.LogID]*route // guarded by mu
 }
+
+// routeWatch starts to watch a new route. See Router.watchRoute.
+type routeWatch func(log fragment.LogID, addr string, idle <-chan struct{}) (stop func() bool)
 
 // route is where the batches of one log are.
 type route struct {
 	addr     string
 	inFlight int
 	idle     chan struct{} // closed with inFlight back at 0
+	unwatch  func() bool
 }
 
-func (r *routes) init(drop func(string)) {
-	r.drop, r.all = drop, make(map[fragment.LogID]*route)
+func (r *routes) init(drop func(string), watch routeWatch) {
+	r.drop = drop
+	r.watch = watch
+	r.all = make(map[fragment.LogID]*route)
 }
 
 // enter waits until nothing of a log is in flight elsewhere, and counts one
@@ -78,6 +85,7 @@ func (r *routes) join(log fragment.LogID, addr string) *route {
 		return nil
 	case x == nil:
 		x = &route{addr: addr, idle: make(chan struct{})}
+		x.unwatch = r.watch(log, addr, x.idle)
 		r.all[log] = x
 	}
 	x.inFlight++
@@ -93,6 +101,7 @@ func (r *routes) leave(log fragment.LogID) {
 	x := r.all[log]
 	if x.inFlight--; x.inFlight == 0 {
 		delete(r.all, log)
+		x.unwatch()
 		close(x.idle)
 	}
 }

@@ -206,7 +206,7 @@ func (s *Streams) try(ctx, routing context.Context, r streams.Request, first boo
 		defer cancel()
 	}
 	// A paused writer would hold the call for long after its takeover.
-	_ = s.router.untilTakeover(ctx, addr, true, func(ctx context.Context) error {
+	_ = s.router.untilTakeover(ctx, r.Log, addr, true, func(ctx context.Context) error {
 		result, err = s.router.peers.Stream(ctx, addr, r)
 		return nil
 	})

@@ -205,7 +205,7 @@ func (t *Topics) delete(ctx context.Context, name string) error {
 			if len(s.unsealedAt(writer.Addr)) == 0 {
 				return nil // it was taken over meanwhile
 			}
-			err := s.untilTakeover(ctx, writer.Addr, true, func(ctx context.Context) error {
+			err := s.untilSealed(ctx, writer.Addr, func(ctx context.Context) error {
 				at, err := s.remotes.at(ctx, writer.Addr)
 				if err != nil {
 					return fmt.Errorf("%w: %v", api.ErrUncertain, err) // so that a take-over is waited for
@@ -323,7 +323,11 @@ func (t *Topics) place(ctx context.Context, l topics.Local, log fragment.LogID) 
 		return nil
 	}
 	addr := s.AddressOf(identity)
-	if _, err := s.peers.Take(ctx, addr, &peerv1.TakeRequest{LogId: uint64(log)}); err != nil && !errors.Is(err, api.ErrMoved) {
+	err = s.untilTakeover(ctx, log, addr, false, func(ctx context.Context) error {
+		_, err := s.peers.Take(ctx, addr, &peerv1.TakeRequest{LogId: uint64(log)})
+		return err
+	})
+	if err != nil && !errors.Is(err, api.ErrMoved) {
 		return fmt.Errorf("%w: have node %s write log %d: %v", api.ErrUnavailable, identity, log, err)
 	}
 	return &api.ElsewhereError{Node: identity, Addr: addr}

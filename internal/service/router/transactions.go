@@ -72,7 +72,7 @@ func (s *Router) Transact(ctx context.Context, log fragment.LogID, q *peerv1.Tra
 		if addr == "" {
 			a, err = here(ctx, q)
 		} else {
-			a, err = s.transactAt(ctx, addr, q)
+			a, err = s.transactAt(ctx, log, addr, q)
 		}
 		doubt = doubt || policy.Retries(err)
 		return err
@@ -91,14 +91,14 @@ func (s *Router) Transact(ctx context.Context, log fragment.LogID, q *peerv1.Tra
 	return a, nil
 }
 
-func (s *Router) transactAt(ctx context.Context, addr string, q *peerv1.TransactRequest) (a *peerv1.TransactResponse, err error) {
+func (s *Router) transactAt(ctx context.Context, log fragment.LogID, addr string, q *peerv1.TransactRequest) (a *peerv1.TransactResponse, err error) {
 	select {
 	case s.txns.calls[depthOf(q)] <- struct{}{}:
 		defer func() { <-s.txns.calls[depthOf(q)] }()
 	case <-ctx.Done():
 		return nil, &api.BusyError{What: "too many calls of transactions wait for other nodes"}
 	}
-	_ = s.untilTakeover(ctx, addr, true, func(ctx context.Context) error { // the policy repeats it, whatever ended it
+	_ = s.untilTakeover(ctx, log, addr, true, func(ctx context.Context) error { // the policy repeats it, whatever ended it
 		a, err = s.peers.Transact(ctx, addr, q)
 		return nil
 	})
