@@ -1,0 +1,164 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var defaults = LimitsFor(3*time.Second, 600*time.Millisecond)
+
+func TestLimits(t *testing.T) {
+	require.Equal(t, Limits{Silence: 400 * time.Millisecond, Ping: 300 * time.Millisecond, Bucket: time.Second, Stall: 1500 * time.Millisecond}, defaults)
+	require.Equal(t, defaults, LimitsFor(500*time.Millisecond, 600*time.Millisecond), "a short lease lowers no limit")
+	require.Equal(t, 10*time.Second, LimitsFor(30*time.Second, 600*time.Millisecond).Bucket)
+	require.Equal(t, 2*time.Second, LimitsFor(3*time.Second, 3*time.Second).Silence)
+
+	require.Equal(t, time.Second, defaults.BucketLimit([]Check{{Bucket: 50 * time.Millisecond}}))
+	require.Equal(t, 2*time.Second, defaults.BucketLimit([]Check{{Bucket: 500 * time.Millisecond}, {Bucket: 50 * time.Millisecond}}))
+	require.Equal(t, 4*time.Second, defaults.BucketLimit(nil))
+}
+
+func TestEveryCauseHasTexts(t *testing.T) {
+	require.Len(t, causeTexts, len(Causes))
+	for _, c := range Causes {
+		require.NotEqual(t, "unknown", c.String())
+	}
+	require.Equal(t, "unknown", Cause(99).String())
+	require.Contains(t, Cause(99).Symptom(), "99")
+}
+
+// fakeSensors has a bucket at which the first requests fail, and the others take a time.
+type fakeSensors struct {
+	delays   Delays
+	takes    time.Duration
+	failures int32
+	tries    atomic.Int32
+}
+
+func (s *fakeSensors) Delays() Delays { return s.delays }
+
+func (s *fakeSensors) TryBucket(ctx context.Context) error {
+	if s.tries.Add(1) <= s.failures {
+		return errors.New("refused")
+	}
+	select {
+	case <-time.After(s.takes):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func TestRun(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		sensors *fakeSensors
+		limit   time.Duration
+		want    Check
+	}{
+		"well":                  {&fakeSensors{takes: 40 * ms}, time.Second, Check{Quick: true, Bucket: 40 * ms}},
+		"slow bucket":           {&fakeSensors{takes: 2000 * ms}, time.Second, Check{Fault: Bucket, Bucket: time.Second}},
+		"slow bucket, not used": {&fakeSensors{takes: 2000 * ms}, 0, Check{Quick: true}},
+		"some requests fail":    {&fakeSensors{takes: 40 * ms, failures: 2}, time.Second, Check{Bucket: 40 * ms}},
+		"all requests fail":     {&fakeSensors{failures: 3}, time.Second, Check{Fault: Bucket}},
+		"large upload":          {&fakeSensors{delays: Delays{Bucket: time.Minute}, takes: 40 * ms}, time.Second, Check{Quick: true, Bucket: 40 * ms}},
+		"busy disk":             {&fakeSensors{delays: Delays{JournalDisk: 500 * ms}}, 0, Check{}},
+		"hung disk":             {&fakeSensors{delays: Delays{CacheDisk: 1500 * ms}}, 0, Check{Fault: CacheDisk}},
+		"pause ages the disks":  {&fakeSensors{delays: Delays{Paused: 2000 * ms, DataDisk: 2000 * ms}}, 0, Check{Fault: Paused}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				require.Equal(t, c.want, Run(t.Context(), c.sensors, defaults, c.limit))
+				require.Equal(t, c.limit > 0, c.sensors.tries.Load() > 0)
+			})
+		})
+	}
+}
+
+func TestPauses(t *testing.T) {
+	p, now := NewPauses(defaults), time.Now()
+	tick := func(after time.Duration) bool {
+		now = now.Add(after)
+		return p.Tick(now)
+	}
+	require.False(t, tick(time.Hour), "the first tick")
+	require.False(t, tick(2*TickEvery), "a late timer")
+	require.Zero(t, p.Total(now))
+
+	require.True(t, tick(time.Second))
+	require.False(t, tick(TickEvery))
+	require.True(t, tick(500*time.Millisecond))
+	require.Equal(t, 1500*time.Millisecond, p.Total(now))
+
+	require.True(t, tick(time.Minute))
+	require.Equal(t, 3*time.Second, p.Total(now), "only the window counts")
+	for range 20 {
+		tick(TickEvery)
+	}
+	require.Equal(t, time.Second, p.Total(now))
+	for range 10 {
+		tick(TickEvery)
+	}
+	require.Zero(t, p.Total(now))
+	require.Empty(t, p.pauses)
+}
+
+// probationOf passes a check each second, and returns how long the verdict lasted.
+func probationOf(table *Table, identity string, now *time.Time) time.Duration {
+	began := *now
+	for !table.Pass(identity, *now) {
+		*now = now.Add(time.Second)
+	}
+	return now.Sub(began)
+}
+
+func TestProbationGrowsWithRelapses(t *testing.T) {
+	var table Table
+	now := time.Now()
+	current := func(string, uint64) bool { return true }
+	var seconds []int
+	for range 9 {
+		require.True(t, table.Fail("a", 1, Bucket, now))
+		seconds = append(seconds, int(probationOf(&table, "a", &now).Seconds()))
+		require.Empty(t, table.All())
+		now = now.Add(9 * time.Minute)
+		table.Prune(current, now)
+	}
+	require.Equal(t, []int{5, 10, 20, 40, 80, 160, 320, 600, 600}, seconds)
+
+	table.Prune(current, now.Add(time.Minute))
+	require.Empty(t, table.records, "it has stayed well")
+}
+
+func TestFailureRestartsProbation(t *testing.T) {
+	var table Table
+	began := time.Now()
+	require.True(t, table.Fail("a", 1, Silent, began))
+	require.True(t, table.Failing("a"))
+	require.False(t, table.Pass("a", began))
+	require.False(t, table.Failing("a"))
+
+	now := began.Add(4 * time.Second)
+	require.False(t, table.Fail("a", 1, Paused, now))
+	require.Equal(t, []Sick{{Verdict: Verdict{Cause: Paused, Since: began.Round(0)}, Identity: "a", Boot: 1}}, table.All())
+	require.Equal(t, 5*time.Second, probationOf(&table, "a", &now))
+}
+
+func TestVerdictIsAboutOneBoot(t *testing.T) {
+	now := time.Now()
+	table := Inherit([]Sick{{Verdict: Verdict{Cause: Bucket}, Identity: "a", Boot: 1, Relapses: 3}})
+	require.Equal(t, Bucket, table.Cause("a", 1))
+	require.Zero(t, table.Cause("a", 2))
+	require.Equal(t, 40*time.Second, probationOf(&table, "a", &now))
+
+	require.True(t, table.Fail("a", 2, Silent, now))
+	require.Zero(t, table.All()[0].Relapses)
+	table.Prune(func(_ string, boot uint64) bool { return boot == 3 }, now)
+	require.Empty(t, table.All())
+}
