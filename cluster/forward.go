@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/membership/callee"
 )
 
 var (
@@ -96,7 +97,7 @@ func (m *Member) atLeader(ctx context.Context, grace time.Duration, local func()
 		defer cancel()
 		m.awaitChange(ctx, changed, grace)
 	})
-	err := remote(ctx, addr)
+	err := remote(callee.With(ctx, identity), addr)
 	cancel()
 	watching.Wait()
 	return err

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/membership/callee"
 )
 
 const (
@@ -175,10 +176,10 @@ func (g *raftBackend) requestJoin(ctx context.Context) (Joined, error) {
 		Boot: g.boot.Number, Nonce: g.boot.nonce, FeatureLevelMax: fsm.FeatureLevel,
 	}
 	err := errNoMembers
-	for _, addr := range g.memberAddresses() {
+	for _, to := range g.memberAddresses() {
 		ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 		var answer Joined
-		answer, err = g.config.Peers.Join(ctx, addr, r)
+		answer, err = g.config.Peers.Join(callee.With(ctx, to.identity), to.addr, r)
 		cancel()
 		if err == nil {
 			return answer, nil
@@ -201,12 +202,16 @@ func (g *raftBackend) dialMembers() {
 	}
 }
 
+// memberAddress is where a member serves gRPC.
+type memberAddress struct{ identity, addr string }
+
 // memberAddresses returns where other members serve gRPC, as gossip and the
 // metadata have it.
-func (g *raftBackend) memberAddresses() (addrs []string) {
+func (g *raftBackend) memberAddresses() (addrs []memberAddress) {
 	add := func(identity, addr string) {
-		if identity != g.me.Identity && addr != "" && !slices.Contains(addrs, addr) {
-			addrs = append(addrs, addr)
+		to := memberAddress{identity, addr}
+		if identity != g.me.Identity && addr != "" && !slices.Contains(addrs, to) {
+			addrs = append(addrs, to)
 		}
 	}
 	for _, n := range g.gossip.Nodes() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/membership/callee"
 	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/contract/membership/probe"
 )
@@ -95,7 +96,7 @@ func (p *prober) portsRefuse(ctx context.Context, n *fsm.Node) bool {
 func (p *prober) ping(ctx context.Context, n *fsm.Node) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.pingTimeout())
 	defer cancel()
-	_, err := p.m.config.Peers.Confirm(ctx, n.GRPC)
+	_, err := p.m.config.Peers.Confirm(callee.With(ctx, n.Identity), n.GRPC)
 	return err == nil || errors.Is(err, ErrNotLeader) || errors.Is(err, ErrBusy) || errors.Is(err, ErrClosed) || errors.Is(err, ErrRefused)
 }
 
@@ -108,7 +109,7 @@ func (p *prober) ask(ctx context.Context, identity string, r probe.Request) (pro
 	if n == nil || n.GRPC == "" {
 		return probe.Finding{}, false
 	}
-	f, err := p.client.Probe(ctx, n.GRPC, r)
+	f, err := p.client.Probe(callee.With(ctx, identity), n.GRPC, r)
 	return f, err == nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/contract/membership/callee"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/moment"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -35,7 +36,7 @@ func (n *Node) callPause(ctx context.Context, q *peerv1.PauseWritesRequest) (*pe
 	if err != nil {
 		return nil, err
 	}
-	return n.peers.client.PauseWrites(ctx, addr, q)
+	return n.peers.client.PauseWrites(callee.With(ctx, q.GetIdentity()), addr, q)
 }
 
 func (n *Node) servePause(ctx context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {

@@ -321,7 +321,10 @@ func viaNode[T any](ctx context.Context, n *Node, identity string, f func(*clien
 	if addr == "" {
 		return answer, fmt.Errorf("%w: node %s has no address", api.ErrUnavailable, identity)
 	}
-	a, err := client.DialAdmin(ctx, client.Config{Addrs: []string{addr}, Forwarded: true, Dialer: n.credentials.dialer(), Logger: n.cfg.Logger})
+	a, err := client.DialAdmin(ctx, client.Config{
+		Addrs: []string{addr}, Callee: func(string) string { return identity },
+		Forwarded: true, Dialer: n.credentials.dialer(), Logger: n.cfg.Logger,
+	})
 	if err != nil {
 		return answer, err
 	}

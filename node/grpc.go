@@ -42,6 +42,7 @@ func (n *Node) serveGRPC() (err error) {
 	if n.peers != nil {
 		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.router.WriterAddr, true
 		h := &handlers{member: m, here: n.router.AwaitLocal}
+		c.Identity = m.Identity()
 		c.Register = both(
 			peer.Register(c.ClusterID, h),
 			peer.RegisterJournals(c.ClusterID, m.Identity(), n.journals.await))

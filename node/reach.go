@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/membership/callee"
 	"github.com/wpd-io/wpd/internal/contract/membership/probe"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/wal"
@@ -102,7 +103,7 @@ func (p *peers) ping(ctx context.Context, identity string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := p.client.Confirm(ctx, addr); errs.Has[*peer.BrokenError](err) {
+	if _, err := p.client.Confirm(callee.With(ctx, identity), addr); errs.Has[*peer.BrokenError](err) {
 		return err
 	}
 	return nil

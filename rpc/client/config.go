@@ -54,6 +54,9 @@ type Config struct {
 	// Forwarded is for a node that forwards its clients' calls to another node, which does not forward them again. Such
 	// a client uses only Addrs, never retries, and leaves it to its caller to follow an *api.ElsewhereError.
 	Forwarded bool
+	// Callee is for a node too. It returns the identity of the node that a call to addr is meant for, or "". Any other
+	// node refuses the call with ErrUnavailable, and the next call dials again. nil: calls name no node.
+	Callee func(addr string) (identity string)
 	// CallerLimitsBytes says that the caller bounds its unanswered batches itself, as a wpd.Client does. Append then
 	// waits at 1 GiB instead of 64 MiB.
 	CallerLimitsBytes bool
@@ -110,12 +113,12 @@ func isAddr(addr string) bool {
 var framePool = &frames.Pool{BufferPool: mem.DefaultBufferPool()}
 
 // connect makes a connection to a node, which connects when it is used.
-func (c *Config) connect(addr string, dial rpc.Dialer) (*grpc.ClientConn, error) {
+func (c *Config) connect(addr string, dial rpc.Dialer, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
 	window := int32(streamWindowBytes)
 	if c.Forwarded {
 		window = relayWindowBytes
 	}
-	return rpc.Connect(addr, dial, rpc.Tries{PauseMin: connectBackoffMin, PauseMax: connectBackoffMax, Timeout: connectTimeout},
+	opts = append(opts,
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(rpc.MessageBytesMax)),
 		grpc.WithStaticStreamWindowSize(window),
 		grpc.WithStaticConnWindowSize(connWindowBytes),
@@ -123,4 +126,5 @@ func (c *Config) connect(addr string, dial rpc.Dialer) (*grpc.ClientConn, error)
 		grpc.WithReadBufferSize(readBufferBytes),
 		experimental.WithBufferPool(framePool),
 	)
+	return rpc.Connect(addr, dial, rpc.Tries{PauseMin: connectBackoffMin, PauseMax: connectBackoffMax, Timeout: connectTimeout}, opts...)
 }

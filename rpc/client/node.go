@@ -86,11 +86,14 @@ func (n *node) acquire() (*conn, error) {
 			return c, nil
 		}
 	}
-	cc, err := p.cfg.connect(n.addr, n.dial)
+	c := &conn{node: n, calls: 1}
+	cc, err := p.cfg.connect(n.addr, n.dial, c.guard()...)
 	if err != nil {
 		return nil, fmt.Errorf("%w: make a connection: %w", api.ErrUnavailable, err)
 	}
-	c := &conn{ClientConn: cc, log: logv1.NewLogServiceClient(cc), admin: adminv1.NewAdminServiceClient(cc), node: n, calls: 1}
+	c.ClientConn = cc
+	c.log = logv1.NewLogServiceClient(cc)
+	c.admin = adminv1.NewAdminServiceClient(cc)
 	n.conns = append(n.conns, c)
 	return c, nil
 }
@@ -162,7 +165,10 @@ func (n *node) hello(ctx context.Context) (reached bool, err error) {
 	var hello *logv1.HelloResponse
 	reached, err = n.once(ctx, idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
 		hello, err = c.log.Hello(ctx, &logv1.HelloRequest{}, opts...)
-		return err
+		if err != nil {
+			return err
+		}
+		return c.checkAddress(hello)
 	})
 	switch forwards := n.pool.cfg.Forwarded; {
 	case forwards && errors.Is(err, api.ErrNotAllowed): // this node's credentials are at fault, not its caller's

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -283,7 +284,7 @@ func (s *session) outcome(err error, b *batch) error {
 // foreign is pool.foreign for the error that broke the stream.
 func (s *session) foreign(err error) error {
 	why := rpc.FromStatus(err, false)
-	if !isWrongCluster(why) {
+	if !isWrongCluster(why) && !wrongnode.Is(err) {
 		return err
 	}
 	s.refused = !s.answered

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
@@ -67,7 +68,7 @@ func askOn[A any](ctx context.Context, c *Client, addr string, urgent bool, f fu
 		ctx, cancel = context.WithTimeout(ctx, CallTimeout)
 		defer cancel()
 	}
-	x, before, err := c.acquire(addr, false)
+	x, before, err := c.acquire(ctx, addr, false)
 	if err != nil {
 		return nil, &BrokenError{Addr: addr, Err: err}
 	}
@@ -96,7 +97,7 @@ func askOn[A any](ctx context.Context, c *Client, addr string, urgent bool, f fu
 	}
 	err = c.broken(ctx, addr, to.Addr != nil, err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		c.silent(addr, x, before)
+		c.silent(x, before)
 	}
 	return nil, err
 }
@@ -104,6 +105,8 @@ func askOn[A any](ctx context.Context, c *Client, addr string, urgent bool, f fu
 // broken returns the error for a call or feed that got no answer.
 func (c *Client) broken(ctx context.Context, addr string, sent bool, err error) error {
 	switch s, ok := status.FromError(err); {
+	case wrongnode.Is(err):
+		return &BrokenError{Addr: addr, Err: errors.New(s.Message())}
 	case ctx.Err() != nil:
 		err = ctx.Err()
 	case c.ctx.Err() != nil:

@@ -3,12 +3,15 @@ package peer
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/wpd-io/wpd/internal/contract/membership/callee"
 	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
@@ -21,10 +24,17 @@ type Client struct {
 	mu       sync.Mutex // guards what follows
 	cluster  string
 	identity string
-	nodes    map[string]*node // by address
+	nodes    map[target]*node
 	conns    map[*conn]struct{}
 	clock    uint64 // counts uses of nodes
 	closed   bool
+}
+
+// target is a node at an address. Two nodes may have the same address in the metadata, if one of them is gone. They
+// share no connection, so that calls for the one that is gone do not make the other lose its connections.
+type target struct {
+	addr     string
+	identity string // empty: any node
 }
 
 // node is the connections to one node.
@@ -38,6 +48,7 @@ type node struct {
 type conn struct {
 	*grpc.ClientConn
 	rpc peerv1.PeerServiceClient
+	to  target
 	// slots bounds the calls that are not urgent.
 	slots chan struct{}
 
@@ -50,7 +61,7 @@ type conn struct {
 // New makes a client, which has no connection yet. Calls fail until Introduce is called.
 func New(c Config) *Client {
 	c.fill()
-	x := &Client{cfg: c, nodes: make(map[string]*node), conns: make(map[*conn]struct{})}
+	x := &Client{cfg: c, nodes: make(map[target]*node), conns: make(map[*conn]struct{})}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
 	return x
 }
@@ -89,15 +100,16 @@ func (c *Client) outgoing(ctx context.Context) (context.Context, error) {
 	return metadata.AppendToOutgoingContext(ctx, rpc.MetadataCluster, c.cluster, rpc.MetadataNode, c.identity, rpc.MetadataZone, c.cfg.Zone), nil
 }
 
-// acquire returns a connection to a node, for a call or for a feed; release
+// acquire returns a connection to the node that ctx names, for a call or for a feed; release
 // must follow. before is how many calls it had answered.
-func (c *Client) acquire(addr string, feed bool) (x *conn, before uint64, err error) {
+func (c *Client) acquire(ctx context.Context, addr string, feed bool) (x *conn, before uint64, err error) {
+	to := target{addr: addr, identity: callee.From(ctx)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return nil, 0, errClosed
 	}
-	n := c.nodeLocked(addr)
+	n := c.nodeLocked(to)
 	if feed {
 		for _, y := range n.feeds {
 			if y.open < feedsMax {
@@ -109,7 +121,7 @@ func (c *Client) acquire(addr string, feed bool) (x *conn, before uint64, err er
 		x = n.calls
 	}
 	if x == nil {
-		if x, err = c.connectLocked(addr); err != nil {
+		if x, err = c.connectLocked(to); err != nil {
 			return nil, 0, err
 		}
 		if feed {
@@ -122,12 +134,12 @@ func (c *Client) acquire(addr string, feed bool) (x *conn, before uint64, err er
 	return x, x.answered, nil
 }
 
-func (c *Client) nodeLocked(addr string) *node {
-	n := c.nodes[addr]
+func (c *Client) nodeLocked(to target) *node {
+	n := c.nodes[to]
 	if n == nil {
 		c.forgetLocked()
 		n = &node{}
-		c.nodes[addr] = n
+		c.nodes[to] = n
 	}
 	c.clock++
 	n.used = c.clock
@@ -139,10 +151,10 @@ func (c *Client) forgetLocked() {
 	if len(c.nodes) < nodesMax {
 		return
 	}
-	var oldest string
-	for addr, n := range c.nodes {
-		if oldest == "" || n.used < c.nodes[oldest].used {
-			oldest = addr
+	var oldest target
+	for to, n := range c.nodes {
+		if oldest.addr == "" || n.used < c.nodes[oldest].used {
+			oldest = to
 		}
 	}
 	n := c.nodes[oldest]
@@ -154,12 +166,14 @@ func (c *Client) forgetLocked() {
 	}
 }
 
-func (c *Client) connectLocked(addr string) (*conn, error) {
-	cc, err := c.cfg.connect(addr)
+func (c *Client) connectLocked(to target) (*conn, error) {
+	x := &conn{to: to, slots: make(chan struct{}, callsMax)}
+	cc, err := c.cfg.connect(to.addr, wrongnode.Guard{Callee: func() string { return to.identity }, Drop: func() { c.drop(x) }})
 	if err != nil {
 		return nil, err
 	}
-	x := &conn{ClientConn: cc, rpc: peerv1.NewPeerServiceClient(cc), slots: make(chan struct{}, callsMax)}
+	x.ClientConn = cc
+	x.rpc = peerv1.NewPeerServiceClient(cc)
 	c.conns[x] = struct{}{}
 	return x, nil
 }
@@ -186,17 +200,30 @@ func (c *Client) retireLocked(x *conn) {
 	}
 }
 
+// drop retires a connection that leads to the wrong node. That node logs the calls that it refuses.
+func (c *Client) drop(x *conn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n := c.nodes[x.to]; n != nil {
+		n.feeds = slices.DeleteFunc(n.feeds, func(y *conn) bool { return y == x })
+		if n.calls == x {
+			n.calls = nil
+		}
+	}
+	c.retireLocked(x)
+}
+
 // silent retires the connection of a call that timed out, unless another call on it was answered in the meantime. If
 // the network drops all packets, gRPC takes long to notice. Feeds are not judged this way, because an idle feed is
 // silent anyway.
-func (c *Client) silent(addr string, x *conn, before uint64) {
+func (c *Client) silent(x *conn, before uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := c.nodes[addr]
+	n := c.nodes[x.to]
 	if n == nil || n.calls != x || x.answered != before {
 		return
 	}
 	n.calls = nil
 	c.retireLocked(x)
-	c.cfg.Logger.Info("closed a connection to a node: a call timed out", "addr", addr)
+	c.cfg.Logger.Info("closed a connection to a node: a call timed out", "addr", x.to.addr)
 }

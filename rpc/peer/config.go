@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 )
 
 const (
@@ -62,8 +63,8 @@ func (c *Config) dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // connect makes a gRPC connection, which connects when it is used.
-func (c *Config) connect(addr string) (*grpc.ClientConn, error) {
-	return rpc.Connect(addr, c.dial, rpc.Tries{PauseMin: connectBackoffMin, PauseMax: connectBackoffMax, Timeout: connectTimeout},
+func (c *Config) connect(addr string, guard wrongnode.Guard) (*grpc.ClientConn, error) {
+	opts := append(guard.DialOptions(),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(rpc.FeedBytesMax+messageHeadBytes),
 			grpc.MaxCallSendMsgSize(rpc.MessageBytesMax),
@@ -71,4 +72,5 @@ func (c *Config) connect(addr string) (*grpc.ClientConn, error) {
 		grpc.WithStaticStreamWindowSize(feedWindowBytes),
 		grpc.WithStaticConnWindowSize(connWindowBytes),
 	)
+	return rpc.Connect(addr, c.dial, rpc.Tries{PauseMin: connectBackoffMin, PauseMax: connectBackoffMax, Timeout: connectTimeout}, opts...)
 }

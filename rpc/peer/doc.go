@@ -14,6 +14,8 @@
 //
 //   - Every call carries the cluster's UUID and the caller's identity. A node of another
 //     cluster does nothing and returns an *api.WrongClusterError.
+//   - A node's calls also name the node that they are meant for. Any other node does nothing,
+//     the call counts as not sent, and the next call dials again.
 //   - An error from the other node is an *Error or a wal/api error, with its details. Any
 //     other error is a *BrokenError, which says whether the call may have been executed.
 //   - Connections begin with rpc.PeerPreamble. The server gives them a separate quota, so

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -22,7 +23,8 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Text }
 
-// BrokenError: the other node did not answer, because the connection broke or the caller's ctx ended.
+// BrokenError: the other node did not answer, because the connection broke or led to the wrong node, or the
+// caller's ctx ended.
 type BrokenError struct {
 	Addr string
 	Sent bool // the call may have been done; otherwise it surely was not
@@ -74,8 +76,12 @@ func reasonOf(e *Error) peerv1.ErrorReason {
 	return e.Reason
 }
 
-// fromStatus returns the error that the other node sent, or nil if the status has none.
+// fromStatus returns the error that the other node sent, or nil if the status has none. A refusal by the wrong node
+// is no answer of the node that was meant.
 func fromStatus(err error) error {
+	if wrongnode.Is(err) {
+		return nil
+	}
 	for _, d := range status.Convert(err).Details() {
 		switch m := d.(type) {
 		case *peerv1.Error:

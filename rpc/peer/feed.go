@@ -26,7 +26,7 @@ type Feed struct {
 // Follow opens the feed of a chain at the node that writes it. The feed lasts until the node ends it, ctx ends, or
 // Close is called. The caller must call Close. If the node does not have the chain, the first Next returns the error.
 func (c *Client) Follow(ctx context.Context, addr string, q *peerv1.FollowRequest) (*Feed, error) {
-	x, _, err := c.acquire(addr, true)
+	x, _, err := c.acquire(ctx, addr, true)
 	if err != nil {
 		return nil, &BrokenError{Addr: addr, Err: err}
 	}

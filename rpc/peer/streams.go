@@ -44,7 +44,7 @@ func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (_ 
 	if err != nil {
 		return streams.Result{}, err
 	}
-	x, _, err := c.acquire(addr, true)
+	x, _, err := c.acquire(ctx, addr, true)
 	if err != nil {
 		return streams.Result{}, &BrokenError{Addr: addr, Err: err}
 	}

@@ -21,7 +21,7 @@ func (c *Client) Transact(ctx context.Context, addr string, q *peerv1.TransactRe
 	out, err := c.outgoing(ctx)
 	var x *conn
 	if err == nil {
-		x, _, err = c.acquire(addr, true)
+		x, _, err = c.acquire(ctx, addr, true)
 	}
 	if err != nil {
 		return nil, &BrokenError{Addr: addr, Err: err}

@@ -19,8 +19,9 @@ import (
 )
 
 const (
-	clusterID = "6a7a7e0e-0000-4000-8000-000000000001"
-	nodeAddr  = "n2:1"
+	clusterID    = "6a7a7e0e-0000-4000-8000-000000000001"
+	nodeAddr     = "n2:1"
+	nodeIdentity = "n2-00"
 )
 
 // noLogs is the log service of a node without logs.
@@ -97,7 +98,7 @@ func serve(t testing.TB, s *script) *node {
 	n := &node{t: t, l: bufconn.Listen(256 << 10)}
 	var err error
 	n.server, err = server.New(server.Config{
-		Logs: noLogs{}, ClusterID: clusterID, Register: peer.Register(clusterID, s),
+		Logs: noLogs{}, ClusterID: clusterID, Identity: nodeIdentity, Register: peer.Register(clusterID, s),
 		Limits: server.Limits{PeerConnections: 1000},
 	})
 	require.NoError(t, err)

@@ -81,6 +81,7 @@ type Config struct {
 	Auth      *auth.Authorizer // nil: every call is allowed
 	ClusterID string           // UUID of the cluster; required
 	NodeID    string
+	Identity  string // the node's. A call that is meant for another node is refused; empty: none is
 	Version   string // of the program, for people
 	// Addr is the host:port that the node advertises. If it is empty, none is advertised.
 	Addr string

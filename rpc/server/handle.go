@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -107,6 +108,10 @@ func (c *call) mayBegin(ctx context.Context) error {
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
 	if err := c.authorize(ctx, md); err != nil {
+		return err
+	}
+	// This comes first, because the caller takes an error about the cluster for an answer of the node that it meant.
+	if err := wrongnode.Check(md, c.s.cfg.Identity); err != nil {
 		return err
 	}
 	for _, cluster := range md.Get(rpc.MetadataCluster) {

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -35,6 +37,30 @@ type remote struct {
 
 func (r *remotes) init(ctx context.Context, c client.Config) {
 	r.ctx, r.config, r.all = ctx, c, make(map[string]*remote)
+}
+
+// identityAt returns the node that a call to an address is meant for; empty: no member has the address. A node that
+// is gone keeps its address in the metadata. If another has taken it over, that one has renewed its lease last.
+func (s *Router) identityAt(addr string) (identity string) {
+	var holders []string
+	s.meta.View(func(m *fsm.State) {
+		for x := range m.Nodes() {
+			if !x.Removed && x.GRPC == addr {
+				holders = append(holders, x.Identity)
+			}
+		}
+	})
+	if len(holders) == 1 {
+		return holders[0]
+	}
+	youngest := time.Duration(math.MaxInt64)
+	for _, holder := range holders {
+		if age, known := s.meta.Ages(holder); known && age < youngest {
+			identity = holder
+			youngest = age
+		}
+	}
+	return identity
 }
 
 // at returns the log service of the node at an address.

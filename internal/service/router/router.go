@@ -89,7 +89,7 @@ func New(c Config) *Router {
 // SetPeers makes the node one of several. Call it before SetMeta, and Close in the end.
 func (s *Router) SetPeers(peers *peer.Client, dialer rpc.Dialer) {
 	s.peers = peers
-	s.remotes.init(s.cfg.Closing, client.Config{Forwarded: true, Zone: s.cfg.Zone, Dialer: dialer, Logger: s.cfg.Logger})
+	s.remotes.init(s.cfg.Closing, client.Config{Forwarded: true, Callee: s.identityAt, Zone: s.cfg.Zone, Dialer: dialer, Logger: s.cfg.Logger})
 	s.routes.init(s.remotes.drop, s.watchRoute)
 	s.queues.init()
 }

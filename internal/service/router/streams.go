@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/contract/membership/callee"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -207,7 +208,7 @@ func (s *Streams) try(ctx, routing context.Context, r streams.Request, first boo
 	}
 	// A paused writer would hold the call for long after its takeover.
 	_ = s.router.untilTakeover(ctx, r.Log, addr, true, func(ctx context.Context) error {
-		result, err = s.router.peers.Stream(ctx, addr, r)
+		result, err = s.router.peers.Stream(callee.With(ctx, s.router.identityAt(addr)), addr, r)
 		return nil
 	})
 	// A node that stops ends its calls with ErrClosed, whatever they have done.
