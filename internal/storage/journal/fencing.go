@@ -60,7 +60,7 @@ func (m *fencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (Held, e
 	defer cancel(nil)
 	stall := time.AfterFunc(FenceStall, func() { cancel(errStalled) })
 	defer stall.Stop()
-	held, err := m.Member.Fence(WithProgress(ctx, func() { stall.Reset(FenceStall) }), epoch)
+	held, err := fenceOrGiveUp(WithProgress(ctx, func() { stall.Reset(FenceStall) }), m.Member, epoch)
 	switch {
 	case err == nil && held.Intact:
 		m.intact.Store(&held)
@@ -68,6 +68,26 @@ func (m *fencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (Held, e
 		err = fmt.Errorf("%w: %w", errStalled, err)
 	}
 	return held, err
+}
+
+// fenceOrGiveUp is Member.Fence, but returns when ctx ends even if the member is this node's store
+// and its disk hangs. That leaves at most one goroutine for each journal, since others wait for its lock.
+func fenceOrGiveUp(ctx context.Context, m Member, epoch fragment.Epoch) (Held, error) {
+	type answer struct {
+		held Held
+		err  error
+	}
+	answered := make(chan answer, 1)
+	go func() {
+		held, err := m.Fence(ctx, epoch)
+		answered <- answer{held, err}
+	}()
+	select {
+	case a := <-answered:
+		return a.held, a.err
+	case <-ctx.Done():
+		return Held{}, context.Cause(ctx)
+	}
 }
 
 // Recover is the function Recover for a sealer that may try many times. A journal that has

@@ -34,9 +34,9 @@ type SenderConfig struct {
 // so the caller must bound what is not. Safe for concurrent use.
 type Sender struct {
 	SenderConfig
-	store  *Store
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	store     *Store
+	cancel    context.CancelFunc
+	callbacks sync.WaitGroup // those that run; added to under mu, unless closed
 
 	mu        sync.Mutex // guards what follows, and the fields of the replicas
 	replicas  []*replica
@@ -46,6 +46,7 @@ type Sender struct {
 	uploaded  uint64
 	committed uint64
 	reporting bool // a goroutine is calling Committed
+	closed    bool
 }
 
 // backlog is what one fragment has in the journals.
@@ -79,7 +80,7 @@ func (s *Store) NewSender(c SenderConfig) *Sender {
 		x.replicas = append(x.replicas, &replica{s: x, wake: make(chan struct{}, 1), since: time.Now()})
 	}
 	for i := range c.Members {
-		x.wg.Go(func() { x.replicate(ctx, i) })
+		go x.replicate(ctx, i)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -166,9 +167,13 @@ func (s *Sender) Status() []MemberStatus {
 }
 
 // Close stops the replication. No callback runs after it has returned. It is idempotent.
+// It does not wait for the members, because a write to this node's own disk may hang.
 func (s *Sender) Close() {
 	s.cancel()
-	s.wg.Wait()
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	s.callbacks.Wait()
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
 	delete(s.store.senders, s)
@@ -190,9 +195,7 @@ func (s *Sender) replicate(ctx context.Context, i int) {
 		r.connected, r.err = false, err
 		s.mu.Unlock()
 		if errors.Is(err, ErrFenced) || errors.Is(err, ErrDamaged) {
-			if s.Failed != nil {
-				s.Failed(i, err)
-			}
+			s.reportFailed(i, err)
 			return
 		}
 		if fresh {
@@ -203,6 +206,18 @@ func (s *Sender) replicate(ctx context.Context, i int) {
 			return
 		}
 	}
+}
+
+func (s *Sender) reportFailed(member int, err error) {
+	s.mu.Lock()
+	if s.closed || s.Failed == nil {
+		s.mu.Unlock()
+		return
+	}
+	s.callbacks.Add(1)
+	s.mu.Unlock()
+	defer s.callbacks.Done()
+	s.Failed(member, err)
 }
 
 func (r *replica) signal() {
@@ -247,6 +262,8 @@ func (r *replica) Ack(seq uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
+	case s.closed:
+		return context.Canceled
 	case seq > s.lastLocked():
 		return errors.Join(ErrDamaged, errors.New("the member acknowledges a record that was never sent"))
 	case seq < r.held:
@@ -262,6 +279,8 @@ func (r *replica) Ack(seq uint64) error {
 		return nil
 	}
 	s.reporting = true
+	s.callbacks.Add(1)
+	defer s.callbacks.Done()
 	for seq := s.quorumLocked(); seq > s.committed; seq = s.quorumLocked() {
 		s.committed = seq
 		s.mu.Unlock()

@@ -127,6 +127,27 @@ func TestCommitWaitsForMajority(t *testing.T) {
 	}
 }
 
+// The writer's own disk is a member like any other: neither commits nor Close wait for it.
+func TestHungDiskOfTheWriter(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newChain(t, 3, small)
+		synctest.Wait()
+		own := c.nodes[0].store.Load()
+		require.Zero(t, own.Delay())
+		c.nodes[0].delay.Store(int64(time.Hour))
+		c.send(3)
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 3, c.committed.Load())
+		c.Close()
+		require.Equal(t, time.Minute, own.Delay())
+		require.Zero(t, c.nodes[1].store.Load().Delay())
+
+		c.nodes[0].delay.Store(0)
+		time.Sleep(time.Hour)
+		require.Zero(t, own.Delay())
+	})
+}
+
 // A chain that no log uses must not look like an outage of the bucket.
 func TestEmptyRecordHasNoAge(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
