@@ -1,11 +1,14 @@
 package wal_test
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -49,4 +52,32 @@ func TestProducersOfATakenLog(t *testing.T) {
 		require.NoError(g, err)
 		require.EqualValues(g, 4, p.Last)
 	}, "a", "b", "c")
+}
+
+// A node that is found sick while an attach waits for the bucket refuses the call at once, so that another node gets it.
+func TestAttachEndsWhenTheNodeTakesNoLogsAnyMore(t *testing.T) {
+	inGroup(t, func(g *group) {
+		a, b := g.node("a"), g.node("b")
+		id := g.create("x", api.LogConfig{})
+		a.writer(id).puts(3)
+		require.NoError(g, a.Release(g.Context(), id))
+		cut := b.faults.Add(blobtest.Fault{Hang: true})
+		refuse := func(err error) {
+			b.view.mu.Lock()
+			defer b.view.mu.Unlock()
+			b.view.skew = err
+		}
+		time.AfterFunc(2*time.Second, func() { refuse(errors.New("it is sick")) })
+		began := time.Now()
+		err := b.Take(g.Context(), id)
+		require.ErrorIs(g, err, api.ErrUnavailable)
+		require.ErrorContains(g, err, "it is sick")
+		require.Less(g, time.Since(began), 3*time.Second)
+		require.Positive(g, cut.Hits())
+
+		cut.Remove()
+		refuse(nil)
+		require.NoError(g, b.Take(g.Context(), id))
+		require.Equal(g, "b", g.owner(id))
+	}, "a", "b")
 }
