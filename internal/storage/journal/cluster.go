@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 )
 
 // Cluster is what a node's logs need to use journals.
@@ -21,6 +22,8 @@ type Cluster struct {
 	// Running reports whether a node answers Raft, and where it should serve its journals.
 	// It may take seconds. nil: no node does.
 	Running func(identity string) (grpcAddr string, ok bool)
+	// Verdicts returns the sick nodes, by identity. It does not block. nil: there are none.
+	Verdicts func() map[string]health.Verdict
 
 	mu      sync.Mutex
 	fencing map[fragment.Epoch][]Member // see Recover

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
@@ -37,15 +38,18 @@ func (s *Set) Retire(c *Chain) {
 	}
 	s.leaveLocked(c)
 	c.retired = true
-	s.tasks.Go(func() {
-		if err := c.Writer.Flush(s.tasks.Context()); err == nil {
-			err = c.Writer.CutNow(s.tasks.Context())
-			if err != nil {
-				s.cfg.Logger.Warn("cut a chain at its end; its seal takes longer", "chain", c.Epoch, "err", err)
-			}
+	s.tasks.Go(func() { s.sealAndSettleBy(c, s.flushAndSeal) })
+}
+
+// flushAndSeal is stopAndSeal for a chain whose accepted batches can still become durable.
+func (s *Set) flushAndSeal(c *Chain) {
+	if err := c.Writer.Flush(s.tasks.Context()); err == nil {
+		err = c.Writer.CutNow(s.tasks.Context())
+		if err != nil {
+			s.cfg.Logger.Warn("cut a chain at its end; its seal takes longer", "chain", c.Epoch, "err", err)
 		}
-		s.sealAndSettle(c)
-	})
+	}
+	s.stopAndSeal(c)
 }
 
 // leaveLocked takes a chain out of its slot. The shared chain is replaced at once, and any other when a log needs it.
@@ -63,7 +67,19 @@ func (s *Set) leaveLocked(c *Chain) {
 // chain, unless the metadata show that sealing has begun already. Once the seal is
 // committed, it answers the waiting appends: those before the seal are
 // acknowledged, and the others are told that the log has moved.
-func (s *Set) sealAndSettle(c *Chain) {
+func (s *Set) sealAndSettle(c *Chain) { s.sealAndSettleBy(c, s.stopAndSeal) }
+
+// sealAndSettleBy runs seal, and settles the chain as soon as any node has sealed it. That does not wait for seal, which
+// hangs if this node cannot reach the bucket.
+func (s *Set) sealAndSettleBy(c *Chain, seal func(*Chain)) {
+	var settling sync.WaitGroup
+	defer settling.Wait() // a closing service starts no task, and waits for this one
+	settling.Go(func() { s.settleAfterSeal(c) })
+	seal(c)
+}
+
+// stopAndSeal stops the writer of a chain, and seals the chain unless that is left to another node.
+func (s *Set) stopAndSeal(c *Chain) {
 	c.Writer.Stop()
 	m, ok := s.meta.Chain(c.Epoch)
 	// The writer of a journal chain needs no journals to seal it, and another sealer may lack them.
@@ -72,10 +88,9 @@ func (s *Set) sealAndSettle(c *Chain) {
 		claimed := s.claimLocked(c.Epoch)
 		s.mu.Unlock()
 		if claimed {
-			s.sealClaimed(c.Epoch) // synchronously, because a closing service waits for this goroutine
+			s.sealClaimed(c.Epoch)
 		}
 	}
-	s.settleAfterSeal(c)
 }
 
 // settleAfterSeal waits until any node has sealed the chain, and then answers its waiting appends.

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/members"
@@ -124,8 +125,14 @@ func (s *Set) candidates() (nodes []members.Node) {
 			}
 		}
 	})
+	var verdicts map[string]health.Verdict
+	if s.cfg.Journals.Verdicts != nil {
+		verdicts = s.cfg.Journals.Verdicts()
+	}
 	for i, n := range nodes {
 		nodes[i].Up = (n.Identity == s.meta.Self.Node || s.journals.meta.Renews(n.Identity)) && !s.journals.failures.Recent(n)
+		verdict, sick := verdicts[n.Identity]
+		nodes[i].Slow = sick && members.Slows(verdict.Cause)
 	}
 	return nodes
 }

@@ -29,6 +29,12 @@ func (w *world) startWithJournals(names ...string) (nodes []*node) {
 	for _, name := range names {
 		store, err := journal.Open(journal.Options{
 			Dir: w.t.TempDir(), Registry: registry{}, NoSync: true, Admit: func(context.Context, fragment.Epoch) error { return nil },
+			Write: func(write func() error) error {
+				if answers, hung := w.hung.Load(name); hung {
+					<-answers.(chan struct{})
+				}
+				return write()
+			},
 		})
 		require.NoError(w.t, err)
 		w.t.Cleanup(func() { require.NoError(w.t, store.Close()) })

@@ -170,9 +170,18 @@ func (s *Set) open(ctx context.Context, b *chainSlot) error {
 	}
 	b.chain = c
 	close(b.ready)
+	s.tasks.Go(func() { s.leaveIfSealed(c) })
 	s.tasks.Go(func() { s.followLease(c) })
 	s.tasks.Go(func() { s.tendCuts(c) })
 	return nil
+}
+
+// leaveIfSealed ends a new chain that was sealed while its opening waited for the bucket. Watch did not know the chain
+// then, and looks again only when the metadata change.
+func (s *Set) leaveIfSealed(c *Chain) {
+	if m, ok := s.meta.Chain(c.Epoch); ok && m.State != fsm.ChainOpen {
+		s.Over(c, segment.ErrSealed)
+	}
 }
 
 // noteLevel is called while the metadata are viewed, so an older level cannot overwrite a newer one.

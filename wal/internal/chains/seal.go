@@ -105,7 +105,11 @@ func (s *Set) beginSeal(ctx context.Context, c *fsm.Chain) error {
 	if c.State == fsm.ChainSealing && c.DurableHint >= durable {
 		return nil
 	}
-	if _, err := s.meta.Propose(ctx, fsm.NewBeginSeal(c.Epoch, durable, s.meta.Self.Node)); err != nil {
+	sealer := s.meta.Self.Node
+	if c.State == fsm.ChainSealing {
+		sealer = c.Sealer // the leader may have chosen another node because this one cannot reach the bucket
+	}
+	if _, err := s.meta.Propose(ctx, fsm.NewBeginSeal(c.Epoch, durable, sealer)); err != nil {
 		return fmt.Errorf("begin to seal chain %d: %w", uint64(c.Epoch), err)
 	}
 	return nil

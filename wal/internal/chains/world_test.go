@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -40,6 +41,8 @@ type world struct {
 	written  map[fragment.LogID]fragment.LSN // the number of each log's entries
 	down     sync.Map                        // the identities of the nodes that count as dead
 	applied  atomic.Uint64
+	verdicts map[string]health.Verdict // fixed before the first node starts
+	hung     sync.Map                  // by identity, a channel that is closed when the journal disk answers again
 
 	mu      sync.Mutex
 	state   *fsm.State
@@ -227,8 +230,9 @@ func (w *world) boot(name string) *node {
 	if store := w.journals[name]; store != nil {
 		config.Journals = &journal.Cluster{
 			Store: store, Copies: 3,
-			Member:  func(identity string) journal.Member { return w.journals[identity] },
-			Running: func(identity string) (string, bool) { return identity + ":1", n.meta.Renews(identity) },
+			Member:   func(identity string) journal.Member { return w.journals[identity] },
+			Running:  func(identity string) (string, bool) { return identity + ":1", n.meta.Renews(identity) },
+			Verdicts: func() map[string]health.Verdict { return w.verdicts },
 		}
 	}
 	store := blobstore.New(n.faults, blobstore.Options{HedgePercent: -1})

@@ -3,11 +3,13 @@
 package members
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
@@ -17,12 +19,17 @@ type Node struct {
 	Boot     uint64
 	Zone     string
 	Up       bool // it renews its lease and, as far as the caller knows, takes records
+	Slow     bool // the leader has found it sick in a way that delays a journal
 }
 
+// Slows reports whether a node that is sick for this cause is slow to keep a journal. A journal needs
+// neither the bucket nor the cache, and such a node may be the only one in its zone.
+func Slows(cause health.Cause) bool { return cause != health.Bucket && cause != health.CacheDisk }
+
 // Choose returns the members of a new chain, the writer first. nodes must be in a fixed order
-// and include the writer. It prefers nodes that are up, then further zones, then those that
-// follow the writer in nodes, which spreads the journals evenly. A node that is down is chosen
-// only if there is no other, and catches up when it returns.
+// and include the writer. It prefers nodes that are up, then those that are not slow, then further
+// zones, then those that follow the writer in nodes, which spreads the journals evenly. A node that
+// is down is chosen only if there is no other, and catches up when it returns.
 func Choose(nodes []Node, writer string, copies int) ([]Node, error) {
 	at := slices.IndexFunc(nodes, func(n Node) bool { return n.Identity == writer })
 	if at < 0 || len(nodes) < copies {
@@ -39,30 +46,38 @@ func Choose(nodes []Node, writer string, copies int) ([]Node, error) {
 		chosen = append(chosen, rest[best])
 		rest = slices.Delete(rest, best, best+1)
 	}
-	if up, _ := score(chosen); up < journal.Quorum(copies) {
+	if up := scoreOf(chosen).up; up < journal.Quorum(copies) {
 		return nil, fmt.Errorf("%d of %d journals must work, and %d do", journal.Quorum(copies), copies, up)
 	}
 	return chosen, nil
 }
 
-// Better reports whether a has more nodes that are up than b, or as many in more zones.
+// Better reports whether a has more nodes that are up than b. If they have as many, it compares how
+// many of those are not slow, and then in how many zones these are.
 func Better(a, b []Node) bool {
-	upA, zonesA := score(a)
-	upB, zonesB := score(b)
-	return upA > upB || upA == upB && zonesA > zonesB
+	x, y := scoreOf(a), scoreOf(b)
+	return cmp.Or(x.up-y.up, x.quick-y.quick, x.zones-y.zones) > 0
 }
 
-func score(nodes []Node) (up, zones int) {
+type score struct{ up, quick, zones int }
+
+func scoreOf(nodes []Node) (s score) {
 	var seen []string
 	for _, n := range nodes {
 		if !n.Up {
 			continue
 		}
-		if up++; !slices.Contains(seen, n.Zone) {
+		s.up++
+		if n.Slow {
+			continue
+		}
+		s.quick++
+		if !slices.Contains(seen, n.Zone) {
 			seen = append(seen, n.Zone)
 		}
 	}
-	return up, len(seen)
+	s.zones = len(seen)
+	return s
 }
 
 // A node whose journal fails is avoided for a time that doubles with each failure, because

@@ -11,18 +11,22 @@ import (
 )
 
 func TestChoose(t *testing.T) {
-	// A node is its name and zone, in capitals if it is down.
+	// A node is its name and zone, in capitals if it is down, and with a ~ if it is slow.
 	for _, c := range []struct{ nodes, writer, want string }{
 		{"a1 b1 c1 d1", "c", "cda"},
 		{"a1 b1 c2 d2 e3", "a", "ace"},
 		{"a1 b1 c2 d2 E3", "a", "acb"},
 		{"a1 B2 c3", "a", "acb"},
+		{"a1 b2~ c3 d3", "a", "acd"},
+		{"a1 b2~ C3 d1", "a", "adb"},
+		{"a1 b2~ C3", "a", "abc"},
 		{"a1 B2 C3", "a", "2 of 3 journals must work, and 1 do"},
 		{"a1 b2", "a", "journals need 3 nodes, the cluster has 2; a single node needs journal_copies 1"},
 	} {
 		var nodes []Node
 		for word := range strings.FieldsSeq(c.nodes) {
-			nodes = append(nodes, Node{Identity: strings.ToLower(word[:1]), Zone: word[1:], Up: word == strings.ToLower(word)})
+			word, slow := strings.CutSuffix(word, "~")
+			nodes = append(nodes, Node{Identity: strings.ToLower(word[:1]), Zone: word[1:], Up: word == strings.ToLower(word), Slow: slow})
 		}
 		chosen, err := Choose(nodes, c.writer, 3)
 		got := ""
