@@ -65,6 +65,7 @@ func (n *Node) openMemberAndDiskCache(ctx context.Context) (segment.DiskCache, e
 	if err != nil {
 		return nil, err
 	}
+	n.sensors.cache = cache
 	n.closers = append(n.closers, func(ctx context.Context) error {
 		cache.Close(ctx)
 		return nil

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -98,7 +99,11 @@ func (n *Node) openJournals() (*journal.Cluster, error) {
 		}
 		return n.peers.client.Journals(identity, n.peers.find)
 	}
-	return &journal.Cluster{Store: store, Copies: cmp.Or(c.JournalCopies, 3), Member: member, Running: n.answersRaft}, n.register(store.Collectors()...)
+	journals := &journal.Cluster{
+		Store: store, Copies: cmp.Or(c.JournalCopies, 3), Member: member, Running: n.answersRaft,
+		Verdicts: func() map[string]health.Verdict { return cluster.Verdicts(n.member) },
+	}
+	return journals, n.register(store.Collectors()...)
 }
 
 // await returns the node's journals once they are open.

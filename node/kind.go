@@ -107,8 +107,14 @@ func (raftKind) prepareMember(*cluster.Config) {}
 
 func (k raftKind) prepareLogs(logs *wal.Config) (err error) {
 	k.prepareWrites(logs)
-	logs.Journals, err = k.n.openJournals()
-	return err
+	n := k.n
+	if logs.Journals, err = n.openJournals(); err != nil {
+		return err
+	}
+	if n.peers != nil {
+		logs.Store = n.sensors.attach(n.member, n.store, logs.Journals.Store)
+	}
+	return nil
 }
 
 func (k raftKind) superviseLogs() error {

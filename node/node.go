@@ -85,6 +85,7 @@ type Node struct {
 	overdueDone  chan struct{} // closed when the work of startOverdue has ended; nil: there was none
 
 	journals     localJournals
+	sensors      sensors
 	measurements measurements
 	collector    collector
 	requests     requestHistory

@@ -231,12 +231,15 @@ func TestJournalLinearizableReadWaitsForTheSeal(t *testing.T) {
 func TestJournalOutlastsTheBucket(t *testing.T) {
 	inJournaled(t, 3, func(_ int, c *node.Config) { c.Log.UploadInterval, c.Log.BufferBytes = 0, 24<<20 }, func(x *journaled) {
 		x.put(1, wpd.DurabilityJournal)
-		away := x.Node(0).Faults.Add(blobtest.Fault{Before: blobtest.ErrFault})
+		var away []*blobtest.Rule // for all nodes, or the log would move to one that reaches the bucket
+		for _, i := range x.All() {
+			away = append(away, x.Node(i).Faults.Add(blobtest.Fault{Before: blobtest.ErrFault}))
+		}
 		for range 12 {
 			x.put(1, wpd.DurabilityJournal)
 			time.Sleep(time.Second)
 		}
-		require.Positive(x, away.Hits())
+		require.Positive(x, away[0].Hits())
 		x.requireAll(x.log, wpd.Linearizable())
 		require.Greater(x, x.status(0).GetOldestMicros(), uint64(10e6))
 		last := x.send()
@@ -248,7 +251,9 @@ func TestJournalOutlastsTheBucket(t *testing.T) {
 			x.requireWaits(last, 10*time.Second)
 			require.InDelta(x, 23<<20, x.status(0).GetNotUploadedBytes(), 1<<20)
 		}
-		away.Remove()
+		for _, rule := range away {
+			rule.Remove()
+		}
 		x.requireLSN(last, wpd.LSN(x.count))
 		require.NoError(x, x.log.WaitUploaded(x.soon(), wpd.LSN(x.count)))
 		require.Equal(x, x.count, x.inBucket())

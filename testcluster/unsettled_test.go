@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -16,7 +17,8 @@ import (
 // behind it at every other node.
 func TestReadOfUnsettled(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := New(t, 3)
+		// The writer must keep its log although its requests to the bucket fail.
+		c := New(t, 3, WithConfig(func(_ int, c *node.Config) { c.Cluster.NoEarlyVerdicts = true }))
 		log, err := c.Client().Create(t.Context(), "a", wpd.LogConfig{})
 		require.NoError(t, err)
 		w, err := log.Writer(t.Context())

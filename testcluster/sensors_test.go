@@ -1,0 +1,139 @@
+package testcluster
+
+import (
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/node"
+)
+
+// heldDisk lets a test hang the operations of a node.Config hook.
+type heldDisk struct {
+	answers atomic.Pointer[chan struct{}] // nil: it does not hang
+	held    atomic.Int64
+}
+
+func (d *heldDisk) do(operation func() error) error {
+	if answers := d.answers.Load(); answers != nil {
+		d.held.Add(1)
+		<-*answers
+	}
+	return operation()
+}
+
+// hang returns the function that ends the fault.
+func (d *heldDisk) hang() (release func()) {
+	answers := make(chan struct{})
+	d.answers.Store(&answers)
+	return sync.OnceFunc(func() { close(answers) })
+}
+
+// awaitMoveFrom requires that another node writes the log within five seconds, without a restart.
+func (x *journaled) awaitMoveFrom(i int, want wpd.Durability) {
+	x.Helper()
+	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		x.put(1, want)
+		require.Less(x, time.Since(began), 5*time.Second)
+		if w := x.Writer("a"); w >= 0 && w != i {
+			return
+		}
+	}
+}
+
+// takesLogAgain requires that a node whose fault has ended writes the log again, and that nothing was lost.
+func (x *journaled) takesLogAgain(i int, want wpd.Durability) {
+	x.Helper()
+	time.Sleep(20 * time.Second)
+	x.moveTo(i)
+	x.put(2, want)
+	require.Equal(x, i, x.Writer("a"))
+	x.requireAll(x.log, wpd.Linearizable())
+}
+
+func TestLogLeavesANodeWithABadWayToTheBucket(t *testing.T) {
+	faults := map[string]blobtest.Fault{"hangs": {Hang: true}, "fails": {Before: blobtest.ErrFault}, "slow": {Delay: 1500 * time.Millisecond}}
+	for name, fault := range faults {
+		for _, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
+			t.Run(name+"/"+durability.String(), func(t *testing.T) {
+				config := func(_ int, c *node.Config) {
+					c.Log.UploadInterval = 200 * time.Millisecond
+				}
+				inJournaled(t, 4, config, func(x *journaled) {
+					err := x.log.Configure(x.soon(), func(c *wpd.LogConfig) { c.Durability = durability })
+					require.NoError(x, err)
+					time.Sleep(2 * time.Second)
+					x.put(2, durability)
+					rule := x.Node(0).Faults.Add(fault)
+					x.awaitMoveFrom(0, durability)
+					require.Positive(x, rule.Hits())
+
+					// The sick node forwards the appends that still come to it.
+					x.writer, err = x.at(0).Writer(x.soon())
+					require.NoError(x, err)
+					x.put(2, durability)
+
+					rule.Release()
+					rule.Remove()
+					x.takesLogAgain(0, durability)
+				})
+			})
+		}
+	}
+}
+
+func TestLogLeavesANodeWhoseJournalDiskHangs(t *testing.T) {
+	var disks [4]heldDisk
+	inJournaled(t, len(disks), func(i int, c *node.Config) { c.JournalWrite = disks[i].do }, func(x *journaled) {
+		x.put(2, wpd.DurabilityJournal)
+		release := disks[0].hang()
+		defer release()
+		x.awaitMoveFrom(0, wpd.DurabilityJournal)
+		require.Positive(x, disks[0].held.Load())
+		x.requireAll(x.at(0), wpd.Linearizable())
+
+		// Without the verdict, a chain of node 2 or 3 would keep a journal on node 0.
+		time.Sleep(time.Second) // all nodes have heard of it
+		next := 2
+		if x.Writer("a") == next {
+			next = 3
+		}
+		x.moveTo(next)
+		x.put(1, wpd.DurabilityJournal)
+		s, err := x.Node(0).Node().Status(x.soon())
+		require.NoError(x, err)
+		require.NotContains(x, x.chain().Journals, s.GetIdentity())
+
+		release()
+		x.takesLogAgain(0, wpd.DurabilityJournal)
+	})
+}
+
+func TestLogLeavesANodeWhoseCacheDiskHangs(t *testing.T) {
+	var disks [4]heldDisk
+	dir := t.TempDir()
+	config := func(i int, c *node.Config) {
+		c.CacheDir = filepath.Join(dir, c.Name)
+		c.CacheIO = disks[i].do
+	}
+	inJournaled(t, len(disks), config, func(x *journaled) {
+		x.moveTo(1)
+		x.put(2, wpd.DurabilityJournal)
+		release := disks[0].hang()
+		defer release()
+		x.moveTo(0)
+		x.requireAll(x.at(0)) // node 0 caches what node 1 has written
+		x.awaitMoveFrom(0, wpd.DurabilityJournal)
+		require.Positive(x, disks[0].held.Load())
+		x.requireAll(x.at(0), wpd.Linearizable())
+
+		release()
+		x.takesLogAgain(0, wpd.DurabilityJournal)
+	})
+}
