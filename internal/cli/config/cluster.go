@@ -33,7 +33,8 @@ func (s *Settings) clusterGroup() group {
 		{key: "zone", value: zone(&c.Zone), unset: "none", help: "Zone of this node. Votes and journals are spread over zones, and clients read in their own. A log can prefer a writer in a given zone (`wpd log create --zone`)."},
 		{key: "voters", value: count(&c.Voters, 0, 5), help: "Number of Raft voters, 3 or 5. Further nodes replicate the metadata without voting. 0: 3, or 5 if more than 3 nodes are expected."},
 		{key: "remove_dead_after", value: duration(&c.RemoveDead, 0, 365*24*time.Hour), help: "Permanently remove a node that has been gone this long, provided a majority remains. 0: never."},
-		{key: "lease_ttl", value: duration(&c.LeaseTTL, 500*time.Millisecond, time.Minute), help: "How long an unresponsive node keeps its logs before others take over. A crashed process loses them at once. All nodes must use the same value; a node with a different one stops."},
+		{key: "lease_ttl", value: duration(&c.LeaseTTL, 500*time.Millisecond, time.Minute), help: "The longest time that an unresponsive node keeps its logs. A crashed process loses them at once, and a silent or sick node after a time that grows with this one. All nodes must use the same value; a node with a different one stops."},
+		{key: "no_early_verdicts", value: boolValue{&c.NoEarlyVerdicts}, help: "Leave a silent node its logs for all of `lease_ttl`, and do not take them from a node that is starved, cut off from the bucket or stuck on a disk. Use the same value on all nodes; see [deploy.md](../operations/deploy.md#silent-and-sick-nodes)."},
 		{key: "moves_per_second", value: ratio(&c.MovesPerSecond, 0, 1000), help: "Number of logs moved per second to balance the nodes. 0: no balancing."},
 	}}
 }
