@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/service/router"
@@ -35,9 +37,9 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		Boot: n.member.Boot(), Incarnation: n.member.Incarnation(), RaftIndex: n.member.Applied(),
 		Draining: n.isDraining(), Stats: n.Stats(), History: n.requests.activity.Intervals(),
 		RequestBudgetDollars: uint32(n.cfg.RequestBudget), Keys: n.keyStore.status(), RetentionPausedLogs: n.retentionPaused(),
-		ReadOnly: n.readOnlyStatus(), LastBackup: n.lastBackup(),
+		ReadOnly: n.readOnlyStatus(), LastBackup: n.lastBackup(), SickNodes: sickNodes(n.member),
 	}
-	if err := n.member.Space(); err != nil {
+	if err := cmp.Or(n.member.Space(), cluster.Stalled(n.member)); err != nil {
 		s.Refusal = err.Error()
 	}
 	createErr := n.store.CreateFailure()

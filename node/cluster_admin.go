@@ -8,10 +8,12 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -77,7 +79,7 @@ func (n *Node) Nodes(ctx context.Context) ([]*adminv1.Node, error) {
 		return []*adminv1.Node{n.readOnlyNode()}, nil
 	}
 	if !n.member.Leads() {
-		return viaLeader(ctx, n, func(a *client.Admin) ([]*adminv1.Node, error) { return a.Nodes(ctx) })
+		return nodesViaLeader(ctx, n)
 	}
 	standings, err := n.member.Standings(ctx)
 	if err != nil {
@@ -117,7 +119,37 @@ func (n *Node) Nodes(ctx context.Context) ([]*adminv1.Node, error) {
 		}
 	})
 	slices.SortFunc(all, func(a, b *adminv1.Node) int { return cmp.Compare(a.NodeId, b.NodeId) })
+	if n.peers != nil {
+		markSick(n.member, all)
+		n.peers.markWrongAddresses(ctx, all)
+	}
 	return all, nil
+}
+
+// leaderPoll is how often a question to the leader checks whether that node still leads.
+const leaderPoll = 100 * time.Millisecond
+
+// nodesViaLeader asks the leader for its list of nodes. It gives up when that node no longer leads, because a silent
+// one would hold the question until the connection times out. The caller may then ask again.
+func nodesViaLeader(ctx context.Context, n *Node) ([]*adminv1.Node, error) {
+	leader := n.member.Leader()
+	asking, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for retry.Sleep(asking, leaderPoll) == nil {
+			if n.member.Leader() != leader {
+				cancel()
+			}
+		}
+	})
+	nodes, err := viaLeader(asking, n, func(a *client.Admin) ([]*adminv1.Node, error) { return a.Nodes(asking) })
+	replaced := asking.Err() != nil && ctx.Err() == nil
+	cancel()
+	watching.Wait()
+	if err != nil && replaced {
+		return nil, fmt.Errorf("%w: the leader has changed meanwhile", api.ErrUnavailable)
+	}
+	return nodes, err
 }
 
 func nodeOf(n *fsm.Node, m cluster.MemberInfo) *adminv1.Node {

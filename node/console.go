@@ -83,15 +83,20 @@ func (c consoleNode) Self() console.Self {
 func (c consoleNode) Survey(ctx context.Context) console.Survey {
 	n := c.n
 	s := console.Survey{Bucket: n.store.URL()}
+	var known []*adminv1.Node
 	n.member.View(func(m *fsm.State) {
 		for x := range m.Nodes() {
 			if !x.Removed {
 				node := nodeOf(x, cluster.MemberInfo{})
 				node.Role = ""
-				s.Members = append(s.Members, console.Member{Node: node})
+				known = append(known, node)
 			}
 		}
 	})
+	markSick(n.member, known) // also if the leader does not answer
+	for _, node := range known {
+		s.Members = append(s.Members, console.Member{Node: node})
+	}
 	if n.cfg.ReadOnly { // it cannot ask the writer
 		s.Members = []console.Member{{Node: n.readOnlyNode()}}
 	}

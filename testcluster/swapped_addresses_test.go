@@ -119,7 +119,7 @@ func TestNodesSwapAddresses(t *testing.T) {
 				time.AfterFunc(time.Until(ends), func() { names.on.Store(false) })
 				c.Start(1, 2)
 				time.Sleep(time.Until(ends) - 100*time.Millisecond)
-				if names.on.Load() && !grpcOnly {
+				if names.on.Load() {
 					require.Less(t, healthyVoters(t, c), 3, "nodes that the others cannot reach are not healthy")
 				}
 				time.Sleep(time.Until(ends))

@@ -101,6 +101,15 @@ groups:
           summary: A member of {{ $labels.job }} does not answer the leader, or does not keep up.
           runbook: docs/operations/monitor.md#wpdmemberunhealthy
 
+      # The leader's series also cover a node that cannot be scraped. Unlike "for", the verdict's age
+      # outlasts a change of the leader or of the cause.
+      - alert: WpdNodeSick
+        expr: max by (job, member, cause) (wpd_cluster_sick_since_timestamp_seconds > 0 and on (job, instance) wpd_cluster_leads == 1) < time() - 120
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.member }} of {{ $labels.job }} has been sick since {{ $value | humanizeTimestamp }}, with the cause {{ $labels.cause }}.
+          runbook: docs/operations/monitor.md#wpdnodesick
+
       - alert: WpdQuorumAtRisk
         expr: min by (job) (wpd_cluster_failure_tolerance and wpd_cluster_leads == 1 and wpd_cluster_members >= 3) == 0
         for: 15m

@@ -315,6 +315,30 @@ tests:
     alert_rule_test:
       - {alertname: WpdZoneHoldsMajority, eval_time: 20m, exp_alerts: []}
 
+  - name: WpdNodeSick fires for a node that is not scraped
+    interval: 1m
+    input_series:
+      - {series: 'wpd_cluster_leads{job="wpd", instance="n1"}', values: '1x10'}
+      - {series: 'wpd_cluster_sick_since_timestamp_seconds{job="wpd", instance="n1", member="n1", cause="none"}', values: '0x10'}
+      - {series: 'wpd_cluster_sick_since_timestamp_seconds{job="wpd", instance="n1", member="n3", cause="silent"}', values: '_ 60x9'}
+    alert_rule_test:
+      - {alertname: WpdNodeSick, eval_time: 2m, exp_alerts: []}
+      - alertname: WpdNodeSick
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, member: n3, cause: silent}
+            exp_annotations:
+              summary: Node n3 of wpd has been sick since 1970-01-01 00:01:00 +0000 UTC, with the cause silent.
+              runbook: docs/operations/monitor.md#wpdnodesick
+  - name: WpdNodeSick ignores the old verdicts of a node that does not hear the leader
+    interval: 1m
+    input_series:
+      - {series: 'wpd_cluster_leads{job="wpd", instance="n1"}', values: '1x10'}
+      - {series: 'wpd_cluster_leads{job="wpd", instance="n2"}', values: '0x10'}
+      - {series: 'wpd_cluster_sick_since_timestamp_seconds{job="wpd", instance="n2", member="n3", cause="bucket"}', values: '_ 60x9'}
+    alert_rule_test:
+      - {alertname: WpdNodeSick, eval_time: 10m, exp_alerts: []}
+
   - name: WpdLeaseNotHeld fires
     interval: 1m
     input_series:

@@ -3,12 +3,14 @@ package peer
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/wpd-io/wpd/internal/contract/membership/callee"
 	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -106,7 +108,7 @@ func askOn[A any](ctx context.Context, c *Client, addr string, urgent bool, f fu
 func (c *Client) broken(ctx context.Context, addr string, sent bool, err error) error {
 	switch s, ok := status.FromError(err); {
 	case wrongnode.Is(err):
-		return &BrokenError{Addr: addr, Err: errors.New(s.Message())}
+		return &BrokenError{Addr: addr, Err: fmt.Errorf("%w: %s", callee.ErrWrongNode, s.Message())}
 	case ctx.Err() != nil:
 		err = ctx.Err()
 	case c.ctx.Err() != nil:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -35,6 +36,9 @@ type nodeJSON struct {
 	Draining bool     `json:"draining"`
 	Version  string   `json:"version"`
 	Feature  uint64   `json:"feature_level_max"` // the highest that it knows
+
+	Sick         *notice.SickNode `json:"sick,omitempty"`
+	WrongAddress bool             `json:"wrong_address,omitempty"` // another node answers at its gRPC address
 }
 
 func makeNodeJSON(n *adminv1.Node) nodeJSON {
@@ -44,6 +48,7 @@ func makeNodeJSON(n *adminv1.Node) nodeJSON {
 		Index: n.GetRaftIndex(), Trails: n.GetTrails(), Boot: n.GetBoot(), Lease: n.GetLeaseHeld(), LeaseAge: n.GetLeaseAgeMicros(),
 		Chains: append([]uint64{}, n.GetChainEpochs()...), Logs: n.GetLogs(), Bytes: n.GetBytesPerSecond(),
 		Draining: n.GetDraining(), Version: n.GetVersion(), Feature: n.GetFeatureLevelMax(),
+		Sick: notice.SickNodeOf(n.GetSick()), WrongAddress: n.GetWrongAddress(),
 	}
 }
 
@@ -53,8 +58,9 @@ func newClusterNodesCommand() *cobra.Command {
 		Aliases: []string{"list"},
 		Short:   "List the nodes of a cluster",
 		Long: `List the nodes of a cluster with their Raft role, how far their metadata lags behind
-the leader's, their lease and what they write. With -o json each node is one line
-that includes all its addresses.`,
+the leader's, their lease and what they write. Below the table it says which nodes
+are sick, why, and since when. With -o json each node is one line that includes all
+its addresses.`,
 		Example: "  wpd cluster nodes\n  wpd cluster nodes -o json | jq -r 'select(.role == \"leader\").node'",
 		Args:    cobra.NoArgs,
 	}
@@ -64,6 +70,7 @@ that includes all its addresses.`,
 			return err
 		}
 		var rows [][]string
+		var problems []string
 		for _, n := range nodes {
 			j := makeNodeJSON(n)
 			if output.WantsObjects(cmd) {
@@ -73,16 +80,34 @@ that includes all its addresses.`,
 				continue
 			}
 			rows = append(rows, j.row())
+			problems = append(problems, j.problems()...)
 		}
 		if output.WantsObjects(cmd) {
 			return nil
 		}
 		out := cmd.OutOrStdout()
-		return output.Table(out, output.InkFor(cmd, out), []output.Column{
+		ink := output.InkFor(cmd, out)
+		err = output.Table(out, ink, []output.Column{
 			{Title: "node", Left: true}, {Title: "role", Left: true}, {Title: "zone", Left: true}, {Title: "address", Left: true}, {Title: "lease", Left: true}, {Title: "raft index"}, {Title: "trails"},
 			{Title: "chains", Left: true}, {Title: "logs"}, {Title: "MB/s"}, {Title: "version", Left: true},
 		}, rows)
+		if err != nil || len(problems) == 0 {
+			return err
+		}
+		_, err = fmt.Fprintf(out, "\n%s\n", ink.Red(strings.Join(problems, "\n")))
+		return err
 	})
+}
+
+// problems returns the lines about a node that stand below the table.
+func (n nodeJSON) problems() (lines []string) {
+	if n.Sick != nil {
+		lines = append(lines, n.Sick.Text())
+	}
+	if n.WrongAddress {
+		lines = append(lines, fmt.Sprintf("%s is not reached at %s: another node answers there", n.Node, n.GRPC))
+	}
+	return lines
 }
 
 func (n nodeJSON) row() []string {
@@ -92,6 +117,9 @@ func (n nodeJSON) row() []string {
 	}
 	if n.Draining {
 		lease += ", draining"
+	}
+	if n.Sick != nil {
+		lease += ", sick"
 	}
 	index, trails := "-", "-"
 	if n.Index > 0 {

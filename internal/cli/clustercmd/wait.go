@@ -34,8 +34,9 @@ func newClusterWaitCommand() *cobra.Command {
 		Short: "Wait until the cluster can lose another node",
 		Long: `Wait until a majority of healthy voters would remain if any one node stopped. Run it
 between the steps of a rolling restart or replacement. A voter is healthy if it has renewed
-its lease since the command began, has caught up, and is not draining. No node can be
-lost while the server reports an outage of the bucket.
+its lease since the command began, has caught up, and is neither draining nor sick, and if no
+other node answers at its address. No node can be lost while the server reports an outage
+of the bucket.
 
 The command also waits for a server that does not answer yet. After --timeout it exits with 5
 and says what is missing. A cluster needs three voters to lose one.`,

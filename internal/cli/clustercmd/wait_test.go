@@ -16,10 +16,12 @@ import (
 // TestAwaitTolerance: two voters are healthy, and the third node is as each case says.
 func TestAwaitTolerance(t *testing.T) {
 	for want, third := range map[string]func(n *adminv1.Node, waited time.Duration){
-		"":                   func(*adminv1.Node, time.Duration) {},
-		"n3 is not a voter":  func(n *adminv1.Node, _ time.Duration) { n.Role = "non-voter" },
-		"n3 is draining":     func(n *adminv1.Node, _ time.Duration) { n.Draining = true },
-		"n3 is 1000 Raft en": func(n *adminv1.Node, _ time.Duration) { n.Trails = 1000 },
+		"":                     func(*adminv1.Node, time.Duration) {},
+		"n3 is not a voter":    func(n *adminv1.Node, _ time.Duration) { n.Role = "non-voter" },
+		"n3 is draining":       func(n *adminv1.Node, _ time.Duration) { n.Draining = true },
+		"n3 is sick: it hangs": func(n *adminv1.Node, _ time.Duration) { n.Sick = &adminv1.SickNode{Symptom: "it hangs"} },
+		"n3 is not reached":    func(n *adminv1.Node, _ time.Duration) { n.WrongAddress = true },
+		"n3 is 1000 Raft en":   func(n *adminv1.Node, _ time.Duration) { n.Trails = 1000 },
 		"n3 holds no lease": func(n *adminv1.Node, waited time.Duration) { // it died just before
 			n.LeaseHeld, n.LeaseAgeMicros = waited < 3*time.Second, uint64(waited.Microseconds())+1
 		},

@@ -34,7 +34,7 @@ type nodeAdmin interface {
 type nodeStatus struct {
 	Node        string          `json:"node"`
 	Identity    string          `json:"identity"`
-	State       string          `json:"state"` // serving, read-only, refusing, draining or failed
+	State       string          `json:"state"` // serving, read-only, refusing, sick, draining or failed
 	Failure     string          `json:"failure,omitempty"`
 	Refusal     string          `json:"refusal,omitempty"` // why it takes no appends for now
 	Outage      *outageStatus   `json:"outage,omitempty"`
@@ -66,6 +66,8 @@ type nodeStatus struct {
 	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
 	CutFailure      string `json:"cut_failure,omitempty"`
 	CreateFailure   string `json:"create_failure,omitempty"`
+
+	SickNodes []*notice.SickNode `json:"sick_nodes,omitempty"` // of the whole cluster
 
 	TrashWindowS *float64 `json:"trash_window_seconds,omitempty"` // 0: the trash is off
 }
@@ -107,7 +109,7 @@ The command also lists the objects that the node's scrub found damaged, missing 
 written by wpd, each with the entries lost with it. It says why the node's last cycle
 of garbage collection or its last checkpoint failed, if one did, and why a cut keeps failing.
 During an outage of the bucket it gives the cause, and how long the outage has lasted.
-It also gives the age of the cluster's last good backup.`,
+It also names the cluster's sick nodes, and gives the age of its last good backup.`,
 		Example: `  wpd status
   wpd status --addr 10.0.0.5:7070 -o json | jq .now`,
 		Args: cobra.NoArgs,
@@ -117,11 +119,15 @@ It also gives the age of the cluster's last good backup.`,
 				return err
 			}
 			defer func() { err = connect.JoinDone(err, done) }()
+			// A sick node may let both questions time out, so they overlap.
+			trashWindow := make(chan *float64, 1)
+			go func() { trashWindow <- readTrashWindow(ctx, a) }()
 			s, err := readStatus(ctx, a, prices...)
+			window := <-trashWindow
 			if err != nil {
 				return err
 			}
-			s.TrashWindowS = readTrashWindow(ctx, a)
+			s.TrashWindowS = window
 			return output.Result(cmd, s, s.print)
 		},
 	}
@@ -177,6 +183,9 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 	for _, l := range s.GetLogsAhead() {
 		n.LogsAhead = append(n.LogsAhead, logAheadJSON{l.GetLog(), time.UnixMicro(l.GetTimeMicros()).UTC()})
 	}
+	for _, x := range s.GetSickNodes() {
+		n.SickNodes = append(n.SickNodes, notice.SickNodeOf(x))
+	}
 	c := s.GetStats()
 	n.Totals = statusTotals{
 		Entries: c.GetAppendedEntries(), Batches: c.GetAppendedBatches(), Bytes: c.GetAppendedBytes(), ReadBytes: c.GetReadBytes(),
@@ -207,6 +216,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 		bucketFailure = s.Outage.Cause
 	}
 	line("cluster", "%s  %s", s.Cluster, ink.Dim(fmt.Sprintf("boot %d, incarnation %d, raft index %d", s.Boot, s.Incarnation, s.RaftIndex)))
+	for _, x := range s.SickNodes {
+		line("sick", "%s", ink.Red(x.Text()))
+	}
 	line("version", "%s  %s", s.Version, ink.Dim(buildinfo.CommitText(s.Commit, false)))
 	line("up", "%s  %s", uptimeText(s.UptimeS), ink.Dim("since "+s.Started.Local().Format(time.DateTime)))
 	for _, l := range s.Listeners {

@@ -110,6 +110,20 @@ func (c *console) overview(ctx context.Context, who caller, q overviewRequest) (
 	return o, nil
 }
 
+// stateOf returns the state of a node that has answered.
+func stateOf(x Member) string {
+	switch own := nodestats.State(x.Status); {
+	case own == "serving" && x.Node.GetSick() != nil: // it may not have heard of the verdict
+		return "sick"
+	case own == "serving" && x.Node.GetDraining():
+		return "draining"
+	case own == "read-only":
+		return "serving" // its role says the rest
+	default:
+		return own
+	}
+}
+
 // record makes a survey the last one.
 func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) {
 	cost, expensive := costOf(s)
@@ -122,11 +136,7 @@ func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) 
 		n := nodeStatus{Node: message{x.Node}, State: "unreachable", Now: point{Time: float64(now.Unix())}}
 		this := sample{stats: x.Status.GetStats(), started: x.Status.GetStartedMicros()}
 		if x.Err == nil {
-			if n.State = nodestats.State(x.Status); n.State == "serving" && x.Node.GetDraining() {
-				n.State = "draining"
-			} else if n.State == "read-only" {
-				n.State = "serving" // its role says the rest
-			}
+			n.State = stateOf(x)
 			n.Uptime, n.RSS = (x.Status.GetNowMicros()-this.started)/1e6, this.stats.GetRssBytes()
 			if before, ok := m.samples[x.Node.GetIdentity()]; ok && before.started == this.started {
 				n.CPU, n.Now = nodestats.Between(before.stats, this.stats).CPU, between(before.stats, this.stats)

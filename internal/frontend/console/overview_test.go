@@ -112,12 +112,19 @@ func TestProblems(t *testing.T) {
 	silentLeader.LeaderErr = errors.New("rpc error: code = Unavailable")
 	oneZone := surveyOf()
 	oneZone.Cluster.MajorityZone, oneZone.Cluster.Zones = "a", 2
+	sick := member("n2", &status{})
+	sick.Node.Sick = &adminv1.SickNode{Symptom: "its disk hangs", SinceMicros: 60e6}
+	require.Equal(t, "sick", stateOf(sick))
+	misplaced := member("n2", &status{})
+	misplaced.Node.WrongAddress = true
 	one := func(s *status) Survey { return surveyOf(member("n1", s)) }
 	for says, c := range map[string]struct {
 		health string
 		survey Survey
 	}{
 		"Node n2 does not answer": {warning, surveyOf(dead)},
+		"00:01:00 UTC: its disk":  {warning, surveyOf(sick)},
+		"another node answers":    {warning, surveyOf(misplaced)},
 		"n1, does not answer. If": {critical, silentLeader},
 		"Zone a holds a majority": {warning, oneZone},
 		"has paused retention":    {warning, one(&status{RetentionPausedLogs: 2})},

@@ -79,6 +79,13 @@ func nodeProblems(m Member, waiting, uploadInterval time.Duration) (all []proble
 	add := func(severity, format string, args ...any) {
 		all = append(all, problem{Severity: severity, Node: name, Text: "Node " + name + " " + fmt.Sprintf(format, args...)})
 	}
+	if sick := m.Node.GetSick(); sick != nil {
+		since := time.UnixMicro(sick.GetSinceMicros()).UTC().Format(time.DateTime)
+		add(warning, "has been sick since %s UTC: %s. It gets no logs until it is well again.", since, sick.GetSymptom())
+	}
+	if m.Node.GetWrongAddress() {
+		add(warning, "is not reached at %s: another node answers the leader there. Check its advertised address, and DNS.", m.Node.GetGrpcAddr())
+	}
 	if m.Err != nil {
 		add(warning, "does not answer at %s. If a majority is left, other nodes take over its logs.", m.Node.GetGrpcAddr())
 		return all

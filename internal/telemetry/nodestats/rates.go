@@ -3,6 +3,7 @@ package nodestats
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -75,13 +76,15 @@ func rose(from, to *adminv1.Stats, counter func(*adminv1.Stats) uint64) float64 
 
 func round(v float64) float64 { return math.Round(v*1000) / 1000 }
 
-// State is "serving", "read-only", "refusing", "draining" or "failed".
+// State is "serving", "read-only", "refusing", "sick", "draining" or "failed".
 func State(s *adminv1.GetStatusResponse) string {
 	switch {
 	case s.GetFailure() != "":
 		return "failed"
 	case s.GetDraining():
 		return "draining"
+	case slices.ContainsFunc(s.GetSickNodes(), func(x *adminv1.SickNode) bool { return x.GetNodeId() == s.GetNodeId() }):
+		return "sick"
 	case s.GetRefusal() != "":
 		return "refusing"
 	case s.GetReadOnly() != nil:

@@ -324,8 +324,12 @@ type Node struct {
 	Version         string   `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
 	Draining        bool     `protobuf:"varint,18,opt,name=draining,proto3" json:"draining,omitempty"`
 	FeatureLevelMax uint64   `protobuf:"varint,19,opt,name=feature_level_max,json=featureLevelMax,proto3" json:"feature_level_max,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Absent while the node is well.
+	Sick *SickNode `protobuf:"bytes,20,opt,name=sick,proto3" json:"sick,omitempty"`
+	// Another node answers the leader's calls to grpc_addr.
+	WrongAddress  bool `protobuf:"varint,21,opt,name=wrong_address,json=wrongAddress,proto3" json:"wrong_address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -491,6 +495,93 @@ func (x *Node) GetFeatureLevelMax() uint64 {
 	return 0
 }
 
+func (x *Node) GetSick() *SickNode {
+	if x != nil {
+		return x.Sick
+	}
+	return nil
+}
+
+func (x *Node) GetWrongAddress() bool {
+	if x != nil {
+		return x.WrongAddress
+	}
+	return false
+}
+
+// SickNode is the leader's verdict about a node. Other nodes take its logs, and it gets none
+// until it is well again.
+type SickNode struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// silent, paused, bucket, data_disk, journal_disk or cache_disk. Later versions may add others.
+	Cause string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The cause for people, as a clause about the node.
+	Symptom string `protobuf:"bytes,3,opt,name=symptom,proto3" json:"symptom,omitempty"`
+	// By the leader's clock.
+	SinceMicros   int64 `protobuf:"varint,4,opt,name=since_micros,json=sinceMicros,proto3" json:"since_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SickNode) Reset() {
+	*x = SickNode{}
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SickNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SickNode) ProtoMessage() {}
+
+func (x *SickNode) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SickNode.ProtoReflect.Descriptor instead.
+func (*SickNode) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SickNode) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *SickNode) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *SickNode) GetSymptom() string {
+	if x != nil {
+		return x.Symptom
+	}
+	return ""
+}
+
+func (x *SickNode) GetSinceMicros() int64 {
+	if x != nil {
+		return x.SinceMicros
+	}
+	return 0
+}
+
 type MoveLogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LogName       string                 `protobuf:"bytes,1,opt,name=log_name,json=logName,proto3" json:"log_name,omitempty"`
@@ -501,7 +592,7 @@ type MoveLogRequest struct {
 
 func (x *MoveLogRequest) Reset() {
 	*x = MoveLogRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[5]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +604,7 @@ func (x *MoveLogRequest) String() string {
 func (*MoveLogRequest) ProtoMessage() {}
 
 func (x *MoveLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[5]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +617,7 @@ func (x *MoveLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLogRequest.ProtoReflect.Descriptor instead.
 func (*MoveLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MoveLogRequest) GetLogName() string {
@@ -552,7 +643,7 @@ type MoveLogResponse struct {
 
 func (x *MoveLogResponse) Reset() {
 	*x = MoveLogResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +655,7 @@ func (x *MoveLogResponse) String() string {
 func (*MoveLogResponse) ProtoMessage() {}
 
 func (x *MoveLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +668,7 @@ func (x *MoveLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLogResponse.ProtoReflect.Descriptor instead.
 func (*MoveLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MoveLogResponse) GetFromNodeId() string {
@@ -596,7 +687,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +699,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +712,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DrainNodeRequest) GetNodeId() string {
@@ -641,7 +732,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -653,7 +744,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -666,7 +757,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DrainNodeResponse) GetLogsLeft() uint64 {
@@ -692,7 +783,7 @@ type FillNodeRequest struct {
 
 func (x *FillNodeRequest) Reset() {
 	*x = FillNodeRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +795,7 @@ func (x *FillNodeRequest) String() string {
 func (*FillNodeRequest) ProtoMessage() {}
 
 func (x *FillNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +808,7 @@ func (x *FillNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FillNodeRequest.ProtoReflect.Descriptor instead.
 func (*FillNodeRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FillNodeRequest) GetNodeId() string {
@@ -735,7 +826,7 @@ type FillNodeResponse struct {
 
 func (x *FillNodeResponse) Reset() {
 	*x = FillNodeResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -747,7 +838,7 @@ func (x *FillNodeResponse) String() string {
 func (*FillNodeResponse) ProtoMessage() {}
 
 func (x *FillNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -760,7 +851,7 @@ func (x *FillNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FillNodeResponse.ProtoReflect.Descriptor instead.
 func (*FillNodeResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 type RemoveNodeRequest struct {
@@ -772,7 +863,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -784,7 +875,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -797,7 +888,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() string {
@@ -816,7 +907,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -828,7 +919,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -841,7 +932,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveNodeResponse) GetIdentity() string {
@@ -860,7 +951,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -872,7 +963,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -885,7 +976,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TransferLeaderRequest) GetNodeId() string {
@@ -904,7 +995,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1007,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1020,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TransferLeaderResponse) GetLeaderNodeId() string {
@@ -949,7 +1040,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1052,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1065,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SaveSnapshotRequest) GetMoment() bool {
@@ -998,7 +1089,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1101,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1114,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SaveSnapshotResponse) GetData() []byte {
@@ -1063,7 +1154,7 @@ type Moment struct {
 
 func (x *Moment) Reset() {
 	*x = Moment{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1166,7 @@ func (x *Moment) String() string {
 func (*Moment) ProtoMessage() {}
 
 func (x *Moment) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1179,7 @@ func (x *Moment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Moment.ProtoReflect.Descriptor instead.
 func (*Moment) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Moment) GetLastFragments() map[uint64]uint64 {
@@ -1120,7 +1211,7 @@ type UpgradeClusterRequest struct {
 
 func (x *UpgradeClusterRequest) Reset() {
 	*x = UpgradeClusterRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1132,7 +1223,7 @@ func (x *UpgradeClusterRequest) String() string {
 func (*UpgradeClusterRequest) ProtoMessage() {}
 
 func (x *UpgradeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1145,7 +1236,7 @@ func (x *UpgradeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeClusterRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 type UpgradeClusterResponse struct {
@@ -1158,7 +1249,7 @@ type UpgradeClusterResponse struct {
 
 func (x *UpgradeClusterResponse) Reset() {
 	*x = UpgradeClusterResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1261,7 @@ func (x *UpgradeClusterResponse) String() string {
 func (*UpgradeClusterResponse) ProtoMessage() {}
 
 func (x *UpgradeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1274,7 @@ func (x *UpgradeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeClusterResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UpgradeClusterResponse) GetFromLevel() uint64 {
@@ -1209,7 +1300,7 @@ type AcceptJournalLossRequest struct {
 
 func (x *AcceptJournalLossRequest) Reset() {
 	*x = AcceptJournalLossRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1312,7 @@ func (x *AcceptJournalLossRequest) String() string {
 func (*AcceptJournalLossRequest) ProtoMessage() {}
 
 func (x *AcceptJournalLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1325,7 @@ func (x *AcceptJournalLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptJournalLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptJournalLossRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AcceptJournalLossRequest) GetChainEpoch() uint64 {
@@ -1253,7 +1344,7 @@ type AcceptJournalLossResponse struct {
 
 func (x *AcceptJournalLossResponse) Reset() {
 	*x = AcceptJournalLossResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1356,7 @@ func (x *AcceptJournalLossResponse) String() string {
 func (*AcceptJournalLossResponse) ProtoMessage() {}
 
 func (x *AcceptJournalLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1369,7 @@ func (x *AcceptJournalLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptJournalLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptJournalLossResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AcceptJournalLossResponse) GetLost() []*LostRange {
@@ -1301,7 +1392,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1404,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1417,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LostRange) GetLogName() string {
@@ -1385,7 +1476,7 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\x05zones\x18\x15 \x01(\rR\x05zones\"\x12\n" +
 	"\x10ListNodesRequest\"=\n" +
 	"\x11ListNodesResponse\x12(\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x12.wpd.admin.v1.NodeR\x05nodes\"\xb2\x04\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x12.wpd.admin.v1.NodeR\x05nodes\"\x83\x05\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1b\n" +
@@ -1409,7 +1500,14 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\x10bytes_per_second\x18\x10 \x01(\x04R\x0ebytesPerSecond\x12\x18\n" +
 	"\aversion\x18\x11 \x01(\tR\aversion\x12\x1a\n" +
 	"\bdraining\x18\x12 \x01(\bR\bdraining\x12*\n" +
-	"\x11feature_level_max\x18\x13 \x01(\x04R\x0ffeatureLevelMax\"D\n" +
+	"\x11feature_level_max\x18\x13 \x01(\x04R\x0ffeatureLevelMax\x12*\n" +
+	"\x04sick\x18\x14 \x01(\v2\x16.wpd.admin.v1.SickNodeR\x04sick\x12#\n" +
+	"\rwrong_address\x18\x15 \x01(\bR\fwrongAddress\"v\n" +
+	"\bSickNode\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x18\n" +
+	"\asymptom\x18\x03 \x01(\tR\asymptom\x12!\n" +
+	"\fsince_micros\x18\x04 \x01(\x03R\vsinceMicros\"D\n" +
 	"\x0eMoveLogRequest\x12\x19\n" +
 	"\blog_name\x18\x01 \x01(\tR\alogName\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"3\n" +
@@ -1486,63 +1584,65 @@ func file_wpd_admin_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_cluster_proto_rawDescData
 }
 
-var file_wpd_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_wpd_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_wpd_admin_v1_cluster_proto_goTypes = []any{
 	(*GetClusterRequest)(nil),         // 0: wpd.admin.v1.GetClusterRequest
 	(*GetClusterResponse)(nil),        // 1: wpd.admin.v1.GetClusterResponse
 	(*ListNodesRequest)(nil),          // 2: wpd.admin.v1.ListNodesRequest
 	(*ListNodesResponse)(nil),         // 3: wpd.admin.v1.ListNodesResponse
 	(*Node)(nil),                      // 4: wpd.admin.v1.Node
-	(*MoveLogRequest)(nil),            // 5: wpd.admin.v1.MoveLogRequest
-	(*MoveLogResponse)(nil),           // 6: wpd.admin.v1.MoveLogResponse
-	(*DrainNodeRequest)(nil),          // 7: wpd.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),         // 8: wpd.admin.v1.DrainNodeResponse
-	(*FillNodeRequest)(nil),           // 9: wpd.admin.v1.FillNodeRequest
-	(*FillNodeResponse)(nil),          // 10: wpd.admin.v1.FillNodeResponse
-	(*RemoveNodeRequest)(nil),         // 11: wpd.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),        // 12: wpd.admin.v1.RemoveNodeResponse
-	(*TransferLeaderRequest)(nil),     // 13: wpd.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),    // 14: wpd.admin.v1.TransferLeaderResponse
-	(*SaveSnapshotRequest)(nil),       // 15: wpd.admin.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),      // 16: wpd.admin.v1.SaveSnapshotResponse
-	(*Moment)(nil),                    // 17: wpd.admin.v1.Moment
-	(*UpgradeClusterRequest)(nil),     // 18: wpd.admin.v1.UpgradeClusterRequest
-	(*UpgradeClusterResponse)(nil),    // 19: wpd.admin.v1.UpgradeClusterResponse
-	(*AcceptJournalLossRequest)(nil),  // 20: wpd.admin.v1.AcceptJournalLossRequest
-	(*AcceptJournalLossResponse)(nil), // 21: wpd.admin.v1.AcceptJournalLossResponse
-	(*LostRange)(nil),                 // 22: wpd.admin.v1.LostRange
-	nil,                               // 23: wpd.admin.v1.Moment.LastFragmentsEntry
+	(*SickNode)(nil),                  // 5: wpd.admin.v1.SickNode
+	(*MoveLogRequest)(nil),            // 6: wpd.admin.v1.MoveLogRequest
+	(*MoveLogResponse)(nil),           // 7: wpd.admin.v1.MoveLogResponse
+	(*DrainNodeRequest)(nil),          // 8: wpd.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),         // 9: wpd.admin.v1.DrainNodeResponse
+	(*FillNodeRequest)(nil),           // 10: wpd.admin.v1.FillNodeRequest
+	(*FillNodeResponse)(nil),          // 11: wpd.admin.v1.FillNodeResponse
+	(*RemoveNodeRequest)(nil),         // 12: wpd.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),        // 13: wpd.admin.v1.RemoveNodeResponse
+	(*TransferLeaderRequest)(nil),     // 14: wpd.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),    // 15: wpd.admin.v1.TransferLeaderResponse
+	(*SaveSnapshotRequest)(nil),       // 16: wpd.admin.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),      // 17: wpd.admin.v1.SaveSnapshotResponse
+	(*Moment)(nil),                    // 18: wpd.admin.v1.Moment
+	(*UpgradeClusterRequest)(nil),     // 19: wpd.admin.v1.UpgradeClusterRequest
+	(*UpgradeClusterResponse)(nil),    // 20: wpd.admin.v1.UpgradeClusterResponse
+	(*AcceptJournalLossRequest)(nil),  // 21: wpd.admin.v1.AcceptJournalLossRequest
+	(*AcceptJournalLossResponse)(nil), // 22: wpd.admin.v1.AcceptJournalLossResponse
+	(*LostRange)(nil),                 // 23: wpd.admin.v1.LostRange
+	nil,                               // 24: wpd.admin.v1.Moment.LastFragmentsEntry
 }
 var file_wpd_admin_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: wpd.admin.v1.ListNodesResponse.nodes:type_name -> wpd.admin.v1.Node
-	17, // 1: wpd.admin.v1.SaveSnapshotResponse.moment:type_name -> wpd.admin.v1.Moment
-	23, // 2: wpd.admin.v1.Moment.last_fragments:type_name -> wpd.admin.v1.Moment.LastFragmentsEntry
-	22, // 3: wpd.admin.v1.AcceptJournalLossResponse.lost:type_name -> wpd.admin.v1.LostRange
-	0,  // 4: wpd.admin.v1.ClusterService.GetCluster:input_type -> wpd.admin.v1.GetClusterRequest
-	2,  // 5: wpd.admin.v1.ClusterService.ListNodes:input_type -> wpd.admin.v1.ListNodesRequest
-	5,  // 6: wpd.admin.v1.ClusterService.MoveLog:input_type -> wpd.admin.v1.MoveLogRequest
-	7,  // 7: wpd.admin.v1.ClusterService.DrainNode:input_type -> wpd.admin.v1.DrainNodeRequest
-	9,  // 8: wpd.admin.v1.ClusterService.FillNode:input_type -> wpd.admin.v1.FillNodeRequest
-	11, // 9: wpd.admin.v1.ClusterService.RemoveNode:input_type -> wpd.admin.v1.RemoveNodeRequest
-	13, // 10: wpd.admin.v1.ClusterService.TransferLeader:input_type -> wpd.admin.v1.TransferLeaderRequest
-	15, // 11: wpd.admin.v1.ClusterService.SaveSnapshot:input_type -> wpd.admin.v1.SaveSnapshotRequest
-	18, // 12: wpd.admin.v1.ClusterService.UpgradeCluster:input_type -> wpd.admin.v1.UpgradeClusterRequest
-	20, // 13: wpd.admin.v1.ClusterService.AcceptJournalLoss:input_type -> wpd.admin.v1.AcceptJournalLossRequest
-	1,  // 14: wpd.admin.v1.ClusterService.GetCluster:output_type -> wpd.admin.v1.GetClusterResponse
-	3,  // 15: wpd.admin.v1.ClusterService.ListNodes:output_type -> wpd.admin.v1.ListNodesResponse
-	6,  // 16: wpd.admin.v1.ClusterService.MoveLog:output_type -> wpd.admin.v1.MoveLogResponse
-	8,  // 17: wpd.admin.v1.ClusterService.DrainNode:output_type -> wpd.admin.v1.DrainNodeResponse
-	10, // 18: wpd.admin.v1.ClusterService.FillNode:output_type -> wpd.admin.v1.FillNodeResponse
-	12, // 19: wpd.admin.v1.ClusterService.RemoveNode:output_type -> wpd.admin.v1.RemoveNodeResponse
-	14, // 20: wpd.admin.v1.ClusterService.TransferLeader:output_type -> wpd.admin.v1.TransferLeaderResponse
-	16, // 21: wpd.admin.v1.ClusterService.SaveSnapshot:output_type -> wpd.admin.v1.SaveSnapshotResponse
-	19, // 22: wpd.admin.v1.ClusterService.UpgradeCluster:output_type -> wpd.admin.v1.UpgradeClusterResponse
-	21, // 23: wpd.admin.v1.ClusterService.AcceptJournalLoss:output_type -> wpd.admin.v1.AcceptJournalLossResponse
-	14, // [14:24] is the sub-list for method output_type
-	4,  // [4:14] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	5,  // 1: wpd.admin.v1.Node.sick:type_name -> wpd.admin.v1.SickNode
+	18, // 2: wpd.admin.v1.SaveSnapshotResponse.moment:type_name -> wpd.admin.v1.Moment
+	24, // 3: wpd.admin.v1.Moment.last_fragments:type_name -> wpd.admin.v1.Moment.LastFragmentsEntry
+	23, // 4: wpd.admin.v1.AcceptJournalLossResponse.lost:type_name -> wpd.admin.v1.LostRange
+	0,  // 5: wpd.admin.v1.ClusterService.GetCluster:input_type -> wpd.admin.v1.GetClusterRequest
+	2,  // 6: wpd.admin.v1.ClusterService.ListNodes:input_type -> wpd.admin.v1.ListNodesRequest
+	6,  // 7: wpd.admin.v1.ClusterService.MoveLog:input_type -> wpd.admin.v1.MoveLogRequest
+	8,  // 8: wpd.admin.v1.ClusterService.DrainNode:input_type -> wpd.admin.v1.DrainNodeRequest
+	10, // 9: wpd.admin.v1.ClusterService.FillNode:input_type -> wpd.admin.v1.FillNodeRequest
+	12, // 10: wpd.admin.v1.ClusterService.RemoveNode:input_type -> wpd.admin.v1.RemoveNodeRequest
+	14, // 11: wpd.admin.v1.ClusterService.TransferLeader:input_type -> wpd.admin.v1.TransferLeaderRequest
+	16, // 12: wpd.admin.v1.ClusterService.SaveSnapshot:input_type -> wpd.admin.v1.SaveSnapshotRequest
+	19, // 13: wpd.admin.v1.ClusterService.UpgradeCluster:input_type -> wpd.admin.v1.UpgradeClusterRequest
+	21, // 14: wpd.admin.v1.ClusterService.AcceptJournalLoss:input_type -> wpd.admin.v1.AcceptJournalLossRequest
+	1,  // 15: wpd.admin.v1.ClusterService.GetCluster:output_type -> wpd.admin.v1.GetClusterResponse
+	3,  // 16: wpd.admin.v1.ClusterService.ListNodes:output_type -> wpd.admin.v1.ListNodesResponse
+	7,  // 17: wpd.admin.v1.ClusterService.MoveLog:output_type -> wpd.admin.v1.MoveLogResponse
+	9,  // 18: wpd.admin.v1.ClusterService.DrainNode:output_type -> wpd.admin.v1.DrainNodeResponse
+	11, // 19: wpd.admin.v1.ClusterService.FillNode:output_type -> wpd.admin.v1.FillNodeResponse
+	13, // 20: wpd.admin.v1.ClusterService.RemoveNode:output_type -> wpd.admin.v1.RemoveNodeResponse
+	15, // 21: wpd.admin.v1.ClusterService.TransferLeader:output_type -> wpd.admin.v1.TransferLeaderResponse
+	17, // 22: wpd.admin.v1.ClusterService.SaveSnapshot:output_type -> wpd.admin.v1.SaveSnapshotResponse
+	20, // 23: wpd.admin.v1.ClusterService.UpgradeCluster:output_type -> wpd.admin.v1.UpgradeClusterResponse
+	22, // 24: wpd.admin.v1.ClusterService.AcceptJournalLoss:output_type -> wpd.admin.v1.AcceptJournalLossResponse
+	15, // [15:25] is the sub-list for method output_type
+	5,  // [5:15] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_cluster_proto_init() }
@@ -1556,7 +1656,7 @@ func file_wpd_admin_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_cluster_proto_rawDesc), len(file_wpd_admin_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -2,7 +2,13 @@
 // another node, or its host name may still resolve to the place where another node runs now.
 package callee
 
-import "context"
+import (
+	"context"
+	"errors"
+)
+
+// ErrWrongNode is matched by the error of a call of rpc/peer that another node has refused.
+var ErrWrongNode = errors.New("wrong node")
 
 type key struct{}
 

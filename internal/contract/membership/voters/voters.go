@@ -19,6 +19,10 @@ func Votes(n *adminv1.Node) bool { return n.GetRole() == "leader" || n.GetRole()
 // outlives its node by seconds, so the node must have renewed it within the given time.
 func Problem(n *adminv1.Node, within time.Duration) string {
 	switch {
+	case n.GetSick() != nil:
+		return "is sick: " + n.GetSick().GetSymptom()
+	case n.GetWrongAddress():
+		return "is not reached at " + n.GetGrpcAddr() + ": another node answers there"
 	case !n.GetLeaseHeld():
 		return "holds no lease"
 	case time.Duration(n.GetLeaseAgeMicros())*time.Microsecond > within:

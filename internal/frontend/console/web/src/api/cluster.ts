@@ -31,7 +31,7 @@ export interface Point {
 
 export interface Member {
   node: Node;
-  state: "serving" | "draining" | "refusing" | "failed" | "unreachable";
+  state: "serving" | "draining" | "refusing" | "sick" | "failed" | "unreachable";
   uptimeSeconds: number;
   rssBytes: number;
   cpuPercent: number;

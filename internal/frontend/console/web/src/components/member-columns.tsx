@@ -8,6 +8,7 @@ const tones: Record<Member["state"], Tone> = {
   serving: "good",
   draining: "warn",
   refusing: "warn",
+  sick: "bad",
   failed: "bad",
   unreachable: "bad",
 };
