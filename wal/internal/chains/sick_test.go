@@ -71,6 +71,20 @@ func TestWriterWithoutTheBucketGivesUpItsChain(t *testing.T) {
 	}
 }
 
+func TestRetiredChainIsGivenUpWhileItsLastCutHangs(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		n := w.start("n1")
+		w.start("n2")
+		x := n.newLog("a", dedicated)
+		x.append(1)
+		index := n.faults.Add(blobtest.Fault{Prefix: "index/", Hang: true})
+		n.Retire(x.Chain)
+		require.NoError(t, index.Wait(t.Context(), 1))
+		w.must(fsm.NewBeginSeal(x.Epoch, 0, "n2"))
+		n.requireSettled(x)
+	})
+}
+
 func TestWriterLeavesTheSealToTheChosenNode(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.startWithJournals("n1", "n2", "n3")
