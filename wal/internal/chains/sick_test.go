@@ -153,7 +153,11 @@ func TestSealerDoesNotWaitForItsOwnFence(t *testing.T) {
 		synctest.Wait()
 		nodes[0].crash()
 		w.hangJournals("n2")
+		third := make(chan struct{}) // holds the quorum back until the sealer's own fence has reached its disk
+		w.hung.Store("n3", third)
 		w.must(fsm.NewBeginSeal(x.Epoch, 0, "n2"))
+		synctest.Wait()
+		close(third)
 		synctest.Wait()
 		require.Equal(t, fsm.ChainSealed, w.chain(x.Epoch).State)
 		require.Equal(t, 2, nodes[2].entries(x))
