@@ -72,8 +72,8 @@ Replacing a writer that is also the Raft leader takes longer, because an electio
 first. --leading is the share of rounds in which the writer leads; the benchmark transfers
 leadership before the kill to arrange that. It reports both kinds of round separately.
 
---signal STOP pauses the writer instead, so that it keeps its lease. --signal TERM stops it
-in good order, and measures the longest append until it has exited.`,
+--signal STOP pauses the writer instead, so that it falls silent with its ports open.
+--signal TERM stops it in good order, and measures the longest append until it has exited.`,
 		Example: "  wpd bench failover --rounds 20\n  wpd bench failover --rounds 20 --leading 1\n  wpd bench failover --signal TERM --logs 3000\n  wpd bench failover --nodes 5 -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -26,7 +27,7 @@ func TestFailover(t *testing.T) {
 	require.Len(t, r.All, 2)
 }
 
-// TestFailoverSignals: a paused writer keeps its lease, and one that is terminated has its idle logs too.
+// TestFailoverSignals: a paused writer is replaced only after the voters have pinged it, and one that is terminated has its idle logs too.
 func TestFailoverSignals(t *testing.T) {
 	testlevel.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
@@ -36,7 +37,8 @@ func TestFailoverSignals(t *testing.T) {
 	if devcluster.PauseSignal != nil {
 		r = benchSeveral[failoverResult](t, "failover --rounds 1 --rate 200 --signal STOP")
 		require.True(t, r.Verified)
-		require.Greater(t, r.Max, 1000.0, "nothing takes over before the lease has expired: was anything paused?")
+		ping := health.LimitsFor(node.LeaseTTLDefault, 0).Ping
+		require.Greater(t, r.Max, float64(ping.Milliseconds()), "nothing takes over before the pings have failed: was anything paused?")
 	}
 }
 
