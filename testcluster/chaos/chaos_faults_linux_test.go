@@ -19,6 +19,9 @@ func (c *chaos) happen(want map[string]int) {
 		"death of all": c.death, "late create": c.lateCreate, "late create behind a seal": c.lateCreate,
 		"kill of a client": c.killClient,
 	}
+	for name, s := range c.sicknesses() {
+		begin[name] = func() { c.sicken(name, s) }
+	}
 	for {
 		var missing []string // each as often as it is
 		for name, n := range want {

@@ -19,7 +19,7 @@ import (
 )
 
 // chaosMax is how long all that happens to a cluster may take.
-const chaosMax = 3 * time.Minute
+const chaosMax = 6 * time.Minute
 
 // chaosLogs are the logs that are written, by a client each.
 var chaosLogs = map[string]testcluster.Load{
@@ -44,6 +44,10 @@ type chaos struct {
 	late    time.Time      // for faults to end
 
 	topicReplays int // of the compacted topic, over cleaned offsets
+
+	kafkaLoad *kafkaload.Running
+	disks     *diskGate // nil: no disk can hang on this machine
+	sick      bool      // a node has a sickness
 }
 
 // TestChaos kills, stops and cuts off whatever takes part, as a seed has it,
@@ -68,6 +72,9 @@ func (c *chaos) run() {
 		"late create behind a seal": figures.Scale(0, 1),
 		"kill of a client":          figures.Scale(1, 4),
 	}
+	for name := range c.sicknesses() {
+		want[name] = figures.Scale(1, 2)
+	}
 	c.underLoad(func(*kafkaload.Running) { c.happen(want) })
 	for name, n := range want {
 		require.GreaterOrEqual(c, c.faults[name], n, name)
@@ -80,13 +87,13 @@ func (c *chaos) underLoad(script func(kafka *kafkaload.Running)) {
 	finishTable := c.startTable()
 	c.late = time.Now().Add(chaosMax)
 	stop := c.switchDurability("c")
-	kafka := c.startKafka()
-	script(kafka)
+	c.kafkaLoad = c.startKafka()
+	script(c.kafkaLoad)
 	c.recover()
 	stop()
 	c.acked(max(someEntries, c.enough-c.count()))
 	c.steady()
-	c.finishKafka(kafka)
+	c.finishKafka(c.kafkaLoad)
 	finishTable()
 	topic.finish()
 	for _, x := range c.users {
@@ -118,7 +125,14 @@ func newChaos(t *testing.T, change func(cl *cluster)) *chaos {
 	t.Logf("seed %d", *seedFlag)
 	dir := t.ArtifactDir()
 	c := &chaos{rnd: rand.New(rand.NewPCG(*seedFlag, 0)), store: newChaosStore(t)}
+	var err error
+	if c.disks, err = newDiskGate(t); err != nil {
+		t.Logf("no disk will hang: %v", err)
+	}
 	cl := newCluster(t, 3, func(cl *cluster) {
+		if c.disks != nil {
+			cl.begin = c.disks.start
+		}
 		cl.dir = dir
 		cl.enough = figures.Scale(2000, 50_000)
 		cl.bucket, cl.seen, cl.brokers = c.store.url, c.store.way, true
@@ -138,7 +152,7 @@ func newChaos(t *testing.T, change func(cl *cluster)) *chaos {
 			t.Logf("the nodes say:\n%s", cl.said())
 		}
 	})
-	_, err := c.client.Create(ctx, c.log(chaosJournalLog), wpd.LogConfig{Durability: wpd.DurabilityJournal, Encrypt: true})
+	_, err = c.client.Create(ctx, c.log(chaosJournalLog), wpd.LogConfig{Durability: wpd.DurabilityJournal, Encrypt: true})
 	require.NoError(t, err)
 	_, err = c.client.Create(ctx, c.log("a"), wpd.LogConfig{Encrypt: true})
 	require.NoError(t, err)

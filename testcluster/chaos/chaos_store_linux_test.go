@@ -27,7 +27,7 @@ const chaosWindow = 8
 
 // chaosStore is a bucket on an S3, and the way of each node to it.
 type chaosStore struct {
-	t         *testing.T
+	t         testing.TB
 	addr, url string
 	ways      []*tamper.Proxy // by node
 }
@@ -40,6 +40,10 @@ func newChaosStore(t *testing.T) *chaosStore {
 		return &chaosStore{t: t, addr: server.Addr(), url: server.URL(t)}
 	}
 	t.Log("versitygw is not installed: the store is in memory")
+	return newMemoryStore(t)
+}
+
+func newMemoryStore(t testing.TB) *chaosStore {
 	server := httptest.NewServer(fakes3.New())
 	t.Cleanup(func() {
 		server.CloseClientConnections()
@@ -53,17 +57,29 @@ func newChaosStore(t *testing.T) *chaosStore {
 // way makes the way of the next node, on which requests take a while and some
 // replies are lost, and returns the URL by it.
 func (s *chaosStore) way(int) string {
-	p, err := tamper.Start(s.addr, nil)
-	require.NoError(s.t, err)
-	s.t.Cleanup(func() { _ = p.Close() }) // nothing depends on it
-	s.ways = append(s.ways, p)
+	p, url := s.addWay()
 	if *cloudFlag {
 		p.ModelS3()
 	} else {
 		p.SetLine(tamper.Line{Latency: 5 * time.Millisecond, Jitter: 5 * time.Millisecond})
 	}
 	p.Add(tamper.Fault{Do: tamper.Drop, Kind: tamper.Create, Chance: 0.01, Name: "lost reply"})
-	return strings.ReplaceAll(s.url, s.addr, p.Addr())
+	return url
+}
+
+// modelWay is like way, with only the latencies and faults of the model of S3.
+func (s *chaosStore) modelWay(int) string {
+	p, url := s.addWay()
+	p.ModelS3()
+	return url
+}
+
+func (s *chaosStore) addWay() (p *tamper.Proxy, url string) {
+	p, err := tamper.Start(s.addr, nil)
+	require.NoError(s.t, err)
+	s.t.Cleanup(func() { _ = p.Close() }) // nothing depends on it
+	s.ways = append(s.ways, p)
+	return p, strings.ReplaceAll(s.url, s.addr, p.Addr())
 }
 
 // fail puts a fault on all ways.

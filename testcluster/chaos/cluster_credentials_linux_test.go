@@ -35,11 +35,12 @@ func newCredentials(t *testing.T, dir string) credentials {
 }
 
 // issue makes the certificate of a node, and returns the node's flags.
-func (c credentials) issue(t *testing.T, name, host string) []string {
+func (c credentials) issue(t testing.TB, name, host string) []string {
 	if c.Dir == "" {
 		return nil
 	}
-	(&clitest.World{T: t}).OK("cert", "node", name, "--dir", c.Dir, "--host", host)
+	code, _, stderr := clitest.Run("cert", "node", name, "--dir", c.Dir, "--host", host)
+	require.Zero(t, code, stderr)
 	in := func(file string) string { return filepath.Join(c.Dir, file) }
 	return []string{
 		"--tls-cert", in(name + ".crt"), "--tls-key", in(name + ".key"), "--tls-ca", in("ca.crt"),

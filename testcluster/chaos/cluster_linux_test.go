@@ -37,7 +37,7 @@ const (
 type cluster struct {
 	keyStore, masterKey string // URL and file; empty: the nodes have none
 
-	t       *testing.T // of the present scenario
+	t       testing.TB // of the present scenario
 	dir     string
 	bucket  string                           // URL, as the tests see it
 	seen    func(i int) string               // URL, as a node sees it; nil: as the tests do
@@ -59,13 +59,25 @@ type clusterNode struct {
 	name, dir          string
 	grpc, http, gossip string
 	kafka              string
+	bucket             string // URL, as it sees it
 	args               []string
 	life               *process // nil: it does not run
 	paused             bool
 }
 
 // newCluster starts n nodes. They end with the test.
-func newCluster(t *testing.T, n int, change func(cl *cluster)) *cluster {
+func newCluster(t testing.TB, n int, change func(cl *cluster)) *cluster {
+	cl := planCluster(t, n, change)
+	for _, x := range cl.nodes {
+		x.args = append(x.args, "--bootstrap-expect", strconv.Itoa(n))
+	}
+	cl.start(cl.all()...)
+	cl.whole()
+	return cl
+}
+
+// planCluster makes n nodes, and does not start them.
+func planCluster(t testing.TB, n int, change func(cl *cluster)) *cluster {
 	dir := t.TempDir()
 	cl := &cluster{t: t, dir: dir, bucket: connect.FileURL(filepath.Join(dir, "objects")), enough: enoughEntries}
 	if change != nil {
@@ -74,22 +86,20 @@ func newCluster(t *testing.T, n int, change func(cl *cluster)) *cluster {
 	if cl.binary == "" {
 		cl.binary = clitest.Built(t)
 	}
-	t.Cleanup(func() {
-		for _, x := range cl.nodes {
-			x.end()
-		}
-	})
+	t.Cleanup(cl.endAll)
 	first, err := devcluster.FreePorts(portsPerNode * n) // of all at a time: of those drawn one by one, two could be the same
 	require.NoError(t, err)
 	for i := range n {
 		cl.addAt(first + portsPerNode*i)
 	}
-	for _, x := range cl.nodes {
-		x.args = append(x.args, "--bootstrap-expect", strconv.Itoa(n))
-	}
-	cl.start(cl.all()...)
-	cl.whole()
 	return cl
+}
+
+// endAll kills all nodes.
+func (cl *cluster) endAll() {
+	for _, x := range cl.nodes {
+		x.end()
+	}
 }
 
 // add makes a node that knows of the first three, and does not start it. All
@@ -112,12 +122,12 @@ func (cl *cluster) addAt(port int) (i int) {
 	x := &clusterNode{name: fmt.Sprintf("n%d", cl.made), grpc: at(0), gossip: at(2), http: at(3)}
 	x.dir = filepath.Join(cmp.Or(cl.disk, cl.dir), x.name)
 	cl.nodes = append(cl.nodes, x)
-	bucket := cl.bucket
+	x.bucket = cl.bucket
 	if cl.seen != nil {
-		bucket = cl.seen(i)
+		x.bucket = cl.seen(i)
 	}
 	x.args = append([]string{
-		"serve", "--node-id", x.name, "--data-dir", x.dir, "--bucket", bucket, "--log-level", "warn",
+		"serve", "--node-id", x.name, "--data-dir", x.dir, "--bucket", x.bucket, "--log-level", "warn",
 		"--listen", x.grpc, "--raft-listen", at(1), "--gossip-listen", x.gossip, "--http-listen", x.http,
 		"--lease-ttl", leaseTTL.String(),
 	}, slices.Concat(cl.more, cl.secure.issue(cl.t, x.name, host))...)
@@ -157,33 +167,38 @@ func (cl *cluster) launch(which ...int) {
 		join = append(join, x.gossip)
 	}
 	for _, i := range which {
-		x := cl.nodes[i]
-		require.Nil(cl.t, x.life, "%s runs", x.name)
-		cmd := exec.Command(cl.binary, append(slices.Clone(x.args), "--join", strings.Join(join, ","))...)
-		life := newProcess(cmd, cl.secure)
-		cmd.Env = environ()
-		if cl.env != nil {
-			cmd.Env = append(cmd.Env, cl.env(x.name)...)
-		}
-		file, err := os.OpenFile(filepath.Join(cl.dir, x.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-		require.NoError(cl.t, err)
-		cmd.Stderr = io.MultiWriter(life, file) // the file has the output of all its runs
-		// Whatever becomes of the test, none is left behind, not even one that is
-		// stopped.
-		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		cmd.WaitDelay = leaseTTL // strace can stay behind, with the pipe, where its child is killed as it starts
-		if cl.begin != nil {
-			err = cl.begin(i, cmd)
-		} else {
-			err = cmd.Start()
-		}
-		require.NoError(cl.t, err)
-		x.life = life
-		go func() {
-			life.wait()
-			_ = file.Close() // only for people to read
-		}()
+		cl.launchWith(i, append(slices.Clone(cl.nodes[i].args), "--join", strings.Join(join, ","))...)
 	}
+}
+
+// launchWith starts a node's process with the given arguments.
+func (cl *cluster) launchWith(i int, args ...string) {
+	x := cl.nodes[i]
+	require.Nil(cl.t, x.life, "%s runs", x.name)
+	cmd := exec.Command(cl.binary, args...)
+	life := newProcess(cmd, cl.secure)
+	cmd.Env = environ()
+	if cl.env != nil {
+		cmd.Env = append(cmd.Env, cl.env(x.name)...)
+	}
+	file, err := os.OpenFile(filepath.Join(cl.dir, x.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	require.NoError(cl.t, err)
+	cmd.Stderr = io.MultiWriter(life, file) // the file has the output of all its runs
+	// Whatever becomes of the test, none is left behind, not even one that is
+	// stopped.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.WaitDelay = leaseTTL // strace can stay behind, with the pipe, where its child is killed as it starts
+	if cl.begin != nil {
+		err = cl.begin(i, cmd)
+	} else {
+		err = cmd.Start()
+	}
+	require.NoError(cl.t, err)
+	x.life = life
+	go func() {
+		life.wait()
+		_ = file.Close() // only for people to read
+	}()
 }
 
 // start starts nodes, and waits until they serve.

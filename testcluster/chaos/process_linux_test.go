@@ -66,7 +66,7 @@ func (p *process) said() string {
 }
 
 // waitReady waits until the node serves.
-func (p *process) waitReady(t *testing.T) {
+func (p *process) waitReady(t testing.TB) {
 	t.Helper()
 	select {
 	case <-p.ready:
