@@ -177,6 +177,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n.closers = append(n.closers, n.closeClient)
 	if n.peers != nil {
 		n.openService()
+		n.wg.Go(func() { withdrawWhileSick(n.draining, n.member, n.router.Withdrawal()) })
 	} else if err := n.serveGRPC(); err != nil {
 		return nil, err
 	}

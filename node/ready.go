@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/outage"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -22,7 +23,7 @@ const confirmPatience = 2 * time.Second
 // Ready says why the node can't append or read now: one error for each reason,
 // joined; nil if it can. It may ask the store, at most once in a few seconds.
 // While the cluster writes logs to journals, an outage of the bucket is no reason:
-// Status reports that. A read-only instance is ready while it can follow the bucket.
+// Status reports that. A node that the cluster has found sick is not ready. A read-only instance is ready while it can follow the bucket.
 func (n *Node) Ready(ctx context.Context) error {
 	if n.isDraining() {
 		return fmt.Errorf("draining: the node is about to stop: %w", api.ErrClosed)
@@ -40,6 +41,9 @@ func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 	// off from the journal logs, which every node can still serve or forward.
 	needsBucket := !n.servesJournalLogs()
 	var errs []error
+	if v, sick := cluster.Verdicts(n.member)[n.member.Identity()]; sick {
+		errs = append(errs, fmt.Errorf("%w: the cluster gives this node no logs: %w", api.ErrUnavailable, &health.SickError{Verdict: v}))
+	}
 	if err := logs.Ready(); err != nil && (needsBucket || !n.waitsForBucket(err)) {
 		errs = append(errs, fmt.Errorf("appends: %w", err))
 	}

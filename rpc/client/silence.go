@@ -250,7 +250,7 @@ func (n *node) ping(ctx context.Context) {
 		return // what waits for the node gets this error too
 	}
 	defer c.release()
-	_, _ = c.log.Hello(n.pool.outgoing(ctx, newRequest(), n.pool.token()), &logv1.HelloRequest{})
+	_, _ = c.log.Hello(n.pool.outgoing(ctx, newRequest(), n.pool.token()), &logv1.HelloRequest{}) // any outcome ends the silence
 }
 
 // askOthers asks a few other nodes who writes a log that waits for the silent node. If there is no such log, it only

@@ -39,6 +39,7 @@ type call struct {
 	timer    *time.Timer // limits the wait for the first message; nil: no limit
 	begun    atomic.Int32
 	unwatch  func() bool // stops abandon from being called
+	keepConn func() bool // stops a sick node from closing the connection for this call; may be nil
 
 	answered atomic.Bool // something was sent
 

@@ -93,6 +93,7 @@ func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response fu
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })()
+	defer s.logs.withdrawal.LimitRead(ctx, cancel)()
 	s.reads.Add(1)
 	s.metrics.reads.Inc()
 	defer s.reads.Add(-1)
@@ -118,7 +119,7 @@ func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response fu
 	if cause := context.Cause(ctx); errors.Is(cause, api.ErrClosed) {
 		return cause
 	}
-	return err
+	return s.explainRead(err)
 }
 
 func entriesTo(matches []api.Match) []*logv1.Entry {

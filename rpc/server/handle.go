@@ -126,7 +126,25 @@ func (c *call) mayBegin(ctx context.Context) error {
 	if c.s.drained.Err() != nil {
 		return fmt.Errorf("this node is about to stop: %w", api.ErrClosed)
 	}
-	return c.s.logs.Refusal()
+	if err := c.s.logs.Refusal(); err != nil || c.m.whileSick {
+		return err
+	}
+	return c.leaveIfSick()
+}
+
+// leaveIfSick refuses the call if the node's metadata are stale, or else arranges for its end once they are. That
+// closes its connection: the handler may be blocked on the disk, and a client knows which calls to repeat after that.
+func (c *call) leaveIfSick() error {
+	withdrawal := c.s.logs.withdrawal
+	if err := withdrawal.Refusal(); err != nil {
+		return err
+	}
+	if c.conn != nil {
+		c.keepConn = withdrawal.OnRefusal(func(error) {
+			_ = c.conn.Close() // its reading goroutine sees the error
+		})
+	}
+	return nil
 }
 
 // receive receives a message of the call.
@@ -155,6 +173,9 @@ func (c *call) receive(ctx context.Context, receive func(any) error, v any) erro
 func (c *call) end(ctx context.Context, err error, panicked any) error {
 	if c.unwatch != nil {
 		c.unwatch()
+	}
+	if c.keepConn != nil {
+		c.keepConn()
 	}
 	if c.begun.Load() != callAbandoned {
 		c.give()

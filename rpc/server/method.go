@@ -14,6 +14,7 @@ type method struct {
 	oneRequest bool   // exactly one message comes
 	upload     bool   // its messages are one request: see uploadStream
 	always     bool   // also while the node drains
+	whileSick  bool   // also while the node refuses its clients, because its metadata are stale
 	foreign    bool   // it does not handle Drain itself, so Close cancels its streams
 	peers      bool   // only other nodes call it
 
@@ -65,6 +66,8 @@ func (r registrar) method(service, name string) *method {
 		peers:   r.peers,
 		upload:  slices.Contains(uploads, full),
 	}
+	// Operators need to look at a sick node, and their client begins with Hello.
+	m.whileSick = m.always || service == "wpd.admin.v1.AdminService" || full == "wpd.log.v1.LogService/Hello"
 	r.s.methods["/"+full] = m
 	return m
 }

@@ -58,6 +58,7 @@ func (x *reading) run() error {
 	next, cancel := context.WithCancelCause(x.ctx)
 	x.next = next
 	undrain := context.AfterFunc(x.s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })
+	defer x.s.logs.withdrawal.LimitRead(next, cancel)()
 	defer func() {
 		undrain()
 		cancel(nil)
@@ -76,6 +77,14 @@ func (x *reading) run() error {
 	}
 	if cause := context.Cause(next); errors.Is(cause, api.ErrClosed) {
 		return cause
+	}
+	return x.s.explainRead(err)
+}
+
+// explainRead sends the client of a read that has failed for now to another node, if this one cannot use the bucket.
+func (s *Server) explainRead(err error) error {
+	if leave := s.logs.withdrawal.ReadFailure(); leave != nil && errors.Is(err, api.ErrUnavailable) {
+		return leave
 	}
 	return err
 }

@@ -46,6 +46,8 @@ type Extended interface {
 	DefaultsAdmin
 	Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error)
 	NewFollower() Follower
+	// LayoutWithout is Layout, in which the nodes with these identities are down unless they write one of the logs.
+	LayoutWithout(sick []string, logs []fragment.LogID) Layout
 	// AdvertiseListeners is Advertise for a node that may have named listeners, as in Broker.Listeners.
 	// Either argument may be empty.
 	AdvertiseListeners(address, named string)

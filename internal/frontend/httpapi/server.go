@@ -3,6 +3,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
@@ -63,6 +65,8 @@ type Config struct {
 	Logs Logs
 	// Ready waits until the node can serve.
 	Ready func(context.Context) error
+	// Withdrawal says when clients must leave this node. nil: never.
+	Withdrawal *withdraw.Signals
 	// Origins may call the API from a browser; see ParseOrigins.
 	Origins []string
 	// Hosts are the names of this node that a Host header may have where no token is needed.
@@ -102,6 +106,7 @@ type Server struct {
 // New adds the routes of the streams to mux. Requests must come through the Server, which
 // passes those outside /v1/ and /ui/ on through Unconditional. Live reads end with ctx; Wait should follow then.
 func New(ctx context.Context, mux *auth.Mux, c Config) *Server {
+	c.Withdrawal = cmp.Or(c.Withdrawal, &withdraw.Signals{})
 	s := &Server{
 		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: semaphore.NewWeighted(int64(c.Requests)),
 		bodies:    budget.NewPool(c.BodyBytes, budget.SmallFirst),
@@ -134,12 +139,31 @@ func (s *Server) Handle(pattern string, h func(http.ResponseWriter, *http.Reques
 			err = s.cfg.Ready(r.Context())
 		}
 		if err == nil {
-			err = h(w, r)
+			err = s.unlessSick(w, r, h)
 		}
 		if err != nil {
 			s.fail(w, r, err)
 		}
 	})
+}
+
+// unlessSick runs a handler, and cancels it once the node refuses its clients. Their connections are closed then, so
+// that a load balancer chooses again.
+func (s *Server) unlessSick(w http.ResponseWriter, r *http.Request, h func(http.ResponseWriter, *http.Request) error) error {
+	if refusal := s.cfg.Withdrawal.Refusal(); refusal != nil {
+		w.Header().Set("Connection", "close")
+		return refusal
+	}
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	defer s.cfg.Withdrawal.OnRefusal(cancel)()
+	err := h(w, r.WithContext(ctx))
+	refusal := s.cfg.Withdrawal.Refusal()
+	if err == nil || refusal == nil {
+		return err
+	}
+	w.Header().Set("Connection", "close")
+	return fmt.Errorf("%w (%v)", err, refusal) // its status stays: the request may have had its effect
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {

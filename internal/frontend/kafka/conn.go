@@ -108,6 +108,9 @@ func (s *Server) serveConn(socket net.Conn, l *listener) {
 	context.AfterFunc(c.ctx, func() { _ = socket.Close() }) // the cause says what went wrong
 	c.waiting, c.drain = context.WithCancelCause(c.ctx)
 	defer context.AfterFunc(s.draining, func() { c.drain(api.ErrClosed) })()
+	// No response can say that a node is sick. After a disconnect, a client asks another broker for the metadata.
+	defer s.cfg.Withdrawal.OnRefusal(c.end)()
+	defer s.cfg.Withdrawal.LimitRead(c.ctx, c.drain)()
 
 	// The reader may be blocked in the socket when the connection drains, so the writer ends it.
 	written := make(chan struct{})

@@ -27,6 +27,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logcall"
 	"github.com/wpd-io/wpd/internal/contract/records"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -56,6 +57,8 @@ type Config struct {
 
 	Transactions *txncoordinator.Service
 	Cursors      api.Cursors
+	// Withdrawal says when clients must leave this node. nil: never.
+	Withdrawal *withdraw.Signals
 
 	// AutoCreate lets a Metadata request create the topics that it names.
 	AutoCreate bool
@@ -96,6 +99,7 @@ func New(c Config) *Server {
 	c.Connections = cmp.Or(c.Connections, ConnectionsDefault)
 	c.BufferBytes = cmp.Or(c.BufferBytes, BufferBytesDefault)
 	c.Partitions = cmp.Or(c.Partitions, 1)
+	c.Withdrawal = cmp.Or(c.Withdrawal, &withdraw.Signals{})
 	part := c.BufferBytes / 16 // the pools and the cache have 12 parts, and the coders 4
 	s := &Server{
 		cfg: c,

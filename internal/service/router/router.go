@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -47,7 +48,7 @@ type Config struct {
 	// Superseded says why a newer instance or a recovery has replaced the node, and returns nil before that.
 	// It is called only after Start, and may be nil.
 	Superseded func() error
-	// Verdicts returns the sick nodes by identity. A node with peers needs it, from SetMeta on.
+	// Verdicts returns the sick nodes by identity. It is called only after Start.
 	Verdicts func() map[string]health.Verdict
 }
 
@@ -61,6 +62,8 @@ type Router struct {
 
 	serving context.Context // ends with Refuse, whose error is its cause
 	refuse  context.CancelCauseFunc
+
+	withdrawal withdraw.Signals
 
 	history     positions.History
 	incarnation uint64 // the id of the current one
@@ -111,6 +114,10 @@ func (s *Router) Start(logs *wal.Service, history positions.History) {
 
 // Refuse makes all further calls fail with err, and ends the reads at other nodes.
 func (s *Router) Refuse(err error) { s.refuse(err) }
+
+// Withdrawal returns the signals with which the front ends send their clients away from a sick node. They do not
+// concern the node's own client, which has no other node to go to.
+func (s *Router) Withdrawal() *withdraw.Signals { return &s.withdrawal }
 
 // Close ends the calls to other nodes. No new call may arrive.
 func (s *Router) Close() error {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -159,10 +161,11 @@ func (t *Topics) Producers(ctx context.Context, log fragment.LogID) ([]*fragment
 	})
 }
 
-// Layout implements topics.Service.
+// Layout implements topics.Service. A sick node may have an open chain, but would pass on every log that it is given.
 func (t *Topics) Layout(logs []fragment.LogID) topics.Layout {
-	if l := t.router.Local(); l != nil {
-		return l.Topics().Layout(logs)
+	if t.router.Local() != nil {
+		sick := slices.Collect(maps.Keys(t.router.cfg.Verdicts()))
+		return t.own.LayoutWithout(sick, logs)
 	}
 	layout := topics.Layout{Self: topics.NoBroker}
 	for range logs {

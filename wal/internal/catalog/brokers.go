@@ -105,7 +105,10 @@ func (c *Catalog) await(r *registration) error {
 }
 
 // Layout returns the brokers and the logs' leaders.
-func (c *Catalog) Layout(logs []fragment.LogID) topics.Layout {
+func (c *Catalog) Layout(logs []fragment.LogID) topics.Layout { return c.LayoutWithout(nil, logs) }
+
+// LayoutWithout implements topics.Extended.
+func (c *Catalog) LayoutWithout(sick []string, logs []fragment.LogID) topics.Layout {
 	layout := topics.Layout{Self: topics.NoBroker, Leaders: make([]int32, len(logs)), Journals: c.JournalCopies}
 	c.Meta.View(func(s *fsm.State) {
 		layout.Cluster = s.Cluster().ID.String()
@@ -113,6 +116,10 @@ func (c *Catalog) Layout(logs []fragment.LogID) topics.Layout {
 		live := map[string]bool{c.Meta.Self.Node: true}
 		for x := range s.Unsealed() {
 			live[x.Node] = live[x.Node] || x.State == fsm.ChainOpen
+		}
+		layout.Lacking = lackingJournals(s, logs, live, c.JournalCopies)
+		for _, identity := range sick {
+			live[identity] = writesAny(s, identity, logs)
 		}
 		numbers := make(map[string]int32)
 		for n := range s.Nodes() {
@@ -127,7 +134,6 @@ func (c *Catalog) Layout(logs []fragment.LogID) topics.Layout {
 				layout.Brokers = append(layout.Brokers, b)
 			}
 		}
-		layout.Lacking = lackingJournals(s, logs, live, c.JournalCopies)
 		slices.SortFunc(layout.Brokers, func(a, b topics.Broker) int { return cmp.Compare(a.ID, b.ID) })
 		zones := make(map[string][]topics.Broker)
 		for _, b := range layout.Brokers {
@@ -149,4 +155,12 @@ func (c *Catalog) Layout(logs []fragment.LogID) topics.Layout {
 		}
 	})
 	return layout
+}
+
+// writesAny reports whether a node writes one of the logs.
+func writesAny(s *fsm.State, identity string, logs []fragment.LogID) bool {
+	return slices.ContainsFunc(logs, func(id fragment.LogID) bool {
+		owner, ok := s.Owner(id)
+		return ok && owner.Node == identity
+	})
 }

@@ -1,0 +1,101 @@
+// Package withdraw tells the front ends of a sick node when their clients are better off at another node.
+//
+// Both signals need the leader's verdict. So a single node never withdraws, nor does any node of a cluster whose disks
+// or whose bucket are slow for all, and at least half of the nodes go on serving.
+package withdraw
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// readGrace is how long a read may last at a node that cannot use the bucket. Reads are not refused, because a client
+// may reach no other node, and a verdict outlasts its fault.
+const readGrace = time.Second
+
+// Signals is one node's signals. The zero value never withdraws. Safe for concurrent use.
+type Signals struct {
+	calls, reads signal
+}
+
+// Update sets the signals. cause is that of this node's verdict, or 0. stalled says why its metadata are stale.
+func (s *Signals) Update(cause health.Cause, stalled error) {
+	var refusal, noReads error
+	if cause != 0 && stalled != nil {
+		refusal = &leaveError{fmt.Sprintf("this node is sick, use another: %v", stalled)}
+	}
+	if cause == health.Bucket {
+		noReads = &leaveError{"this node is sick, read at another: " + cause.Symptom()}
+	}
+	s.calls.set(refusal)
+	s.reads.set(noReads)
+}
+
+// Refusal returns the error for every new call of a client while the node's metadata are stale, and otherwise nil.
+func (s *Signals) Refusal() error { return context.Cause(s.calls.context()) }
+
+// OnRefusal calls end, in its own goroutine, once the node refuses calls. end must end what waits, whose outcome is
+// then unknown. stop is that of context.AfterFunc.
+func (s *Signals) OnRefusal(end func(why error)) (stop func() bool) {
+	ctx := s.calls.context()
+	return context.AfterFunc(ctx, func() { end(context.Cause(ctx)) })
+}
+
+// ReadFailure returns why reads should go to another node, or nil.
+func (s *Signals) ReadFailure() error { return context.Cause(s.reads.context()) }
+
+// LimitRead calls end once a read has lasted for a second at a node that cannot use the bucket, unless ctx has ended.
+// The caller must call stop when the read has ended.
+func (s *Signals) LimitRead(ctx context.Context, end func(why error)) (stop func() bool) {
+	reads := s.reads.context()
+	return context.AfterFunc(reads, func() {
+		select {
+		case <-time.After(readGrace):
+			end(context.Cause(reads))
+		case <-ctx.Done():
+		}
+	})
+}
+
+// leaveError is the error of a node that is closing, to which clients of all releases react by going to another node.
+type leaveError struct{ text string }
+
+func (e *leaveError) Error() string { return e.text }
+func (e *leaveError) Unwrap() error { return api.ErrClosed }
+
+// signal is a context that has ended while a condition holds. A new one replaces it afterwards.
+type signal struct {
+	mu     sync.Mutex
+	ctx    context.Context // nil: not needed yet
+	cancel context.CancelCauseFunc
+}
+
+func (s *signal) context() context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.initLocked()
+	return s.ctx
+}
+
+func (s *signal) initLocked() {
+	if s.ctx == nil {
+		s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	}
+}
+
+// set ends the context with a cause that is not nil, and otherwise replaces one that has ended.
+func (s *signal) set(cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.initLocked()
+	if cause != nil {
+		s.cancel(cause)
+	} else if s.ctx.Err() != nil {
+		s.ctx = nil
+	}
+}
