@@ -65,8 +65,18 @@ func (x *failover) total(name string) (n int) {
 
 func inFailover(t *testing.T, nodes, leader int, d wpd.Durability, script func(x *failover)) {
 	t.Helper()
+	inFailoverWith(t, nodes, leader, d, func(*node.Config) {}, script)
+}
+
+// inFailoverWith is inFailover with a change to each node's configuration.
+func inFailoverWith(t *testing.T, nodes, leader int, d wpd.Durability, change func(*node.Config), script func(x *failover)) {
+	t.Helper()
 	x := &failover{meters: newMeters(nodes)}
-	inJournaled(t, nodes, x.configure, func(j *journaled) {
+	configure := func(i int, c *node.Config) {
+		x.configure(i, c)
+		change(c)
+	}
+	inJournaled(t, nodes, configure, func(j *journaled) {
 		x.journaled = j
 		require.NoError(x, x.log.Configure(x.soon(), func(c *wpd.LogConfig) { c.Durability = d }))
 		x.Await("the chosen leader", func() bool {
@@ -125,7 +135,8 @@ func TestCrashedWriterIsReplacedAtOnce(t *testing.T) {
 	}
 }
 
-// Only refusals at both ports, and at a majority, end a lease early.
+// Only refusals at both ports, and at a majority, show a crash. Silence at a majority ends a lease
+// early too, unless early verdicts are off.
 func TestLeaseOutlastsWeakerEvidence(t *testing.T) {
 	for name, fault := range map[string]func(x *failover){
 		"paused":      func(x *failover) { x.Pause(0) },
@@ -138,7 +149,9 @@ func TestLeaseOutlastsWeakerEvidence(t *testing.T) {
 		"refused at Raft's port only": func(x *failover) { x.cutPorts(Broken, []int{1, 2}, x.Node(0).RaftAddr()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
+			silent := !strings.HasPrefix(name, "refused")
+			change := func(c *node.Config) { c.Cluster.NoEarlyVerdicts = silent }
+			inFailoverWith(t, 3, 1, wpd.DurabilityBucket, change, func(x *failover) {
 				epoch, began := x.info().Epoch, time.Now()
 				fault(x)
 				x.Await("the take-over", func() bool { return x.chain(1, epoch).State != fsm.ChainOpen })
