@@ -27,7 +27,16 @@ const (
 	idempotent    kind = iota // repeating it does no harm
 	nonIdempotent             // if it fails after it was sent, its outcome is unknown
 	deduplicated              // likewise, but its caller sends it again, and it takes effect once
+	// overwriting is repeated after a broken connection, but waits for a silent node. That node may
+	// wake up and carry the first attempt out, which would undo the caller's later changes.
+	overwriting
 )
+
+// repeatedIfBroken reports whether a call is sent again although it may have had its effect.
+func (k kind) repeatedIfBroken() bool { return k == idempotent || k == overwriting }
+
+// leavesSilentNode reports whether a call may go to another node while the first could still carry it out.
+func (k kind) leavesSilentNode() bool { return k == idempotent || k == deduplicated }
 
 // request makes a call on a connection.
 type request func(ctx context.Context, c *conn, opts ...grpc.CallOption) error
@@ -91,7 +100,7 @@ func (n *node) once(ctx context.Context, k kind, f request) (sent bool, err erro
 	err = f(p.outgoing(ctx, newRequest(), used.token), c, grpc.Peer(&to))
 	sent = to.Addr != nil
 	n.noteOutcome(ctx, sent, err)
-	err = p.foreign(n, p.callError(ctx, err, sent && k != idempotent))
+	err = p.foreign(n, p.callError(ctx, err, sent && !k.repeatedIfBroken()))
 	if sent && ctx.Err() == nil {
 		n.noteResponse(err)
 	}

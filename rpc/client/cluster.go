@@ -33,7 +33,7 @@ func (a *Admin) Nodes(ctx context.Context) ([]*adminv1.Node, error) {
 // ErrForbidden, ErrUncertain.
 func (a *Admin) MoveLog(ctx context.Context, log, node string) (from string, err error) {
 	q := &adminv1.MoveLogRequest{LogName: log, NodeId: node}
-	r, err := askCluster(ctx, a, idempotent, q, adminv1.ClusterServiceClient.MoveLog)
+	r, err := askCluster(ctx, a, overwriting, q, adminv1.ClusterServiceClient.MoveLog)
 	return r.GetFromNodeId(), err
 }
 
@@ -56,7 +56,7 @@ func (a *Admin) DrainNode(ctx context.Context, node string, progress func(left u
 
 // FillNode ends a drain. Errors: ErrNotFound.
 func (a *Admin) FillNode(ctx context.Context, node string) error {
-	_, err := askCluster(ctx, a, idempotent, &adminv1.FillNodeRequest{NodeId: node}, adminv1.ClusterServiceClient.FillNode)
+	_, err := askCluster(ctx, a, overwriting, &adminv1.FillNodeRequest{NodeId: node}, adminv1.ClusterServiceClient.FillNode)
 	return err
 }
 

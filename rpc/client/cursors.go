@@ -16,7 +16,7 @@ func cursorsOf(c *conn) logv1.CursorServiceClient { return logv1.NewCursorServic
 // OpenCursor implements api.Cursors.
 func (s *Service) OpenCursor(ctx context.Context, log fragment.LogID, name string, start api.CursorStart) (api.Cursor, error) {
 	q := &logv1.OpenCursorRequest{LogId: uint64(log), Name: name, Start: rpc.CursorStartTo(start)}
-	a, err := ask(ctx, s.pool, idempotent, q, cursorsOf, logv1.CursorServiceClient.OpenCursor)
+	a, err := ask(ctx, s.pool, overwriting, q, cursorsOf, logv1.CursorServiceClient.OpenCursor)
 	return rpc.CursorFrom(a.GetCursor()), err
 }
 

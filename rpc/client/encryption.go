@@ -73,6 +73,6 @@ func (a *Admin) AdoptKeyStore(ctx context.Context) error {
 
 // AddClusterKey is the step of "wpd key rotate --new-data-keys" that gives one node the new cluster key.
 func (a *Admin) AddClusterKey(ctx context.Context, r *adminv1.AddClusterKeyRequest) error {
-	_, err := ask(ctx, a.pool, idempotent, r, keysOf, adminv1.KeyServiceClient.AddClusterKey)
+	_, err := ask(ctx, a.pool, overwriting, r, keysOf, adminv1.KeyServiceClient.AddClusterKey)
 	return err
 }

@@ -38,7 +38,7 @@ func (s *Service) GCStatus(ctx context.Context) (api.GCStatus, error) {
 
 // SetGCPaused implements api.Collector.
 func (s *Service) SetGCPaused(ctx context.Context, paused bool) error {
-	_, err := ask(ctx, s.pool, idempotent, &adminv1.SetGCPausedRequest{Paused: paused}, gcOf, adminv1.GCServiceClient.SetGCPaused)
+	_, err := ask(ctx, s.pool, overwriting, &adminv1.SetGCPausedRequest{Paused: paused}, gcOf, adminv1.GCServiceClient.SetGCPaused)
 	return err
 }
 

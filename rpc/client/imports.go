@@ -48,7 +48,7 @@ func (i imports) Create(ctx context.Context, spec importing.Spec) (importing.Cre
 			ToLsn: uint64(p.To), DroppedTombstoneLsn: uint64(p.Dropped), Entries: p.Entries, AppendedMicros: int64(p.Appended), TimeMicros: int64(p.Time),
 		})
 	}
-	a, err := ask(ctx, i.s.pool, idempotent, q, importsOf, logv1.ImportServiceClient.CreateImport)
+	a, err := ask(ctx, i.s.pool, overwriting, q, importsOf, logv1.ImportServiceClient.CreateImport)
 	if err != nil {
 		return importing.Created{}, err
 	}
@@ -110,6 +110,6 @@ func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, versi
 		LogId: uint64(first), ConfigVersion: version,
 		State: &logv1.MirrorState{Overrides: s.Overrides, StopCause: s.StopCause, StopReason: s.StopReason},
 	}
-	_, err := ask(ctx, i.s.pool, idempotent, q, mirrorsOf, logv1.MirrorServiceClient.SetMirrorState)
+	_, err := ask(ctx, i.s.pool, overwriting, q, mirrorsOf, logv1.MirrorServiceClient.SetMirrorState)
 	return err
 }

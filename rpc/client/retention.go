@@ -95,7 +95,7 @@ func (s *Service) SetHold(ctx context.Context, log fragment.LogID, h api.Hold) (
 	if err := s.requireRetention(ctx); err != nil {
 		return api.Hold{}, err
 	}
-	a, err := ask(ctx, s.pool, idempotent, &logv1.SetHoldRequest{LogId: uint64(log), Hold: rpc.HoldTo(h)}, retentionOf, logv1.RetentionServiceClient.SetHold)
+	a, err := ask(ctx, s.pool, overwriting, &logv1.SetHoldRequest{LogId: uint64(log), Hold: rpc.HoldTo(h)}, retentionOf, logv1.RetentionServiceClient.SetHold)
 	return rpc.HoldFrom(a.GetHold()), err
 }
 

@@ -79,7 +79,7 @@ func (w *silenceWatch) watched(log fragment.LogID, k kind, f request) request {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		x := &waiter{log: log}
-		if k != nonIdempotent {
+		if k.leavesSilentNode() {
 			x.cancel = cancel
 		}
 		w.add(x)

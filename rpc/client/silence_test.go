@@ -84,6 +84,22 @@ func TestRepeatableCallLeavesSilentNode(t *testing.T) {
 	})
 }
 
+// A paused node could set the window again after the caller's next change.
+func TestOverwritingCallWaitsForSilentNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newTown(t, 3)
+		s := w.client("n1:1")
+		w.nodes[0].freeze()
+		set := make(chan error, 1)
+		go func() { set <- s.SetTrashWindow(t.Context(), time.Hour) }()
+		time.Sleep(5 * time.Second)
+		require.Empty(t, set)
+		require.NotErrorIs(t, <-set, api.ErrUncertain, "it is repeated once the connection has broken")
+		require.NoError(t, s.Close())
+		w.close()
+	})
+}
+
 // If the first attempt took effect after a second one, it would fence the caller.
 func TestOpenWaitsForSilentWriterUntilTakeover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -28,7 +28,7 @@ func snapshotsOf(c *conn) logv1.SnapshotServiceClient {
 // BeginSnapshot implements api.Snapshots. A repeated call leaves an empty data log behind, which expires.
 func (s *Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fragment.LogID, error) {
 	q := &logv1.BeginSnapshotRequest{LogId: uint64(r.Log), Generation: uint64(r.Generation), NextLsn: uint64(r.Snapshot.Next), Keep: r.Keep}
-	a, err := ask(ctx, s.pool, idempotent, q, snapshotsOf, logv1.SnapshotServiceClient.BeginSnapshot)
+	a, err := ask(ctx, s.pool, overwriting, q, snapshotsOf, logv1.SnapshotServiceClient.BeginSnapshot)
 	return fragment.LogID(a.GetSnapshotId()), err
 }
 

@@ -27,7 +27,7 @@ func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) erro
 	if window != 0 && q.WindowMicros == 0 { // it must be refused, and not turn the trash off
 		q.WindowMicros = 1
 	}
-	_, err := ask(ctx, s.pool, idempotent, q, trashOf, logv1.TrashServiceClient.SetTrashWindow)
+	_, err := ask(ctx, s.pool, overwriting, q, trashOf, logv1.TrashServiceClient.SetTrashWindow)
 	return err
 }
 
