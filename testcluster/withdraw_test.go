@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 )
@@ -108,12 +110,25 @@ func TestReaderLeavesNodeWithoutBucket(t *testing.T) {
 				began := time.Now()
 				x.requireAll(log, wpd.Linearizable())
 				x.Logf("read after %v", time.Since(began))
-				require.Less(x, time.Since(began), 10*time.Second)
+				require.Less(x, time.Since(began), 10*time.Second+withdraw.ReadGrace, "the verdict, and then the grace")
 				require.ErrorContains(x, x.Node(2).Node().Ready(x.soon()), "its requests to the bucket")
 				x.Heal()
 			})
 		})
 	}
+}
+
+func TestReaderThatReachesOnlyASlowNode(t *testing.T) {
+	inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
+		log, err := x.Dial("reader", 2).Log(x.soon(), "a")
+		require.NoError(x, err)
+		x.Net.Partition(Broken, []string{"reader"}, x.Names(0, 1))
+		slow := x.Node(2).Faults.Add(blobtest.Fault{Delay: 2 * time.Second})
+		defer slow.Remove()
+		x.requireAll(log, wpd.Linearizable())
+		require.Positive(x, slow.Hits())
+		require.ErrorContains(x, x.Node(2).Node().Ready(x.soon()), "its requests to the bucket")
+	})
 }
 
 // The HTTP listener needs real sockets, and so real time.

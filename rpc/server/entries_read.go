@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/internal/contract/filter"
+	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -93,7 +94,7 @@ func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response fu
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })()
-	defer s.logs.withdrawal.LimitRead(ctx, cancel)()
+	defer s.logs.withdrawal.LimitRead(ctx, withdraw.ReadGrace, cancel)()
 	s.reads.Add(1)
 	s.metrics.reads.Inc()
 	defer s.reads.Add(-1)

@@ -14,9 +14,14 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// readGrace is how long a read may last at a node that cannot use the bucket. Reads are not refused, because a client
+// These are the times that a node which cannot use the bucket gives its clients. It does not refuse them, because they
 // may reach no other node, and a verdict outlasts its fault.
-const readGrace = time.Second
+const (
+	// ReadGrace lets a read make progress even if each request to the bucket takes seconds.
+	ReadGrace = 5 * time.Second
+	// ConnectionGrace is enough for a Kafka client to get the metadata, which name the other nodes.
+	ConnectionGrace = time.Second
+)
 
 // Signals is one node's signals. The zero value never withdraws. Safe for concurrent use.
 type Signals struct {
@@ -49,13 +54,13 @@ func (s *Signals) OnRefusal(end func(why error)) (stop func() bool) {
 // ReadFailure returns why reads should go to another node, or nil.
 func (s *Signals) ReadFailure() error { return context.Cause(s.reads.context()) }
 
-// LimitRead calls end once a read has lasted for a second at a node that cannot use the bucket, unless ctx has ended.
+// LimitRead calls end once a read has lasted for grace at a node that cannot use the bucket, unless ctx has ended.
 // The caller must call stop when the read has ended.
-func (s *Signals) LimitRead(ctx context.Context, end func(why error)) (stop func() bool) {
+func (s *Signals) LimitRead(ctx context.Context, grace time.Duration, end func(why error)) (stop func() bool) {
 	reads := s.reads.context()
 	return context.AfterFunc(reads, func() {
 		select {
-		case <-time.After(readGrace):
+		case <-time.After(grace):
 			end(context.Cause(reads))
 		case <-ctx.Done():
 		}
