@@ -65,6 +65,7 @@ func TestOperatorSeesSickNode(t *testing.T) {
 		"silent follower": {1, "silent", pause},
 		"silent leader":   {0, "silent", pause},
 		"follower's disk": {1, "data_disk", hang},
+		"leader's disk":   {0, "data_disk", hang},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFailover(t, 3, c.leader, wpd.DurabilityBucket, func(x *failover) {

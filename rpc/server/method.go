@@ -28,6 +28,10 @@ var always = []string{
 	"wpd.admin.v1.AdminService/GetStatus",
 }
 
+// whileSick lists what operators need, besides the AdminService, to look at a sick node. Their client begins with
+// Hello, and the list of nodes comes from the leader.
+var whileSick = []string{"wpd.log.v1.LogService/Hello", "wpd.admin.v1.ClusterService/ListNodes"}
+
 // registrar registers services with all their methods wrapped. It is a
 // reflection.GRPCServer.
 type registrar struct {
@@ -66,8 +70,7 @@ func (r registrar) method(service, name string) *method {
 		peers:   r.peers,
 		upload:  slices.Contains(uploads, full),
 	}
-	// Operators need to look at a sick node, and their client begins with Hello.
-	m.whileSick = m.always || service == "wpd.admin.v1.AdminService" || full == "wpd.log.v1.LogService/Hello"
+	m.whileSick = m.always || service == "wpd.admin.v1.AdminService" || slices.Contains(whileSick, full)
 	r.s.methods["/"+full] = m
 	return m
 }
