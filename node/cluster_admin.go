@@ -81,6 +81,10 @@ func (n *Node) Nodes(ctx context.Context) ([]*adminv1.Node, error) {
 	if !n.member.Leads() {
 		return nodesViaLeader(ctx, n)
 	}
+	// Raft hangs with the disk, so this node may not know that another one leads by now.
+	if err := cluster.Stalled(n.member); err != nil && n.peers != nil {
+		return nil, notNow("list the nodes at "+n.member.Name(), err)
+	}
 	standings, err := n.member.Standings(ctx)
 	if err != nil {
 		return nil, notNow("ask who is there", err)

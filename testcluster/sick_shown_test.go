@@ -40,7 +40,24 @@ func (x *failover) listPromptly(a *client.Admin) []*adminv1.Node {
 	return nodes
 }
 
-// n1 falls ill. n3 answers the operator throughout, and tells why and since when.
+// askStalledNode asks n1, whose disk hangs. If it led, it hears of no other leader, and so of no verdict.
+func (x *failover) askStalledNode(led bool) {
+	a := x.operator(0)
+	defer a.Close() //nolint:errcheck // a test's
+	status, err := a.Status(x.soon())
+	require.NoError(x, err)
+	require.Contains(x, status.GetRefusal(), "has hung for")
+	if !led {
+		require.Equal(x, "sick", nodestats.State(status))
+		require.NotNil(x, x.listPromptly(a)[0].GetSick())
+		return
+	}
+	began := time.Now()
+	_, _ = a.Nodes(x.soon()) // a list or an error, but soon
+	require.Less(x, time.Since(began), leaseTTL)
+}
+
+// n1 becomes sick. n3 answers the operator throughout, and tells why and since when.
 func TestOperatorSeesSickNode(t *testing.T) {
 	pause := func(x *failover) (end func()) {
 		x.Pause(0)
@@ -89,12 +106,7 @@ func TestOperatorSeesSickNode(t *testing.T) {
 				require.Equal(x, "n1", status.GetSickNodes()[0].GetNodeId())
 				require.InDelta(x, float64(sick.GetSinceMicros())/1e6, x.meters.sum(x.T, 2, sickSince), 0.001)
 				if c.cause != "silent" {
-					own := x.operator(0)
-					defer own.Close() //nolint:errcheck // a test's
-					status, err = own.Status(x.soon())
-					require.NoError(x, err)
-					require.Equal(x, "sick", nodestats.State(status))
-					require.NotNil(x, x.listPromptly(own)[0].GetSick())
+					x.askStalledNode(c.leader == 0)
 				}
 
 				end()
