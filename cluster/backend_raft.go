@@ -33,6 +33,7 @@ type raftBackend struct {
 	roster            roster
 	followers         followerTracker
 	ledSince          atomic.Pointer[time.Time] // when it became leader; nil while it does not lead
+	mutedSince        atomic.Pointer[time.Time] // when the watchdog closed Raft's connections; nil while they are open
 
 	// barrierTerm is the last term in which this member committed a barrier as leader.
 	barrierTerm atomic.Uint64

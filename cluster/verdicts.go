@@ -15,13 +15,17 @@ import (
 const sickLevel = 7
 
 // Verdicts returns the sick nodes by identity, as of the last answer to this member's renewals.
+// A leader that has closed its connections because of a stall hears no answer, and so counts itself.
 // It is for package node.
 func Verdicts(m *Member) map[string]health.Verdict {
-	all, _ := m.leaseHolder.verdicts()
-	if len(all) == 0 {
+	if m.prober == nil {
 		return nil
 	}
+	all, _ := m.leaseHolder.verdicts()
 	verdicts := make(map[string]health.Verdict, len(all))
+	if since := m.group.mutedSince.Load(); since != nil && m.prober.givesVerdicts() {
+		verdicts[m.me.Identity] = health.Verdict{Cause: health.DataDisk, Since: since.Round(0)}
+	}
 	for _, x := range all {
 		// The roster may lag behind the leader, but a later boot is not the one that was sick.
 		if n := m.group.roster.node(x.Identity); n == nil || !n.Removed && n.Boot <= x.Boot {

@@ -18,7 +18,6 @@ const checksPerStall = 8
 func (g *raftBackend) watchdog() {
 	tick := time.NewTicker(g.config.StallMax / checksPerStall)
 	defer tick.Stop()
-	muted := false
 	for {
 		select {
 		case <-tick.C:
@@ -31,15 +30,16 @@ func (g *raftBackend) watchdog() {
 		}
 		disk := g.logBusy.elapsed() > g.config.StallMax
 		work := g.workBusy.elapsed() > g.config.StallMax
+		muted := g.mutedSince.Load() != nil
 		switch {
 		case muted && !disk && !work:
-			muted = false
+			g.mutedSince.Store(nil)
 			g.streams.Mute(false)
 			g.logger.Warn("this member is no longer stalled, and has resumed its raft connections")
 		case muted || !g.leads() || len(g.otherVoters()) == 0 || !disk && !work:
 		case !disk && g.transferStalled():
 		default:
-			muted = true
+			g.mutedSince.Store(new(time.Now()))
 			g.streams.Mute(true)
 			g.metrics.abdications.Inc()
 			g.logger.Error("this leader is stalled, and closes its raft connections so that another node is elected",

@@ -189,7 +189,7 @@ func TestCallsOutliveTheirWriter(t *testing.T) {
 				c.Pause(writer)
 				began := time.Now()
 				call(t, at, log)
-				require.Greater(t, time.Since(began), node.LeaseTTLDefault/2, "it did not wait for a takeover")
+				require.Greater(t, time.Since(began), node.LeaseTTLDefault/6, "it did not wait for a takeover")
 				require.Less(t, time.Since(began), 2*node.LeaseTTLDefault)
 			})
 		})

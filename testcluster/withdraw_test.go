@@ -74,6 +74,28 @@ func TestClientsLeaveNodeWithHungDisk(t *testing.T) {
 	})
 }
 
+func TestClientsLeaveLeaderWithHungDisk(t *testing.T) {
+	inFailover(t, 3, 0, wpd.DurabilityBucket, func(x *failover) {
+		alone := x.through(0)
+		hung, mended := make(chan struct{}), make(chan struct{})
+		defer close(mended)
+		x.Node(0).Disk.Next(func(write func() error) error {
+			close(hung)
+			<-mended
+			return write()
+		})
+		go func() { _, _ = x.Node(1).Client().Create(x.Context(), "b", wpd.LogConfig{}) }() // it only causes the write
+		<-hung
+		began := time.Now()
+		_, err := x.log.Tail(x.soon(), wpd.Linearizable()) // this client's home is the leader
+		require.NoError(x, err)
+		x.put(1, wpd.DurabilityBucket)
+		require.Less(x, time.Since(began), 6*time.Second)
+		_, err = alone.Tail(x.soon())
+		require.ErrorContains(x, err, "has hung for")
+	})
+}
+
 // No node is better than another, so all go on with what needs no disk.
 func TestNoNodeRefusesIfAllDisksHang(t *testing.T) {
 	inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
