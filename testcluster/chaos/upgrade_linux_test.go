@@ -105,7 +105,7 @@ func TestWeatherReleased(t *testing.T) {
 }
 
 // TestTakeoverBesideReleased kills the writer in a cluster of released and present nodes, with each
-// version as the writer and as the leader. No lease ends early there.
+// version as the writer and as the leader. No lease ends early there, nor does that of a silent node.
 func TestTakeoverBesideReleased(t *testing.T) {
 	testlevel.FullOnly(t, "builds the released binary, and kills real processes")
 	t.Parallel()
@@ -131,6 +131,33 @@ func TestTakeoverBesideReleased(t *testing.T) {
 			}
 		}
 	})
+	cl.runScenario(t, "silent", map[string]int{"stop": 2}, func(sc *scenario) {
+		require.Zero(sc, sc.verdictsAboutSilentWriter(), "beside a released node")
+		sc.binary = present
+		sc.stop(0)
+		sc.start(0)
+		sc.whole()
+		require.Positive(sc, sc.verdictsAboutSilentWriter(), "once all nodes run this version")
+	})
+}
+
+// verdictsAboutSilentWriter stops a writer until its log has moved, and returns how many verdicts
+// the leader has given by then. Both run the present version.
+func (sc *scenario) verdictsAboutSilentWriter() float64 {
+	const leader, writer = 1, 2
+	log, admin := sc.log("a"), &clitest.World{T: sc.T, Flags: []string{"--addr", sc.nodes[leader].grpc}}
+	sc.lead(leader)
+	admin.OK("cluster", "move", log, sc.nodes[writer].name)
+	heal := sc.silence(writer)
+	sc.awaitOther(log, writer)
+	sc.ackedTo(log, someEntries)
+	verdicts, err := sc.tryMetric(leader, "wpd_cluster_verdicts_total")
+	if err != nil {
+		require.ErrorContains(sc, err, "has no metric") // it appears with the first verdict
+	}
+	sc.fault("stop", heal())
+	sc.whole()
+	return verdicts
 }
 
 // running is the path of the binary that a node runs.
