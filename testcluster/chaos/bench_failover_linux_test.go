@@ -137,7 +137,7 @@ func BenchmarkPausedStateless(b *testing.B) {
 			x.life.waitReady(b)
 		}
 		start(0)
-		t.createLogs(trialLogs)
+		t.createLogs(4)
 		t.startLoad()
 		t.pause(0)
 		paused := time.Now()

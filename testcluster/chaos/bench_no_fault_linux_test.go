@@ -61,7 +61,7 @@ const (
 )
 
 // BenchmarkIdle compares the CPU time and the bucket requests of idle nodes with those of the
-// latest release. Two clusters of three nodes run side by side, each with a few logs.
+// latest release. Two clusters of three nodes run side by side, with a log at each node.
 func BenchmarkIdle(b *testing.B) {
 	binary := os.Getenv(releaseEnv)
 	if binary == "" {

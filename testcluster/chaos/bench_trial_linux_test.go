@@ -28,10 +28,9 @@ var logLevelFlag = flag.String("node-log-level", "warn", "log level of the bench
 
 const (
 	trialZones = 3
-	// trialLogs is how many logs each node writes at first.
-	trialLogs = 2
-	// trialRate is the appends per second to all logs together.
-	trialRate = 200
+	// trialRate is the appends per second to all logs together. Each is a request to the store, and
+	// 24 nodes with more would keep two cores busy without any fault.
+	trialRate = 100
 	// slowAppend is the time from which an append counts as held up by a fault. On the model of
 	// S3, one create in a thousand takes 0.6 s.
 	slowAppend = time.Second
@@ -74,7 +73,7 @@ func planTrial(b *testing.B, n int, change func(cl *cluster)) *trial {
 	return &trial{cluster: cl, store: store}
 }
 
-// newTrial starts n nodes and creates their logs.
+// newTrial starts n nodes and gives each a log.
 func newTrial(b *testing.B, n int, change func(cl *cluster)) *trial {
 	t := planTrial(b, n, change)
 	founders := min(n, 5)
@@ -87,9 +86,9 @@ func newTrial(b *testing.B, n int, change func(cl *cluster)) *trial {
 	t.start(t.all()[:founders]...)
 	t.start(t.all()[founders:]...)
 	t.whole()
-	t.createLogs(trialLogs * n)
+	t.createLogs(n)
 	for i, log := range t.logs {
-		t.move(log, i%n)
+		t.move(log, i)
 	}
 	return t
 }
