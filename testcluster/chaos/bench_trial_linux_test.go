@@ -3,7 +3,6 @@ package chaos
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -23,8 +22,6 @@ import (
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 )
-
-var logLevelFlag = flag.String("node-log-level", "warn", "log level of the benchmarks' nodes; -artifacts keeps their output")
 
 const (
 	trialZones = 3
@@ -65,7 +62,7 @@ func planTrial(b *testing.B, n int, change func(cl *cluster)) *trial {
 		require.NoError(b, os.Mkdir(cl.dir, 0o700))
 		cl.disk = b.TempDir()
 		cl.bucket, cl.seen = store.url, store.modelWay
-		cl.more = []string{"--lease-ttl", node.LeaseTTLDefault.String(), "--log-level", *logLevelFlag}
+		cl.more = []string{"--lease-ttl", node.LeaseTTLDefault.String()}
 		if change != nil {
 			change(cl)
 		}

@@ -1,11 +1,14 @@
 package chaos
 
 import (
+	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -33,22 +36,20 @@ func (c *chaos) sicknesses() map[string]sickness {
 // must be served, while the node is still sick. Its recovery overlaps with later faults.
 func (c *chaos) sicken(name string, begin sickness) {
 	c.Helper()
+	if c.sick {
+		return // the last one is not counted yet, and happen will draw again
+	}
 	i := -1
 	c.passUntil("a writer to make sick", func() bool {
 		i = c.tryWriter(c.log([]string{"a", "b"}[c.rnd.IntN(2)])) // these always need the bucket
-		return !c.sick && slices.Contains(c.serving(), i)
+		return slices.Contains(c.serving(), i)
 	})
 	c.sick = true
 	heal := begin(i)
 	began := time.Now()
 	about := ", beside " + c.nodes[i].name + " with the fault " + name
 
-	for _, x := range c.users {
-		c.passUntil("another writer of "+x.log+about, func() bool {
-			writer := c.tryWriter(x.log)
-			return writer >= 0 && writer != i
-		})
-	}
+	c.passUntil("other writers of all logs"+about, func() bool { return c.othersWrite(i) })
 	moved := time.Since(began)
 	c.passUntilServed(about)
 	require.Less(c, time.Since(began), liveWithin, "the time until all clients were served"+about)
@@ -57,6 +58,26 @@ func (c *chaos) sicken(name string, begin sickness) {
 	c.in(c.draw(0, leaseTTL), func() {
 		c.fault(name, min(heal(), 1))
 		c.sick = false
+	})
+}
+
+// othersWrite reports whether each log has a running writer other than node i. It does not ask
+// that node, whose metadata may be stale.
+func (c *chaos) othersWrite(i int) bool {
+	addrs := c.addrs(c.others(i)...)
+	if len(addrs) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, leaseTTL)
+	defer cancel()
+	others, err := wpd.Dial(ctx, strings.Join(addrs, ","), c.secure.options()...)
+	if err != nil {
+		return false // they may be down for now
+	}
+	defer others.Close() //nolint:errcheck // it only asked
+	return !slices.ContainsFunc(c.users, func(x *chaosClient) bool {
+		writer := c.tryWriterBy(others, x.log)
+		return writer < 0 || writer == i
 	})
 }
 

@@ -21,7 +21,10 @@ func TestUpgradeFromLatestRelease(t *testing.T) {
 	releases := compat.Releases()
 	released := releases[len(releases)-1].Binary(t)
 	present := clitest.Built(t)
-	c := newChaos(t, func(cl *cluster) { cl.binary = released })
+	c := newChaos(t, func(cl *cluster) {
+		cl.binary = released
+		cl.begin = nil // no disk hangs, so syncs need not pass the gate
+	})
 	first := &clitest.World{T: t, Flags: []string{"--addr", c.nodes[0].grpc}}
 
 	c.underLoad(func(kafka *kafkaload.Running) {

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -22,6 +23,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 )
+
+var logLevelFlag = flag.String("node-log-level", "warn", "log level of the nodes; -artifacts keeps the output of those of TestChaos and the benchmarks")
 
 const (
 	// leaseTTL is that of the leases: shorter than the default, so that a test
@@ -127,7 +130,7 @@ func (cl *cluster) addAt(port int) (i int) {
 		x.bucket = cl.seen(i)
 	}
 	x.args = append([]string{
-		"serve", "--node-id", x.name, "--data-dir", x.dir, "--bucket", x.bucket, "--log-level", "warn",
+		"serve", "--node-id", x.name, "--data-dir", x.dir, "--bucket", x.bucket, "--log-level", *logLevelFlag,
 		"--listen", x.grpc, "--raft-listen", at(1), "--gossip-listen", x.gossip, "--http-listen", x.http,
 		"--lease-ttl", leaseTTL.String(),
 	}, slices.Concat(cl.more, cl.secure.issue(cl.t, x.name, host))...)

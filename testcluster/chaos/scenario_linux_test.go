@@ -199,10 +199,12 @@ func (sc *scenario) writer(log string) (i int) {
 }
 
 // tryWriter returns the node that writes a log, or -1 if no running node does or the lookup fails.
-func (sc *scenario) tryWriter(log string) int {
+func (sc *scenario) tryWriter(log string) int { return sc.tryWriterBy(sc.client, log) }
+
+func (sc *scenario) tryWriterBy(c *wpd.Client, log string) int {
 	ctx, cancel := context.WithTimeout(sc.Context(), leaseTTL)
 	defer cancel()
-	l, err := sc.client.Log(ctx, log)
+	l, err := c.Log(ctx, log)
 	if err != nil {
 		return -1
 	}
