@@ -75,8 +75,9 @@ func (w *world) onSomeNode(ctx context.Context, rnd *rand.Rand, what string, f f
 }
 
 // collectAll runs a whole cycle after the faults have ended. It must succeed, and leave no more of the
-// earlier fragments than the last cuts of the open chains hold. The nodes write new ones meanwhile,
-// for example when the session of a group's member ends.
+// earlier fragments than the last cuts of the open chains hold: a last cut without entries is not
+// replaced, and so is not compacted. The nodes write new fragments meanwhile, for example when the
+// session of a group's member ends.
 func (w *world) collectAll(ctx context.Context) {
 	nodes := w.running()
 	up := nodes[0].Node()
