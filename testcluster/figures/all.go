@@ -20,6 +20,9 @@ var (
 	SimInstalls = Figure{Name: "simulation: snapshots sent to nodes that were behind", Min: 300, Test: simulation}
 	SimAcked    = Figure{Name: "simulation: acknowledged entries", Min: 300_000, Test: simulation}
 
+	SimSickness      = Figure{Name: "simulation: sick minorities beside which every log took appends in time", Min: 200, Test: simulation}
+	SimWrongVerdicts = Figure{Name: "simulation: wrong verdicts injected", Min: 300, Test: simulation}
+
 	SimExpired     = Figure{Name: "simulation: entries that retention trimmed", Min: 30_000, Test: simulation}
 	SimCompactions = Figure{Name: "simulation: compactions", Min: 10_000, Test: simulation}
 	SimDeletions   = Figure{Name: "simulation: objects deleted, each of them checked", Min: 150_000, Test: simulation}
@@ -115,7 +118,7 @@ const (
 // All returns the figures of docs/internals/testing.md, in its order.
 func All() []Figure {
 	return []Figure{
-		Seeds, Minutes, SimFaults, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,
+		Seeds, Minutes, SimFaults, SimSickness, SimWrongVerdicts, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,
 		SimJournaled, SimRecovered, SimRuined, SimKafka, SimKafkaRepeated, SimKafkaAbandoned,
 		SimGenerations, SimCommits, SimStaleCommits, SimTxnCommitted, SimTxnAborted, SimTxnFenced, SimEncrypted, SimCleaned, SimReplays,
 		SimWithJournals, SimWithoutJournals, SimGivenUp, SimBackups,

@@ -10,8 +10,10 @@
 //   - The store refuses, throttles, hangs, loses responses, and applies requests long after they
 //     were abandoned. Nodes hedge their requests. One seed in three has a cloud's store besides: see cloud.go.
 //   - Disks fill up, clocks jump, and leadership moves to slow nodes.
+//   - A node is starved, its disk hangs, or its store is slow. The leader gives verdicts without a cause.
 //
 // Before all that, one port is cut off with no other fault, and every ready node must append while it lasts.
+// Then a minority of the nodes falls sick with no other fault, and the others must append to every log within a bound.
 //
 // Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
 // A client deletes, trims and misconfigures a log, and restores it from the trash. Each backup gives a log back to the running cluster.

@@ -89,8 +89,9 @@ func (d dice) stop() fault {
 }
 
 // pause stops a node as SIGSTOP does.
-func (d dice) pause() fault {
-	i := d.IntN(d.nodes)
+func (d dice) pause() fault { return pauseOf(d.IntN(d.nodes)) }
+
+func pauseOf(i int) fault {
 	var before testcluster.Counts
 	return fault{
 		kind: "pause", what: name(i), parts: []string{"life of " + name(i)},

@@ -65,6 +65,14 @@ func draw(rnd *rand.Rand, nodes int) (all []event) {
 			}
 		}
 	}
+	for storm := range storms {
+		start := time.Duration(storm) * (stormSpan + calmSpan)
+		for _, f := range []fault{d.sickness(d.IntN(nodes)), d.wrongVerdict(), d.wrongVerdict()} {
+			if e := d.event(start, f); !slices.ContainsFunc(all, e.collides) {
+				all = append(all, e)
+			}
+		}
+	}
 	slices.SortFunc(all, func(a, b event) int { return cmp.Compare(a.at, b.at) })
 	return all
 }

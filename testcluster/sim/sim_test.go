@@ -127,6 +127,8 @@ func TestSimulation(t *testing.T) {
 	figures.Record(t, figures.Seeds, all.seeds)
 	figures.Record(t, figures.Minutes, int(all.time.Minutes()))
 	figures.Record(t, figures.SimFaults, faults)
+	figures.Record(t, figures.SimSickness, all.space[survivedSickness])
+	figures.Record(t, figures.SimWrongVerdicts, all.faults[wrongVerdict])
 	figures.Record(t, figures.SimInstalls, all.installs)
 	figures.Record(t, figures.SimAcked, all.acked)
 	figures.Record(t, figures.SimExpired, all.space[expired])

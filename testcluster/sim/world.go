@@ -93,6 +93,7 @@ type world struct {
 	seals     *recoveries.Store
 	cloud     *storeprofile.Store // nil unless the seed runs on the cloud profile
 	ruined    sync.Map            // by epoch, the node's directory in which a fault has damaged the chain's journal
+	hungDisks sync.Map            // by node's number, a *hangingDisk
 
 	closing sync.WaitGroup // of writers
 
@@ -220,7 +221,7 @@ const slowness = 8
 //
 // With most seeds, cycles are so frequent that a node can miss several of them in one fault.
 // With some, reads have no cache.
-func (w *world) configure(_ int, c *node.Config) {
+func (w *world) configure(i int, c *node.Config) {
 	c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: cutFragments, ScrubInterval: 2 * time.Minute, UploadInterval: w.uploadInterval()}
 	if w.seed%7 == 1 {
 		c.Log.Window = 0 // the default, of which only a part may be partly filled
@@ -240,6 +241,11 @@ func (w *world) configure(_ int, c *node.Config) {
 		c.Cluster.FoundingLevel = fsm.LevelKafkaBatches - 1
 	}
 	c.Encryption.NewLogs = w.encryptsAll()
+	write := c.Write
+	c.Write = func(f func() error) error {
+		w.awaitDisk(i)
+		return write(f)
+	}
 	c.SnapshotEntries = w.seed % 2 * 4
 	metrics := prometheus.NewRegistry()
 	c.Registerer = counters{metrics}
@@ -289,6 +295,7 @@ func (w *world) live(events []event) {
 		all.Go(func() { k.run(ctx) })
 	}
 	w.survivePartial(ctx, dice{rand.New(rand.NewPCG(w.seed, 1<<62)), len(w.keepers)})
+	w.surviveSickness(ctx, dice{rand.New(rand.NewPCG(w.seed, 1<<60)), len(w.keepers)})
 	w.storm(events, storms)
 	w.logf("all faults have ended")
 	w.recover(ctx)
@@ -412,7 +419,7 @@ func (w *world) recover(ctx context.Context) {
 			w.Errorf("%v after all faults have ended, only nodes %v run", recovery, w.Up())
 		}
 	}
-	if w.Failed() {
+	if !w.awaitNoVerdicts(ctx) { // a sick node is not ready
 		return
 	}
 	w.AwaitReady()
