@@ -19,6 +19,14 @@ func coordinatorHost(conn *kafkatest.Conn) string {
 	return kafkatest.Ask[*kmsg.FindCoordinatorResponse](conn, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}).Host
 }
 
+// joins reports whether a node lets a member join the group "g". Balancing may move its coordinator at any time.
+func joins(c *kafkatest.Cluster, node string) bool {
+	i := slices.Index(c.Names(c.All()...), node)
+	return i >= 0 && kafkatest.Ask[*kmsg.JoinGroupResponse](c.Conn(i), &kmsg.JoinGroupRequest{
+		Group: "g", SessionTimeoutMillis: int32(shortSession.Milliseconds()), ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
+	}).ErrorCode == 0
+}
+
 // leadsAny reports whether Metadata names a node as the leader of a partition of the topic "t".
 func leadsAny(conn *kafkatest.Conn, node string) bool {
 	m := metadata(conn, "t")
@@ -83,7 +91,7 @@ func TestClientsLeaveSickNode(t *testing.T) {
 				requireStored(t, c, conn, sequenced(1, "b"), 1)
 				t.Logf("stored after %v", time.Since(began))
 				require.Less(t, time.Since(began), 10*time.Second)
-				joinClassic(t, c.Conn(slices.Index(c.Names(c.All()...), coordinatorHost(conn))))
+				c.Await("a member of the group", func() bool { return joins(c, coordinatorHost(conn)) })
 				require.Equal(t, []string{"a", "b"}, valuesOf(t, conn.Fetch("t", 0, 0)))
 
 				mend()
