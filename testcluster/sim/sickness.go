@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/contract/membership/nodestate"
@@ -30,8 +31,6 @@ const bucketLog = "b"
 
 // The times of sicknesses are those that matter with the default settings, multiplied by slowness.
 const (
-	// sickSpan is how long after a minority falls sick appends may be slow.
-	sickSpan = slowness * 10 * time.Second
 	// sickDelay is how long a slow request or a pause of a sick node takes.
 	sickDelay = slowness * 2 * time.Second
 	// starvedRun is how long a starved node runs between two pauses.
@@ -47,7 +46,13 @@ func (d dice) sickness(i int) fault {
 		return starved(i)
 	case 2:
 		return hungDisk(i)
-	case 3:
+	}
+	return d.storeSickness(i)
+}
+
+// storeSickness draws a fault of the way from node i to the store.
+func (d dice) storeSickness(i int) fault {
+	if d.IntN(2) == 0 {
 		return d.rules("slow-store", "", blobtest.Fault{Delay: sickDelay}, []int{i})
 	}
 	rule := d.disconnection()
@@ -127,7 +132,7 @@ func (d dice) wrongVerdict() fault {
 			var ctx context.Context
 			ctx, stop = context.WithCancel(w.Context())
 			go func() {
-				for !w.injectVerdict(ctx, w.keepers[i].identity(), cause) {
+				for !w.injectVerdict(ctx, name(i), cause) {
 					if retry.Sleep(ctx, restartPause) != nil {
 						hits <- 0
 						return
@@ -144,16 +149,27 @@ func (d dice) wrongVerdict() fault {
 }
 
 // injectVerdict reports whether a leader has given the verdict to a node that had none.
-func (w *world) injectVerdict(ctx context.Context, identity string, cause health.Cause) bool {
+func (w *world) injectVerdict(ctx context.Context, name string, cause health.Cause) bool {
 	for _, k := range w.keepers {
 		up := k.node.Node()
-		if up == nil || identity == "" {
+		if up == nil {
 			continue
 		}
-		if _, sick := nodestate.Verdicts(up)[identity]; sick {
+		var identity string
+		nodestate.View(up, func(s *fsm.State) {
+			for n := range s.Nodes() {
+				if n.Name == name && !n.Removed {
+					identity = n.Identity
+				}
+			}
+		})
+		if _, sick := nodestate.Verdicts(up)[identity]; sick || identity == "" {
 			continue
 		}
-		if nodestate.InjectVerdict(ctx, up, identity, cause) == nil {
+		limited, cancel := context.WithTimeout(ctx, time.Second) // a deposed leader may not know it
+		err := nodestate.InjectVerdict(limited, up, identity, cause)
+		cancel()
+		if err == nil {
 			return true
 		}
 	}
@@ -161,7 +177,8 @@ func (w *world) injectVerdict(ctx context.Context, identity string, cause health
 }
 
 // surviveSickness checks liveness while a minority of the nodes is sick, and no other fault lasts:
-// within sickSpan, every well node must append to every log faster than a sick node could.
+// within progressSpan, every well node must append to every log faster than a sick node could.
+// That leaves time for the checks that the cloud profile's frequent faults spoil.
 func (w *world) surviveSickness(ctx context.Context, d dice) {
 	if !w.awaitNoVerdicts(ctx) {
 		return
@@ -176,8 +193,12 @@ func (w *world) surviveSickness(ctx context.Context, d dice) {
 	}
 	faults := w.result.FaultCount()
 	var events []event
-	for _, i := range nodes[:minority] {
-		e := event{fault: d.sickness(i)}
+	for k, i := range nodes[:minority] {
+		draw := d.sickness
+		if k > 0 {
+			draw = d.storeSickness // a seal needs two of a chain's three journals
+		}
+		e := event{fault: draw(i)}
 		e.kind += "-alone"
 		w.begin(e)
 		events = append(events, e)
@@ -187,7 +208,7 @@ func (w *world) surviveSickness(ctx context.Context, d dice) {
 		w.end(e)
 	}
 	if err != nil {
-		w.Errorf("appends are slow for more than %v, although the nodes %v are well: %v", sickSpan, nodes[minority:], err)
+		w.Errorf("appends are slow for more than %v, although the nodes %v are well: %v", progressSpan, nodes[minority:], err)
 		return
 	}
 	if w.result.FaultCount() == faults+minority { // all took effect
@@ -217,10 +238,10 @@ func (w *world) awaitNoVerdicts(ctx context.Context) bool {
 	return false
 }
 
-// awaitQuickAppends tries rounds of appends until one succeeds. None begins later than sickSpan from now.
+// awaitQuickAppends tries rounds of appends until one succeeds. None begins later than progressSpan from now.
 func (w *world) awaitQuickAppends(ctx context.Context, well []int) (err error) {
 	began := time.Now()
-	for round := 1; time.Since(began) <= sickSpan; round++ {
+	for round := 1; time.Since(began) <= progressSpan; round++ {
 		roundBegan := time.Now()
 		if err = w.quickAppends(ctx, well, round); err == nil {
 			w.logf("all well nodes append to all logs, after %v", time.Since(began))
