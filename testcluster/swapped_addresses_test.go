@@ -137,18 +137,14 @@ func TestNodesSwapAddresses(t *testing.T) {
 	}
 }
 
-// A client that follows a writer's address to the wrong node is served meanwhile, and dials again.
+// A client that follows a writer's address to the wrong node is served, because that node forwards its calls.
 func TestClientFollowsWriterToWrongNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := New(t, 3)
 		logs := logOnEachNode(t, c)
 		names := new(staleNames)
 		names.on.Store(true)
-		var dialsAfter atomic.Int32 // of n2 and n3, since the names are right
 		client, err := wpd.Dial(t.Context(), c.Node(0).Addr(), wpd.WithDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			if !names.on.Load() && addr != c.Node(0).Addr() {
-				dialsAfter.Add(1)
-			}
 			return staleHost{c.Net.Host("app"), names}.Dial(ctx, addr)
 		}))
 		require.NoError(t, err)
@@ -165,6 +161,5 @@ func TestClientFollowsWriterToWrongNode(t *testing.T) {
 		require.Positive(t, names.misled.Load())
 		names.on.Store(false)
 		use()
-		require.EqualValues(t, 2, dialsAfter.Load())
 	})
 }

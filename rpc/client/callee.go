@@ -1,15 +1,9 @@
 package client
 
 import (
-	"fmt"
-	"slices"
-
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
-	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // guard returns the options that make the calls of c name their node, if Config.Callee is set.
@@ -26,17 +20,4 @@ func (c *conn) drop() {
 	c.node.pool.mu.Lock()
 	defer c.node.pool.mu.Unlock()
 	c.retired = true
-}
-
-// checkAddress drops the connection if the cluster has named its address for one node, and another has answered
-// Hello. Otherwise that node would forward the other's calls for as long as the connection lasts. An address of
-// Config.Addrs may lead to any node.
-func (c *conn) checkAddress(hello *logv1.HelloResponse) error {
-	n := c.node
-	belongsToOther := hello.GetAddr() != n.addr && slices.Contains(hello.GetOtherAddrs(), n.addr)
-	if !belongsToOther || slices.Contains(n.pool.cfg.Addrs, n.addr) {
-		return nil
-	}
-	c.drop()
-	return rpc.Status(fmt.Errorf("%w: the address %s leads to the node that advertises %s", api.ErrUnavailable, n.addr, hello.GetAddr()))
 }

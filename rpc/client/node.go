@@ -165,10 +165,7 @@ func (n *node) hello(ctx context.Context) (reached bool, err error) {
 	var hello *logv1.HelloResponse
 	reached, err = n.once(ctx, idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
 		hello, err = c.log.Hello(ctx, &logv1.HelloRequest{}, opts...)
-		if err != nil {
-			return err
-		}
-		return c.checkAddress(hello)
+		return err
 	})
 	switch forwards := n.pool.cfg.Forwarded; {
 	case forwards && errors.Is(err, api.ErrNotAllowed): // this node's credentials are at fault, not its caller's
