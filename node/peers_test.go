@@ -17,6 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -46,7 +47,7 @@ func TestPeerMessages(t *testing.T) {
 		Report: cluster.Report{
 			Chains: []cluster.ChainReport{{Epoch: 5, Durable: 6}, {Epoch: 7}}, Logs: 8, BytesPerSec: 9,
 			SteadyBytesPerSec: 10, Busiest: []cluster.LogRate{{Log: 11, BytesPerSec: 12}},
-			Draining: true, ClockSkew: -time.Minute,
+			Draining: true, ClockSkew: -time.Minute, Unready: true, Suspicion: health.Bucket,
 		},
 	}
 	filled(t, renewal)
@@ -54,6 +55,7 @@ func TestPeerMessages(t *testing.T) {
 	renewed := cluster.Renewed{
 		Epochs: []fragment.Epoch{5, 7}, Clock: now, Lease: 3 * time.Second, Nodes: []cluster.NodeAge{{Identity: "n2-00", Age: time.Second, Takes: true}, {Identity: "n3-00"}},
 		Applied: 8, CutOff: true,
+		Sick: []health.Sick{{Verdict: health.Verdict{Cause: health.Paused, Since: now}, Identity: "n3-00", Boot: 9, Relapses: 10}},
 	}
 	filled(t, renewed)
 	require.Equal(t, renewed, renewedFrom(renewedTo(renewed)))
