@@ -182,8 +182,10 @@ func (w *healthWatch) recordLocked(s *subject, failedBefore bool) {
 	switch {
 	case cause != 0 && s.check.Fault != 0:
 		w.markSickLocked(s.node, s.check.Fault)
-	case cause != 0 && !s.answered:
+	case cause != 0 && !s.answered && t.aliveLocked(identity, t.clock.now().mono):
 		w.markSickLocked(s.node, cause)
+	case cause != 0 && !s.answered: // the earlier cause may be over
+		w.markSickLocked(s.node, health.Silent)
 	case cause != 0:
 		if t.verdicts.Pass(identity, time.Now()) {
 			w.m.logger.Info("a node is well again, and gets logs", "node", identity)

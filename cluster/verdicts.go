@@ -60,7 +60,8 @@ func Stalled(m *Member) error {
 		return nil
 	}
 	if d := m.group.stalledFor(); d > m.config.StallMax {
-		return fmt.Errorf("the disk of its data directory, or the update of its metadata, has hung for %v", d.Round(100*time.Millisecond))
+		since := time.Now().Add(-d).UTC().Format(time.RFC3339)
+		return fmt.Errorf("the disk of its data directory, or the update of its metadata, has hung since %s", since)
 	}
 	return nil
 }

@@ -258,6 +258,17 @@ func TestSlowNodeLosesItsChain(t *testing.T) {
 	}
 }
 
+func TestSlowNodeFallsSilent(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newProbedTown(t, 3)
+		lead, slow := w.all[0], w.all[1]
+		w.sensors[slow].set(health.Delays{CacheDisk: time.Minute})
+		w.within(4*time.Second, func() bool { return w.cause(slow, lead) == health.CacheDisk })
+		slow.isolate(true)
+		w.within(8*time.Second, func() bool { return w.cause(slow, lead) == health.Silent })
+	})
+}
+
 func TestHungDataDisk(t *testing.T) {
 	for name, hung := range map[string]int{"leader": 0, "follower": 1} {
 		t.Run(name, func(t *testing.T) {

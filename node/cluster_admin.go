@@ -238,6 +238,9 @@ func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) 
 		if err != nil {
 			return "", err
 		}
+		if err := refuseIfSick(n.member, x, "it would give the leadership back, so choose another node"); err != nil {
+			return "", err
+		}
 		identity = x.Identity
 	}
 	if !n.member.Leads() {

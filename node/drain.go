@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,11 @@ func (n *Node) DrainNode(ctx context.Context, name string, progress func(left ui
 			err := a.DrainNode(ctx, name, func(left uint64) { told = errors.Join(told, progress(left)) })
 			return nothing{}, errors.Join(err, told)
 		})
+		if errors.Is(err, api.ErrUnavailable) || errors.Is(err, api.ErrClosed) {
+			const advice = "it cannot be drained, but other nodes have taken its logs. " +
+				"Stop it if most voters are healthy, or remove it with `wpd cluster remove`"
+			return cmp.Or(refuseIfSick(n.member, node, advice), err)
+		}
 		return err
 	}
 	began := time.Now()

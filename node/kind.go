@@ -112,7 +112,7 @@ func (k raftKind) prepareLogs(logs *wal.Config) (err error) {
 		return err
 	}
 	if n.peers != nil {
-		logs.Store = n.sensors.attach(n.member, n.store, logs.Journals.Store)
+		logs.Store = n.sensors.attach(n.member, n.store, &n.outages, logs.Journals.Store)
 	}
 	return nil
 }

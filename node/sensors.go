@@ -6,6 +6,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/diskcache"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -16,14 +17,16 @@ import (
 type sensors struct {
 	bucket   *storesensor.Watched
 	trial    *storesensor.Trial
+	outages  *outage.Tracker // of the periodic reads, which are all that an idle node makes
 	journals *journal.Store
 	cache    *diskcache.Cache // nil: there is none
 }
 
 // attach gives the sensors to the member. It returns the view of the bucket that the logs must use.
-func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, journals *journal.Store) *storesensor.Watched {
+func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *outage.Tracker, journals *journal.Store) *storesensor.Watched {
 	s.bucket = storesensor.Watch(b)
 	s.trial = storesensor.NewTrial(b, fragment.BootKey(m.Identity(), m.Boot()))
+	s.outages = outages
 	s.journals = journals
 	cluster.SetSensors(m, s)
 	return s.bucket
@@ -31,7 +34,7 @@ func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, journals *journ
 
 // Delays implements health.Sensors.
 func (s *sensors) Delays() health.Delays {
-	d := health.Delays{Bucket: s.bucket.Delay(), JournalDisk: s.journals.Delay()}
+	d := health.Delays{Bucket: max(s.bucket.Delay(), s.outages.ReadsFailFor()), JournalDisk: s.journals.Delay()}
 	if s.cache != nil {
 		d.CacheDisk = s.cache.Delay()
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -13,7 +14,9 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/membership/callee"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // sickNodes returns the verdicts that a member has heard of, sorted by name. It asks no other node.
@@ -44,6 +47,15 @@ func markSick(m *cluster.Member, nodes []*adminv1.Node) {
 			}
 		}
 	}
+}
+
+// refuseIfSick returns an error that ends with advice if a node is sick, and otherwise nil.
+func refuseIfSick(m *cluster.Member, x *fsm.Node, advice string) error {
+	v, sick := cluster.Verdicts(m)[x.Identity]
+	if !sick {
+		return nil
+	}
+	return fmt.Errorf("%w: node %s: %v; %s", api.ErrForbidden, x.Name, &health.SickError{Verdict: v}, advice)
 }
 
 // addressCheckTimeout is short, because a node that has just fallen silent delays the list of nodes by that much.

@@ -11,7 +11,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/contract/membership/nodestate"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // heldDisk lets a test hang the operations of a node.Config hook.
@@ -86,6 +88,21 @@ func TestLogLeavesANodeWithABadWayToTheBucket(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestIdleNodeWithoutBucketIsSick(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := New(t, 3)
+		idle := (c.Leader() + 1) % 3
+		time.Sleep(time.Minute)
+		rule := c.Node(idle).Faults.Add(blobtest.Fault{Hang: true})
+		time.Sleep(20 * time.Second)
+		require.Positive(t, rule.Hits())
+		require.Len(t, nodestate.Verdicts(c.Node(c.Leader()).Node()), 1)
+		rule.Release()
+		rule.Remove()
+		c.AwaitReady()
+	})
 }
 
 func TestLogLeavesANodeWhoseJournalDiskHangs(t *testing.T) {

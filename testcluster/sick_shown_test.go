@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 const sickSince = "wpd_cluster_sick_since_timestamp_seconds"
@@ -46,7 +47,7 @@ func (x *failover) askStalledNode(led bool) {
 	defer a.Close() //nolint:errcheck // a test's
 	status, err := a.Status(x.soon())
 	require.NoError(x, err)
-	require.Contains(x, status.GetRefusal(), "has hung for")
+	require.Contains(x, status.GetRefusal(), "has hung since")
 	if !led {
 		require.Equal(x, "sick", nodestats.State(status))
 		require.NotNil(x, x.listPromptly(a)[0].GetSick())
@@ -108,6 +109,11 @@ func TestOperatorSeesSickNode(t *testing.T) {
 				if c.cause != "silent" {
 					x.askStalledNode(c.leader == 0)
 				}
+				_, err = a.TransferLeader(x.soon(), "n1")
+				require.ErrorContains(x, err, "it would give the leadership back")
+				err = a.DrainNode(x.soon(), "n1", nil)
+				require.ErrorIs(x, err, api.ErrForbidden)
+				require.ErrorContains(x, err, "wpd cluster remove")
 
 				end()
 				x.Await("three healthy voters", func() bool { return healthyVoters(x.T, x.Cluster) == 3 })

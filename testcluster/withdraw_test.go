@@ -58,7 +58,7 @@ func TestClientsLeaveNodeWithHungDisk(t *testing.T) {
 
 		_, err = alone.Tail(x.soon())
 		require.ErrorIs(x, err, wpd.ErrUnavailable)
-		require.ErrorContains(x, err, "has hung for")
+		require.ErrorContains(x, err, "has hung since")
 		require.ErrorContains(x, x.Node(0).Node().Ready(x.soon()), "the disk of its data directory hangs")
 		admin, err := client.DialAdmin(x.soon(), client.Config{Addrs: []string{x.Node(0).Addr()}, Dialer: x.Net.Host(ClientHost).Dial})
 		require.NoError(x, err)
@@ -92,7 +92,7 @@ func TestClientsLeaveLeaderWithHungDisk(t *testing.T) {
 		x.put(1, wpd.DurabilityBucket)
 		require.Less(x, time.Since(began), 6*time.Second)
 		_, err = alone.Tail(x.soon())
-		require.ErrorContains(x, err, "has hung for")
+		require.ErrorContains(x, err, "has hung since")
 	})
 }
 

@@ -36,6 +36,16 @@ func (t *Tracker) Observe(began time.Time, readErr, createErr error) {
 	t.noteCreates(createErr)
 }
 
+// ReadsFailFor returns for how long the periodic reads have been failing, or 0.
+func (t *Tracker) ReadsFailFor() time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.readErr == nil {
+		return 0
+	}
+	return time.Since(t.readsSince)
+}
+
 func (t *Tracker) noteCreates(err error) {
 	if err == nil {
 		t.createsSince = time.Time{}
