@@ -2,10 +2,8 @@ package testcluster
 
 import (
 	"cmp"
-	"context"
 	"flag"
 	"fmt"
-	"runtime/pprof"
 	"slices"
 	"testing"
 	"time"
@@ -66,23 +64,17 @@ func TestZoneFallsSilentAndReturns(t *testing.T) {
 	require.LessOrEqual(t, comebacks[trials/2], 1500*time.Millisecond, "the median")
 }
 
-// TestLargeCluster measures the figures of docs/operations/sizing.md. With -cpuprofile, the
-// profile's label "node" tells the nodes apart.
+// TestLargeCluster measures the figures of docs/operations/sizing.md.
 func TestLargeCluster(t *testing.T) {
 	if *nodesFlag == 0 {
 		t.Skip("takes minutes: runs with -nodes 100")
 	}
-	config := func(i int, c *node.Config) {
-		inThreeZones(i, c)
-		pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("node", c.Name))) // the node's goroutines inherit it
-	}
-	inSteady(t, steadySetup{nodes: *nodesFlag, pause: 500 * time.Millisecond, config: config}, func(x *steady) {
+	inSteady(t, steadySetup{nodes: *nodesFlag, pause: 500 * time.Millisecond, config: inThreeZones}, func(x *steady) {
 		x.logTraffic(3 * time.Second)
 		require.Zero(x, x.total(takeoversTotal))
 		x.loseZone()
 		require.Equal(x, firstLeader, x.Leader())
 		x.checkLedger()
-		x.Logf("%v of fake time", time.Since(x.journal.start))
 	})
 }
 
