@@ -5,10 +5,11 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 var defaults = LimitsFor(3*time.Second, 600*time.Millisecond)
@@ -73,7 +74,7 @@ func TestRun(t *testing.T) {
 		"pause ages the disks":  {&fakeSensors{delays: Delays{Paused: 2000 * ms, DataDisk: 2000 * ms}}, 0, Check{Fault: Paused}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				require.Equal(t, c.want, Run(t.Context(), c.sensors, defaults, c.limit))
 				require.Equal(t, c.limit > 0, c.sensors.tries.Load() > 0)
 			})
