@@ -65,6 +65,8 @@ type Report struct {
 	Unready bool
 	// Suspicion is the cause for which the leader should check it, or 0.
 	Suspicion health.Cause
+	// BucketFails says that the bucket has kept it waiting for so long that this counts as an outage.
+	BucketFails bool
 }
 
 // LogRate is the traffic of one log.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/outage"
 )
 
 // renewer renews this node's lease until the member closes: every Config.Renew, and at once
@@ -207,7 +208,9 @@ func (r *renewer) renewal(sent instant) Renewal {
 	_, sick := ownVerdict(m)
 	x.Report.Unready = report == nil || sick
 	if m.prober != nil {
-		x.Report.Suspicion = m.prober.sensors.Delays().Suspicion(m.prober.limits)
+		delays := m.prober.sensors.Delays()
+		x.Report.Suspicion = delays.Suspicion(m.prober.limits)
+		x.Report.BucketFails = delays.Bucket >= outage.Quiet
 	}
 	if skew, ok := m.ClockSkew(); !ok {
 		x.Report.ClockSkew = skew

@@ -172,6 +172,7 @@ func nodeOf(n *fsm.Node, m cluster.MemberInfo) *adminv1.Node {
 
 // stand adds what the leader knows of a node.
 func stand(x *adminv1.Node, t cluster.Standing, index uint64) {
+	x.BucketFails = t.Alive && t.Report.BucketFails
 	x.LeaseHeld, x.LeaseAgeMicros = t.Alive, uint64(max(t.Age, 0).Microseconds())
 	x.RaftIndex, x.Trails = t.Applied, index-min(index, t.Applied)
 	x.Logs, x.BytesPerSecond, x.Draining = t.Report.Logs, t.Report.BytesPerSec, t.Report.Draining

@@ -20,7 +20,7 @@ func renewalTo(r cluster.Renewal) *peerv1.RenewRequest {
 		Identity: r.Identity, Boot: r.Boot, Incarnation: r.Incarnation, Applied: r.Applied, ClockMicros: r.Clock.UnixMicro(),
 		Logs: r.Report.Logs, BytesPerSec: r.Report.BytesPerSec, SteadyBytesPerSec: r.Report.SteadyBytesPerSec,
 		Draining: r.Report.Draining, ClockSkewMicros: r.Report.ClockSkew.Microseconds(),
-		Unready: r.Report.Unready, Suspicion: uint32(r.Report.Suspicion),
+		Unready: r.Report.Unready, Suspicion: uint32(r.Report.Suspicion), BucketFails: r.Report.BucketFails,
 	}
 	for _, c := range r.Report.Chains {
 		q.Chains = append(q.Chains, &peerv1.ChainReport{Epoch: uint64(c.Epoch), Durable: c.Durable})
@@ -38,7 +38,7 @@ func renewalFrom(q *peerv1.RenewRequest) cluster.Renewal {
 		Report: cluster.Report{
 			Logs: q.GetLogs(), BytesPerSec: q.GetBytesPerSec(), Draining: q.GetDraining(),
 			ClockSkew: micros(q.GetClockSkewMicros()), SteadyBytesPerSec: q.GetSteadyBytesPerSec(),
-			Unready: q.GetUnready(), Suspicion: health.Cause(q.GetSuspicion()),
+			Unready: q.GetUnready(), Suspicion: health.Cause(q.GetSuspicion()), BucketFails: q.GetBucketFails(),
 		},
 	}
 	for _, c := range q.GetChains() {

@@ -47,7 +47,7 @@ func TestPeerMessages(t *testing.T) {
 		Report: cluster.Report{
 			Chains: []cluster.ChainReport{{Epoch: 5, Durable: 6}, {Epoch: 7}}, Logs: 8, BytesPerSec: 9,
 			SteadyBytesPerSec: 10, Busiest: []cluster.LogRate{{Log: 11, BytesPerSec: 12}},
-			Draining: true, ClockSkew: -time.Minute, Unready: true, Suspicion: health.Bucket,
+			Draining: true, ClockSkew: -time.Minute, Unready: true, Suspicion: health.Bucket, BucketFails: true,
 		},
 	}
 	filled(t, renewal)

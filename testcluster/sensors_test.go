@@ -105,6 +105,28 @@ func TestIdleNodeWithoutBucketIsSick(t *testing.T) {
 	})
 }
 
+func TestListShowsNodesWithoutBucketThatAreNotSick(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := New(t, 3)
+		leader := c.Leader()
+		for _, i := range c.All() {
+			if i != leader {
+				rule := c.Node(i).Faults.Add(blobtest.Fault{Hang: true})
+				defer rule.Release()
+				defer rule.Remove()
+			}
+		}
+		time.Sleep(20 * time.Second)
+		nodes, err := c.Node(leader).Node().Nodes(t.Context())
+		require.NoError(t, err)
+		require.Len(t, nodes, 3)
+		for i, n := range nodes {
+			require.Nil(t, n.GetSick())
+			require.Equal(t, i != leader, n.GetBucketFails())
+		}
+	})
+}
+
 func TestLogLeavesANodeWhoseJournalDiskHangs(t *testing.T) {
 	var disks [4]heldDisk
 	inJournaled(t, len(disks), func(i int, c *node.Config) { c.JournalWrite = disks[i].do }, func(x *journaled) {

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// quiet is how long requests fail before that counts as an outage. blobstore.Bucket.CreateFailure waits as long.
-const quiet = 10 * time.Second
+// Quiet is how long requests fail before that counts as an outage. blobstore.Bucket.CreateFailure waits as long.
+const Quiet = 10 * time.Second
 
 // ErrStalled is part of the error of a node whose appends have had no answer for long.
 var ErrStalled = errors.New("appends have been waiting")
@@ -50,7 +50,7 @@ func (t *Tracker) noteCreates(err error) {
 	if err == nil {
 		t.createsSince = time.Time{}
 	} else if t.createsSince.IsZero() {
-		t.createsSince = time.Now().Add(-quiet)
+		t.createsSince = time.Now().Add(-Quiet)
 	}
 }
 
@@ -60,7 +60,7 @@ func (t *Tracker) Current(createErr error) (since time.Time, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.noteCreates(createErr)
-	readsFail := t.readErr != nil && time.Since(t.readsSince) >= quiet
+	readsFail := t.readErr != nil && time.Since(t.readsSince) >= Quiet
 	if !readsFail {
 		return t.createsSince, createErr
 	}

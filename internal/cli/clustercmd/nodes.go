@@ -39,6 +39,7 @@ type nodeJSON struct {
 
 	Sick         *notice.SickNode `json:"sick,omitempty"`
 	WrongAddress bool             `json:"wrong_address,omitempty"` // another node answers at its gRPC address
+	BucketFails  bool             `json:"bucket_fails,omitempty"`
 }
 
 func makeNodeJSON(n *adminv1.Node) nodeJSON {
@@ -48,7 +49,7 @@ func makeNodeJSON(n *adminv1.Node) nodeJSON {
 		Index: n.GetRaftIndex(), Trails: n.GetTrails(), Boot: n.GetBoot(), Lease: n.GetLeaseHeld(), LeaseAge: n.GetLeaseAgeMicros(),
 		Chains: append([]uint64{}, n.GetChainEpochs()...), Logs: n.GetLogs(), Bytes: n.GetBytesPerSecond(),
 		Draining: n.GetDraining(), Version: n.GetVersion(), Feature: n.GetFeatureLevelMax(),
-		Sick: notice.SickNodeOf(n.GetSick()), WrongAddress: n.GetWrongAddress(),
+		Sick: notice.SickNodeOf(n.GetSick()), WrongAddress: n.GetWrongAddress(), BucketFails: n.GetBucketFails(),
 	}
 }
 
@@ -103,6 +104,9 @@ its addresses.`,
 func (n nodeJSON) problems() (lines []string) {
 	if n.Sick != nil {
 		lines = append(lines, n.Sick.Text())
+	}
+	if n.BucketFails && n.Sick == nil {
+		lines = append(lines, n.Node+" cannot use the bucket, and keeps its logs")
 	}
 	if n.WrongAddress {
 		lines = append(lines, fmt.Sprintf("%s is not reached at %s: another node answers there", n.Node, n.GRPC))

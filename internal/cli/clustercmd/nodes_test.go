@@ -25,4 +25,5 @@ func TestNodesShowProblems(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"sick":{"node":"n2","cause":"data_disk","symptom":"its disk hangs","since":"2040-01-02T03:04:05Z"},"wrong_address":true`)
 	require.Empty(t, makeNodeJSON(&adminv1.Node{}).problems())
+	require.Equal(t, []string{"n3 cannot use the bucket, and keeps its logs"}, makeNodeJSON(&adminv1.Node{NodeId: "n3", BucketFails: true}).problems())
 }

@@ -35,8 +35,8 @@ func newClusterWaitCommand() *cobra.Command {
 		Long: `Wait until a majority of healthy voters would remain if any one node stopped. Run it
 between the steps of a rolling restart or replacement. A voter is healthy if it has renewed
 its lease since the command began, has caught up, and is neither draining nor sick, and if no
-other node answers at its address. No node can be lost while the server reports an outage
-of the bucket.
+other node answers at its address. No node can be lost while the server, or another node
+that is not sick, reports an outage of the bucket.
 
 The command also waits for a server that does not answer yet. After --timeout it exits with 5
 and says what is missing. A cluster needs three voters to lose one.`,
@@ -75,8 +75,8 @@ type clusterView interface {
 	Nodes(context.Context) ([]*adminv1.Node, error)
 }
 
-// nodesUnlessOutage lists the nodes, or returns wpd.ErrUnavailable while the server's bucket fails. A node that stopped
-// then could neither hand over its logs nor start again.
+// nodesUnlessOutage lists the nodes, or returns wpd.ErrUnavailable while the bucket fails for the server, or for a node
+// that may get logs. A node that stopped then could neither hand over its logs nor start again.
 func nodesUnlessOutage(ctx context.Context, server clusterView) ([]*adminv1.Node, error) {
 	status, err := server.Status(ctx)
 	if err != nil {
@@ -85,7 +85,13 @@ func nodesUnlessOutage(ctx context.Context, server clusterView) ([]*adminv1.Node
 	if outage := status.GetOutage(); outage != nil {
 		return nil, fmt.Errorf("%w: the bucket is failing: %s", wpd.ErrUnavailable, outage.GetCause())
 	}
-	return server.Nodes(ctx)
+	nodes, err := server.Nodes(ctx)
+	for _, n := range nodes {
+		if n.GetBucketFails() && n.GetSick() == nil {
+			return nil, fmt.Errorf("%w: the bucket is failing for node %s", wpd.ErrUnavailable, n.GetNodeId())
+		}
+	}
+	return nodes, err
 }
 
 // awaitTolerance lists the nodes until the cluster can lose one, or ctx ends.

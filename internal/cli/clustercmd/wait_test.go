@@ -63,6 +63,26 @@ func (serverInOutage) Nodes(context.Context) ([]*adminv1.Node, error) {
 	return make([]*adminv1.Node, 3), nil
 }
 
+// serverWithNodes reports no outage of its own.
+type serverWithNodes struct {
+	serverInOutage
+	nodes []*adminv1.Node
+}
+
+func (s serverWithNodes) Nodes(context.Context) ([]*adminv1.Node, error) { return s.nodes, nil }
+
+func TestClusterWaitInOutageOfAnotherNode(t *testing.T) {
+	cut := &adminv1.Node{NodeId: "n2", BucketFails: true}
+	server := serverWithNodes{nodes: []*adminv1.Node{{NodeId: "n1"}, cut}}
+	_, err := nodesUnlessOutage(t.Context(), server)
+	require.ErrorIs(t, err, wpd.ErrUnavailable)
+	require.ErrorContains(t, err, "the bucket is failing for node n2")
+
+	cut.Sick = &adminv1.SickNode{}
+	_, err = nodesUnlessOutage(t.Context(), server)
+	require.NoError(t, err, "it gets no logs, and does not count as healthy")
+}
+
 func TestClusterWaitInOutage(t *testing.T) {
 	_, err := nodesUnlessOutage(t.Context(), serverInOutage{&adminv1.Outage{Cause: "status 503"}})
 	require.ErrorIs(t, err, wpd.ErrUnavailable, "the command waits for that, and exits with 5")

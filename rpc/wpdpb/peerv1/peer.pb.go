@@ -407,7 +407,9 @@ type RenewRequest struct {
 	// node can.
 	Unready bool `protobuf:"varint,22,opt,name=unready,proto3" json:"unready,omitempty"`
 	// The leader should check it for this cause, as in SickNode.cause; 0: for none.
-	Suspicion     uint32 `protobuf:"varint,23,opt,name=suspicion,proto3" json:"suspicion,omitempty"`
+	Suspicion uint32 `protobuf:"varint,23,opt,name=suspicion,proto3" json:"suspicion,omitempty"`
+	// The bucket has kept it waiting for so long that this counts as an outage.
+	BucketFails   bool `protobuf:"varint,24,opt,name=bucket_fails,json=bucketFails,proto3" json:"bucket_fails,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -538,6 +540,13 @@ func (x *RenewRequest) GetSuspicion() uint32 {
 		return x.Suspicion
 	}
 	return 0
+}
+
+func (x *RenewRequest) GetBucketFails() bool {
+	if x != nil {
+		return x.BucketFails
+	}
+	return false
 }
 
 // LogRate is the traffic of one log.
@@ -1474,7 +1483,7 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\x10\n" +
 	"\x0eConfirmRequest\"'\n" +
 	"\x0fConfirmResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xe8\x03\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\x8b\x04\n" +
 	"\fRenewRequest\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x18\n" +
@@ -1490,7 +1499,8 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\x14steady_bytes_per_sec\x18\x14 \x01(\x04R\x11steadyBytesPerSec\x12.\n" +
 	"\abusiest\x18\x15 \x03(\v2\x14.wpd.peer.v1.LogRateR\abusiest\x12\x18\n" +
 	"\aunready\x18\x16 \x01(\bR\aunready\x12\x1c\n" +
-	"\tsuspicion\x18\x17 \x01(\rR\tsuspicion\"D\n" +
+	"\tsuspicion\x18\x17 \x01(\rR\tsuspicion\x12!\n" +
+	"\fbucket_fails\x18\x18 \x01(\bR\vbucketFails\"D\n" +
 	"\aLogRate\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\"\n" +
 	"\rbytes_per_sec\x18\x02 \x01(\x04R\vbytesPerSec\"=\n" +
