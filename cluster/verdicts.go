@@ -122,7 +122,9 @@ func (t *leaseTable) failing(identity string) bool {
 // and the others would get all of the load.
 func (t *leaseTable) canSpareLocked(identity string) bool {
 	now := t.clock.now().mono
-	live, failing, taker := 0, 1, false
+	live := 0
+	failing := 1 // the node in question
+	taker := false
 	for id, n := range t.nodes {
 		if !t.aliveLocked(id, now) {
 			continue
