@@ -77,7 +77,7 @@ func (t *Trial) request(ctx context.Context) error {
 // handled reports whether the result of a request shows that the way to the store works. Throttling
 // follows the load, so it would meet any node that took this one's logs.
 func handled(err error) bool {
-	status, _, _ := blobstore.Told(err)
+	status, code, _ := blobstore.Told(err)
 	switch {
 	case err == nil, errors.Is(err, fs.ErrExist):
 		return true
@@ -85,6 +85,9 @@ func handled(err error) bool {
 		return true
 	case status == http.StatusConflict: // with another trial
 		return true
+	case status == http.StatusServiceUnavailable:
+		// A proxy that cannot reach the store answers 503 too, but without these codes of S3 and Azure.
+		return code == "SlowDown" || code == "ServerBusy"
 	}
 	return errs.Has[*blobstore.ThrottledError](err)
 }
