@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"net/http"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -95,6 +98,23 @@ func TestTrial(t *testing.T) {
 	answer = nil
 	require.NoError(t, NewTrial(b, "missing").Run(t.Context()))
 	require.Equal(t, []string{bootKey}, mem.Keys(""))
+}
+
+func TestTrialTellsAProxyFromAStoreThatThrottles(t *testing.T) {
+	var code string
+	b, _, _ := newBucket(func() error {
+		return &blobstore.ThrottledError{Err: &smithyhttp.ResponseError{
+			Response: &smithyhttp.Response{Response: &http.Response{StatusCode: http.StatusServiceUnavailable}},
+			Err:      &smithy.GenericAPIError{Code: code},
+		}}
+	})
+	trial := NewTrial(b, bootKey)
+	for _, code = range []string{"SlowDown", "ServerBusy"} {
+		require.NoError(t, trial.Run(t.Context()))
+	}
+	for _, code = range []string{"", "ServiceUnavailable"} {
+		require.ErrorContains(t, trial.Run(t.Context()), "503")
+	}
 }
 
 func TestTrialOnAStoreThatCannotBeInterrupted(t *testing.T) {
