@@ -98,9 +98,19 @@ func newClusterFillCommand() *cobra.Command {
 		if err := a.FillNode(ctx, args[0]); err != nil {
 			return err
 		}
-		return tellResult(cmd, struct {
+		nodes, err := a.Nodes(ctx)
+		if err != nil {
+			return fmt.Errorf("%s is no longer drained, but its health is unknown: %w", args[0], err)
+		}
+		result := struct {
 			Node string `json:"node"`
-		}{args[0]}, "%s gets logs again", args[0])
+		}{args[0]}
+		for _, x := range nodes {
+			if x.GetNodeId() == args[0] && x.GetSick() != nil {
+				return tellResult(cmd, result, "%s is no longer drained, but gets no logs while it is sick: %s", args[0], x.GetSick().GetSymptom())
+			}
+		}
+		return tellResult(cmd, result, "%s gets logs again", args[0])
 	})
 }
 
