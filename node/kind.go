@@ -69,7 +69,7 @@ func (k writerKind) superviseWrites() {
 	n.departure = &departure{
 		member: n.member, logs: n.logs, logger: n.cfg.Logger, closeTimeout: n.cfg.CloseTimeout, spawn: n.wg.Go, stopsToo: n.stopsToo,
 	}
-	n.closers = append(n.closers, n.withSaver(n.departure.closeLogs))
+	n.closers = append(n.closers, n.departure.brieflyWithoutBucket(n.withSaver(n.departure.closeLogs)))
 	n.wg.Go(func() { n.measurements.open(n.store, n.member.Identity()) })
 	n.closers = append(n.closers, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/4)

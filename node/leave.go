@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal"
@@ -64,6 +65,45 @@ func (d *departure) handOverLeadership(ctx context.Context) {
 	if err := d.member.TransferLeader(ctx, ""); err != nil {
 		d.logger.Info("leadership was not handed over; the others elect a leader", "err", err)
 	}
+}
+
+// brieflyWithoutBucket limits a closer that writes to the bucket if this node is sick because it cannot.
+// The closer's failure is no error once other nodes have all of this node's entries.
+func (d *departure) brieflyWithoutBucket(closer func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		verdict := cluster.Verdicts(d.member)[d.member.Identity()]
+		if verdict.Cause != health.Bucket {
+			return closer(ctx)
+		}
+		ctx, cancel := context.WithTimeout(ctx, d.closeTimeout/8)
+		defer cancel()
+		err := closer(ctx)
+		if err == nil {
+			return nil
+		}
+		if d.hasUnsealedLogs() {
+			return fmt.Errorf("%v: %w", &health.SickError{Verdict: verdict}, err)
+		}
+		d.logger.Warn("this node cannot use the bucket; other nodes have its logs, and seal its empty chains", "err", err)
+		return nil
+	}
+}
+
+// hasUnsealedLogs reports whether the metadata show a log on a chain of this node that is not sealed.
+func (d *departure) hasUnsealedLogs() (found bool) {
+	me := d.member.Identity()
+	d.member.View(func(s *fsm.State) {
+		for c := range s.Unsealed() {
+			if c.Node != me {
+				continue
+			}
+			for range s.LogsOn(c.Epoch) {
+				found = true
+				return
+			}
+		}
+	})
+	return found
 }
 
 // leaderlessMax is how long a node that closes waits for a leader: longer than an

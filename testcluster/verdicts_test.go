@@ -161,6 +161,24 @@ func TestClusterGoesAroundSickNode(t *testing.T) {
 	}
 }
 
+func TestNodeWithoutBucketStopsCleanly(t *testing.T) {
+	for name, journals := range map[string]bool{"bucket": false, "journals": true} {
+		t.Run(name, func(t *testing.T) {
+			inSteady(t, steadySetup{journals: journals, pause: 250 * time.Millisecond}, func(x *steady) {
+				end := bucketCut(Stalled)(x, follower)
+				time.Sleep(sickBound)
+				require.Equal(x, health.Bucket, x.verdicts(bystander)[x.Node(follower).Name].Cause)
+				began := time.Now()
+				x.Stop(follower)
+				require.Less(x, time.Since(began), 5*time.Second, "half of the close timeout")
+				end()
+				x.Start(follower)
+				x.audit()
+			})
+		})
+	}
+}
+
 // medianPause returns the median of the longest pauses in appends after node i falls silent. A single
 // takeover may meet one of the model's slow requests.
 func medianPause(t *testing.T, i, trials int, config func(int, *node.Config)) time.Duration {
