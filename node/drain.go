@@ -34,6 +34,12 @@ func (n *Node) DrainNode(ctx context.Context, name string, progress func(left ui
 	if err != nil {
 		return err
 	}
+	if !rpc.Forwarded(ctx) {
+		nodes, _ := n.Nodes(ctx) // without a leader there is no list, and the drain itself waits for one
+		if err := checkTakers(nodes, node.Name); err != nil {
+			return err
+		}
+	}
 	switch {
 	case node.Identity == n.member.Identity():
 	case rpc.Forwarded(ctx) && n.member.Leads(): // from the node itself: see giveUpVote
@@ -56,6 +62,17 @@ func (n *Node) DrainNode(ctx context.Context, name string, progress func(left ui
 		return err
 	}
 	return n.dispensable(ctx, began, progress)
+}
+
+// checkTakers refuses to drain a node whose logs could go to one that cannot use the bucket. They would stall there.
+func checkTakers(nodes []*adminv1.Node, drained string) error {
+	for _, x := range nodes {
+		if x.GetNodeId() != drained && x.GetBucketFails() && x.GetSick() == nil && !x.GetDraining() {
+			return fmt.Errorf("%w: node %s could get the logs of %s, but cannot use the bucket; drain %[3]s once it can",
+				api.ErrUnavailable, x.GetNodeId(), drained)
+		}
+	}
+	return nil
 }
 
 // dispensable waits until the other healthy voters are a majority without this node. They

@@ -127,6 +127,25 @@ func TestListShowsNodesWithoutBucketThatAreNotSick(t *testing.T) {
 	})
 }
 
+func TestLastNodeWithBucketIsNotDrained(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := New(t, 3)
+		follower := (c.Leader() + 1) % 3
+		for _, i := range c.All() {
+			if i != follower {
+				rule := c.Node(i).Faults.Add(blobtest.Fault{Hang: true})
+				defer rule.Release()
+				defer rule.Remove()
+			}
+		}
+		time.Sleep(20 * time.Second)
+		last := c.Node(follower)
+		err := last.Node().DrainNode(t.Context(), last.Name, func(uint64) error { return nil })
+		require.ErrorIs(t, err, wpd.ErrUnavailable)
+		require.ErrorContains(t, err, "cannot use the bucket")
+	})
+}
+
 func TestLogLeavesANodeWhoseJournalDiskHangs(t *testing.T) {
 	var disks [4]heldDisk
 	inJournaled(t, len(disks), func(i int, c *node.Config) { c.JournalWrite = disks[i].do }, func(x *journaled) {
