@@ -112,7 +112,8 @@ func (k raftKind) prepareLogs(logs *wal.Config) (err error) {
 		return err
 	}
 	if n.peers != nil {
-		logs.Store = n.sensors.attach(n.member, n.store, &n.outages, logs.Journals.Store)
+		watched := n.sensors.attach(n.member, n.store, &n.outages, logs.Journals.Store)
+		logs.Store = withdrawingBucket{watched, n.router.Withdrawal()}
 	}
 	return nil
 }

@@ -2,11 +2,15 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/withdraw"
+	"github.com/wpd-io/wpd/internal/storage/storesensor"
 )
 
 // withdrawEvery is half the default interval of the renewals, whose answers bring the verdicts.
@@ -18,4 +22,38 @@ func withdrawWhileSick(ctx context.Context, m *cluster.Member, signals *withdraw
 		verdict := cluster.Verdicts(m)[m.Identity()]
 		signals.Update(verdict.Cause, cluster.Stalled(m))
 	}
+}
+
+// withdrawingBucket is a view of the bucket that gives up a read after withdraw.ReadGrace while the node is sick for lack
+// of the bucket. Otherwise a call that needs an index would wait out all retries, although other nodes could answer it.
+type withdrawingBucket struct {
+	*storesensor.Watched
+	signals *withdraw.Signals
+}
+
+var errReadGivenUp = fmt.Errorf("%w: %w", blobstore.ErrUnavailable, withdraw.ErrNoBucket)
+
+// ReadRange is [blobstore.Bucket.ReadRange].
+func (b withdrawingBucket) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+	return b.limit(ctx, func(ctx context.Context) ([]byte, int64, error) {
+		return b.Watched.ReadRange(ctx, key, offset, length)
+	})
+}
+
+// ReadArriving is [blobstore.Bucket.ReadArriving].
+func (b withdrawingBucket) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) ([]byte, int64, error) {
+	return b.limit(ctx, func(ctx context.Context) ([]byte, int64, error) {
+		return b.Watched.ReadArriving(ctx, key, offset, length, seen)
+	})
+}
+
+func (b withdrawingBucket) limit(ctx context.Context, read func(context.Context) ([]byte, int64, error)) ([]byte, int64, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer b.signals.LimitRead(ctx, withdraw.ReadGrace, func(error) { cancel(errReadGivenUp) })()
+	data, size, err := read(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), errReadGivenUp) {
+		return nil, 0, errReadGivenUp
+	}
+	return data, size, err
 }

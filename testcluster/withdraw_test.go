@@ -140,6 +140,28 @@ func TestReaderLeavesNodeWithoutBucket(t *testing.T) {
 	}
 }
 
+// The node has not read the log before, so it needs the bucket to describe it.
+func TestCallLeavesNodeWithoutBucket(t *testing.T) {
+	for _, how := range []Cutting{Stalled, Broken} {
+		t.Run(how.String(), func(t *testing.T) {
+			inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
+				x.Stop(0) // seals the log's chain
+				x.Start(0)
+				log, err := x.Dial("caller", 2).Log(x.soon(), "a")
+				require.NoError(x, err)
+				x.Cut(how, x.Node(2).Name, StoreHost)
+				began := time.Now()
+				info, err := log.Info(x.soon())
+				require.NoError(x, err)
+				require.EqualValues(x, x.count+1, info.Tail)
+				require.Greater(x, time.Since(began), withdraw.ReadGrace, "the call has waited at the node")
+				require.Less(x, time.Since(began), 10*time.Second+withdraw.ReadGrace, "the verdict, and then the grace")
+				x.Heal()
+			})
+		})
+	}
+}
+
 func TestReaderThatReachesOnlyASlowNode(t *testing.T) {
 	inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
 		log, err := x.Dial("reader", 2).Log(x.soon(), "a")

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
@@ -190,6 +191,9 @@ func (c *call) end(ctx context.Context, err error, panicked any) error {
 	}
 	if !c.m.always {
 		err = c.s.logs.Explain(err)
+	}
+	if errors.Is(err, withdraw.ErrNoBucket) && !errors.Is(err, api.ErrUncertain) {
+		err = c.s.explainRead(err)
 	}
 	answer := c.finish(ctx, err)
 	if answer != nil && strings.HasPrefix(c.m.name, "wpd.log.") {

@@ -6,6 +6,7 @@ package withdraw
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -22,6 +23,9 @@ const (
 	// ConnectionGrace is enough for a Kafka client to get the metadata, which name the other nodes.
 	ConnectionGrace = time.Second
 )
+
+// ErrNoBucket is in the error of a read from the bucket that a node has given up because it is sick.
+var ErrNoBucket = errors.New("this node is sick for lack of the bucket")
 
 // Signals is one node's signals. The zero value never withdraws. Safe for concurrent use.
 type Signals struct {
