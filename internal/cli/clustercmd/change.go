@@ -3,12 +3,16 @@ package clustercmd
 import (
 	"context"
 	"fmt"
+	"math"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/complete"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/membership/voters"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -68,7 +72,7 @@ wpd cluster fill or a restart of the node ends the drain and gives the vote back
 		p.Clear()
 		switch {
 		case err != nil && empty:
-			return fmt.Errorf("%s writes no log any more, but the others are no majority without it: %w", args[0], err)
+			return fmt.Errorf("%s writes no log any more, but the others are no majority without it%s: %w", args[0], problemsOfOthers(ctx, a, args[0]), err)
 		case err != nil:
 			return err
 		}
@@ -85,6 +89,24 @@ wpd cluster fill or a restart of the node ends the drain and gives the vote back
 		}
 		return tellResult(cmd, result, "%s writes no log any more, and may be stopped", args[0])
 	})
+}
+
+// problemsOfOthers returns a parenthesis that says what is wrong with the other nodes, or "" if the
+// leader cannot be asked or knows of nothing. ctx may have ended.
+func problemsOfOthers(ctx context.Context, server clusterView, name string) string {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), connect.HealthTry)
+	defer cancel()
+	nodes, _ := server.Nodes(ctx) // the caller has a better error
+	var problems []string
+	for _, n := range nodes {
+		if problem := voters.Problem(n, math.MaxInt64); problem != "" && n.GetNodeId() != name {
+			problems = append(problems, n.GetNodeId()+" "+problem)
+		}
+	}
+	if len(problems) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(problems, "; ") + ")"
 }
 
 func newClusterFillCommand() *cobra.Command {

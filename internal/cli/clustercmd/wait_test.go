@@ -83,6 +83,17 @@ func TestClusterWaitInOutageOfAnotherNode(t *testing.T) {
 	require.NoError(t, err, "it gets no logs, and does not count as healthy")
 }
 
+func TestDrainNamesTheProblemsOfOthers(t *testing.T) {
+	server := serverWithNodes{nodes: []*adminv1.Node{
+		{NodeId: "n1", LeaseHeld: true, Draining: true},
+		{NodeId: "n2", LeaseHeld: true, Sick: &adminv1.SickNode{Symptom: "it hangs"}},
+		{NodeId: "n3", LeaseHeld: true},
+	}}
+	require.Equal(t, " (n2 is sick: it hangs)", problemsOfOthers(t.Context(), server, "n1"))
+	server.nodes[1].Sick = nil
+	require.Empty(t, problemsOfOthers(t.Context(), server, "n1"))
+}
+
 func TestClusterWaitInOutage(t *testing.T) {
 	_, err := nodesUnlessOutage(t.Context(), serverInOutage{&adminv1.Outage{Cause: "status 503"}})
 	require.ErrorIs(t, err, wpd.ErrUnavailable, "the command waits for that, and exits with 5")
