@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
 // hangNextWrite hangs the data disk of node i until mend is called. It has node other change the metadata, and returns
@@ -160,6 +161,27 @@ func TestCallLeavesNodeWithoutBucket(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPreviewLeavesNodeWithoutBucket(t *testing.T) {
+	inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
+		x.Stop(0) // seals the log's chain
+		x.Start(0)
+		x.Cut(Broken, x.Node(2).Name, StoreHost)
+		defer x.Heal()
+		time.Sleep(20 * time.Second)
+		require.ErrorContains(x, x.Node(2).Node().Ready(x.soon()), "its requests to the bucket")
+
+		addrs := []string{x.Node(2).Addr(), x.Node(1).Addr()}
+		admin, err := client.DialAdmin(x.soon(), client.Config{Addrs: addrs, Dialer: x.Net.Host(ClientHost).Dial})
+		require.NoError(x, err)
+		change := &logv1.PreviewChangeRequest_DeleteLog{DeleteLog: &logv1.DeleteLogRequest{LogId: uint64(x.log.ID())}}
+		preview, err := admin.PreviewChange(x.soon(), &logv1.PreviewChangeRequest{Change: change})
+		require.NoError(x, err)
+		require.Empty(x, preview.GetUnknown())
+		require.EqualValues(x, x.count, preview.GetEntries())
+		require.NoError(x, admin.Close())
+	})
 }
 
 func TestReaderThatReachesOnlyASlowNode(t *testing.T) {

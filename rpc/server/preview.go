@@ -42,7 +42,13 @@ type previewService struct {
 
 // PreviewChange checks that the caller may know of the log or topic. The previewer checks the permission for the change.
 func (s *previewService) PreviewChange(ctx context.Context, r *logv1.PreviewChangeRequest) (answer *logv1.PreviewChangeResponse, err error) {
-	switch change := changeIn(r).(type) {
+	request := changeIn(r)
+	_, onlyPermission := request.(*logv1.NeededPermission)
+	// Without the bucket, the answer would be that nothing is known. Another node can count what the change removes.
+	if leave := s.logs.s.logs.withdrawal.ReadFailure(); leave != nil && !onlyPermission {
+		return nil, leave
+	}
+	switch change := request.(type) {
 	case *logv1.NeededPermission:
 		answer = new(logv1.PreviewChangeResponse)
 		err = auth.From(ctx).WouldAllowNamed(change.GetPermission(), change.GetOn())
