@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/topics"
@@ -55,7 +56,11 @@ func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Tra
 		r.warn("This is the newest of %d states of %q in the trash. wpd trash list shows the others.", len(items), q.Name)
 	}
 	if r.answer.Item.RestoredAs != r.answer.Name {
-		if err := r.create(ctx); err != nil {
+		err := r.create(ctx)
+		if errs.Has[nameTaken](err) {
+			err = r.joinEarlierAttempt(ctx, err)
+		}
+		if err != nil {
 			return api.TrashRestored{}, err
 		}
 	}
@@ -118,6 +123,20 @@ func (r *restore) create(ctx context.Context) error {
 	restored := *r.item
 	restored.Restored = done.Log.ID
 	r.item = &restored
+	return nil
+}
+
+// joinEarlierAttempt returns taken, unless it is this item that has the name. The command of an attempt that
+// got no answer can be committed while the next attempt is under way.
+func (r *restore) joinEarlierAttempt(ctx context.Context, taken error) error {
+	if err := r.reload(ctx, nil); err != nil {
+		return err
+	}
+	var name string
+	r.Meta.View(func(m *fsm.State) { name = restoredAs(m, r.item) })
+	if name != r.answer.Name {
+		return taken
+	}
 	return nil
 }
 
