@@ -120,7 +120,7 @@ func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response fu
 	if cause := context.Cause(ctx); errors.Is(cause, api.ErrClosed) {
 		return cause
 	}
-	return s.explainRead(err)
+	return s.sendAway(err)
 }
 
 func entriesTo(matches []api.Match) []*logv1.Entry {

@@ -193,7 +193,7 @@ func (c *call) end(ctx context.Context, err error, panicked any) error {
 		err = c.s.logs.Explain(err)
 	}
 	if errors.Is(err, withdraw.ErrNoBucket) && !errors.Is(err, api.ErrUncertain) {
-		err = c.s.explainRead(err)
+		err = c.s.sendAway(err)
 	}
 	answer := c.finish(ctx, err)
 	if answer != nil && strings.HasPrefix(c.m.name, "wpd.log.") {

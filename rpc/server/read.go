@@ -79,11 +79,11 @@ func (x *reading) run() error {
 	if cause := context.Cause(next); errors.Is(cause, api.ErrClosed) {
 		return cause
 	}
-	return x.s.explainRead(err)
+	return x.s.sendAway(err)
 }
 
-// explainRead sends the client of a read that has failed for now to another node, if this one cannot use the bucket.
-func (s *Server) explainRead(err error) error {
+// sendAway sends the client of a call that has failed for now to another node, if this one cannot use the bucket.
+func (s *Server) sendAway(err error) error {
 	if leave := s.logs.withdrawal.ReadFailure(); leave != nil && errors.Is(err, api.ErrUnavailable) {
 		return leave
 	}

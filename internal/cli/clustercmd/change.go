@@ -56,7 +56,9 @@ no errors, and the node keeps serving reads.
 The command returns when the node can be stopped: it writes no log, and the other
 healthy voters form a majority. If they cannot, as in a cluster of two, the node gives
 up its vote first. If the command is interrupted, run it again to continue.
-wpd cluster fill or a restart of the node ends the drain and gives the vote back.`,
+wpd cluster fill or a restart of the node ends the drain and gives the vote back.
+
+The command refuses while a node that could get the logs cannot use the bucket.`,
 		Example: "  wpd cluster drain n2 --timeout 1m",
 		Args:    cobra.ExactArgs(1),
 	}
