@@ -19,6 +19,8 @@ const (
 	mirrorOverridesMax      = 64
 	mirrorOverridesBytesMax = 2 << 10
 	mirrorCauseBytesMax     = 32
+	mirrorWarningsMax       = 8
+	mirrorWarningsBytesMax  = 256
 	// MirrorReasonBytesMax bounds MirrorState.StopReason.
 	MirrorReasonBytesMax = 512
 )
@@ -28,6 +30,7 @@ type MirrorState struct {
 	Overrides []string // the settings that do not follow the source, each as NAME=VALUE
 	// Both are empty unless the copy has stopped. The cause is a word for programs, and the reason a sentence for people.
 	StopCause, StopReason string
+	Warnings              []string // words for the risks that a run has gone on from
 }
 
 // NewSetMirrorState replaces the Mirror of an importing topic's partition 0, and raises that log's ConfigVersion from
@@ -62,11 +65,15 @@ func (m *MirrorState) check() error {
 	if len(m.Overrides) > mirrorOverridesMax {
 		return &InvalidError{Field: "overrides", Reason: fmt.Sprintf("there are %d, the limit is %d", len(m.Overrides), mirrorOverridesMax)}
 	}
+	if len(m.Warnings) > mirrorWarningsMax {
+		return &InvalidError{Field: "warnings", Reason: fmt.Sprintf("there are %d, the limit is %d", len(m.Warnings), mirrorWarningsMax)}
+	}
 	if (m.StopCause == "") != (m.StopReason == "") {
 		return &InvalidError{Field: "stop", Reason: "it needs both a cause and a reason"}
 	}
 	return cmp.Or(
 		checkText("overrides", strings.Join(m.Overrides, ""), mirrorOverridesBytesMax, ' '),
+		checkText("warnings", strings.Join(m.Warnings, ""), mirrorWarningsBytesMax, ' '),
 		checkText("cause of the stop", m.StopCause, mirrorCauseBytesMax, ' '),
 		checkText("reason of the stop", m.StopReason, MirrorReasonBytesMax, ' '))
 }
@@ -82,11 +89,11 @@ func (l *Log) checkMirror() error {
 }
 
 func (m *MirrorState) proto() *fsmpb.MirrorState {
-	return &fsmpb.MirrorState{Overrides: m.Overrides, StopCause: m.StopCause, StopReason: m.StopReason}
+	return &fsmpb.MirrorState{Overrides: m.Overrides, StopCause: m.StopCause, StopReason: m.StopReason, Warnings: m.Warnings}
 }
 
 func mirrorStateOf(p *fsmpb.MirrorState) *MirrorState {
-	return &MirrorState{Overrides: p.GetOverrides(), StopCause: p.GetStopCause(), StopReason: p.GetStopReason()}
+	return &MirrorState{Overrides: p.GetOverrides(), StopCause: p.GetStopCause(), StopReason: p.GetStopReason(), Warnings: p.GetWarnings()}
 }
 
 func (l *loader) mirrorState(p *fsmpb.MirrorState) error {

@@ -72,8 +72,12 @@ func TestMirrorState(t *testing.T) {
 
 	require.NoError(t, apply(fsm.NewConfigureTopic(1, 2, config, 3, "")))
 	require.Equal(t, &state, stateOf("t~0"))
+	for why, bad := range map[string][]string{"the limit is 8": make([]string, 9), "the limit is 256": {strings.Repeat("x", 257)}} {
+		require.ErrorContains(t, apply(fsm.NewSetMirrorState(1, 3, fsm.MirrorState{Warnings: bad})), why)
+	}
 	largest := fsm.MirrorState{
 		Overrides: slices.Repeat([]string{strings.Repeat("x", 32)}, 64), StopCause: strings.Repeat("x", 32), StopReason: strings.Repeat("x", 512),
+		Warnings: slices.Repeat([]string{strings.Repeat("x", 32)}, 8),
 	}
 	for i, m := range []fsm.MirrorState{largest, {}} {
 		require.NoError(t, apply(fsm.NewSetMirrorState(1, uint64(3+i), m)))
@@ -82,4 +86,12 @@ func TestMirrorState(t *testing.T) {
 	}
 	require.NoError(t, apply(fsm.NewPromoteImport(1)))
 	require.ErrorContains(t, apply(fsm.NewSetMirrorState(1, 6, state)), "is not importing")
+}
+
+// A snapshot's record has the same message as the command.
+func TestMirrorWarningsAreEncodedAsSpecified(t *testing.T) {
+	set := fsm.NewSetMirrorState(1, 1, fsm.MirrorState{Warnings: []string{"deletions", "unshared"}})
+	encoded, err := proto.Marshal(set.GetSetMirrorState().GetState())
+	require.NoError(t, err)
+	require.Equal(t, "\xe2\x0d\x09deletions\xe2\x0d\x08unshared", string(encoded))
 }

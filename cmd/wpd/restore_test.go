@@ -78,12 +78,12 @@ func TestRestoreSaysWhatBecomesOfAMirrorsCopy(t *testing.T) {
 		return created
 	}
 	create("running")
-	stop := importing.MirrorState{StopCause: "diverged", StopReason: "the source has other records"}
+	stop := importing.MirrorState{StopCause: "diverged", StopReason: "the source has other records", Warnings: []string{importing.WarningUnshared}}
 	require.NoError(t, importing.SetMirrorState(t.Context(), imports, create("stopped").Logs[0], 1, stop))
 	require.NoError(t, imports.Promote(t.Context(), create("promoted").Logs[0]))
 	w.OK("backup", "--to", copied)
 
-	const want = `(?s)stopped was a mirror's copy.*had stopped: the source has other records.*new is an ordinary topic.*no mirror writes to it`
+	const want = `(?s)stopped was a mirror's copy.*had stopped: the source has other records.*no shared record.*new is an ordinary topic.*no mirror writes to it`
 	require.Regexp(t, want, w.OK("restore", "stopped", "--from", copied, "--as", "new", "--dry-run"))
 	require.Regexp(t, want, w.OK("restore", "stopped~1", "--from", copied, "--as", "new", "--dry-run"))
 	require.Regexp(t, want, w.OK("restore", "stopped", "--from", copied, "--as", "new"))

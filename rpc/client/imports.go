@@ -108,7 +108,7 @@ func mirrorsOf(c *conn) logv1.MirrorServiceClient { return logv1.NewMirrorServic
 func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error {
 	q := &logv1.SetMirrorStateRequest{
 		LogId: uint64(first), ConfigVersion: version,
-		State: &logv1.MirrorState{Overrides: s.Overrides, StopCause: s.StopCause, StopReason: s.StopReason},
+		State: &logv1.MirrorState{Overrides: s.Overrides, StopCause: s.StopCause, StopReason: s.StopReason, Warnings: s.Warnings},
 	}
 	_, err := ask(ctx, i.s.pool, overwriting, q, mirrorsOf, logv1.MirrorServiceClient.SetMirrorState)
 	return err

@@ -92,7 +92,7 @@ func (s *mirrorService) SetMirrorState(ctx context.Context, r *logv1.SetMirrorSt
 		return nil, err
 	}
 	given := r.GetState()
-	state := importing.MirrorState{Overrides: given.GetOverrides(), StopCause: given.GetStopCause(), StopReason: given.GetStopReason()}
+	state := importing.MirrorState{Overrides: given.GetOverrides(), StopCause: given.GetStopCause(), StopReason: given.GetStopReason(), Warnings: given.GetWarnings()}
 	return &logv1.SetMirrorStateResponse{}, importing.SetMirrorState(ctx, s.imports, log, r.GetConfigVersion(), state)
 }
 

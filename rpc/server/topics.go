@@ -54,7 +54,7 @@ func topicTo(ctx context.Context, t *topics.Topic) *logv1.Topic {
 		Importing: t.Importing, ImportSource: t.ImportSource,
 	}
 	if s := t.Mirror; s != nil {
-		m.Mirror = &logv1.MirrorState{Overrides: s.Overrides, StopCause: s.StopCause, StopReason: s.StopReason}
+		m.Mirror = &logv1.MirrorState{Overrides: s.Overrides, StopCause: s.StopCause, StopReason: s.StopReason, Warnings: s.Warnings}
 	}
 	if t.Origin.Log != 0 {
 		m.ForkOf = &logv1.TopicOrigin{Id: uint64(t.Origin.Log)}

@@ -2,6 +2,7 @@ package topics
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,6 +49,11 @@ func TestMirrorWarnsOfCompactionThatIsOffAgain(t *testing.T) {
 		s := w.catchUp()
 		assert.Empty(w, s.Topics[0].Warnings)
 		assert.Regexp(w, "may keep keys that were deleted", s.Topics[1].Warnings)
+
+		s, err := w.promoteWith(mirror.Config{})
+		require.NoError(w, err)
+		assert.Empty(w, s.Topics[0].Warnings)
+		assert.Regexp(w, "has warned .* may keep keys that were deleted", s.Topics[1].Warnings)
 	})
 }
 
@@ -105,7 +111,40 @@ func TestMirrorWarnsIfNoRecordIsShared(t *testing.T) {
 		require.NoError(w, w.from.log("t", 0).Trim(w.Context(), 4))
 		assert.Regexp(w, "no shared record could be compared", w.catchUp().Topics[0].Warnings)
 		assert.Empty(w, w.catchUp().Topics[0].Warnings)
+
+		const repeated = "has warned that no shared record could be compared"
+		s, err := mirror.PreviewWithoutSource(w.Context(), w.to.Client(), w.to.admin, source.Patterns{"t"})
+		require.NoError(w, err)
+		assert.Regexp(w, repeated, s.Topics[0].Warnings)
+		for _, dryRun := range []bool{true, false, false} { // the last finds the topic promoted
+			s, err := w.promoteWith(mirror.Config{DryRun: dryRun})
+			require.NoError(w, err)
+			assert.Regexp(w, repeated, s.Topics[0].Warnings)
+		}
 	})
+}
+
+func TestMirrorStoresAWarningOfManyPartitionsOnce(t *testing.T) {
+	test := func(w *mirrorWorld, want []string) {
+		const partitions = 3
+		w.from.CreateTopic("t", partitions)
+		for i := range partitions {
+			w.from.produce("t", int32(i), "a b")
+		}
+		w.catchUp()
+		for i := range partitions {
+			w.from.produce("t", int32(i), "c")
+			require.NoError(w, w.from.log("t", i).Trim(w.Context(), 3))
+		}
+		s, err := w.promoteWith(mirror.Config{})
+		require.NoError(w, err)
+		warnings := strings.Join(s.Topics[0].Warnings, "\n")
+		assert.Equal(w, 1, strings.Count(warnings, "no shared record"), warnings)
+		assert.Equal(w, want, w.to.stateOf("t").GetWarnings())
+		assert.Equal(w, want == nil, strings.Contains(warnings, "will not repeat the warning"))
+	}
+	t.Run("level 6", func(t *testing.T) { atLevel6(t, func(w *mirrorWorld) { test(w, nil) }) })
+	t.Run("present level", func(t *testing.T) { inMirrorWorld(t, func(w *mirrorWorld) { test(w, []string{"unshared"}) }) })
 }
 
 func TestMirrorStopsAfterCleaningALostTombstone(t *testing.T) {

@@ -222,6 +222,7 @@ func TestMirrorAllowsForExpiredTombstones(t *testing.T) {
 		require.Equal(w, "deletions", w.to.stateOf("missed").GetStopCause())
 		require.NoError(w, w.copyOne("missed", mirror.Config{AcceptMissedDeletions: true}).Err)
 		require.NoError(w, w.copyOne("missed", mirror.Config{}).Err)
+		require.Equal(w, []string{"deletions"}, w.to.stateOf("missed").GetWarnings())
 	})
 }
 

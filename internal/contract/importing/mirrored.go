@@ -16,6 +16,24 @@ func IsMirrored(source string) bool { return strings.HasPrefix(source, MirrorSou
 type MirrorState struct {
 	Overrides             []string
 	StopCause, StopReason string
+	Warnings              []string
+}
+
+// The words of MirrorState.Warnings; docs/internals/format.md specifies them.
+const (
+	WarningDeletions = "deletions"
+	WarningUnshared  = "unshared"
+)
+
+// ExplainWarning returns the sentence for a word of MirrorState.Warnings.
+func ExplainWarning(word string) string {
+	switch word {
+	case WarningDeletions:
+		return "a mirror has warned that it may have missed tombstones, so the copy may keep keys that were deleted"
+	case WarningUnshared:
+		return "a mirror has warned that no shared record could be compared; if the source was truncated or recovered before that, the copy joins two histories"
+	}
+	return "a mirror of a later release has stored the warning " + word
 }
 
 // ParseOverrides returns the values of MirrorState.Overrides by name, in a map that the caller may change.

@@ -99,20 +99,20 @@ func (p *partition) explainByCompaction(ctx context.Context, request fetch.Reque
 	case errors.Is(err, errNoAnchor):
 		return rewritten(check.differs)
 	case errors.Is(err, errTooManyKeys):
-		return p.mayKeepDeleted(fmt.Sprintf("the source lacks the copy's last records, which have more than %d keys, too many to tell compaction from a truncation", largeSearchKeys))
+		return p.mayKeepDeleted(ctx, fmt.Sprintf("the source lacks the copy's last records, which have more than %d keys, too many to tell compaction from a truncation", largeSearchKeys))
 	case err != nil:
 		return err
 	case len(s.unmatched) > 0:
-		return s.unexplained(check.cleaning)
+		return s.unexplained(ctx, check.cleaning)
 	case s.keyless && !check.cleaning.enabled:
-		return p.mayKeepDeleted("the source lacks the copy's last records, some of which have no key, so it was truncated or was compacted for a while")
+		return p.mayKeepDeleted(ctx, "the source lacks the copy's last records, some of which have no key, so it was truncated or was compacted for a while")
 	case s.anchor < 0 && s.first < start: // the successors vouch for no key that the source has trimmed
-		p.warnOfNoSharedRecord()
+		return p.warnOfNoSharedRecord(ctx)
 	}
 	return nil
 }
 
-func (s *search) unexplained(c cleaning) error {
+func (s *search) unexplained(ctx context.Context, c cleaning) error {
 	first := s.overlap.to
 	for _, r := range s.unmatched {
 		first = min(first, r.offset)
@@ -121,7 +121,7 @@ func (s *search) unexplained(c cleaning) error {
 	if s.absence() <= c.tombstoneAge {
 		return fmt.Errorf("%w: %s, so it was truncated and has grown again", ErrDiverged, found)
 	}
-	return s.mayKeepDeleted(found + ", so it was truncated, or their tombstones have expired")
+	return s.mayKeepDeleted(ctx, found+", so it was truncated, or their tombstones have expired")
 }
 
 func (s *search) run(ctx context.Context) error {

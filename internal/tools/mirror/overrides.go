@@ -124,13 +124,13 @@ func (t *topic) storeOverrides(ctx context.Context, s sides, a *attachment) (*lo
 		want = t.wantedOverrides(s, a, copied)
 		hadOwnRetention := copied.GetMirror() == nil || overridesRetention(storedOverrides(copied))
 		a.mayHaveKept = a.mayHaveKept || hadOwnRetention && !a.isNew()
-		*state = importing.MirrorState{Overrides: importing.FormatOverrides(want)}
+		*state = importing.MirrorState{Overrides: importing.FormatOverrides(want), Warnings: storedWarnings(copied)}
 		return t.m.cfg.checkStop(copied)
 	})
 	err := refusal
 	if copied != nil && errors.Is(refusal, wpd.ErrNotAllowed) {
 		copied, err = t.changeState(ctx, a, copied, func(copied *logv1.Topic, state *importing.MirrorState) error {
-			*state = importing.MirrorState{Overrides: importing.FormatOverrides(withoutChange(want, copied))}
+			*state = importing.MirrorState{Overrides: importing.FormatOverrides(withoutChange(want, copied)), Warnings: storedWarnings(copied)}
 			return t.m.cfg.checkStop(copied)
 		})
 	}

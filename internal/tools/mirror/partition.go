@@ -149,7 +149,9 @@ func (p *partition) consume(ctx context.Context, until int64) error {
 		}
 	}
 	if last := p.overlap.last; last != nil && last.offset < start {
-		p.warnOfNoSharedRecord()
+		if err := p.warnOfNoSharedRecord(ctx); err != nil {
+			return err
+		}
 	}
 	check := p.overlap.begin(start, cleaningOf(s))
 	request.From = check.next
@@ -167,8 +169,8 @@ func (p *partition) consume(ctx context.Context, until int64) error {
 }
 
 // warnOfNoSharedRecord does not stop the copy, because the source's retention alone leads there.
-func (p *partition) warnOfNoSharedRecord() {
-	p.t.warnOnce("no shared record could be compared, because the source has deleted those that the copy has; " +
+func (p *partition) warnOfNoSharedRecord(ctx context.Context) error {
+	return p.warnAndStore(ctx, importing.WarningUnshared, "no shared record could be compared, because the source has deleted those that the copy has; "+
 		"that is harmless unless the source was truncated or recovered from a backup, in which case the copy joins two histories")
 }
 
@@ -221,7 +223,7 @@ func (p *partition) handle(ctx context.Context, check *overlapCheck, a fetch.Ans
 			continue
 		}
 		if b.First > from || b.Cleaned {
-			if err := p.checkDeletions(check.cleaning, from, b); err != nil {
+			if err := p.checkDeletions(ctx, check.cleaning, from, b); err != nil {
 				return err
 			}
 		}
@@ -280,7 +282,7 @@ const absenceMin = time.Hour
 // checkDeletions is called where compaction may have removed records that the copy lacks, between from and the end of
 // b. One of them may have been the tombstone of a key that the copy has. It was then written after the copy's last record
 // and after the copy was last complete, and the source has kept it for the tombstone age since the copy got the key.
-func (p *partition) checkDeletions(c cleaning, from int64, b batches.Batch) error {
+func (p *partition) checkDeletions(ctx context.Context, c cleaning, from int64, b batches.Batch) error {
 	if p.lastAppend().IsZero() {
 		return nil
 	}
@@ -289,17 +291,16 @@ func (p *partition) checkDeletions(c cleaning, from int64, b batches.Batch) erro
 	case absence <= c.tombstoneAge:
 		return nil
 	case !c.enabled && !p.sawCompaction:
-		return p.warnOfGap(from, b)
+		return p.warnOfGap(ctx, from, b)
 	case absence < absenceMin:
-		p.t.warnOnce("%s; %s", risk, keepsDeletedKeys)
-		return nil
+		return p.warnAndStore(ctx, importing.WarningDeletions, risk+"; "+keepsDeletedKeys)
 	}
-	return p.mayKeepDeleted(risk)
+	return p.mayKeepDeleted(ctx, risk)
 }
 
 // warnOfGap is for a source that does not compact now. It does not stop the copy, because another wpd also has gaps
 // for aborted records, and for those of a source that it has copied.
-func (p *partition) warnOfGap(from int64, b batches.Batch) error {
+func (p *partition) warnOfGap(ctx context.Context, from int64, b batches.Batch) error {
 	missing := b.Next - from
 	if !b.Hidden { // messages in an old format do not tell how many they are
 		err := p.t.m.converter.Each(b, func(r records.Record) error {
@@ -313,7 +314,8 @@ func (p *partition) warnOfGap(from int64, b batches.Batch) error {
 		}
 	}
 	if missing > 0 {
-		p.t.warnOnce("the mirror was behind for longer than delete.retention.ms, and the source's offsets have gaps; if it was compacted for a while, %s", keepsDeletedKeys)
+		return p.warnAndStore(ctx, importing.WarningDeletions,
+			"the mirror was behind for longer than delete.retention.ms, and the source's offsets have gaps; if it was compacted for a while, "+keepsDeletedKeys)
 	}
 	return nil
 }
@@ -321,10 +323,9 @@ func (p *partition) warnOfGap(from int64, b batches.Batch) error {
 const keepsDeletedKeys = "the copy may keep keys that were deleted"
 
 // mayKeepDeleted stops the copy for a reason, unless the run accepts that.
-func (p *partition) mayKeepDeleted(reason string) error {
+func (p *partition) mayKeepDeleted(ctx context.Context, reason string) error {
 	if p.t.m.cfg.AcceptMissedDeletions {
-		p.t.warnOnce("%s; %s", reason, keepsDeletedKeys)
-		return nil
+		return p.warnAndStore(ctx, importing.WarningDeletions, reason+"; "+keepsDeletedKeys)
 	}
 	return fmt.Errorf("%w: %s; %s; --accept-missed-deletions goes on from offset %d", errMissedDeletions, reason, keepsDeletedKeys, p.position())
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 )
 
@@ -68,6 +69,9 @@ func (p *promotion) findTopics() error {
 		err := p.cfg.check(s)
 		switch {
 		case errors.Is(err, errPromoted):
+			for _, word := range storedWarnings(s.copy) { // the earlier call may have been interrupted
+				t.warnOnce("%s", importing.ExplainWarning(word))
+			}
 			p.earlier = append(p.earlier, t)
 			t.enter(Promoted, nil)
 			continue
@@ -110,6 +114,9 @@ func (p *promotion) prepare(ctx context.Context, quiet time.Duration) (err error
 		return err
 	}
 	if err := eachTopic(ctx, p.pending, p.complete); err != nil {
+		return err
+	}
+	if err := eachTopic(ctx, p.pending, p.repeatWarnings); err != nil {
 		return err
 	}
 	if err := p.copyGroups(ctx); err != nil {

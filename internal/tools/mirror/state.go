@@ -103,19 +103,27 @@ func (p *partition) storeStop(ctx context.Context, stop error) {
 	p.a.stopCause = cause
 	if err == nil {
 		reason := printable(fmt.Sprintf("partition %d: %v", p.id.Number, stop))
-		_, err = p.t.changeState(ctx, p.a, nil, func(copied *logv1.Topic, s *importing.MirrorState) error {
-			if copied.GetMirror() == nil {
-				s.Overrides = importing.FormatOverrides(withoutChange(p.t.overrides(), copied))
-			}
+		err = p.storeFinding(ctx, func(s *importing.MirrorState) {
 			if outranks(cause, s.StopCause) {
 				s.StopCause, s.StopReason = cause, reason
 			}
-			return nil
 		})
 	}
 	if err != nil {
 		p.t.warnOnce("wpd has not stored that the copy has stopped, so a later run may not find the cause again: %v", err)
 	}
+}
+
+// storeFinding changes the copy's state. A copy without one also gets its overrides, which no later run would guess.
+func (p *partition) storeFinding(ctx context.Context, change func(*importing.MirrorState)) error {
+	_, err := p.t.changeState(ctx, p.a, nil, func(copied *logv1.Topic, s *importing.MirrorState) error {
+		if copied.GetMirror() == nil {
+			s.Overrides = importing.FormatOverrides(withoutChange(p.t.overrides(), copied))
+		}
+		change(s)
+		return nil
+	})
+	return err
 }
 
 // outranks reports whether a stop replaces a stored one, which may be "". The first counts, unless a flag can lift it.
@@ -141,11 +149,13 @@ func (t *topic) changeState(ctx context.Context, a *attachment, known *logv1.Top
 			return nil, err
 		}
 		old := copied.GetMirror()
-		state := importing.MirrorState{Overrides: slices.Clone(old.GetOverrides()), StopCause: old.GetStopCause(), StopReason: old.GetStopReason()}
+		state := importing.MirrorState{
+			Overrides: slices.Clone(old.GetOverrides()), StopCause: old.GetStopCause(), StopReason: old.GetStopReason(), Warnings: slices.Clone(old.GetWarnings()),
+		}
 		if err := change(copied, &state); err != nil {
 			return copied, err
 		}
-		next := &logv1.MirrorState{Overrides: state.Overrides, StopCause: state.StopCause, StopReason: state.StopReason}
+		next := &logv1.MirrorState{Overrides: state.Overrides, StopCause: state.StopCause, StopReason: state.StopReason, Warnings: state.Warnings}
 		if old != nil && proto.Equal(old, next) {
 			return copied, nil
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
@@ -358,6 +359,9 @@ type attachment struct {
 
 	stopping  sync.Mutex // held while a partition stores a stop
 	stopCause string
+
+	storing singleflight.Group // one partition stores a warning, and the others wait for that
+	warned  sync.Map           // has the words of the warnings that need not be stored again
 }
 
 // isNew reports whether this attempt has created the copy. It is for the time before the partitions are opened.

@@ -119,6 +119,9 @@ func statusWithoutSource(copies []*logv1.Topic, state State) Status {
 		if reason := t.GetMirror().GetStopReason(); reason != "" && t.GetImporting() {
 			status.Warnings = []string{"the copy had stopped: " + reason}
 		}
+		for _, word := range t.GetMirror().GetWarnings() {
+			status.Warnings = append(status.Warnings, importing.ExplainWarning(word))
+		}
 		status.Warnings = append(status.Warnings, uncopiedWithoutSource(t)...)
 		s.Topics = append(s.Topics, status)
 	}

@@ -145,8 +145,13 @@ func (r *restore) noteMirror(l *fsm.Log) {
 	topic, _ := fsm.SplitPartition(l.Name)
 	r.note("%s was a mirror's copy that had not been promoted, so it may lack records of its source", topic)
 	// Only partition 0 has the mirror's state.
-	if first, ok := r.run.Metadata().Partition(topic, 0); ok && first.Mirror != nil && first.Mirror.StopReason != "" {
-		r.note("the copy had stopped: %s", first.Mirror.StopReason)
+	if first, ok := r.run.Metadata().Partition(topic, 0); ok && first.Mirror != nil {
+		if reason := first.Mirror.StopReason; reason != "" {
+			r.note("the copy had stopped: %s", reason)
+		}
+		for _, word := range first.Mirror.Warnings {
+			r.note("%s", importing.ExplainWarning(word))
+		}
 	}
 	r.note("once restored, %s is an ordinary topic: it takes appends, and no mirror writes to it", r.As)
 }

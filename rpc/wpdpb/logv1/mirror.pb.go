@@ -29,7 +29,9 @@ type MirrorState struct {
 	// Empty unless the copy has stopped: diverged, trimmed or deletions. Other words may be added.
 	StopCause string `protobuf:"bytes,2,opt,name=stop_cause,json=stopCause,proto3" json:"stop_cause,omitempty"`
 	// Says more about the cause, in at most 512 bytes.
-	StopReason    string `protobuf:"bytes,3,opt,name=stop_reason,json=stopReason,proto3" json:"stop_reason,omitempty"`
+	StopReason string `protobuf:"bytes,3,opt,name=stop_reason,json=stopReason,proto3" json:"stop_reason,omitempty"`
+	// What a run has warned of and gone on from: deletions or unshared. Other words may be added. At most 8, of 256 bytes together.
+	Warnings      []string `protobuf:"bytes,220,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -83,6 +85,13 @@ func (x *MirrorState) GetStopReason() string {
 		return x.StopReason
 	}
 	return ""
+}
+
+func (x *MirrorState) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type SetMirrorStateRequest struct {
@@ -188,13 +197,14 @@ var File_wpd_log_v1_mirror_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_mirror_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/mirror.proto\x12\n" +
-	"wpd.log.v1\"k\n" +
+	"wpd.log.v1\"\x88\x01\n" +
 	"\vMirrorState\x12\x1c\n" +
 	"\toverrides\x18\x01 \x03(\tR\toverrides\x12\x1d\n" +
 	"\n" +
 	"stop_cause\x18\x02 \x01(\tR\tstopCause\x12\x1f\n" +
 	"\vstop_reason\x18\x03 \x01(\tR\n" +
-	"stopReason\"\x84\x01\n" +
+	"stopReason\x12\x1b\n" +
+	"\bwarnings\x18\xdc\x01 \x03(\tR\bwarnings\"\x84\x01\n" +
 	"\x15SetMirrorStateRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12%\n" +
 	"\x0econfig_version\x18\x02 \x01(\x04R\rconfigVersion\x12-\n" +
