@@ -52,3 +52,16 @@ test("settings, trims and deletions say what goes", async ({ ui, page, cluster }
   await ui.submit("Delete");
   await expect(cluster.log("warned")).rejects.toThrow("NOT_FOUND");
 });
+
+test("a lower minimum lag or tombstone age says what goes", async ({ ui, cluster }) => {
+  await cluster.wpd(["log", "create", "lagging", "--compact", "--compact-min-lag", "1h"]);
+  await cluster.wpd(["append", "lagging", "--key-separator", "="], "a=1\na=2\n");
+  await ui.open("log?name=lagging&tab=settings");
+  await ui.button("Edit compaction").click();
+  await ui.fill({ "Minimum lag": "" });
+  await expect(ui.dialog()).toContainText("With no minimum lag, this releases up to 2 entries");
+  await expect(ui.dialog().getByRole("button", { name: "Save" })).toBeDisabled();
+  await ui.fill({ "Minimum lag": "1h", "Tombstone age": "1m" });
+  await expect(ui.dialog()).toContainText("With a tombstone age of 1 minute, this releases");
+  await ui.submit("Cancel");
+});

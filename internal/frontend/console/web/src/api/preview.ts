@@ -28,6 +28,16 @@ export interface Tightening {
   compaction: boolean;
   hold?: Hold;
   holdLog: string;
+  /** Each is absent unless it is lower than before. */
+  minLagMicros?: string;
+  tombstoneAgeMicros?: string;
+}
+
+export interface PurgedItem {
+  id: string;
+  name: string;
+  /** It needs the key that is erased. Otherwise it makes room in the token's share of the trash. */
+  needsKey: boolean;
 }
 
 export interface Preview {
@@ -45,6 +55,9 @@ export interface Preview {
   tightening?: Tightening;
   /** 0: the change cannot be undone. */
   undoMicros: string;
+  /** The items that the trash would lose. */
+  purged: PurgedItem[];
+  morePurged: number;
 }
 
 export const previewChange = (change: Change, signal: AbortSignal) =>

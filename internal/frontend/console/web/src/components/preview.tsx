@@ -6,6 +6,7 @@ import { usePreview, type PreviewState } from "../hooks/use-preview";
 import { visible } from "../lib/bytes";
 import { count, durationInWords, plural, size } from "../lib/format";
 import { Field } from "./field";
+import { compactionCauses, namedMax, trashLines } from "./preview-text";
 import { Notice } from "./states";
 
 /** The log or topic that a dialog changes. */
@@ -13,9 +14,6 @@ export interface Subject {
   noun: "log" | "topic";
   name: string;
 }
-
-/** How many groups and cursors a notice names. */
-const namedMax = 10;
 
 const units = ({ noun }: Subject) => (noun === "log" ? "entries" : "records");
 
@@ -55,6 +53,7 @@ function details(subject: Subject, preview: Preview): string[] {
     more > 0 && `Further groups and cursors that have not read them all: ${count(more)}.`,
     hidden > 0 && `Groups and cursors that have not read them all, and that your token may not see: ${count(hidden)}.`,
     preview.unreadUnknown && `Whether other groups or cursors have read them is unknown: ${preview.unreadUnknown}`,
+    ...trashLines(preview),
   ];
   return lines.filter((line): line is string => Boolean(line));
 }
@@ -90,12 +89,13 @@ export function PreviewNotice({ subject, state: { pending, preview, error }, del
   );
 }
 
-function causes(subject: Subject, { retentionAgeMicros, retentionBytes, compaction }: Tightening): string {
+function causes(subject: Subject, tightening: Tightening): string {
+  const { retentionAgeMicros, retentionBytes } = tightening;
   const each = subject.noun === "topic" ? " for each partition" : "";
   return [
     retentionAgeMicros !== "0" && `a retention age of ${durationInWords(retentionAgeMicros)}`,
     retentionBytes !== "0" && `a size limit of ${size(retentionBytes)}${each}`,
-    compaction && "compaction by key",
+    ...compactionCauses(tightening),
   ]
     .filter(Boolean)
     .join(" and ");

@@ -44,8 +44,10 @@ export function CompactionDialog({ log: current, reload, onClose }: LogDialogPro
     flags[key] = enabled && form[key] !== before[key] && (form[key].replaceAll(" ", "") || defaults[key]);
   }
   const begins = enabled && !old?.enabled;
+  // The node knows whether these keep less than before.
+  const mayRelease = begins || flags["tombstone-age"] || flags["compact-min-lag"];
   const config = () => ({ ...parseForm(formOf(log.config)), compaction: parse(enabled, enabled ? form : before) });
-  const change = begins ? unlessInvalid(() => ({ configureLog: configureRequest(log, config()) })) : undefined;
+  const change = mayRelease ? unlessInvalid(() => ({ configureLog: configureRequest(log, config()) })) : undefined;
   const { question, danger, blocked } = useSettingsQuestion({ noun: "log", name: log.name }, change);
 
   async function submit() {

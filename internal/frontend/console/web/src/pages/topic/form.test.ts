@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { changesOf, flagsOf, formOf, logNameOf, spellOut } from "./form";
+import { changesOf, flagsOf, formOf, logNameOf, removesRecords, spellOut } from "./form";
 
 const before = formOf([
   { name: "retention.ms", value: "604800000" },
@@ -46,6 +46,12 @@ test("the command says what is sent", () => {
     config: ["retention.ms=-1", "delete.retention.ms=86400000", "compression.type=producer"],
     "delete-config": ["segment.ms"],
   });
+});
+
+test("the node is asked about the minimum lag and the tombstone age", () => {
+  expect(removesRecords([{ name: "min.compaction.lag.ms", value: "0" }])).toBe(true);
+  expect(removesRecords([{ name: "delete.retention.ms", value: "1" }])).toBe(true);
+  expect(removesRecords([{ name: "max.compaction.lag.ms", value: "1" }])).toBe(false);
 });
 
 test("bad input is refused", () => {

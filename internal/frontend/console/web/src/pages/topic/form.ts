@@ -141,8 +141,13 @@ export function changesSoFar(before: Form, after: Form): Setting[] {
   }
 }
 
+const compactionSettings = [policy, "delete.retention.ms", "min.compaction.lag.ms"];
+
+/** Whether changes may release records, so that the node must be asked. */
 export const removesRecords = (changes: Setting[]) =>
-  changes.some(({ name, value = "-1" }) => name === policy || (name.startsWith("retention.") && !value.startsWith("-")));
+  changes.some(
+    ({ name, value = "-1" }) => compactionSettings.includes(name) || (name.startsWith("retention.") && !value.startsWith("-")),
+  );
 
 /**
  * Gives each change a form that wpd topic has a flag for, so that a dialog sends what its command says. A cleared field
