@@ -52,5 +52,5 @@ func (c *conn) checkPassword(ctx context.Context, as, user, password string) (*a
 	if err != nil {
 		return nil, err
 	}
-	return login.Finish(ctx, login.Verifier.Matches(password))
+	return login.FinishWith(ctx, password)
 }

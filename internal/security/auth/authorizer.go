@@ -89,6 +89,7 @@ type Authorizer struct {
 	decoyKey string // see Token.DecoyKey
 
 	failures failures // of logins with passwords
+	guesses  guesses
 
 	reloading sync.Mutex
 	rootsOnce bool   // there is no file, or it is a pipe

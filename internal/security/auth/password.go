@@ -96,18 +96,36 @@ func (l *PasswordLogin) Finish(ctx context.Context, matched bool) (*PasswordProo
 	if err := l.limit().record(l.peer, l.user, matched); err != nil {
 		return nil, l.refuse(err)
 	}
-	if matched {
-		return &PasswordProof{userKey(l.user), l.Verifier}, nil
+	if !matched {
+		return nil, l.refuseWrong(ctx, l.inRotation)
+	}
+	return &PasswordProof{userKey(l.user), l.Verifier}, nil
+}
+
+// FinishWith is Finish for a client that has sent the password itself.
+func (l *PasswordLogin) FinishWith(ctx context.Context, password string) (*PasswordProof, error) {
+	guess := l.guessKey(password)
+	if !l.a.guesses.has(guess) && l.Verifier.Matches(password) && l.who != nil {
+		return l.Finish(ctx, true)
+	}
+	repeated, err := l.a.guesses.count(guess, l)
+	if err != nil {
+		return nil, l.refuse(err)
+	}
+	return nil, l.refuseWrong(ctx, l.inRotation || repeated)
+}
+
+// refuseWrong ends a login with a wrong password. delayed is for the failures that the usual limit does not slow down.
+func (l *PasswordLogin) refuseWrong(ctx context.Context, delayed bool) error {
+	if delayed {
+		_ = retry.Sleep(ctx, refusalDelay) // the answer is the same if the connection ends
 	}
 	// The password may just have been set at another node. Clients give up after a refusal.
 	_ = l.a.confirm(ctx) // without it, the refusal rests on tokens that were confirmed at the beginning
 	if now, _ := l.a.user(l.user); now != l.who {
-		return nil, fmt.Errorf("%w: the users changed during the login; try again", api.ErrUnavailable)
+		return fmt.Errorf("%w: the users changed during the login; try again", api.ErrUnavailable)
 	}
-	if l.inRotation {
-		_ = retry.Sleep(ctx, rotationDelay) // the answer is the same if the connection ends
-	}
-	return nil, l.refuse(errWrongPassword)
+	return l.refuse(errWrongPassword)
 }
 
 // refuse audits a failed login. It leaves out an unknown user's name, which may be a misplaced password.

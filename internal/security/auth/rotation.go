@@ -7,8 +7,8 @@ import "time"
 // user has a higher limit, but only at addresses from which it has logged in. Only an admin can begin that time.
 const (
 	rotationLasts = 15 * time.Minute
-	// rotationDelay comes before each refusal. A client that tries again at once then still fails only once a second.
-	rotationDelay = time.Second
+	// refusalDelay comes before each refusal. A client that tries again at once then still fails only once a second.
+	refusalDelay = time.Second
 )
 
 var userInRotation = failureRate{100, 20 * time.Millisecond}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -162,8 +163,8 @@ func TestFailedLoginsTellNothing(t *testing.T) {
 			require.ErrorIs(t, c.Conn(0).Login("SCRAM-SHA-256", bad), kerr.SaslAuthenticationFailed)
 		}
 
-		for range 10 {
-			require.ErrorIs(t, c.Conn(0).Login("PLAIN", "\x00"+testUser+"\x00wrong"), kerr.SaslAuthenticationFailed)
+		for i := range 10 {
+			require.ErrorIs(t, c.Conn(0).Login("PLAIN", "\x00"+testUser+"\x00wrong"+strconv.Itoa(i)), kerr.SaslAuthenticationFailed)
 		}
 		right := mechanismsOf(testUser, testPassword)[0]
 		_, err := logInWith(t, c.Conn(0), right)
