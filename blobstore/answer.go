@@ -33,10 +33,14 @@ type ThrottledError struct {
 
 // Error implements error.
 func (e *ThrottledError) Error() string {
-	if e.After > 0 {
-		return fmt.Sprintf("the store throttles, try again after %v: %v", e.After, e.Err)
+	what := "the store throttles"
+	if a, ok := answerOf(e.Err); ok && a.plainUnavailable() {
+		what = "the store, or a proxy in front of it, is unavailable"
 	}
-	return fmt.Sprintf("the store throttles: %v", e.Err)
+	if e.After > 0 {
+		return fmt.Sprintf("%s, try again after %v: %v", what, e.After, e.Err)
+	}
+	return fmt.Sprintf("%s: %v", what, e.Err)
 }
 
 // Unwrap returns Err.
@@ -177,6 +181,13 @@ func (a answer) throttles() bool {
 		return true
 	}
 	return a.throttleCode
+}
+
+// plainUnavailable reports whether the answer is a 503 without a code that asks for fewer requests. A proxy that cannot
+// reach the store answers so.
+func (a answer) plainUnavailable() bool {
+	withoutStatus := answer{code: a.code, throttleCode: a.throttleCode}
+	return a.status == http.StatusServiceUnavailable && !withoutStatus.throttles()
 }
 
 // retryAfter parses the Retry-After header, which has seconds or a date. It returns 0 if the header is missing or in

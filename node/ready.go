@@ -49,7 +49,10 @@ func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmPatience)
 	defer cancel()
-	switch err := n.member.Confirm(ctx); {
+	err := n.member.Confirm(ctx)
+	switch stalled := cluster.Stalled(n.member); {
+	case err != nil && stalled != nil: // the node then loses sight of a leader that the others have
+		errs = append(errs, fmt.Errorf("metadata: %w: %v", api.ErrUnavailable, stalled))
 	case err != nil && n.peers != nil && n.member.Leader() == "":
 		errs = append(errs, fmt.Errorf("metadata: there is no leader, or this node reaches no majority of the voters: %w", err))
 	case err != nil:

@@ -30,7 +30,7 @@ func (s *Service) Ready() error {
 	case c == nil:
 		return fmt.Errorf("%w: no chain to write to; a new one is being opened", api.ErrUnavailable)
 	case !s.meta.LeaseHeld(c.Epoch):
-		return fmt.Errorf("%w: this node's lease has lapsed: no majority of the nodes answers", api.ErrUnavailable)
+		return fmt.Errorf("%w: this node's lease has lapsed, and no leader has renewed it", api.ErrUnavailable)
 	}
 	if err := s.admit(); err != nil {
 		return err

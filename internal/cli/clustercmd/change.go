@@ -11,9 +11,11 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/contract/membership/voters"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
 func newClusterMoveCommand() *cobra.Command {
@@ -74,7 +76,7 @@ The command refuses while a node that could get the logs cannot use the bucket.`
 		p.Clear()
 		switch {
 		case err != nil && empty:
-			return fmt.Errorf("%s writes no log any more, but the others are no majority without it%s: %w", args[0], problemsOfOthers(ctx, a, args[0]), err)
+			return explainNoMajority(ctx, a, args[0], err)
 		case err != nil:
 			return err
 		}
@@ -91,6 +93,17 @@ The command refuses while a node that could get the logs cannot use the bucket.`
 		}
 		return tellResult(cmd, result, "%s writes no log any more, and may be stopped", args[0])
 	})
+}
+
+// explainNoMajority is for a drain that has moved all logs, and then ended with err. More time does not help while
+// another node has a problem.
+func explainNoMajority(ctx context.Context, server clusterView, name string, err error) error {
+	problems := problemsOfOthers(ctx, server, name)
+	err = fmt.Errorf("%s writes no log any more, but the others are no majority without it%s: %w", name, problems, err)
+	if problems == "" {
+		return err
+	}
+	return exit.Advise(err, "run the command again once the other nodes are healthy, or end the drain with wpd cluster fill "+name)
 }
 
 // problemsOfOthers returns a parenthesis that says what is wrong with the other nodes, or "" if the
@@ -129,13 +142,18 @@ func newClusterFillCommand() *cobra.Command {
 		result := struct {
 			Node string `json:"node"`
 		}{args[0]}
-		for _, x := range nodes {
-			if x.GetNodeId() == args[0] && x.GetSick() != nil {
-				return tellResult(cmd, result, "%s is no longer drained, but gets no logs while it is sick: %s", args[0], x.GetSick().GetSymptom())
-			}
-		}
-		return tellResult(cmd, result, "%s gets logs again", args[0])
+		return tellResult(cmd, result, "%s", filledText(args[0], nodes))
 	})
+}
+
+// filledText says what the end of its drain means for a node.
+func filledText(name string, nodes []*adminv1.Node) string {
+	for _, x := range nodes {
+		if x.GetNodeId() == name && x.GetSick() != nil {
+			return fmt.Sprintf("%s is no longer drained, but gets no logs while it is sick: %s", name, x.GetSick().GetSymptom())
+		}
+	}
+	return name + " gets logs again"
 }
 
 func newClusterRemoveCommand() *cobra.Command {

@@ -94,6 +94,23 @@ func TestDrainNamesTheProblemsOfOthers(t *testing.T) {
 	require.Empty(t, problemsOfOthers(t.Context(), server, "n1"))
 }
 
+func TestDrainThatASickNodeBlocksAdvisesNoLongerTimeout(t *testing.T) {
+	sick := &adminv1.Node{NodeId: "n2", LeaseHeld: true, Sick: &adminv1.SickNode{Symptom: "it hangs"}}
+	server := serverWithNodes{nodes: []*adminv1.Node{{NodeId: "n1", LeaseHeld: true, Draining: true}, sick}}
+	code, try := exit.Classify(explainNoMajority(t.Context(), server, "n1", context.DeadlineExceeded))
+	require.Equal(t, exit.Unavailable, code)
+	require.Contains(t, try, "once the other nodes are healthy")
+	sick.Sick = nil
+	_, try = exit.Classify(explainNoMajority(t.Context(), server, "n1", context.DeadlineExceeded))
+	require.Contains(t, try, "--timeout")
+}
+
+func TestFillSaysThatASickNodeGetsNoLogs(t *testing.T) {
+	nodes := []*adminv1.Node{{NodeId: "n1"}, {NodeId: "n2", Sick: &adminv1.SickNode{Symptom: "it hangs"}}}
+	require.Equal(t, "n1 gets logs again", filledText("n1", nodes))
+	require.Equal(t, "n2 is no longer drained, but gets no logs while it is sick: it hangs", filledText("n2", nodes))
+}
+
 func TestClusterWaitInOutage(t *testing.T) {
 	_, err := nodesUnlessOutage(t.Context(), serverInOutage{&adminv1.Outage{Cause: "status 503"}})
 	require.ErrorIs(t, err, wpd.ErrUnavailable, "the command waits for that, and exits with 5")

@@ -114,6 +114,7 @@ func TestTrialTellsAProxyFromAStoreThatThrottles(t *testing.T) {
 	}
 	for _, code = range []string{"", "ServiceUnavailable"} {
 		require.ErrorContains(t, trial.Run(t.Context()), "503")
+		require.ErrorContains(t, trial.Run(t.Context()), "or a proxy in front of it, is unavailable")
 	}
 }
 
