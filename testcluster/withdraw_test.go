@@ -94,6 +94,11 @@ func TestClientsLeaveLeaderWithHungDisk(t *testing.T) {
 		require.Less(x, time.Since(began), 6*time.Second)
 		_, err = alone.Tail(x.soon())
 		require.ErrorContains(x, err, "has hung since")
+
+		time.Sleep(2 * leaseTTL)
+		err = x.Node(0).Node().Ready(x.soon())
+		require.ErrorContains(x, err, "has hung since")
+		require.NotContains(x, err.Error(), "majority")
 	})
 }
 
@@ -167,20 +172,38 @@ func TestPreviewLeavesNodeWithoutBucket(t *testing.T) {
 	inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
 		x.Stop(0) // seals the log's chain
 		x.Start(0)
+		addrs := []string{x.Node(2).Addr(), x.Node(1).Addr()} // a later dial would avoid the sick node
+		admin, err := client.DialAdmin(x.soon(), client.Config{Addrs: addrs, Dialer: x.Net.Host(ClientHost).Dial})
+		require.NoError(x, err)
 		x.Cut(Broken, x.Node(2).Name, StoreHost)
 		defer x.Heal()
 		time.Sleep(20 * time.Second)
 		require.ErrorContains(x, x.Node(2).Node().Ready(x.soon()), "its requests to the bucket")
 
-		addrs := []string{x.Node(2).Addr(), x.Node(1).Addr()}
-		admin, err := client.DialAdmin(x.soon(), client.Config{Addrs: addrs, Dialer: x.Net.Host(ClientHost).Dial})
-		require.NoError(x, err)
 		change := &logv1.PreviewChangeRequest_DeleteLog{DeleteLog: &logv1.DeleteLogRequest{LogId: uint64(x.log.ID())}}
 		preview, err := admin.PreviewChange(x.soon(), &logv1.PreviewChangeRequest{Change: change})
 		require.NoError(x, err)
 		require.Empty(x, preview.GetUnknown())
 		require.EqualValues(x, x.count, preview.GetEntries())
 		require.NoError(x, admin.Close())
+	})
+}
+
+func TestNewClientAvoidsNodeWithoutBucket(t *testing.T) {
+	inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
+		x.Cut(Broken, x.Node(2).Name, StoreHost)
+		defer x.Heal()
+		time.Sleep(20 * time.Second)
+		helloAt := func(addrs ...string) *logv1.HelloResponse {
+			admin, err := client.DialAdmin(x.soon(), client.Config{Addrs: addrs, Dialer: x.Net.Host(ClientHost).Dial})
+			require.NoError(x, err)
+			hello, err := admin.Hello(x.soon())
+			require.NoError(x, err)
+			require.NoError(x, admin.Close())
+			return hello
+		}
+		require.True(x, helloAt(x.Node(2).Addr()).GetSick())
+		require.Equal(x, x.Node(1).Name, helloAt(x.Node(2).Addr(), x.Node(1).Addr()).GetNodeId())
 	})
 }
 

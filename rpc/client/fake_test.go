@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,6 +41,7 @@ type fake struct {
 	cluster  string
 	self     string   // where it says that it serves
 	others   []string // and where others do
+	sick     atomic.Bool
 	onHello  func(context.Context) error
 	onAppend func(appendStream) error
 	onRead   func(*logv1.ReadRequest, readStream) error
@@ -114,7 +116,7 @@ func (f *fake) Hello(ctx context.Context, _ *logv1.HelloRequest) (*logv1.HelloRe
 			return nil, err
 		}
 	}
-	return &logv1.HelloResponse{ClusterId: f.cluster, NodeId: "n1", Version: "v", Addr: f.self, OtherAddrs: f.others}, nil
+	return &logv1.HelloResponse{ClusterId: f.cluster, NodeId: "n1", Version: "v", Addr: f.self, OtherAddrs: f.others, Sick: f.sick.Load()}, nil
 }
 
 func (f *fake) Append(s appendStream) error { return f.onAppend(s) }

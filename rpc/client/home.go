@@ -17,6 +17,8 @@ const (
 	// helloTimeout bounds the wait for a node's Hello response. It is longer than connectTimeout, whose error is more
 	// informative.
 	helloTimeout = connectTimeout + 500*time.Millisecond
+	// healthyWait is how long a search waits for another node once a sick one has answered.
+	healthyWait = time.Second
 )
 
 // homeSearch is one search for a home node, shared by all calls that need one.
@@ -24,6 +26,7 @@ type homeSearch struct {
 	done chan struct{} // closed once the rest is set
 
 	node    *node // nil: no node answered successfully
+	sick    *node // the first that answered and is sick
 	err     error
 	reached bool // a node answered, but with an error
 	down    bool // a node is unavailable, so it may answer later
@@ -86,6 +89,7 @@ type helloResult struct {
 
 // run tries the candidates. It ends when one answers successfully, or all have failed once. While a silent one keeps it
 // waiting, it tries those again that it could not reach: one of them may be the silent node's successor.
+// It takes a sick node only if no other answers soon.
 func (e *homeSearch) run(p *pool) {
 	ctx, cancel := context.WithTimeout(p.ctx, helloTimeout)
 	all := p.candidates()
@@ -103,8 +107,11 @@ func (e *homeSearch) run(p *pool) {
 	}
 	stagger := time.NewTimer(0)
 	defer stagger.Stop()
+	var settle <-chan time.Time // nil until a sick node has answered
 	for e.node == nil && len(failed) < len(all) {
 		select {
+		case <-settle:
+			e.take(e.sick)
 		case <-stagger.C:
 			if asked < len(all) {
 				ask(all[asked])
@@ -119,6 +126,9 @@ func (e *homeSearch) run(p *pool) {
 		case v := <-results:
 			open--
 			e.count(v)
+			if e.sick != nil && settle == nil {
+				settle = time.After(healthyWait)
+			}
 			failed[v.node] = true
 			if !v.reached && errors.Is(v.err, api.ErrUnavailable) {
 				again = append(again, v.node)
@@ -129,6 +139,9 @@ func (e *homeSearch) run(p *pool) {
 		}
 	}
 	cancel()
+	if e.node == nil && e.sick != nil {
+		e.take(e.sick)
+	}
 	if p.waitsForOthers(e) {
 		e.err, e.reached = fmt.Errorf("%w: %v", api.ErrUnavailable, e.err), false
 	}
@@ -164,9 +177,17 @@ func (e *homeSearch) count(v helloResult) {
 	passes := func(err error) bool { return errors.Is(err, api.ErrUnavailable) }
 	e.down = e.down || passes(v.err)
 	switch {
+	case v.err == nil && v.node.sick.Load():
+		e.sick = cmp.Or(e.sick, v.node)
 	case v.err == nil:
-		e.node, e.err = v.node, nil
+		e.take(v.node)
 	case e.err == nil, passes(e.err) && !passes(v.err), passes(e.err) && !e.reached && v.reached:
 		e.err, e.reached = v.err, v.reached
 	}
+}
+
+// take ends the search with a node that has answered.
+func (e *homeSearch) take(n *node) {
+	e.node = n
+	e.err = nil
 }

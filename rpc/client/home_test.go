@@ -97,6 +97,44 @@ func TestDialTogether(t *testing.T) {
 	})
 }
 
+func TestDialPrefersAHealthyNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		other string
+		home  int
+		takes time.Duration
+	}{
+		"healthy": {"n2:1", 1, 0},
+		"sick":    {"n3:1", 0, 0},
+		"dead":    {"n4:1", 0, 0},
+		"silent":  {"silent:1", 0, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				w := newTown(t, 4)
+				w.nodes[0].sick.Store(true)
+				w.nodes[2].sick.Store(true)
+				w.nodes[3].kill()
+				config := w.config("n1:1", c.other)
+				config.Dialer = func(ctx context.Context, addr string) (net.Conn, error) {
+					if addr == "silent:1" {
+						<-ctx.Done()
+						return nil, ctx.Err()
+					}
+					return w.dialer(ctx, addr)
+				}
+				before := time.Now()
+				s := dial(t, config)
+				_, err := s.Tail(t.Context(), 7, api.Level{})
+				require.NoError(t, err)
+				require.Equal(t, c.takes, time.Since(before))
+				require.Equal(t, 1, w.nodes[c.home].count("tail"))
+				require.NoError(t, s.Close())
+				w.close()
+			})
+		})
+	}
+}
+
 // TestDialOtherCluster: the first that answers says which cluster it is; a node
 // of another one is never used, and is told of only when nobody else is left.
 func TestDialOtherCluster(t *testing.T) {

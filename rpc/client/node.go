@@ -38,6 +38,7 @@ type node struct {
 	appends *appends
 	silence *silenceWatch
 	near    atomic.Bool // it is in the client's zone
+	sick    atomic.Bool // its last answer to Hello said so
 
 	// Guarded by pool.mu.
 	conns       []*conn

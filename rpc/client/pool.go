@@ -124,7 +124,10 @@ func (p *pool) noteHello(n *node, hello *logv1.HelloResponse) error {
 	p.mu.Unlock()
 	p.noteZones(n, hello)
 	n.greeted(hello.GetAddr())
-	p.home.CompareAndSwap(nil, n)
+	n.sick.Store(hello.GetSick())
+	if !hello.GetSick() { // only a search knows whether there is a better node
+		p.home.CompareAndSwap(nil, n)
+	}
 	return nil
 }
 

@@ -37,6 +37,7 @@ func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloRe
 	m.KnowsProducerExpiry = true
 	m.KnowsEncryption = l.s.logs.eraser != nil
 	m.Incarnation = l.s.logs.incarnation()
+	m.Sick = l.s.logs.withdrawal.ReadFailure() != nil
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()
 	}

@@ -203,7 +203,9 @@ type HelloResponse struct {
 	OtherZones map[string]string `protobuf:"bytes,39,rep,name=other_zones,json=otherZones,proto3" json:"other_zones,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Changes when the cluster is recovered, which can take entries from the ends of its logs; see Level.incarnation.
 	// 0: the node does not say.
-	Incarnation   uint64 `protobuf:"varint,103,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,103,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The node is sick for lack of the bucket. It takes calls, but a client that knows other nodes should prefer those.
+	Sick          bool `protobuf:"varint,220,opt,name=sick,proto3" json:"sick,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -341,6 +343,13 @@ func (x *HelloResponse) GetIncarnation() uint64 {
 		return x.Incarnation
 	}
 	return 0
+}
+
+func (x *HelloResponse) GetSick() bool {
+	if x != nil {
+		return x.Sick
+	}
+	return false
 }
 
 // LogConfig is what can be set per log.
@@ -3840,7 +3849,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\x84\x05\n" +
+	"\fHelloRequest\"\x99\x05\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -3861,7 +3870,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x04zone\x18& \x01(\tR\x04zone\x12J\n" +
 	"\vother_zones\x18' \x03(\v2).wpd.log.v1.HelloResponse.OtherZonesEntryR\n" +
 	"otherZones\x12 \n" +
-	"\vincarnation\x18g \x01(\x04R\vincarnation\x1a=\n" +
+	"\vincarnation\x18g \x01(\x04R\vincarnation\x12\x13\n" +
+	"\x04sick\x18\xdc\x01 \x01(\bR\x04sick\x1a=\n" +
 	"\x0fOtherZonesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x04\n" +
