@@ -95,8 +95,15 @@ func (b *Bucket) create(ctx context.Context, a *attempts, key string, parts [][]
 // settle reads back the key after a failed create. The outcome is settled if it holds these bytes (a nil error) or
 // different ones (an *ExistsError). Otherwise err is the error of the read, if any.
 func (b *Bucket) settle(ctx context.Context, a *attempts, key string, parts [][]byte, failure error) (settled bool, err error) {
-	state, exists, err := readBack(ctx, b.readOnce, key, parts)
-	if state == keyOther && !errors.Is(failure, fs.ErrExist) {
+	taken := errors.Is(failure, fs.ErrExist)
+	read := func(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+		if taken || offset > 0 { // only the first read is at offset 0, and it has found an object
+			return b.readExisting(ctx, a, key, offset, length)
+		}
+		return b.readOnce(ctx, key, offset, length)
+	}
+	state, exists, err := readBack(ctx, read, key, parts)
+	if state == keyOther && !taken {
 		// The store has not said that the key is taken, and a proxy may have answered the read. Its page
 		// passes for an object only at offset 0.
 		_, _, err = b.readOnce(ctx, key, 1, 1)
@@ -113,6 +120,26 @@ func (b *Bucket) settle(ctx context.Context, a *attempts, key string, parts [][]
 		return true, exists
 	}
 	return false, nil
+}
+
+// readExisting reads from an object that a create has found, and repeats the read while its failure is temporary.
+// Starting over would send the whole object again, and would need all requests to succeed in a row.
+func (b *Bucket) readExisting(ctx context.Context, create *attempts, key string, offset, length int64) (data []byte, size int64, err error) {
+	a := attempts{b: b, op: opRead}
+	for {
+		err = a.try(ctx, func(ctx context.Context) (err error) {
+			data, size, err = b.readChecked(ctx, key, offset, length)
+			return err
+		})
+		if err == nil || notSent(err) || !temporary(err) {
+			return data, size, err
+		}
+		a.readBack(err)
+		b.failed(create, key, fmt.Errorf("reading back: %w", err))
+		if a.wait(ctx, key, err) != nil {
+			return nil, 0, err // the create's own wait reports the cause
+		}
+	}
 }
 
 // failed records a failure that will be retried.

@@ -84,6 +84,55 @@ wpd_blobstore_conflicts_total{whose="own"} 1
 	})
 }
 
+// A throttled read of the object that a create has found is repeated, and no other request is.
+func TestCreateRepeatsOnlyTheFailedRead(t *testing.T) {
+	for name, c := range map[string]struct {
+		answer    error
+		goodReads int
+	}{
+		"head after a conflict":   {fs.ErrExist, 0},
+		"tail after a conflict":   {fs.ErrExist, 1},
+		"tail after a lost reply": {errReply, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				w := newWorld(blobstore.Options{HedgePercent: -1})
+				w.faults.Add(blobtest.Fault{Kind: blobtest.Create, After: c.answer, Count: 1})
+				throttled := w.faults.Add(blobtest.Fault{
+					Kind: blobtest.Read, Skip: c.goodReads, Count: 10, Before: &blobstore.ThrottledError{Err: errors.New("503 SlowDown")},
+				})
+				if err := w.Create(t.Context(), "k", make([]byte, 200)); err != nil {
+					t.Fatalf("Create = %v", err)
+				}
+				wantHits(t, throttled, 10)
+				if creates, reads := w.faults.Count(blobtest.Create), w.faults.Count(blobtest.Read); creates != 1 || reads != 12 {
+					t.Errorf("%d creates and %d reads, want 1 and 12", creates, reads)
+				}
+			})
+		})
+	}
+}
+
+func TestCreateEndsWhileItReadsBack(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(blobstore.Options{})
+		w.faults.Add(blobtest.Fault{Kind: blobtest.Create, After: fs.ErrExist})
+		w.faults.Add(blobtest.Fault{Kind: blobtest.Read, Before: &blobstore.ThrottledError{Err: errors.New("503 SlowDown")}})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		done := make(chan error)
+		go func() { done <- w.Create(ctx, "k", []byte("body")) }()
+		time.Sleep(30 * time.Second)
+		if err := w.CreateFailure(); err == nil || !strings.Contains(err.Error(), "SlowDown") {
+			t.Errorf("CreateFailure = %v meanwhile, want the read's error", err)
+		}
+		err := <-done
+		if unknown, ok := errors.AsType[*blobstore.UnknownError](err); !ok || unknown.Attempts != 1 || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Create = %v, want an UnknownError after one attempt", err)
+		}
+	})
+}
+
 func TestCreateExists(t *testing.T) {
 	ours := bytes.Repeat([]byte("ours"), 64)
 	headDiffers, tailDiffers := bytes.Clone(ours), bytes.Clone(ours)
