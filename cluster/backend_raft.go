@@ -32,6 +32,7 @@ type raftBackend struct {
 	logBusy, workBusy stall     // time the current Raft log write and the current apply
 	roster            roster
 	followers         followerTracker
+	transfers         transfers
 	ledSince          atomic.Pointer[time.Time] // when it became leader; nil while it does not lead
 	mutedSince        atomic.Pointer[time.Time] // when the watchdog closed Raft's connections; nil while they are open
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -91,14 +92,28 @@ func withoutServer(servers []raft.Server, identity string) []raft.Server {
 	return slices.DeleteFunc(servers, func(s raft.Server) bool { return string(s.ID) == identity })
 }
 
+// transfers is the state of a member's leadership transfers.
+type transfers struct {
+	running atomic.Bool
+	// failed has the targets of Raft's transfers that failed in term. Only the running attempt uses the two.
+	failed []raft.ServerID
+	term   uint64
+}
+
+func (t *transfers) hasFailed(id raft.ServerID, term uint64) bool {
+	return t.term == term && slices.Contains(t.failed, id)
+}
+
+func (t *transfers) noteFailure(id raft.ServerID, term uint64) {
+	if t.term != term {
+		t.term = term
+		t.failed = nil
+	}
+	t.failed = append(t.failed, id)
+}
+
 // transfer hands leadership to the most up-to-date of the targets that are replicating. It
-// waits up to Config.Heartbeat for one to do so.
-//
-// Raft 1.7.3 would try any target, and commit nothing meanwhile. Worse, it cannot abort a
-// second attempt on a target whose replication is stalled. If the leader is deposed during
-// that attempt, it refuses all proposals whenever it leads again. An attempt lasts one
-// Config.Heartbeat, so requiring replication within the last half of one rules out a second
-// attempt.
+// waits up to Config.Heartbeat for one to do so. Raft would try any target, and commit nothing meanwhile.
 func (g *raftBackend) transfer(targets []raft.Server) error {
 	timeout := time.NewTimer(g.config.Heartbeat)
 	defer timeout.Stop()
@@ -109,13 +124,66 @@ func (g *raftBackend) transfer(targets []raft.Server) error {
 		}
 		target, updated := g.followers.furthest(targets, time.Now().Add(-g.config.Heartbeat/2))
 		if target != nil {
-			return g.raft.LeadershipTransferToServer(target.ID, target.Address).Error()
+			if err := g.attemptTransfer(*target); !errors.Is(err, errNoTarget) {
+				return err
+			}
 		}
 		select {
 		case <-updated:
 		case <-changed:
 		case <-timeout.C:
 			return errNoTarget
+		case <-g.closing:
+			return ErrClosed
+		}
+	}
+}
+
+// attemptTransfer returns errNoTarget if the target must first catch up.
+//
+// Raft 1.7.3 gets one attempt for each target in a term. A failed attempt may leave a request in the
+// target's replication queue, which has one place. Raft cannot abort a second attempt that finds it
+// taken, and refuses all proposals until the target replicates, or for ever if the leader is
+// deposed first. So later attempts bypass Raft's transfer.
+func (g *raftBackend) attemptTransfer(target raft.Server) error {
+	t := &g.transfers
+	if !t.running.CompareAndSwap(false, true) {
+		return raft.ErrLeadershipTransferInProgress
+	}
+	defer t.running.Store(false)
+	if t.hasFailed(target.ID, g.raft.CurrentTerm()) {
+		return g.transferDirectly(target)
+	}
+	err := g.raft.LeadershipTransferToServer(target.ID, target.Address).Error()
+	if err != nil {
+		// The term is read afterwards, so that it is not below the one in which Raft made the attempt.
+		t.noteFailure(target.ID, g.raft.CurrentTerm())
+	}
+	return err
+}
+
+// transferDirectly tells the target to start an election, and waits up to Config.Heartbeat to be
+// deposed. Proposals go on meanwhile. If one overtakes the request, the target may lose, and an
+// ordinary election follows.
+func (g *raftBackend) transferDirectly(target raft.Server) error {
+	if status, _ := g.followers.get(target.ID); status.last < g.raft.LastIndex() {
+		return errNoTarget
+	}
+	request := &raft.TimeoutNowRequest{RPCHeader: g.rpcHeader()}
+	if err := g.transport.TimeoutNow(target.ID, target.Address, request, &raft.TimeoutNowResponse{}); err != nil {
+		return fmt.Errorf("ask %s to start an election: %w", target.ID, err)
+	}
+	timeout := time.NewTimer(g.config.Heartbeat)
+	defer timeout.Stop()
+	for {
+		changed := g.leadership.wait()
+		if !g.leads() {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-timeout.C:
+			return fmt.Errorf("%s has not started an election before the timeout", target.ID)
 		case <-g.closing:
 			return ErrClosed
 		}

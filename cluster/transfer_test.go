@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -26,6 +27,32 @@ func TestHandOverToHungMember(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.NoError(t, w.leader(old, hung, third).m().TransferLeader(t.Context(), m.Identity()))
 		proposeAt(t, old, "goes-on")
+	})
+}
+
+// A member can answer between two attempts without emptying Raft's queue for it, for example while it catches up.
+func TestSecondHandOverToHungMemberBlocksNothing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, disks := newTown(t), slowDisks{}
+		old, hung, third := w.trio(disks.install)
+		m, target := old.m(), hung.m().Identity()
+		term := m.group.raft.CurrentTerm()
+		disks[hung.name].next.Store(int64(4 * time.Second))
+		proposeAt(t, old, "hangs")
+		for range 2 {
+			m.group.followers.replicated(raft.ServerID(target))
+			require.Error(t, m.TransferLeader(t.Context(), target))
+			time.Sleep(time.Millisecond)
+		}
+		proposeAt(t, old, "meanwhile")
+		require.Positive(t, hung.m().group.logBusy.elapsed(), "the leader commits while the member still hangs")
+
+		time.Sleep(10 * time.Second)
+		require.True(t, m.group.transfers.hasFailed(raft.ServerID(target), term))
+		require.Equal(t, term, m.group.raft.CurrentTerm())
+		require.NoError(t, m.TransferLeader(t.Context(), target))
+		require.Same(t, hung, w.leader(old, hung, third))
+		proposeAt(t, hung, "goes-on")
 	})
 }
 
