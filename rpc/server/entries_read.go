@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/contract/filter"
 	"github.com/wpd-io/wpd/internal/contract/withdraw"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -102,6 +103,9 @@ func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response fu
 	scan, err := filter.Open(ctx, s.logs, r)
 	if err == nil {
 		defer scan.Release()
+		if r.Where != "" || r.CountOnly {
+			scan.SetQuota(auth.From(ctx).ReadQuota())
+		}
 		for page := (api.FilterPage{Next: scan.Position()}); err == nil; {
 			if m := response(page); m != nil {
 				err = s.sendPage(stream, m, scan)

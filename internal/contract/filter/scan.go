@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/largebatch"
+	"github.com/wpd-io/wpd/internal/base/readquota"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -45,6 +46,7 @@ type Scan struct {
 	sparse     bool             // of the last batch that was opened
 	replacedTo fragment.LSN     // see ReplacedTo
 	turn       largebatch.Turn  // for the open batch
+	core       readquota.Core   // held during fill
 }
 
 // Open compiles the request's expression, and then opens the log. Errors: those of api.Filters.
@@ -68,6 +70,9 @@ func Open(ctx context.Context, logs Logs, r api.FilterRequest) (*Scan, error) {
 	s.at = s.source.Position()
 	return s, nil
 }
+
+// SetQuota makes Next wait for a core of the quota before it scans.
+func (s *Scan) SetQuota(q *readquota.Quota) { s.core = q.Core() }
 
 // Position implements api.FilterStream.
 func (s *Scan) Position() fragment.LSN { return s.at }
@@ -129,6 +134,10 @@ func (s *Scan) fetch(ctx context.Context) (err error) {
 // fill scans entries of the chunk until the page is full, or a step's work is done. The error
 // is about the entry that comes next.
 func (s *Scan) fill(ctx context.Context) error {
+	if err := s.core.Take(ctx); err != nil {
+		return err
+	}
+	defer s.core.Release()
 	size, workEnd := 0, s.filter.Work()+StepWork
 	for s.at < s.chunk.To && s.left > 0 && s.filter.Work() < workEnd && len(s.matches) < pageMatches {
 		if s.at >= s.end {
@@ -189,7 +198,7 @@ func (s *Scan) openBatch(ctx context.Context) error {
 		return s.lost(min(b.From(), s.chunk.To), errLeftOut)
 	}
 	s.entries = fragment.Entries{} // the turn is for one batch
-	if err := s.turn.TakeFor(ctx, b); err != nil {
+	if err := s.core.TakeFor(ctx, &s.turn, b); err != nil {
 		return err
 	}
 	s.chunk.Batches = s.chunk.Batches[1:]

@@ -75,7 +75,7 @@ func (r *recordReader) read(ctx context.Context, who caller, q recordsRequest) (
 		return page, err
 	}
 	defer r.scans.Release(1)
-	scanning, cancel := context.WithTimeout(ctx, scanTimeout)
+	scanning, cancel := context.WithTimeout(auth.With(ctx, who.Call), scanTimeout)
 	defer cancel()
 	if page.Page, err = browse.Read(scanning, r.Logs, logs, q.Query, scanTime); err != nil {
 		return page, err

@@ -14,9 +14,11 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/largebatch"
 	"github.com/wpd-io/wpd/internal/base/readmem"
+	"github.com/wpd-io/wpd/internal/base/readquota"
 	"github.com/wpd-io/wpd/internal/contract/filter"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -37,6 +39,7 @@ type chunk struct {
 	cleaned  uint32         // sum of the checksums of its sparse batches
 	filter   *filter.Filter // nil: none
 	workEnd  uint64         // of the filter
+	core     readquota.Core // for the filter
 	warner   *warner
 
 	hold            *budget.Hold
@@ -115,6 +118,7 @@ func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN, q g
 	}
 	if f != nil {
 		c.workEnd = f.Work() + chunkWork
+		c.core = auth.From(ctx).ReadQuota().Core()
 		defer f.Release()
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -166,13 +170,21 @@ func (c *chunk) fill(ctx context.Context, s *Server, log fragment.LogID, to frag
 		if err := c.warner.checkDeletions(c.to, part.Cleaned); err != nil {
 			return err
 		}
-		for _, b := range part.Batches {
-			if c.workDone() {
-				return nil
-			}
-			if err := c.add(ctx, log, b, part.To); err != nil {
-				return err
-			}
+		if err := c.addBatches(ctx, log, part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *chunk) addBatches(ctx context.Context, log fragment.LogID, part api.Chunk) error {
+	defer c.core.Release()
+	for _, b := range part.Batches {
+		if c.workDone() {
+			return nil
+		}
+		if err := c.add(ctx, log, b, part.To); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -189,10 +201,10 @@ func (c *chunk) add(ctx context.Context, log fragment.LogID, b fragment.Batch, t
 		return lost(err)
 	}
 	var turn largebatch.Turn
-	if err := turn.TakeFor(ctx, b); err != nil {
+	defer turn.Release()
+	if err := c.core.TakeFor(ctx, &turn, b); err != nil {
 		return err
 	}
-	defer turn.Release()
 	entries, err := b.Entries()
 	if err != nil {
 		return lost(err)

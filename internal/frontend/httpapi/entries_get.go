@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -158,6 +159,9 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer e.scan.Close()
+	if q.where != "" {
+		e.scan.SetQuota(auth.From(r.Context()).ReadQuota())
+	}
 	next := max(e.to, e.scan.Position())
 	if q.limit != 0 && !e.st.Compacted && !e.state.Skips { // otherwise e.to is the end of the limit
 		next = min(next, e.scan.Position()+fragment.LSN(q.limit))

@@ -58,7 +58,7 @@ func (h *offsetHandler) listOffsets(ctx context.Context, r *request, req *kmsg.L
 	if req.Version >= timeoutSince {
 		timeout = max(timeout, time.Duration(req.TimeoutMillis)*time.Millisecond)
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(auth.With(ctx, r.call), timeout)
 	defer cancel()
 	resp := kmsg.NewPtrListOffsetsResponse()
 	var wg sync.WaitGroup

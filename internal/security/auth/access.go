@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/base/readquota"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -12,12 +13,13 @@ import (
 type access struct {
 	version  uint64 // of the stored token
 	grants   grants
-	expires  time.Time     // zero: never
-	quota    *byteQuota    // nil: no limit
-	logsMax  uint64        // 0: no limit. The metadata enforce it
-	owner    string        // the stored token that logs, groups and transactional ids count against; empty: none
-	tokens   []string      // the stored tokens that give a JWT its grants
-	replaced chan struct{} // closed once the identity has a newer one; nil: it never will
+	expires  time.Time        // zero: never
+	quota    *byteQuota       // nil: no limit
+	reads    *readquota.Quota // nil: the caller has no stored token
+	logsMax  uint64           // 0: no limit. The metadata enforce it
+	owner    string           // the stored token that logs, groups and transactional ids count against; empty: none
+	tokens   []string         // the stored tokens that give a JWT its grants
+	replaced chan struct{}    // closed once the identity has a newer one; nil: it never will
 }
 
 // newIdentity returns a caller of one of the kinds that the audit log has.
@@ -39,6 +41,11 @@ func (a *Authorizer) updateAccess(id *identity, t Token) {
 	next := &access{version: t.Version, expires: t.Expires, quota: newByteQuota(t.AppendBytesPerSec), replaced: make(chan struct{})}
 	next.logsMax = t.LogsMax
 	next.owner = t.Name
+	if old == nil {
+		next.reads = readquota.New()
+	} else {
+		next.reads = old.reads
+	}
 	for _, s := range t.Allow {
 		g, err := ParseGrant(s)
 		if err != nil {

@@ -59,3 +59,20 @@ func TestSuspensionShowsOnlyWithTheRightPassword(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 }
+
+func TestReadQuotaBelongsToTheStoredToken(t *testing.T) {
+	a := newAuthorizer(t, api.Token{Name: "app", Version: 1})
+	app, err := beginAppend(t, a, "wpd_app")
+	require.NoError(t, err)
+	root, err := beginAppend(t, a, rootSecret)
+	require.NoError(t, err)
+	quota := app.ReadQuota()
+	require.NotSame(t, sharedReads, quota)
+	require.Same(t, sharedReads, root.ReadQuota())
+
+	a.mu.Lock()
+	a.updateAccess(app.who, Token{Token: api.Token{Name: "app", Version: 2}})
+	a.mu.Unlock()
+	require.Same(t, quota, app.ReadQuota(), "a change of the token gives it no further cores")
+	require.Same(t, quota, combine([]*access{app.who.access.Load()}, time.Time{}).reads, "OIDC subjects share it")
+}

@@ -182,6 +182,8 @@ func combine(tokens []*access, expires time.Time) *access {
 		}
 	}
 	logsMax := func(x *access) uint64 { return cmp.Or(x.logsMax, math.MaxUint64) }
-	all.owner = slices.MinFunc(tokens, func(x, y *access) int { return cmp.Compare(logsMax(x), logsMax(y)) }).owner
+	owner := slices.MinFunc(tokens, func(x, y *access) int { return cmp.Compare(logsMax(x), logsMax(y)) })
+	all.owner = owner.owner
+	all.reads = owner.reads
 	return all
 }

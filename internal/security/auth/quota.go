@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/readquota"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -115,4 +117,16 @@ func (c *Call) mayAppend(ctx context.Context, logs []fragment.LogID) error {
 		}
 	}
 	return c.Valid()
+}
+
+// sharedReads is the read quota of all callers without a stored token. It belongs to the process, as
+// the cores do, so it also protects a node that has no Authorizer.
+var sharedReads = readquota.New()
+
+// ReadQuota returns the quota of the caller's searches at this node. It is never nil.
+func (c *Call) ReadQuota() *readquota.Quota {
+	if c == nil {
+		return sharedReads
+	}
+	return cmp.Or(c.who.access.Load().reads, sharedReads)
 }

@@ -17,7 +17,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/readquota"
 	"github.com/wpd-io/wpd/internal/contract/filter"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -70,12 +72,17 @@ type Query struct {
 }
 
 // Read returns the page. It begins no further work after scanning for that long, but always makes progress.
+// A search by key or filter counts against the read quota of the context's caller.
 func Read(ctx context.Context, logs Logs, partitions []fragment.LogID, q Query, scanTime time.Duration) (*Page, error) {
+	var quota *readquota.Quota
+	if q.Where != "" || q.Key != nil {
+		quota = auth.From(ctx).ReadQuota()
+	}
 	q.Where = filter.ForRecords(q.Where)
 	if err := q.check(len(partitions)); err != nil {
 		return nil, err
 	}
-	s := &search{logs: logs, partitions: partitions, Query: q, page: newPage(q)}
+	s := &search{logs: logs, partitions: partitions, Query: q, page: newPage(q), quota: quota}
 	ranges := q.Rest
 	if len(ranges) == 0 {
 		var err error
@@ -136,6 +143,7 @@ type search struct {
 	logs       Logs
 	partitions []fragment.LogID
 	page       *Page
+	quota      *readquota.Quota // nil: none
 }
 
 // plan returns the ranges that may hold records of the page.

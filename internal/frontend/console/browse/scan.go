@@ -97,11 +97,17 @@ func (w *scanner) read(ctx context.Context, r *Range) error {
 	}
 	defer scan.Release()
 	defer w.filter.Release()
+	scan.SetQuota(w.quota)
+	core := w.quota.Core()
+	defer core.Release()
 	for !r.empty() {
 		entries, err := scan.Next(ctx)
 		if err == io.EOF {
 			return fmt.Errorf("%w: this node cannot read offset %d yet", api.ErrUnavailable, r.From-1)
 		} else if err != nil {
+			return err
+		}
+		if err := core.Take(ctx); err != nil {
 			return err
 		}
 		for _, e := range entries.Matches {
@@ -114,6 +120,7 @@ func (w *scanner) read(ctx context.Context, r *Range) error {
 				return nil
 			}
 		}
+		core.Release()
 		r.From = entries.Next
 		w.advanced = true
 		if w.timedOut() {

@@ -3,6 +3,8 @@
 // Indexes bound the timestamps of cuts and of slices, and a search reads only the slices whose bound
 // is high enough. Slices from before feature level 5 have no bound, so a search reads them all. It
 // remembers their bounds in memory, and a search that has timed out goes on where it stopped.
+//
+// A search counts against the read quota of the context's caller.
 package timesearch
 
 import (
@@ -15,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/largebatch"
 	"github.com/wpd-io/wpd/internal/contract/records"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -235,6 +238,8 @@ func (s *search) stream(ctx context.Context, in *span) error {
 func (s *search) examine(ctx context.Context, chunk api.Chunk) (largest int64, _ error) {
 	var turn largebatch.Turn
 	defer turn.Release()
+	core := auth.From(ctx).ReadQuota().Core()
+	defer core.Release()
 	largest = math.MinInt64
 	for _, b := range chunk.Batches {
 		if b.Marker() {
@@ -244,7 +249,7 @@ func (s *search) examine(ctx context.Context, chunk api.Chunk) (largest int64, _
 			largest = max(largest, millis)
 			continue
 		}
-		if err := turn.TakeFor(ctx, b); err != nil {
+		if err := core.TakeFor(ctx, &turn, b); err != nil {
 			return 0, err
 		}
 		err := records.Range{Batch: b, From: max(b.From(), chunk.From), To: min(b.To(), chunk.To)}.Times(func(lsn fragment.LSN, millis int64) bool {
