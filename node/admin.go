@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/node/process"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -42,6 +43,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	if err := cmp.Or(n.member.Space(), cluster.Stalled(n.member)); err != nil {
 		s.Refusal = err.Error()
 	}
+	s.MemoryShortage = memlimit.Shortage()
 	createErr := n.store.CreateFailure()
 	if createErr != nil {
 		s.CreateFailure = createErr.Error()

@@ -168,6 +168,11 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 			return o, 0, false, nil
 		}
 	}
+	// An exclusive writer has already fenced its predecessor, so a refusal would leave the log without one.
+	isNew := r.ID == 0 && l.producers.Find(r.Name, 0) == nil
+	if err == nil && isNew && !r.Exclusive {
+		err = l.checkMemory()
+	}
 	if err == nil && old != nil {
 		err = l.admitProducer(c, l.openedBytes(r))
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/telemetry/limits"
 	"github.com/wpd-io/wpd/wal/api"
@@ -38,7 +39,14 @@ func (l *log) openedBytes(r api.OpenRequest) int {
 
 // admitProducer is log.admitProducer for the write's producer.
 func (w *write) admitProducer(c *chains.Chain) error {
-	err := w.log.admitProducer(c, w.newProducerBytes())
+	bytes := w.newProducerBytes()
+	wasOpened := w.change.Kafka == nil && w.change.Stream == nil // and so was admitted then
+	if bytes > 0 && !wasOpened {
+		if err := w.log.checkMemory(); err != nil {
+			return err
+		}
+	}
+	err := w.log.admitProducer(c, bytes)
 	if err == nil || w.change.Kafka == nil {
 		return err
 	}
@@ -54,6 +62,14 @@ func (l *log) admitProducer(c *chains.Chain, bytes int) error {
 	}
 	c.Writer.AddStateBytes(bytes)
 	return nil
+}
+
+// checkMemory refuses a new producer while the node's memory is full. Internal logs are exempt, as in checkIndexSpace.
+func (l *log) checkMemory() error {
+	if fsm.Internal(l.name) {
+		return nil
+	}
+	return memlimit.Admit("new producer", 0)
 }
 
 // checkIndexSpace refuses a new producer of so many bytes if the chain's index must be one object, and has

@@ -187,6 +187,14 @@ groups:
           summary: "{{ $labels.job }} uses 80% or more of the limit {{ $labels.limit }}."
           runbook: docs/operations/monitor.md#wpdlimitnearlyreached
 
+      - alert: WpdMemoryFull
+        expr: wpd_node_memory_used_ratio >= 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has outgrown its memory_limit, and takes no new producers or groups."
+          runbook: docs/operations/monitor.md#wpdmemoryfull
+
   - name: wpd-bucket
     rules:
       - alert: WpdStoreCreatesFailing

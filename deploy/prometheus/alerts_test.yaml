@@ -488,6 +488,25 @@ tests:
     alert_rule_test:
       - {alertname: WpdLimitNearlyReached, eval_time: 10m, exp_alerts: []}
 
+  - name: WpdMemoryFull fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_node_memory_used_ratio{job="wpd", instance="n1"}', values: '1.1x10'}
+    alert_rule_test:
+      - alertname: WpdMemoryFull
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: wpd, instance: n1}
+            exp_annotations:
+              summary: n1 has outgrown its memory_limit, and takes no new producers or groups.
+              runbook: docs/operations/monitor.md#wpdmemoryfull
+  - name: WpdMemoryFull ignores a peak of load
+    interval: 1m
+    input_series:
+      - {series: 'wpd_node_memory_used_ratio{job="wpd", instance="n1"}', values: '0.9x7 1.1x3'}
+    alert_rule_test:
+      - {alertname: WpdMemoryFull, eval_time: 10m, exp_alerts: []}
+
   - name: WpdStoreCreatesFailing fires
     interval: 1m
     input_series:

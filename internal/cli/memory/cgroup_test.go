@@ -1,12 +1,15 @@
 package memory
 
 import (
+	"runtime"
 	"runtime/debug"
 	"testing"
 	"testing/fstest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -33,4 +36,20 @@ func TestGoStaysBelowTheNodesLimit(t *testing.T) {
 	PrepareWithin(&c, 512<<20)
 	c.OnJournalBuffer(256 << 20)
 	require.EqualValues(t, 512<<20-outsideHeap+len(ballast), debug.SetMemoryLimit(-1))
+}
+
+func TestWhatIsInUseCountsAgainstTheNodesLimit(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "off") // the limit holds without Go's
+	defer memlimit.Set(nil)
+	PrepareWithin(&wal.Config{}, 128<<20)
+	runtime.GC()
+	require.NoError(t, memlimit.Admit("new producer", 0))
+
+	metadata := make([]byte, 48<<20)
+	runtime.GC()
+	require.ErrorContains(t, memlimit.Admit("new producer", 0), "a memory_limit of 128 MiB allows 48 MiB")
+	require.NotEmpty(t, memlimit.Shortage())
+	runtime.KeepAlive(metadata)
+	require.Eventually(t, func() bool { return memlimit.Admit("new producer", 0) == nil }, time.Minute, 10*time.Millisecond,
+		"refusals cause the collection that finds the memory free")
 }

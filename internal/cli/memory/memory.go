@@ -3,9 +3,14 @@ package memory
 import (
 	"math"
 	"os"
+	"runtime"
 	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -62,6 +67,8 @@ func PrepareWithin(c *wal.Config, total int64) {
 	ceiling := int64(math.MaxInt64)
 	if total != 0 {
 		ceiling = max(total-outsideHeap, total/2)
+		// The last quarter is for garbage, and for buffers that fill later.
+		memlimit.Set(&memlimit.Limit{Total: total, InUseMax: ceiling / 4 * 3, InUse: inUseWithoutBallast, Refused: measureAgain})
 	}
 	hugePages.Do(func() { preferHugePages(min(Limit(*c), ceiling)) })
 	if os.Getenv("GOMEMLIMIT") == "" {
@@ -75,3 +82,16 @@ func Limit(c wal.Config) int64 {
 	c = c.WithDefaults()
 	return c.BufferBytes + max(c.CacheBytes, 0) + Overhead
 }
+
+func inUseWithoutBallast() int64 {
+	softLimit.mu.Lock()
+	unused := int64(len(ballast))
+	softLimit.mu.Unlock()
+	return max(bytesInUse()-unused, 0)
+}
+
+var collections = rate.Sometimes{Interval: 10 * time.Second}
+
+// measureAgain starts a collection now and then. Only a collection measures the memory in use, and a node
+// that refuses its clients may allocate too little to cause one.
+func measureAgain() { collections.Do(func() { go runtime.GC() }) }

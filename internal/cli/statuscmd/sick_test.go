@@ -28,3 +28,13 @@ func TestStatusNamesSickNodes(t *testing.T) {
 		require.Contains(t, string(text), `"sick_nodes":[{"node":"n2","cause":"data_disk","symptom":"its disk hangs","since":"2040-01-02T03:04:05Z"}]`)
 	}
 }
+
+func TestStatusSaysThatTheMemoryIsFull(t *testing.T) {
+	s := statusOf(&adminv1.GetStatusResponse{MemoryShortage: "400 MiB are in use"}, nodestats.Rates{})
+	var b strings.Builder
+	require.NoError(t, s.print(&b, output.InkFor(&cobra.Command{}, &b)))
+	require.Regexp(t, `(?m)^memory +full: 400 MiB are in use.*\n.*the metadata .* outgrown memory_limit`, b.String())
+	text, err := json.Marshal(s)
+	require.NoError(t, err)
+	require.Contains(t, string(text), `"memory_shortage":"400 MiB are in use"`)
+}

@@ -67,6 +67,8 @@ type nodeStatus struct {
 	CutFailure      string `json:"cut_failure,omitempty"`
 	CreateFailure   string `json:"create_failure,omitempty"`
 
+	MemoryShortage string `json:"memory_shortage,omitempty"`
+
 	SickNodes []*notice.SickNode `json:"sick_nodes,omitempty"` // of the whole cluster
 
 	TrashWindowS *float64 `json:"trash_window_seconds,omitempty"` // 0: the trash is off
@@ -177,6 +179,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		CutFailure: s.GetCutFailure(), CreateFailure: s.GetCreateFailure(), Outage: outageOf(s.GetOutage(), s.GetNowMicros()),
 		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()), Stateless: nodestats.Stateless(s), Backup: backupOf(s),
 	}
+	n.MemoryShortage = s.GetMemoryShortage()
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr(), l.GetAdvertisedAddr(), l.GetProblem()})
 	}
@@ -300,6 +303,10 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 		}
 	}
 	line("uses", "%s %% of a processor, RSS %s (at most %s), cache %s", output.Digits(r.CPU), output.Size(int64(r.RSS)), output.Size(int64(t.RSSPeak)), output.Size(int64(t.CacheBytes)))
+	if s.MemoryShortage != "" {
+		line("memory", "%s", ink.Red("full: "+s.MemoryShortage+". The node takes no new producers, groups or large atomic appends"))
+		line("", "%s", ink.Red("if that lasts without load, the metadata and the stored producers and groups have outgrown memory_limit: raise it"))
+	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/s2"
@@ -14,6 +15,7 @@ import (
 	"github.com/pierrec/lz4/v4"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 )
 
 // Codec is a compression, by Kafka's number.
@@ -49,17 +51,36 @@ type coders struct {
 
 // zstdWriters are shared, and start no goroutines. Each is made on first use. A stronger one needs far
 // more memory for each batch in progress, 40 MiB at the highest level, and so takes fewer at a time.
-var zstdWriters = map[zstd.EncoderLevel]func() (*zstd.Encoder, error){
+var zstdWriters = map[zstd.EncoderLevel]*zstdWriter{
 	zstd.SpeedFastest:           newZstdWriter(zstd.SpeedFastest, 4),
 	zstd.SpeedDefault:           newZstdWriter(zstd.SpeedDefault, 4),
 	zstd.SpeedBetterCompression: newZstdWriter(zstd.SpeedBetterCompression, 2),
 	zstd.SpeedBestCompression:   newZstdWriter(zstd.SpeedBestCompression, 1),
 }
 
-func newZstdWriter(level zstd.EncoderLevel, atOnce int) func() (*zstd.Encoder, error) {
-	return sync.OnceValues(func() (*zstd.Encoder, error) {
+// zstdWriterBytes is about what one of zstdWriters keeps from its first use on.
+const zstdWriterBytes = 40 << 20
+
+type zstdWriter struct {
+	get  func() (*zstd.Encoder, error)
+	used atomic.Bool
+}
+
+func newZstdWriter(level zstd.EncoderLevel, atOnce int) *zstdWriter {
+	return &zstdWriter{get: sync.OnceValues(func() (*zstd.Encoder, error) {
 		return zstd.NewWriter(nil, zstd.WithEncoderLevel(level), zstd.WithEncoderConcurrency(atOnce), zstd.WithWindowSize(4<<20))
-	})
+	})}
+}
+
+// zstdEncoder returns the encoder of a level. If the node has no memory for another one, it returns the
+// fastest, which reads need in any case.
+func zstdEncoder(level zstd.EncoderLevel) (*zstd.Encoder, error) {
+	w := zstdWriters[level]
+	if !w.used.Load() && memlimit.Admit("compressor", zstdWriterBytes) != nil {
+		w = zstdWriters[zstd.SpeedFastest]
+	}
+	w.used.Store(true)
+	return w.get()
 }
 
 // lz4Fast is the level for which Kafka uses the fast compressor. All others, 1 to 17, search for longer matches.
@@ -99,7 +120,7 @@ func (c *coders) compress(codec Codec, level int, dst, raw []byte) (_ []byte, er
 		dst = slices.Grow(dst, s2.MaxEncodedLen(len(raw)))
 		return dst[:len(dst)+len(s2.EncodeSnappy(dst[len(dst):cap(dst)], raw))], nil
 	case Zstd:
-		e, err := zstdWriters[zstd.EncoderLevelFromZstd(cmp.Or(level, 3))]() // 0 is zstd's default
+		e, err := zstdEncoder(zstd.EncoderLevelFromZstd(cmp.Or(level, 3))) // 0 is zstd's default
 		if err != nil {
 			return nil, err
 		}

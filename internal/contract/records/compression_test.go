@@ -6,8 +6,10 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 )
@@ -136,4 +138,25 @@ func BenchmarkCompressionType(b *testing.B) {
 			}
 		})
 	}
+}
+
+func TestStrongCompressorMustFitTheMemoryLimit(t *testing.T) {
+	const level = zstd.SpeedBetterCompression
+	shared := zstdWriters[level]
+	defer func() { zstdWriters[level] = shared }()
+	zstdWriters[level] = newZstdWriter(level, 1)
+	inUse := int64(300 << 20)
+	memlimit.Set(&memlimit.Limit{Total: 512 << 20, InUseMax: 324 << 20, InUse: func() int64 { return inUse }})
+	defer memlimit.Set(nil)
+	encoder := func(level zstd.EncoderLevel) *zstd.Encoder {
+		e, err := zstdEncoder(level)
+		require.NoError(t, err)
+		return e
+	}
+	require.Same(t, encoder(zstd.SpeedFastest), encoder(level))
+	inUse = 0
+	strong := encoder(level)
+	require.NotSame(t, encoder(zstd.SpeedFastest), strong)
+	inUse = 400 << 20
+	require.Same(t, strong, encoder(level), "its memory is already counted")
 }

@@ -97,6 +97,9 @@ func nodeProblems(m Member, waiting, uploadInterval time.Duration) (all []proble
 	if s.GetRefusal() != "" {
 		add(warning, "takes no appends for now: %s.", s.GetRefusal())
 	}
+	if s.GetMemoryShortage() != "" {
+		add(warning, "takes no new producers or groups, because its memory is full: %s.", s.GetMemoryShortage())
+	}
 	if o := s.GetOutage(); o != nil {
 		lasted := time.Duration(s.GetNowMicros()-o.GetSinceMicros()) * time.Microsecond
 		add(critical, "has had failing requests to the bucket for %v: %s.", lasted.Round(time.Second), o.GetCause())

@@ -140,6 +140,9 @@ func (c *coordinator) enter(name string, fresh bool, caller Caller, refuse func(
 		if g := t.groups[name]; g != nil {
 			last = g.generation
 		}
+		if err := t.checkMemory(name); err != nil {
+			return err
+		}
 		owner, err = c.service.admit(t, name, caller.Creator(), usage{})
 		return err
 	}, func(err error) {

@@ -24,6 +24,12 @@ func (s *Service) beginCommit(ctx context.Context, who Identity, token string, o
 	if err := s.recordEmpty(ctx, offsets); err != nil {
 		return nil, err
 	}
+	commit := func(t *table) (none struct{}, _ error) {
+		if err := t.checkMemory(who.Group); err != nil {
+			return none, err
+		}
+		return none, s.commit(t, who.Group, token, offsets)
+	}
 	var stored func() (struct{}, error)
 	err = s.inGroup(ctx, who.Group, func(c *coordinator, g *group) error {
 		if who.Generation >= 0 || g.hasMembers() {
@@ -31,7 +37,7 @@ func (s *Service) beginCommit(ctx context.Context, who Identity, token string, o
 				return err
 			}
 		}
-		stored = start(ctx, c, true, func(t *table) (struct{}, error) { return struct{}{}, s.commit(t, who.Group, token, offsets) })
+		stored = start(ctx, c, true, commit)
 		return nil
 	})
 	return func() error {

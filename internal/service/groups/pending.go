@@ -155,6 +155,9 @@ func (s *Service) Stage(ctx context.Context, who Identity, token string, produce
 			return none, txn.ErrOvertaken
 		}
 		next := pending{OpenTxn: fragment.OpenTxn{Producer: producer.ID, Epoch: producer.Epoch, Serial: grant.Serial, Time: cmp.Or(old.Time, now())}}
+		if err := t.checkMemory(who.Group); err != nil {
+			return none, err
+		}
 		return none, s.stage(t, who.Group, token, next, offsets)
 	})
 	c.mu.Unlock()

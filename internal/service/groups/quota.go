@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 )
 
 // A group counts against the token that last made it larger. In each shard, a token may use a
@@ -99,6 +101,15 @@ func (s *Service) admit(t *table, name, token string, more usage) (owner string,
 		s.shards.Drop(t)
 	}
 	return token, check()
+}
+
+// checkMemory refuses a client's new group while the node's memory is full. It is no part of admit,
+// because a restore must not lose the offsets that it brings back.
+func (t *table) checkMemory(name string) error {
+	if t.groups[name] != nil {
+		return nil
+	}
+	return memlimit.Admit("new group", 0)
 }
 
 func (g *group) grow(bytes int) {

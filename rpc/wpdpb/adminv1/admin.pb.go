@@ -103,6 +103,8 @@ type GetStatusResponse struct {
 	CreateFailure string `protobuf:"bytes,63,opt,name=create_failure,json=createFailure,proto3" json:"create_failure,omitempty"`
 	// Absent unless the node's reads of the bucket, or one of its creates, have been failing for 10 s or more.
 	Outage *Outage `protobuf:"bytes,64,opt,name=outage,proto3" json:"outage,omitempty"`
+	// How full the memory is, while the node takes no new producers and groups for that reason; otherwise empty.
+	MemoryShortage string `protobuf:"bytes,210,opt,name=memory_shortage,json=memoryShortage,proto3" json:"memory_shortage,omitempty"`
 	// Absent unless the instance is read-only.
 	ReadOnly *ReadOnly `protobuf:"bytes,70,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	// The cluster's last good backup. Absent below feature level 6.
@@ -344,6 +346,13 @@ func (x *GetStatusResponse) GetOutage() *Outage {
 		return x.Outage
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetMemoryShortage() string {
+	if x != nil {
+		return x.MemoryShortage
+	}
+	return ""
 }
 
 func (x *GetStatusResponse) GetReadOnly() *ReadOnly {
@@ -2215,7 +2224,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\x1a\x19wpd/admin/v1/backup.proto\x1a\x1awpd/admin/v1/cluster.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xc6\t\n" +
+	"\x10GetStatusRequest\"\xf0\t\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -2252,7 +2261,8 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\vcut_failure\x18> \x01(\tR\n" +
 	"cutFailure\x12%\n" +
 	"\x0ecreate_failure\x18? \x01(\tR\rcreateFailure\x12,\n" +
-	"\x06outage\x18@ \x01(\v2\x14.wpd.admin.v1.OutageR\x06outage\x123\n" +
+	"\x06outage\x18@ \x01(\v2\x14.wpd.admin.v1.OutageR\x06outage\x12(\n" +
+	"\x0fmemory_shortage\x18\xd2\x01 \x01(\tR\x0ememoryShortage\x123\n" +
 	"\tread_only\x18F \x01(\v2\x16.wpd.admin.v1.ReadOnlyR\breadOnly\x12:\n" +
 	"\vlast_backup\x18\xaa\x01 \x01(\v2\x18.wpd.admin.v1.LastBackupR\n" +
 	"lastBackup\x126\n" +

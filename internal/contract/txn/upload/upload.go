@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -119,6 +120,9 @@ func (r *Receiver) Receive(ctx context.Context, first *Piece, next func() (*Piec
 	ctx, cancel := context.WithTimeout(ctx, r.patience)
 	defer cancel()
 	memory := int64(size.Content + size.Items*itemMemory)
+	if err := memlimit.Admit("large atomic append", memory); err != nil {
+		return nil, nil, err
+	}
 	if r.memory.Acquire(ctx, memory) != nil {
 		return nil, nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
 	}

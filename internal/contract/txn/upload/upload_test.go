@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -87,4 +88,19 @@ func TestMemoryIsBounded(t *testing.T) {
 	largest.ContentBytes++
 	_, _, err = r.Receive(t.Context(), &Piece{Head: largest}, nil)
 	require.ErrorAs(t, err, new(*api.LimitError), "it is refused before its entries come")
+}
+
+func TestRequestMustFitTheMemoryLimit(t *testing.T) {
+	refusals := 0
+	memlimit.Set(&memlimit.Limit{Total: 512 << 20, InUseMax: 324 << 20, InUse: func() int64 { return 320 << 20 }, Refused: func() { refusals++ }})
+	defer memlimit.Set(nil)
+	r := NewReceiver(time.Minute)
+	_, _, err := receive(t, r, Split(request(3<<20)))
+	var busy *api.BusyError
+	require.ErrorAs(t, err, &busy)
+	require.ErrorContains(t, err, "memory_limit of 512 MiB")
+	_, release, err := receive(t, r, Split(request(1<<20)))
+	require.NoError(t, err)
+	release()
+	require.Equal(t, 1, refusals)
 }
