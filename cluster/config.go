@@ -40,6 +40,9 @@ type Config struct {
 	// over from the member that had it, which then fails with ErrSuperseded. It needs an empty
 	// Dir and Listen.
 	Stateless bool
+	// BeforeTakeover is called with the metadata before each attempt of a stateless member to take the
+	// bucket over. It must not change or keep them. Its error ends Open, and the running member goes on. May be nil.
+	BeforeTakeover func(context.Context, *fsm.State) error
 	// ReadOnly follows the metadata of a stateless member, and writes nothing. Propose returns
 	// ErrReadOnly. It needs an empty Dir and Listen.
 	ReadOnly bool

@@ -129,6 +129,9 @@ func (b *statelessBackend) takeOver(ctx context.Context) (*fsm.State, *chainEnds
 		if err == nil {
 			err = mode.admits(s, b.config.BucketURL)
 		}
+		if err == nil && b.config.BeforeTakeover != nil {
+			err = b.config.BeforeTakeover(ctx, s)
+		}
 		if err == nil && ends == nil {
 			ends, err = findChainEnds(ctx, bucket, s)
 		}

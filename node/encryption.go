@@ -40,6 +40,10 @@ type EncryptionConfig struct {
 
 	// NewLogs encrypts every log and topic that is created through this node.
 	NewLogs bool
+
+	// AllowMissingKeys lets a stateless node start although it lacks keys that logs need, so that it serves
+	// the other logs. Without it, Open returns a *KeyError and leaves the bucket to the running instance.
+	AllowMissingKeys bool
 }
 
 func (e *EncryptionConfig) on() bool { return e.KeyStore != "" || e.Store != nil }
@@ -94,13 +98,17 @@ var unlockBackoff = retry.Backoff{Min: time.Second, Max: 15 * time.Second}
 // openKeys checks the key store and the master key, so that a node with wrong ones fails before it
 // joins a cluster. It returns the second step, which needs the metadata and makes the cache. If the key
 // store or the key service does not answer, the node starts locked: it serves plain logs, and tries again.
-// It does so too if the key store is older than the cluster's data keys.
+// It does so too if the key store is older than the cluster's data keys. A stateless node would replace
+// an instance that may have the keys, so it calls keyAdmin.beforeTakeover between the two steps.
 func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error), err error) {
 	e, k := &n.cfg.Encryption, &n.keyStore
 	k.node = n
 	if !e.on() {
+		store := cmp.Or(n.cfg.Log.Keys, keys.None) // tests may give one
+		if store == keys.None && !e.AllowMissingKeys {
+			k.beforeTakeover = refuseEncryptedLogs
+		}
 		return func() (keys.Store, error) {
-			store := cmp.Or(n.cfg.Log.Keys, keys.None) // tests may give one
 			if s := k.status(); s != nil {
 				n.cfg.Logger.Warn("this node has no key store, so it can neither write nor read the cluster's encrypted logs; "+
 					"start it with --key-store and the master key", "keys", s.GetUnavailable())
@@ -137,6 +145,19 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		return nil, &KeyError{locked}
 	}
 	k.cache = keystore.NewLocked(fmt.Errorf("%w: the node is starting", keys.ErrUnreachable), n.cfg.Logger)
+	checked := false // once is enough, because later keys come from an instance that has the same key store
+	k.beforeTakeover = func(ctx context.Context, s *fsm.State) error {
+		if checked || locked != nil {
+			return nil
+		}
+		checked = true
+		err := e.checkKeyStore(keystore.Impatient(ctx), start, usedKeys(s))
+		if errors.Is(err, keys.ErrUnreachable) && ctx.Err() == nil {
+			locked = err
+			return nil
+		}
+		return err
+	}
 	unlock := func(ctx context.Context) (err error) {
 		if start == nil {
 			if start, err = keystore.Prepare(ctx, n.store, place, master); err != nil {
@@ -186,6 +207,36 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 	}, nil
 }
 
+// refuseEncryptedLogs is keyAdmin.beforeTakeover without a key store.
+func refuseEncryptedLogs(_ context.Context, s *fsm.State) error {
+	if len(usedKeys(s)) == 0 {
+		return nil
+	}
+	return missingKeys(keys.ErrNoFlags)
+}
+
+// checkKeyStore returns a *KeyError unless the key store can serve the logs that need the used keys.
+func (e *EncryptionConfig) checkKeyStore(ctx context.Context, start *keystore.Start, used map[keys.ID]bool) error {
+	if err := start.Open(ctx, used); err != nil {
+		return &KeyError{err}
+	}
+	if e.AllowMissingKeys {
+		return nil
+	}
+	switch err := start.CheckComplete(ctx, used); {
+	case errors.Is(err, keys.ErrMissing):
+		return missingKeys(err)
+	case err != nil:
+		return &KeyError{err}
+	}
+	return nil
+}
+
+func missingKeys(cause error) error {
+	return &KeyError{fmt.Errorf("this start lacks keys that the bucket needs, so it has not replaced a running instance: %w. "+
+		"If the keys are lost for good, --allow-missing-keys serves the other logs", cause)}
+}
+
 // runKeys unlocks the cache if it must, and then keeps it current until the node closes.
 func (n *Node) runKeys(locked bool, unlock func(context.Context) error) {
 	cache := n.keyStore.cache
@@ -218,14 +269,17 @@ type keyMetadata struct{ *cluster.Member }
 
 func (m keyMetadata) Confirmed() time.Time { return m.Following().Confirmed }
 
-func (m keyMetadata) Used() map[keys.ID]bool {
+func (m keyMetadata) Used() (used map[keys.ID]bool) {
+	m.View(func(s *fsm.State) { used = usedKeys(s) })
+	return used
+}
+
+func usedKeys(s *fsm.State) map[keys.ID]bool {
 	used := make(map[keys.ID]bool)
-	m.View(func(s *fsm.State) {
-		for l := range s.Logs("") {
-			for _, id := range l.Keys() {
-				used[keys.ID(id)] = true
-			}
+	for l := range s.Logs("") {
+		for _, id := range l.Keys() {
+			used[keys.ID(id)] = true
 		}
-	})
+	}
 	return used
 }

@@ -21,6 +21,9 @@ import (
 type keyAdmin struct {
 	node  *Node
 	cache *keystore.Cache // nil without a key store
+
+	// beforeTakeover refuses a stateless start that lacks keys.
+	beforeTakeover func(context.Context, *fsm.State) error
 }
 
 var _ server.KeyStoreAdmin = (*keyAdmin)(nil)

@@ -63,6 +63,7 @@ func (k statelessKind) useStore(store *blobstore.Bucket) error {
 
 func (k statelessKind) prepareMember(member *cluster.Config) {
 	member.Stateless = true
+	member.BeforeTakeover = k.n.keyStore.beforeTakeover
 	member.Bucket = afterCheck{k.n.store, k.n.storeChecked}
 }
 

@@ -15,6 +15,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -85,7 +87,7 @@ func TestStatelessErrExplainsFailedCall(t *testing.T) {
 	})
 }
 
-// A replacement must be able to start without its keys, and must say that it has done so.
+// A replacement may start without its keys if the key store is down or the operator allows it, and must say that it has done so.
 func TestStatelessStartWithoutKeysWarns(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
@@ -99,7 +101,7 @@ func TestStatelessStartWithoutKeysWarns(t *testing.T) {
 
 		b.config.Log = b.config.Log.WithDefaults() // as wpd serve does
 		keyStore.Add(blobtest.Fault{Before: blobtest.ErrFault})
-		for want, settings := range map[string]node.EncryptionConfig{"this node has no key store": {}, "encrypted logs are locked": withKeys} {
+		for want, settings := range map[string]node.EncryptionConfig{"this node has no key store": {AllowMissingKeys: true}, "encrypted logs are locked": withKeys} {
 			var log strings.Builder
 			b.config.Encryption = settings
 			b.config.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -109,6 +111,77 @@ func TestStatelessStartWithoutKeysWarns(t *testing.T) {
 			require.EqualValues(t, 1, status.GetKeys().GetUnavailable(), want)
 			require.Contains(t, log.String(), want)
 		}
+	})
+}
+
+func TestStatelessStartWithoutKeysLeavesTheRunningInstance(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		keyStore := blobtest.NewMem()
+		b.config.Encryption = keysIn(keyStore)
+		running := b.start()
+		defer running.kill()
+		encrypt := func(name string) {
+			_, err := running.Client().Create(t.Context(), name, wpd.LogConfig{Encrypt: true})
+			require.NoError(t, err)
+		}
+		running.put(t, "plain", "1")
+		encrypt("first")
+		olderCopy := keyStore.Clone()
+		encrypt("second")
+		requireRefused := func(settings node.EncryptionConfig, want error) {
+			t.Helper()
+			b.config.Encryption = settings
+			err := b.open(b.connect())
+			require.ErrorAs(t, err, new(*node.KeyError))
+			require.ErrorIs(t, err, want)
+			running.put(t, "second", "entry")
+			running.get(t, "second") // a linearizable read notices a successor
+		}
+
+		requireRefused(node.EncryptionConfig{}, keys.ErrNoStore)
+		requireRefused(keysIn(olderCopy), keys.ErrMissing)
+
+		newerDataKeys := keys.InUsePrefix + keys.NewID().String()
+		b.mem.Put(newerDataKeys, nil)
+		requireRefused(keysIn(keyStore), keys.ErrMissing)
+		b.mem.Lose(newerDataKeys)
+
+		b.mem.Lose(keys.StoreObject) // as after a recovery from a backup
+		requireRefused(node.EncryptionConfig{}, keys.ErrNoStore)
+		requireRefused(keysIn(blobtest.NewMem()), keystore.ErrOtherStore)
+
+		// The keys are lost for good.
+		b.config.Encryption = keysIn(olderCopy)
+		b.config.Encryption.AllowMissingKeys = true
+		in := b.start()
+		require.NoError(t, in.Client().Delete(t.Context(), "second"))
+		require.NoError(t, in.Close())
+		b.config.Encryption.AllowMissingKeys = false
+		in = b.start()
+		require.Equal(t, []string{"1"}, in.get(t, "plain"))
+		require.NoError(t, in.Close())
+	})
+}
+
+// The key store stops answering after the first step of the start.
+func TestStatelessStartsLockedIfKeysCannotBeListed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		keyStore := blobtest.NewFaults(blobtest.NewMem())
+		b.config.Encryption = keysIn(keyStore)
+		b.config.Encryption.NewLogs = true
+		in := b.start()
+		in.put(t, "secret", "1")
+		require.NoError(t, in.Close())
+
+		down := keyStore.Add(blobtest.Fault{Kind: blobtest.List, Prefix: "keys/", Hang: true})
+		in = b.start()
+		require.NotZero(t, down.Hits())
+		down.Remove()
+		time.Sleep(time.Minute)
+		require.Equal(t, []string{"1"}, in.get(t, "secret"))
+		require.NoError(t, in.Close())
 	})
 }
 

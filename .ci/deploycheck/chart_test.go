@@ -273,8 +273,8 @@ func TestSchemaHasEverySetting(t *testing.T) {
 		}
 	}
 	require.NoError(t, json.Unmarshal([]byte(readFile(t, chart+"/values.schema.json")), &schema))
-	listed := []string{"bootstrap", "journal_copies", "stateless", "read_only"} // none suits a cluster of three
-	listed = append(listed, "master_key_url")                                   // in place of master_key_file
+	listed := []string{"bootstrap", "journal_copies", "stateless", "read_only", "allow_missing_keys"} // none suits a cluster of three
+	listed = append(listed, "master_key_url")                                                         // in place of master_key_file
 	for key := range schema.Properties.Config.Properties {
 		listed = append(listed, key)
 	}

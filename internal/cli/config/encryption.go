@@ -34,5 +34,7 @@ func (s *Settings) encryptionGroup() group {
 			help: "Master key in AWS KMS, Google Cloud KMS, Azure Key Vault or Vault. The node calls the service only when it starts."},
 		{key: "encrypt_new_logs", value: boolValue{&e.NewLogs},
 			help: "Encrypt every log and topic that is created through this node. Existing logs stay as they are."},
+		{key: "allow_missing_keys", value: boolValue{&e.AllowMissingKeys},
+			help: "Let a stateless node start although it lacks keys that logs need. Those logs are unavailable, and all others are served. Without this setting such a start is refused, and the running instance goes on; see [stateless.md](../operations/stateless.md#a-start-with-wrong-settings)."},
 	}}
 }

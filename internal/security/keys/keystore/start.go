@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -39,18 +40,56 @@ func Prepare(ctx context.Context, bucket, place *blobstore.Bucket, master Master
 	return s, nil
 }
 
-// Finish creates the key store if the cluster has none. used are the keys that logs need. me describes
-// the cluster, and says whether its feature level allows a record of the owner. A cluster that may not
-// add keys, such as a recovered backup, changes nothing in the store, and its bucket does not name the store.
-// Errors: *OutdatedError, among others.
-func (s *Start) Finish(ctx context.Context, used map[keys.ID]bool, me func() (Owner, bool)) (*Claim, error) {
-	bound, err := s.checkBound(ctx)
+// Open does the part of Finish that refuses a wrong key store, or creates one. It changes nothing in the bucket.
+func (s *Start) Open(ctx context.Context, used map[keys.ID]bool) error {
+	_, err := s.open(ctx, used)
+	return err
+}
+
+func (s *Start) open(ctx context.Context, used map[keys.ID]bool) (bound bool, err error) {
+	bound, err = s.checkBound(ctx)
 	if err == nil && !bound && len(used) > 0 { // as after a recovery from a backup
 		err = s.checkKnowsAny(ctx, used)
 	}
 	if err == nil && s.store == nil {
 		s.store, s.founded, err = openOrCreate(ctx, s.place.bucket, s.master)
 	}
+	return bound, err
+}
+
+// CheckComplete returns keys.ErrMissing if the store lacks a cluster key, or a used key that was not erased.
+// Open must have succeeded.
+func (s *Start) CheckComplete(ctx context.Context, used map[keys.ID]bool) error {
+	c := &Claim{bucket: s.bucket, store: s.store}
+	if err := c.checkCurrent(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := operationContext(ctx)
+	defer cancel()
+	lacking := maps.Clone(used)
+	// In this order, one of the listings has a key that is erased meanwhile.
+	for _, prefix := range []string{keysPrefix, erasedPrefix} {
+		if len(lacking) == 0 {
+			return nil
+		}
+		listed, err := s.place.ids(ctx, prefix)
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(lacking, func(id keys.ID, _ bool) bool { return listed[id] })
+	}
+	if len(lacking) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the key store %s lacks %d of the %d keys that logs need", keys.ErrMissing, s.place.bucket.URL(), len(lacking), len(used))
+}
+
+// Finish creates the key store if the cluster has none. used are the keys that logs need. me describes
+// the cluster, and says whether its feature level allows a record of the owner. A cluster that may not
+// add keys, such as a recovered backup, changes nothing in the store, and its bucket does not name the store.
+// Errors: *OutdatedError, among others.
+func (s *Start) Finish(ctx context.Context, used map[keys.ID]bool, me func() (Owner, bool)) (*Claim, error) {
+	bound, err := s.open(ctx, used)
 	if err != nil {
 		return nil, err
 	}
