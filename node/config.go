@@ -31,6 +31,9 @@ type Config struct {
 	// is probed like any other; [blobstore.FromGoCloud] says what its driver
 	// must do. The caller closes it, after the node.
 	GoCloudBucket *blobstore.GoCloudBucket
+	// RequireExisting makes Open return ErrNoDeployment for a bucket that holds none, so that
+	// a mistyped URL founds no empty one. Set it for every start but the first.
+	RequireExisting bool
 	// DataDir holds the node's own state, and by default its journals. It is made
 	// if it is not there, belongs to one node, and must not be copied. Empty
 	// with Stateless or ReadOnly, or with mem://: then all is lost at Close.

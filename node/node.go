@@ -110,7 +110,7 @@ type Node struct {
 // minute for each read. ctx bounds the opening only.
 //
 // Errors say what is wrong with an address (*InsecureError, or the system's),
-// with the bucket (package blobstore; *BucketError, *UnsafeBucketError), with the data directory or its belonging
+// with the bucket (package blobstore; *BucketError, *UnsafeBucketError, ErrNoDeployment), with the data directory or its belonging
 // to the bucket (package cluster), with the keys (*KeyError), or with what the bucket holds (package
 // segment).
 func Open(ctx context.Context, c Config) (_ *Node, err error) {
@@ -190,7 +190,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 // openLogs opens the bucket, the metadata and the logs.
 func (n *Node) openLogs(ctx context.Context) (err error) {
 	c := &n.cfg
-	store, closeStore, err := c.openStore(ctx)
+	store, closeStore, err := c.openNodeStore(ctx)
 	if err != nil {
 		return err
 	}

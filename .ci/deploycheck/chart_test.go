@@ -222,6 +222,17 @@ func TestWhatRestartsPods(t *testing.T) {
 	require.NotEqual(t, three, pod("config.log_level=debug"))
 }
 
+func TestUpgradeRequiresAnExistingDeployment(t *testing.T) {
+	const values = "tls: {secret: certs}"
+	installed := render(t, "wpd", values, required)
+	upgraded := render(t, "wpd --is-upgrade", values, required)
+	require.Empty(t, installed.config.Data["require_existing"])
+	require.Equal(t, "true", upgraded.config.Data["require_existing"])
+	require.Equal(t, installed.set.Spec.Template, upgraded.set.Spec.Template, "the setting must restart no pod")
+	require.Equal(t, "true", render(t, "wpd", values, required, "requireExisting=true").config.Data["require_existing"])
+	require.Empty(t, render(t, "wpd --is-upgrade", values, required, "requireExisting=false").config.Data["require_existing"])
+}
+
 func TestChartRefuses(t *testing.T) {
 	for assignment, want := range map[string]string{
 		"image.repository=":                  "build the Dockerfile",

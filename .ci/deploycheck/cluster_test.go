@@ -182,7 +182,7 @@ func TestScale(t *testing.T) {
 	k.reconcile()
 	load := startLoad(t, k.client(fmt.Sprintf("wpd-0.%s,wpd-1.%[1]s,wpd-2.%[1]s", "wpd-nodes"+domain+":7070")))
 
-	k.release = render(t, "wpd", values, assignments, "replicas=5")
+	k.release = render(t, "wpd --is-upgrade", values, assignments, "replicas=5")
 	k.reconcile()
 	require.Len(t, members(k.pods[0]), 5)
 	k.pods[0].wpd("cluster move journal wpd-4")

@@ -67,7 +67,14 @@ func (k *kube) create(ordinal int) *container {
 		"metadata.name": pod.name, "status.podIP": pod.ip, "metadata.labels['topology.kubernetes.io/zone']": zoneOf(ordinal),
 	}
 	for _, v := range c.Env {
-		if env[v.Name] = expand(v.Value); v.ValueFrom != nil {
+		switch {
+		case v.ValueFrom == nil:
+			env[v.Name] = expand(v.Value)
+		case v.ValueFrom.ConfigMapKeyRef != nil:
+			require.Equal(t, k.config.Name, v.ValueFrom.ConfigMapKeyRef.Name)
+			require.Contains(t, k.config.Data, v.ValueFrom.ConfigMapKeyRef.Key)
+			env[v.Name] = k.config.Data[v.ValueFrom.ConfigMapKeyRef.Key]
+		default:
 			require.Contains(t, fields, v.ValueFrom.FieldRef.FieldPath)
 			env[v.Name] = fields[v.ValueFrom.FieldRef.FieldPath]
 		}

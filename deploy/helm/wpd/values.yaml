@@ -12,6 +12,11 @@ imagePullSecrets: []
 # The URL is stored in a ConfigMap, so it must hold no secret.
 bucket: ""
 
+# The setting require_existing: refuse a bucket that holds no deployment. null: false for
+# "helm install" and true for "helm upgrade". Set it to true yourself if a tool applies the
+# output of "helm template". Set it to false for an image that does not know the setting.
+requireExisting: null
+
 # An odd number, at least 3. Remove nodes from the cluster before you lower it.
 replicas: 3
 

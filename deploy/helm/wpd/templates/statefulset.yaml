@@ -78,6 +78,10 @@ spec:
             # A variable, because the image's own would override the file.
             - name: WPD_DATA_DIR
               value: /var/lib/wpd/node
+            # A reference, so that the first upgrade restarts no pod for it. It is not in the file,
+            # which the pods of an older image read too if they restart during an upgrade.
+            - name: WPD_REQUIRE_EXISTING
+              valueFrom: {configMapKeyRef: {name: {{ $name }}, key: require_existing, optional: true}}
             # Empty, and so unset, where Kubernetes does not copy the machine's zone to the pod.
             - name: WPD_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
