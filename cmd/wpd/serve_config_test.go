@@ -66,7 +66,7 @@ func TestServeHelpGroupsFlags(t *testing.T) {
 func TestConfigShowRefusesWhatServeRefuses(t *testing.T) {
 	dir := t.TempDir()
 	for flags, want := range map[string]string{
-		"--bucket /srv/wpd":                              "no scheme",
+		"--bucket our-wal":                               "no scheme",
 		"--bucket file://" + dir + "/C#/x":               "%23",
 		"--bucket s3://wpd/path":                         "?prefix=",
 		"--cache-dir " + dir + "/objects/cache":          "inside the bucket",

@@ -80,7 +80,7 @@ func (c *benchConfig) smallBytes() int {
 
 // addStoreFlags adds the flags of an embedded node.
 func (c *benchConfig) addStoreFlags(f *pflag.FlagSet) {
-	f.StringVar(&c.bucket, "bucket", "", "URL of the object store (default: a temporary directory)")
+	f.StringVar(&c.bucket, "bucket", "", "directory or URL of the object store (default: a temporary directory)")
 	f.StringVar(&c.dataDir, "data-dir", "", "data directory of the node (default: a temporary directory)")
 	f.DurationVar(&c.delay, "delay", 0, "delay every create by this long, including the raw ones")
 	f.DurationVar(&c.jitter, "jitter", 0, "vary the delay randomly by up to this much in either direction")

@@ -52,7 +52,7 @@ metadata are complete. If it is interrupted, run it again; no node starts before
 	}
 	c := node.ConvertConfig{Alive: answers}
 	f := cmd.Flags()
-	f.StringVar(&c.Bucket, "bucket", "", "URL of the deployment's bucket")
+	f.StringVar(&c.Bucket, "bucket", "", "directory or URL of the deployment's bucket")
 	to := f.String("to", "", "what the node becomes: stateless or data-dir")
 	f.StringVar(&c.DataDir, "data-dir", "", "data directory that the metadata come from, or go to")
 	f.StringVar(&c.Name, "node-id", "", "name of the node (default: the name that it had)")

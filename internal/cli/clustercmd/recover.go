@@ -110,7 +110,7 @@ node's or a new one.
 // first argument names, or without one from the data directory.
 func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	f := cmd.Flags()
-	bucket := f.String("bucket", "", "URL of the cluster's bucket")
+	bucket := f.String("bucket", "", "directory or URL of the cluster's bucket")
 	dir := f.String("data-dir", "", "data directory of the node that continues the cluster; created if missing")
 	stateless := f.Bool("stateless", false, "continue as a stateless node, which has no data directory")
 	name := f.String("node-id", "", "name of that node (default: the name in the data directory, or n1)")

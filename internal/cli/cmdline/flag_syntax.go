@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/wpd-io/wpd/internal/cli/dirurl"
 )
 
 // rewritten is a flag whose text is rewritten before the flag's own type parses it.
@@ -24,9 +26,12 @@ func (v rewritten) Set(s string) error {
 
 // useCommonSyntax makes the flags of cmd and its subcommands read numbers, durations and
 // switches as settings do. Left alone, package pflag takes 010 for eight, and knows neither
-// 7d nor yes. Doing it here means that no command can forget it.
+// 7d nor yes. It also lets --bucket take a directory. Doing it here means that no command can forget it.
 func useCommonSyntax(cmd *cobra.Command) {
 	adapt := func(f *pflag.Flag) {
+		if f.Name == "bucket" && f.Value.Type() == "string" {
+			f.Value = rewritten{f.Value, dirurl.Bucket}
+		}
 		if rewrite := rewriteFor(f.Value.Type()); rewrite != nil {
 			f.Value = rewritten{f.Value, rewrite}
 			if f.DefValue == "0s" {

@@ -41,7 +41,7 @@ func AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSlice("addr", nil, "server addresses, separated by commas (default $"+AddrEnv+", or else "+AddrDefault+")")
 	f.Duration("timeout", 0, "give up after this long (0: never)")
-	f.String("bucket", "", "bucket URL; runs an embedded node in this process instead of using a server")
+	f.String("bucket", "", "directory or URL of a bucket; runs an embedded node in this process instead of using a server")
 	f.String("data-dir", "", "data directory of the embedded node")
 	f.String("journal-dir", "", "journal directory of the embedded node, if that is not in its data directory")
 	f.Bool(exit.UnsafeFlag[2:], false, "let the embedded node use a bucket that fails the safety check")

@@ -15,7 +15,7 @@ import (
 // Parse checks a directory, which need not exist, or a bucket URL, and returns it as a URL.
 func Parse(s string) (string, error) {
 	// A mistyped URL must not become a local directory.
-	if first, _, _ := strings.Cut(s, "/"); strings.Contains(first, ":") {
+	if hasScheme(s) {
 		return s, blobstore.CheckURL(s)
 	}
 	if info, err := os.Stat(s); err == nil && !info.IsDir() {
@@ -23,4 +23,23 @@ func Parse(s string) (string, error) {
 	}
 	dir, err := filepath.Abs(s)
 	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String(), err
+}
+
+// Bucket returns the URL of a directory that is given as a cluster's bucket, and any other value as it is.
+// A relative path must exist or begin with ./ or ../, because a cloud bucket's name without its scheme
+// must not found a deployment on the local disk. Opening the bucket checks a URL, and hides its secrets.
+func Bucket(s string) (string, error) {
+	if s == "" || hasScheme(s) {
+		return s, nil
+	}
+	spelledAsPath := filepath.IsAbs(s) || strings.HasPrefix(s, "./") || strings.HasPrefix(s, "../")
+	if _, err := os.Stat(s); err != nil && !spelledAsPath {
+		return s, nil
+	}
+	return Parse(s)
+}
+
+func hasScheme(s string) bool {
+	first, _, _ := strings.Cut(s, "/")
+	return strings.Contains(first, ":")
 }

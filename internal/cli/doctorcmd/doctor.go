@@ -74,7 +74,7 @@ whether stored data survives a power loss.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.bucket, "bucket", "", "URL of the bucket: file:///path, s3://, gs://, azblob://")
+	f.StringVar(&c.bucket, "bucket", "", "the bucket: a directory, or file:///path, s3://, gs://, azblob://")
 	f.StringVar(&c.keyStore, "key-store", "", "directory or URL of the key store of encrypted logs (default $WPD_KEY_STORE)")
 	f.IntVar(&c.rounds, "rounds", 250, "number of keys to race for (with --quick: 40)")
 	f.IntVar(&c.processes, "processes", 4, "number of racing processes, including this one (with --quick: 2)")

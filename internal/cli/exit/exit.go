@@ -149,7 +149,7 @@ var kinds = []kind{
 	{anyOf(wpd.ErrNotAllowed), NotAllowed, "ask an admin for a token with that permission"},
 	{errs.Has[*wpd.LimitError], Limit, ""},
 	{anyOf(blobstore.ErrTooLarge), Limit, ""},
-	{anyOf(blobstore.ErrURL), Usage, "file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
+	{anyOf(blobstore.ErrURL), Usage, "a directory such as ./NAME, file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
 	{anyOf(wpd.ErrReadOnly), Conflict, "--addr with the address of the stateless node"},
 	{anyOf(wpd.ErrLogClosed), Conflict, "append to another log; wpd log fork makes one with the same entries"},
 	{anyOf(wpd.ErrKey), Unavailable, "wpd key status checks the key store and the master key"},

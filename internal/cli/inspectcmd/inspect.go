@@ -53,7 +53,7 @@ shows what it could decode, and exits with code 7. The entries of an encrypted l
 	connect.AddKeyFlags(cmd)
 	f := cmd.Flags()
 	f.Lookup("addr").Usage = "address of the server, HOST:PORT, whose bucket the key is in"
-	f.StringVar(&c.bucket, "bucket", "", "URL of the bucket that holds KEY (default: the argument is a file)")
+	f.StringVar(&c.bucket, "bucket", "", "directory or URL of the bucket that holds KEY (default: the argument is a file)")
 	f.BoolVar(&c.batches, "batches", false, "also list the batches")
 	f.BoolVar(&c.entries, "entries", false, "also list the batches and their entries")
 	return cmd

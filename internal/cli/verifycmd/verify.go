@@ -51,7 +51,7 @@ damaged, and 3 if the key store lacks a key that a log needs.`,
 	connect.AddServerFlags(cmd)
 	connect.AddKeyFlags(cmd)
 	connect.AddBucketAtFlag(cmd)
-	cmd.Flags().StringVar(&bucket, "bucket", "", "URL of the bucket: file:///path, s3://, gs://, azblob://")
+	cmd.Flags().StringVar(&bucket, "bucket", "", "the bucket: a directory, or file:///path, s3://, gs://, azblob://")
 	cmd.Flags().IntVar(&keep, "keep", 1000, "maximum number of problems, and of notes, to print; all are counted")
 	return cmd
 }
