@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -254,6 +255,11 @@ func (n *Node) runKeys(locked bool, unlock func(context.Context) error) {
 			}
 			locked = false
 			n.cfg.Logger.Info("the key store is open, and encrypted logs are served")
+		}
+		var sweeper sync.WaitGroup
+		defer sweeper.Wait()
+		if !n.cfg.ReadOnly {
+			sweeper.Go(func() { cache.Sweep(ctx) })
 		}
 		cache.Run(ctx, keyMetadata{n.member})
 	}()

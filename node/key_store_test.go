@@ -80,6 +80,31 @@ func TestKeyStoreOutage(t *testing.T) {
 	})
 }
 
+func TestNodeDeletesAnErasedKeyThatComesBack(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		keyStore := blobtest.NewMem()
+		b.config.Encryption = keysIn(keyStore)
+		b.config.Encryption.NewLogs = true
+		in := b.start()
+		in.put(t, "secret", "1")
+		name := keyStore.Keys("keys/")[0]
+		key, _ := keyStore.Object(name)
+		require.NoError(t, in.Client().Erase(t.Context(), "secret"))
+
+		keyStore.Put(name, key)
+		time.Sleep(11 * time.Minute)
+		require.Empty(t, keyStore.Keys("keys/"))
+		require.NoError(t, in.Close())
+
+		keyStore.Put(name, key)
+		in = b.start()
+		time.Sleep(time.Second)
+		require.Empty(t, keyStore.Keys("keys/"), "a short-lived instance does it too")
+		require.NoError(t, in.Close())
+	})
+}
+
 func keyGauge(t *testing.T, metrics *prometheus.Registry, name string) int {
 	families, err := metrics.Gather()
 	require.NoError(t, err)

@@ -104,11 +104,18 @@ func (s *Store) copyWrappings(ctx context.Context, target objects, r *BackupRepo
 			return err
 		}
 	}
+	keepMasters := owner.uses(target) && !owner.uses(s.objects)
+	hasOlder := len(theirs) > 0 && theirs[0].generation < mine[0].generation
+	if hasOlder && !keepMasters {
+		if err := target.markReplacing(ctx, &mine[0].wrapping); err != nil {
+			return err
+		}
+	}
 	for _, w := range theirs {
 		if w.generation >= mine[0].generation {
 			break
 		}
-		if w.damage == nil && owner.uses(target) && !owner.uses(s.objects) {
+		if w.damage == nil && keepMasters {
 			r.KeptMasters = append(r.KeptMasters, w.Master)
 			continue
 		}
@@ -116,7 +123,7 @@ func (s *Store) copyWrappings(ctx context.Context, target objects, r *BackupRepo
 			return err
 		}
 	}
-	return nil
+	return target.deleteReplaced(ctx, s.ID())
 }
 
 // copyKeys checks both sides, and so replaces a key that is damaged in the target.

@@ -20,12 +20,13 @@ const (
 	// versionLater marks a wrapping or a log's key that needs a later cluster key (feature level 5).
 	versionLater = 2
 
-	rootKey      = keys.StoreObject // a root
-	masterPrefix = "master/"        // + cluster key id + "/" + generation: a wrapping
-	keysPrefix   = "keys/"          // + key id: a logKey
-	erasedPrefix = "erased/"        // + key id: a line feed
-	copiesPrefix = "copies/"        // + key id + "/from/" or "/to/" + key id: a line feed
-	ownersPrefix = "owners/"        // + generation: an Owner
+	rootKey        = keys.StoreObject // a root
+	masterPrefix   = "master/"        // + cluster key id + "/" + generation: a wrapping
+	keysPrefix     = "keys/"          // + key id: a logKey
+	erasedPrefix   = "erased/"        // + key id: a line feed
+	copiesPrefix   = "copies/"        // + key id + "/from/" or "/to/" + key id: a line feed
+	ownersPrefix   = "owners/"        // + generation: an Owner
+	replacesPrefix = "replaces/"      // + a wrapping's id: a line feed
 
 	objectBytesMax = 64 << 10
 )

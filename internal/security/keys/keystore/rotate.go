@@ -20,17 +20,18 @@ var ErrUnfinished = errors.New("the rotation is not finished")
 // Rotate wraps the cluster keys with a new master key. Unless keepOld is set, it then deletes all
 // earlier wrappings. Running nodes hold the cluster keys, and notice nothing.
 //
-// It deletes only wrappings that it listed before it added its own, and whose cluster keys its own
-// holds. So neither a crash nor rotations at the same time can lose a cluster key.
+// Its own wrapping holds the cluster keys of all that it listed, and it deletes only those with a lower
+// number. So neither a crash nor rotations at the same time can lose a cluster key.
 func (s *Store) Rotate(ctx context.Context, to Master, keepOld bool) error {
 	ring, old, err := s.beginRotation(ctx, to)
-	if err == nil {
-		err = s.addWrapping(ctx, ring, to, old)
+	if err != nil {
+		return err
 	}
+	added, err := s.addWrapping(ctx, ring, to, old)
 	if err != nil || keepOld {
 		return err
 	}
-	return s.deleteWrappings(ctx, old)
+	return s.replaceWrappings(ctx, added)
 }
 
 // Deliver gives a new cluster key to every running node, through Cache.AddClusterKey. seal
@@ -46,7 +47,8 @@ func (s *Store) RotateDataKeys(ctx context.Context, to Master, deliver Deliver) 
 		return err
 	}
 	ring = ring.extend()
-	if err := s.addWrapping(ctx, ring, to, old); err != nil {
+	added, err := s.addWrapping(ctx, ring, to, old)
+	if err != nil {
 		return err
 	}
 	// If other rotations have freed its number, the wrapping is not the newest, and they would delete it.
@@ -61,7 +63,7 @@ func (s *Store) RotateDataKeys(ctx context.Context, to Master, deliver Deliver) 
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
-	if err := s.deleteWrappings(ctx, old); err != nil {
+	if err := s.replaceWrappings(ctx, added); err != nil {
 		return err
 	}
 	// This round also reaches a node that has started with the old master key since the first.
@@ -103,29 +105,39 @@ func (s *Store) beginRotation(ctx context.Context, to Master) (ring, []storedWra
 	return all, old, nil
 }
 
-func (s *Store) addWrapping(ctx context.Context, r ring, to Master, old []storedWrapping) error {
+func (s *Store) addWrapping(ctx context.Context, r ring, to Master, old []storedWrapping) (*wrapping, error) {
 	next := uint64(1)
 	if len(old) > 0 {
 		next = old[len(old)-1].generation + 1
 	}
 	w, err := r.wrap(ctx, to)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	switch err = s.create(ctx, wrappingKey(s.ID(), next), encode(w)); {
 	case errors.Is(err, errTaken):
-		return ErrConcurrent
+		return nil, ErrConcurrent
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrUnfinished, err)
+		return nil, fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
-	return nil
+	current, err := s.wrappings(ctx, s.ID())
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnfinished, err)
+	}
+	if len(current) > 0 && current[0].generation > next { // other rotations had freed the number
+		return nil, errors.Join(ErrConcurrent, s.deleteReplaced(ctx, s.ID()))
+	}
+	return w, nil
 }
 
-func (s *Store) deleteWrappings(ctx context.Context, old []storedWrapping) error {
-	for _, w := range old {
-		if err := s.delete(ctx, wrappingKey(s.ID(), w.generation)); err != nil {
-			return fmt.Errorf("%w: %w", ErrUnfinished, err)
-		}
+// replaceWrappings ends all wrappings before w.
+func (s *Store) replaceWrappings(ctx context.Context, w *wrapping) error {
+	err := s.markReplacing(ctx, w)
+	if err == nil {
+		err = s.deleteReplaced(ctx, s.ID())
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
 	return nil
 }

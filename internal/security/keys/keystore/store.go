@@ -160,9 +160,9 @@ type storedWrapping struct {
 	damage     error // why it cannot be decoded
 }
 
-// wrappings reads the wrappings of a cluster key, oldest first. A rotation adds its wrapping before it
+// storedWrappings reads all wrappings of a cluster key, oldest first. A rotation adds its wrapping before it
 // deletes any, so the listing is complete once it is the same before and after the reads.
-func (o objects) wrappings(ctx context.Context, id keys.ID) ([]storedWrapping, error) {
+func (o objects) storedWrappings(ctx context.Context, id keys.ID) ([]storedWrapping, error) {
 	var all []storedWrapping
 	for before, first := []uint64(nil), true; ; first = false {
 		generations, err := o.numbered(ctx, wrappingsPrefix(id))
@@ -222,10 +222,16 @@ func (s *Store) checkPresent(ctx context.Context) error {
 	return err
 }
 
-// Get reads and unwraps a key.
+// Get reads and unwraps a key. It refuses an erased key that is still stored.
 func (s *Store) Get(ctx context.Context, id keys.ID) (*keys.Key, error) {
 	key, _, err := s.get(ctx, id)
-	return key, err
+	if err == nil {
+		err = s.checkNotErased(ctx, id)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return key, nil
 }
 
 func (s *Store) get(ctx context.Context, id keys.ID) (_ *keys.Key, stored logKey, _ error) {
@@ -249,11 +255,18 @@ func (s *Store) get(ctx context.Context, id keys.ID) (_ *keys.Key, stored logKey
 	return nil, stored, err
 }
 
-func (s *Store) whyAbsent(ctx context.Context, id keys.ID) error {
+func (s *Store) checkNotErased(ctx context.Context, id keys.ID) error {
 	switch _, err := s.read(ctx, erasedPrefix+id.String()); {
 	case err == nil:
 		return fmt.Errorf("%w (key %s)", keys.ErrErased, id)
 	case !errors.Is(err, errAbsent):
+		return err
+	}
+	return nil
+}
+
+func (s *Store) whyAbsent(ctx context.Context, id keys.ID) error {
+	if err := s.checkNotErased(ctx, id); err != nil {
 		return err
 	}
 	if err := s.checkPresent(ctx); err != nil {

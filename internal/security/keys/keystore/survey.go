@@ -22,7 +22,7 @@ const (
 	StateMissing = "missing"
 	StateDamaged = "damaged" // it is stored, and cannot be unwrapped
 	StateErased  = "erased"
-	StateErasing = "erasing" // an erasure was interrupted, and the key is still stored
+	StateErasing = "erasing" // the key is erased, but still stored: see Cache.Sweep
 )
 
 // KeyInfo describes a key, without its secret.
