@@ -171,6 +171,9 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return Result{}, s.setTokenState(k.ResumeToken.GetName(), TokenActive)
 	case *fsmpb.Command_RecordBackup:
 		return Result{}, s.recordBackup(k.RecordBackup)
+	case *fsmpb.Command_ForgetBackupTarget:
+		forgetBackupTarget(s, k.ForgetBackupTarget.GetTarget())
+		return Result{}, nil
 	case *fsmpb.Command_RequestCuts:
 		s.collection.CutsRequested = index
 		return Result{}, nil

@@ -44,12 +44,19 @@ func (s *State) recordBackup(c *fsmpb.RecordBackup) error {
 	if err := b.check(); err != nil {
 		return err
 	}
-	old := s.lastBackup
-	keepOld := old.Incarnation == b.Incarnation && b.Time < old.Time && old.Time <= now
-	if !keepOld {
+	if s.Require(levelBackupTargets) == nil {
+		s.backupTargets = withBackup(BackupTargets(s), b, now)
+	}
+	if b.replaces(s.lastBackup, now) {
 		s.lastBackup = b
 	}
 	return nil
+}
+
+// replaces is false for a slow run that ends after a newer one.
+func (b LastBackup) replaces(old LastBackup, now fragment.Micros) bool {
+	keepOld := old.Incarnation == b.Incarnation && b.Time < old.Time && old.Time <= now
+	return !keepOld
 }
 
 func (b LastBackup) check() error {

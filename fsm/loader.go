@@ -119,6 +119,9 @@ func (l *loader) head(h *fsmpb.Head) error {
 	s.highestLog = fragment.LogID(h.GetHighestLog())
 	s.highestAttachment = fragment.Attachment(h.GetHighestAttachment())
 	s.lastBackup = lastBackupOf(h.GetLastBackup())
+	for _, b := range h.GetBackupTargets() {
+		s.backupTargets = append(s.backupTargets, lastBackupOf(b))
+	}
 	s.topicDefaults = h.GetTopicDefaults()
 	s.trashWindow = fragment.Micros(h.GetTrashWindowMicros())
 	s.trashSince = fragment.Micros(h.GetTrashSinceMicros())

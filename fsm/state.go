@@ -21,6 +21,7 @@ type State struct {
 	highestAttachment fragment.Attachment
 	collection        Collection
 	lastBackup        LastBackup
+	backupTargets     []LastBackup // by target; replaced as a whole, never changed in place
 	topicDefaults     string
 
 	nodes    tree[*Node]  // by identity

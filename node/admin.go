@@ -38,7 +38,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		Boot: n.member.Boot(), Incarnation: n.member.Incarnation(), RaftIndex: n.member.Applied(),
 		Draining: n.isDraining(), Stats: n.Stats(), History: n.requests.activity.Intervals(),
 		RequestBudgetDollars: uint32(n.cfg.RequestBudget), Keys: n.keyStore.status(), RetentionPausedLogs: n.retentionPaused(),
-		ReadOnly: n.readOnlyStatus(), LastBackup: n.lastBackup(), SickNodes: sickNodes(n.member),
+		ReadOnly: n.readOnlyStatus(), LastBackup: n.lastBackup(), BackupTargets: backupTargets(n.member), SickNodes: sickNodes(n.member),
 	}
 	if err := cmp.Or(n.member.Space(), cluster.Stalled(n.member)); err != nil {
 		s.Refusal = err.Error()

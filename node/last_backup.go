@@ -7,7 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -47,7 +50,7 @@ func shownTarget(url string) string {
 	return strings.ToValidUTF8(url[:min(len(url), fsm.BackupTargetBytesMax)], "")
 }
 
-// RecordBackup is the call of that name of wpd.admin.v1.BackupService. It is for Backup.
+// RecordBackup is the call of that name of wpd.admin.v1.BackupService. It is for Backup and wpd backup forget.
 func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error {
 	if err := n.writable(); err != nil {
 		return err
@@ -56,6 +59,10 @@ func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest)
 		return fmt.Errorf("%w: the backup is of cluster %.64q, and this is cluster %s", api.ErrInvalid, r.GetClusterId(), mine)
 	}
 	b := r.GetBackup()
+	if r.GetForgetTarget() {
+		_, err := n.member.Propose(ctx, fsm.NewForgetBackupTarget(shownTarget(b.GetTarget())))
+		return refusal("forget the backup's target", err)
+	}
 	last := fsm.LastBackup{Time: fragment.Micros(b.GetTimeMicros()), Target: shownTarget(b.GetTarget()), Incarnation: b.GetIncarnation()}
 	_, err := n.member.Propose(ctx, fsm.NewRecordBackup(last, fragment.Micros(time.Now().UnixMicro())))
 	if errs.Has[*fsm.InvalidError](err) || errs.Has[*fsm.StaleError](err) {
@@ -68,9 +75,39 @@ func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest)
 func (n *Node) lastBackup() (last *adminv1.LastBackup) {
 	n.member.View(func(s *fsm.State) {
 		if s.Require(fsm.LevelLastBackup) == nil {
-			b := s.LastBackup()
-			last = &adminv1.LastBackup{TimeMicros: int64(b.Time), Target: b.Target, Incarnation: b.Incarnation}
+			last = backupProto(s.LastBackup())
 		}
 	})
 	return last
+}
+
+func backupProto(b fsm.LastBackup) *adminv1.LastBackup {
+	return &adminv1.LastBackup{TimeMicros: int64(b.Time), Target: b.Target, Incarnation: b.Incarnation}
+}
+
+func backupTargets(m *cluster.Member) (all []*adminv1.LastBackup) {
+	m.View(func(s *fsm.State) {
+		for _, b := range fsm.BackupTargets(s) {
+			all = append(all, backupProto(b))
+		}
+	})
+	return all
+}
+
+var backupTargetDesc = prometheus.NewDesc("wpd_cluster_backup_target_timestamp_seconds",
+	"The moment of the last backup to a target without damage or missing entries, in seconds since 1970. "+
+		"The target is its URL without secrets. There are at most 16, and wpd backup forget removes one.",
+	[]string{"target"}, nil)
+
+// backupCollector exports one series for each target.
+type backupCollector struct{ member *cluster.Member }
+
+// Describe implements prometheus.Collector.
+func (backupCollector) Describe(descs chan<- *prometheus.Desc) { descs <- backupTargetDesc }
+
+// Collect implements prometheus.Collector.
+func (c backupCollector) Collect(metrics chan<- prometheus.Metric) {
+	for _, b := range backupTargets(c.member) {
+		metrics <- prometheus.MustNewConstMetric(backupTargetDesc, prometheus.GaugeValue, float64(b.TimeMicros)/1e6, b.Target)
+	}
 }

@@ -16,7 +16,7 @@ import (
 
 // registerMetrics exports the node's identity and state.
 func (n *Node) registerMetrics() error {
-	set := metricset.Set{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns, sickCollector{n.member}}}
+	set := metricset.Set{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns, sickCollector{n.member}, backupCollector{n.member}}}
 	if n.auth != nil {
 		set.All = append(set.All, n.auth.Collectors()...)
 	}

@@ -304,6 +304,17 @@ groups:
           summary: The last good backup of {{ $labels.job }} is over 26 hours old.
           runbook: docs/operations/monitor.md#wpdbackupold
 
+      # WpdBackupOld speaks for all targets if none is recent.
+      - alert: WpdBackupTargetOld
+        expr: |
+          time() - max by (job, target) (wpd_cluster_backup_target_timestamp_seconds) > 26 * 3600
+          unless on (job) time() - max by (job) (wpd_cluster_last_backup_timestamp_seconds) > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The last good backup of {{ $labels.job }} to {{ $labels.target }} is over 26 hours old.
+          runbook: docs/operations/monitor.md#wpdbackuptargetold
+
       - alert: WpdOIDCKeysOld
         expr: time() - wpd_oidc_keys_timestamp_seconds > 900
         for: 5m

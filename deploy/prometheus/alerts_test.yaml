@@ -765,6 +765,29 @@ tests:
     alert_rule_test:
       - {alertname: WpdBackupOld, eval_time: 1570m, exp_alerts: []}
 
+  - name: WpdBackupTargetOld fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_cluster_last_backup_timestamp_seconds{job="wpd", instance="n1"}', values: '60x1440 86400x160'}
+      - {series: 'wpd_cluster_backup_target_timestamp_seconds{job="wpd", instance="n1", target="s3://a"}', values: '60x1440 86400x160'}
+      - {series: 'wpd_cluster_backup_target_timestamp_seconds{job="wpd", instance="n1", target="s3://b"}', values: '60x1600'}
+    alert_rule_test:
+      - {alertname: WpdBackupTargetOld, eval_time: 25h, exp_alerts: []}
+      - alertname: WpdBackupTargetOld
+        eval_time: 1570m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, target: "s3://b"}
+            exp_annotations:
+              summary: The last good backup of wpd to s3://b is over 26 hours old.
+              runbook: docs/operations/monitor.md#wpdbackuptargetold
+  - name: WpdBackupTargetOld does not repeat WpdBackupOld
+    interval: 1m
+    input_series:
+      - {series: 'wpd_cluster_last_backup_timestamp_seconds{job="wpd", instance="n1"}', values: '60x1600'}
+      - {series: 'wpd_cluster_backup_target_timestamp_seconds{job="wpd", instance="n1", target="s3://a"}', values: '60x1600'}
+    alert_rule_test:
+      - {alertname: WpdBackupTargetOld, eval_time: 1570m, exp_alerts: []}
+
   - name: WpdOIDCKeysOld fires
     interval: 1m
     input_series:

@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/security/auth/oidc/oidctest"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -75,6 +76,10 @@ func startCluster(t *testing.T) *cluster {
 		require.NoError(t, err)
 		c.logs = append(c.logs, log)
 	}
+	status, err := c.Node(0).Node().Status(t.Context())
+	require.NoError(t, err)
+	backup := &adminv1.LastBackup{TimeMicros: time.Now().UnixMicro(), Target: "s3://copy", Incarnation: 1}
+	require.NoError(t, c.Node(0).Node().RecordBackup(t.Context(), &adminv1.RecordBackupRequest{ClusterId: status.GetClusterId(), Backup: backup}))
 	commit := kmsg.NewPtrOffsetCommitRequest()
 	commit.Group, commit.Topics = "readers", []kmsg.OffsetCommitRequestTopic{{Topic: "log0", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}}
 	c.Await("a group's commit", func() bool {

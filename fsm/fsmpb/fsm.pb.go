@@ -90,6 +90,7 @@ type Command struct {
 	//	*Command_PurgeTrash
 	//	*Command_FinishRestore
 	//	*Command_RecordBackup
+	//	*Command_ForgetBackupTarget
 	//	*Command_SetTopicDefaults
 	//	*Command_SetMirrorState
 	Command       isCommand_Command `protobuf_oneof:"command"`
@@ -647,6 +648,15 @@ func (x *Command) GetRecordBackup() *RecordBackup {
 	return nil
 }
 
+func (x *Command) GetForgetBackupTarget() *ForgetBackupTarget {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ForgetBackupTarget); ok {
+			return x.ForgetBackupTarget
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetTopicDefaults() *SetTopicDefaults {
 	if x != nil {
 		if x, ok := x.Command.(*Command_SetTopicDefaults); ok {
@@ -910,6 +920,11 @@ type Command_RecordBackup struct {
 	RecordBackup *RecordBackup `protobuf:"bytes,170,opt,name=record_backup,json=recordBackup,proto3,oneof"`
 }
 
+type Command_ForgetBackupTarget struct {
+	// Feature level 7: the last good backup to each target.
+	ForgetBackupTarget *ForgetBackupTarget `protobuf:"bytes,200,opt,name=forget_backup_target,json=forgetBackupTarget,proto3,oneof"`
+}
+
 type Command_SetTopicDefaults struct {
 	// Feature level 6: the defaults for new topics.
 	SetTopicDefaults *SetTopicDefaults `protobuf:"bytes,230,opt,name=set_topic_defaults,json=setTopicDefaults,proto3,oneof"`
@@ -1033,6 +1048,8 @@ func (*Command_PurgeTrash) isCommand_Command() {}
 func (*Command_FinishRestore) isCommand_Command() {}
 
 func (*Command_RecordBackup) isCommand_Command() {}
+
+func (*Command_ForgetBackupTarget) isCommand_Command() {}
 
 func (*Command_SetTopicDefaults) isCommand_Command() {}
 
@@ -5024,6 +5041,51 @@ func (x *RecordBackup) GetNowMicros() int64 {
 	return 0
 }
 
+// ForgetBackupTarget removes the record of the backups to a target, if there is one.
+type ForgetBackupTarget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetBackupTarget) Reset() {
+	*x = ForgetBackupTarget{}
+	mi := &file_fsm_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetBackupTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetBackupTarget) ProtoMessage() {}
+
+func (x *ForgetBackupTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetBackupTarget.ProtoReflect.Descriptor instead.
+func (*ForgetBackupTarget) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *ForgetBackupTarget) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
 type LastBackup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TimeMicros    int64                  `protobuf:"varint,1,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
@@ -5035,7 +5097,7 @@ type LastBackup struct {
 
 func (x *LastBackup) Reset() {
 	*x = LastBackup{}
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5047,7 +5109,7 @@ func (x *LastBackup) String() string {
 func (*LastBackup) ProtoMessage() {}
 
 func (x *LastBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5060,7 +5122,7 @@ func (x *LastBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastBackup.ProtoReflect.Descriptor instead.
 func (*LastBackup) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{57}
+	return file_fsm_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LastBackup) GetTimeMicros() int64 {
@@ -5094,7 +5156,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5106,7 +5168,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5119,7 +5181,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{58}
+	return file_fsm_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -5138,7 +5200,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5150,7 +5212,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5163,7 +5225,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{60}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -5179,7 +5241,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5191,7 +5253,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5204,7 +5266,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -5245,7 +5307,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5257,7 +5319,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5270,7 +5332,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -5290,7 +5352,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5302,7 +5364,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5315,7 +5377,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RevokeToken) GetName() string {
@@ -5335,7 +5397,7 @@ type ResumeToken struct {
 
 func (x *ResumeToken) Reset() {
 	*x = ResumeToken{}
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5347,7 +5409,7 @@ func (x *ResumeToken) String() string {
 func (*ResumeToken) ProtoMessage() {}
 
 func (x *ResumeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5360,7 +5422,7 @@ func (x *ResumeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
 func (*ResumeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{63}
+	return file_fsm_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ResumeToken) GetName() string {
@@ -5386,7 +5448,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5398,7 +5460,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5411,7 +5473,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{64}
+	return file_fsm_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SetToken) GetName() string {
@@ -5486,7 +5548,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5498,7 +5560,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5511,7 +5573,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{65}
+	return file_fsm_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Token) GetName() string {
@@ -5645,7 +5707,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5657,7 +5719,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5670,7 +5732,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{66}
+	return file_fsm_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -5949,7 +6011,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5961,7 +6023,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5974,7 +6036,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{67}
+	return file_fsm_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Run) GetItems() []byte {
@@ -5997,6 +6059,7 @@ type Head struct {
 	TrashWindowMicros int64                  `protobuf:"varint,150,opt,name=trash_window_micros,json=trashWindowMicros,proto3" json:"trash_window_micros,omitempty"` // feature level 6
 	TrashSinceMicros  int64                  `protobuf:"varint,190,opt,name=trash_since_micros,json=trashSinceMicros,proto3" json:"trash_since_micros,omitempty"`    // feature level 6; see SetTrashWindow
 	LastBackup        *LastBackup            `protobuf:"bytes,170,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`                         // feature level 6; absent if there was none
+	BackupTargets     []*LastBackup          `protobuf:"bytes,200,rep,name=backup_targets,json=backupTargets,proto3" json:"backup_targets,omitempty"`                // feature level 7; sorted by target
 	TopicDefaults     string                 `protobuf:"bytes,230,opt,name=topic_defaults,json=topicDefaults,proto3" json:"topic_defaults,omitempty"`                // feature level 6; see SetTopicDefaults
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -6004,7 +6067,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6016,7 +6079,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6029,7 +6092,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{68}
+	return file_fsm_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -6109,6 +6172,13 @@ func (x *Head) GetLastBackup() *LastBackup {
 	return nil
 }
 
+func (x *Head) GetBackupTargets() []*LastBackup {
+	if x != nil {
+		return x.BackupTargets
+	}
+	return nil
+}
+
 func (x *Head) GetTopicDefaults() string {
 	if x != nil {
 		return x.TopicDefaults
@@ -6131,7 +6201,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6143,7 +6213,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6156,7 +6226,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{69}
+	return file_fsm_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -6231,7 +6301,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6313,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6326,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{70}
+	return file_fsm_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Node) GetIdentity() string {
@@ -6389,7 +6459,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6401,7 +6471,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6414,7 +6484,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{71}
+	return file_fsm_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -6548,7 +6618,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6560,7 +6630,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6573,7 +6643,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{72}
+	return file_fsm_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -6615,7 +6685,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6627,7 +6697,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6640,7 +6710,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{73}
+	return file_fsm_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -6690,7 +6760,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6702,7 +6772,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6715,7 +6785,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{74}
+	return file_fsm_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Log) GetId() uint64 {
@@ -6856,7 +6926,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6868,7 +6938,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6881,7 +6951,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{75}
+	return file_fsm_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -6915,7 +6985,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6927,7 +6997,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6940,7 +7010,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{76}
+	return file_fsm_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -6968,7 +7038,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6980,7 +7050,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6993,7 +7063,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{77}
+	return file_fsm_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -7025,7 +7095,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7037,7 +7107,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7050,7 +7120,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{78}
+	return file_fsm_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -7105,7 +7175,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7117,7 +7187,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7130,7 +7200,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{79}
+	return file_fsm_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Hold) GetName() string {
@@ -7160,7 +7230,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7172,7 +7242,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7185,7 +7255,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{80}
+	return file_fsm_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -7233,7 +7303,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7245,7 +7315,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7258,7 +7328,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{81}
+	return file_fsm_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -7282,7 +7352,7 @@ type CreateImport struct {
 
 func (x *CreateImport) Reset() {
 	*x = CreateImport{}
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7294,7 +7364,7 @@ func (x *CreateImport) String() string {
 func (*CreateImport) ProtoMessage() {}
 
 func (x *CreateImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7307,7 +7377,7 @@ func (x *CreateImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateImport.ProtoReflect.Descriptor instead.
 func (*CreateImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{82}
+	return file_fsm_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *CreateImport) GetCreate() *CreateLog {
@@ -7359,7 +7429,7 @@ type CleanedPart struct {
 
 func (x *CleanedPart) Reset() {
 	*x = CleanedPart{}
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7371,7 +7441,7 @@ func (x *CleanedPart) String() string {
 func (*CleanedPart) ProtoMessage() {}
 
 func (x *CleanedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7384,7 +7454,7 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{83}
+	return file_fsm_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CleanedPart) GetTo() uint64 {
@@ -7435,7 +7505,7 @@ type OpenImport struct {
 
 func (x *OpenImport) Reset() {
 	*x = OpenImport{}
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7447,7 +7517,7 @@ func (x *OpenImport) String() string {
 func (*OpenImport) ProtoMessage() {}
 
 func (x *OpenImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7460,7 +7530,7 @@ func (x *OpenImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImport.ProtoReflect.Descriptor instead.
 func (*OpenImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{84}
+	return file_fsm_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *OpenImport) GetLog() uint64 {
@@ -7501,7 +7571,7 @@ type PromoteImport struct {
 
 func (x *PromoteImport) Reset() {
 	*x = PromoteImport{}
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7513,7 +7583,7 @@ func (x *PromoteImport) String() string {
 func (*PromoteImport) ProtoMessage() {}
 
 func (x *PromoteImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7526,7 +7596,7 @@ func (x *PromoteImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImport.ProtoReflect.Descriptor instead.
 func (*PromoteImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{85}
+	return file_fsm_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PromoteImport) GetLog() uint64 {
@@ -7549,7 +7619,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7561,7 +7631,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7574,7 +7644,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{86}
+	return file_fsm_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Import) GetSource() string {
@@ -7617,7 +7687,7 @@ type SetMirrorState struct {
 
 func (x *SetMirrorState) Reset() {
 	*x = SetMirrorState{}
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7629,7 +7699,7 @@ func (x *SetMirrorState) String() string {
 func (*SetMirrorState) ProtoMessage() {}
 
 func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7642,7 +7712,7 @@ func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorState.ProtoReflect.Descriptor instead.
 func (*SetMirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{87}
+	return file_fsm_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SetMirrorState) GetLog() uint64 {
@@ -7679,7 +7749,7 @@ type MirrorState struct {
 
 func (x *MirrorState) Reset() {
 	*x = MirrorState{}
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7691,7 +7761,7 @@ func (x *MirrorState) String() string {
 func (*MirrorState) ProtoMessage() {}
 
 func (x *MirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7704,7 +7774,7 @@ func (x *MirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorState.ProtoReflect.Descriptor instead.
 func (*MirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{88}
+	return file_fsm_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *MirrorState) GetOverrides() []string {
@@ -7740,7 +7810,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xcb\x1c\n" +
+	"wpd.fsm.v1\"\xa0\x1d\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -7810,7 +7880,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\vpurge_trash\x18\x98\x01 \x01(\v2\x16.wpd.fsm.v1.PurgeTrashH\x00R\n" +
 	"purgeTrash\x12C\n" +
 	"\x0efinish_restore\x18\x99\x01 \x01(\v2\x19.wpd.fsm.v1.FinishRestoreH\x00R\rfinishRestore\x12@\n" +
-	"\rrecord_backup\x18\xaa\x01 \x01(\v2\x18.wpd.fsm.v1.RecordBackupH\x00R\frecordBackup\x12M\n" +
+	"\rrecord_backup\x18\xaa\x01 \x01(\v2\x18.wpd.fsm.v1.RecordBackupH\x00R\frecordBackup\x12S\n" +
+	"\x14forget_backup_target\x18\xc8\x01 \x01(\v2\x1e.wpd.fsm.v1.ForgetBackupTargetH\x00R\x12forgetBackupTarget\x12M\n" +
 	"\x12set_topic_defaults\x18\xe6\x01 \x01(\v2\x1c.wpd.fsm.v1.SetTopicDefaultsH\x00R\x10setTopicDefaults\x12G\n" +
 	"\x10set_mirror_state\x18\xa3\x01 \x01(\v2\x1a.wpd.fsm.v1.SetMirrorStateH\x00R\x0esetMirrorStateB\t\n" +
 	"\acommand\"r\n" +
@@ -8153,7 +8224,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\fRecordBackup\x12.\n" +
 	"\x06backup\x18\x01 \x01(\v2\x16.wpd.fsm.v1.LastBackupR\x06backup\x12\x1d\n" +
 	"\n" +
-	"now_micros\x18\x02 \x01(\x03R\tnowMicros\"g\n" +
+	"now_micros\x18\x02 \x01(\x03R\tnowMicros\",\n" +
+	"\x12ForgetBackupTarget\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\"g\n" +
 	"\n" +
 	"LastBackup\x12\x1f\n" +
 	"\vtime_micros\x18\x01 \x01(\x03R\n" +
@@ -8221,7 +8294,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\fmirror_state\x18\xa0\x01 \x01(\v2\x17.wpd.fsm.v1.MirrorStateH\x00R\vmirrorStateB\b\n" +
 	"\x06record\"\x1b\n" +
 	"\x03Run\x12\x14\n" +
-	"\x05items\x18\x01 \x01(\fR\x05items\"\xe5\x03\n" +
+	"\x05items\x18\x01 \x01(\fR\x05items\"\xa5\x04\n" +
 	"\x04Head\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12 \n" +
@@ -8237,7 +8310,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x13trash_window_micros\x18\x96\x01 \x01(\x03R\x11trashWindowMicros\x12-\n" +
 	"\x12trash_since_micros\x18\xbe\x01 \x01(\x03R\x10trashSinceMicros\x128\n" +
 	"\vlast_backup\x18\xaa\x01 \x01(\v2\x16.wpd.fsm.v1.LastBackupR\n" +
-	"lastBackup\x12&\n" +
+	"lastBackup\x12>\n" +
+	"\x0ebackup_targets\x18\xc8\x01 \x03(\v2\x16.wpd.fsm.v1.LastBackupR\rbackupTargets\x12&\n" +
 	"\x0etopic_defaults\x18\xe6\x01 \x01(\tR\rtopicDefaults\"\xcc\x01\n" +
 	"\n" +
 	"Collection\x12\x16\n" +
@@ -8407,97 +8481,98 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
 var file_fsm_proto_goTypes = []any{
-	(*Command)(nil),           // 0: wpd.fsm.v1.Command
-	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
-	(*SetFeature)(nil),        // 2: wpd.fsm.v1.SetFeature
-	(*RegisterBoot)(nil),      // 3: wpd.fsm.v1.RegisterBoot
-	(*RemoveNode)(nil),        // 4: wpd.fsm.v1.RemoveNode
-	(*GrantChain)(nil),        // 5: wpd.fsm.v1.GrantChain
-	(*AcceptJournalLoss)(nil), // 6: wpd.fsm.v1.AcceptJournalLoss
-	(*BeginSeal)(nil),         // 7: wpd.fsm.v1.BeginSeal
-	(*AddCut)(nil),            // 8: wpd.fsm.v1.AddCut
-	(*MergeCuts)(nil),         // 9: wpd.fsm.v1.MergeCuts
-	(*Seal)(nil),              // 10: wpd.fsm.v1.Seal
-	(*Ref)(nil),               // 11: wpd.fsm.v1.Ref
-	(*LogConfig)(nil),         // 12: wpd.fsm.v1.LogConfig
-	(*KeyCompaction)(nil),     // 13: wpd.fsm.v1.KeyCompaction
-	(*Base)(nil),              // 14: wpd.fsm.v1.Base
-	(*SetBase)(nil),           // 15: wpd.fsm.v1.SetBase
-	(*SetValueSpan)(nil),      // 16: wpd.fsm.v1.SetValueSpan
-	(*ValueSpan)(nil),         // 17: wpd.fsm.v1.ValueSpan
-	(*LogSnapshot)(nil),       // 18: wpd.fsm.v1.LogSnapshot
-	(*BeginSnapshot)(nil),     // 19: wpd.fsm.v1.BeginSnapshot
-	(*CommitSnapshot)(nil),    // 20: wpd.fsm.v1.CommitSnapshot
-	(*DeleteSnapshot)(nil),    // 21: wpd.fsm.v1.DeleteSnapshot
-	(*Topic)(nil),             // 22: wpd.fsm.v1.Topic
-	(*ConfigureTopic)(nil),    // 23: wpd.fsm.v1.ConfigureTopic
-	(*RegisterBroker)(nil),    // 24: wpd.fsm.v1.RegisterBroker
-	(*CreateLog)(nil),         // 25: wpd.fsm.v1.CreateLog
-	(*ForkLog)(nil),           // 26: wpd.fsm.v1.ForkLog
-	(*ForkTopic)(nil),         // 27: wpd.fsm.v1.ForkTopic
-	(*DeleteLog)(nil),         // 28: wpd.fsm.v1.DeleteLog
-	(*ConfigureLog)(nil),      // 29: wpd.fsm.v1.ConfigureLog
-	(*Attach)(nil),            // 30: wpd.fsm.v1.Attach
-	(*Detach)(nil),            // 31: wpd.fsm.v1.Detach
-	(*OpenExclusive)(nil),     // 32: wpd.fsm.v1.OpenExclusive
-	(*Trim)(nil),              // 33: wpd.fsm.v1.Trim
-	(*KeepInTrash)(nil),       // 34: wpd.fsm.v1.KeepInTrash
-	(*SetTopicDefaults)(nil),  // 35: wpd.fsm.v1.SetTopicDefaults
-	(*SetTrashWindow)(nil),    // 36: wpd.fsm.v1.SetTrashWindow
-	(*RestoreTrash)(nil),      // 37: wpd.fsm.v1.RestoreTrash
-	(*GroupPatterns)(nil),     // 38: wpd.fsm.v1.GroupPatterns
-	(*FinishRestore)(nil),     // 39: wpd.fsm.v1.FinishRestore
-	(*PurgeTrash)(nil),        // 40: wpd.fsm.v1.PurgeTrash
-	(*TrashItem)(nil),         // 41: wpd.fsm.v1.TrashItem
-	(*NextIncarnation)(nil),   // 42: wpd.fsm.v1.NextIncarnation
-	(*AdoptChain)(nil),        // 43: wpd.fsm.v1.AdoptChain
-	(*AdoptLog)(nil),          // 44: wpd.fsm.v1.AdoptLog
-	(*AdoptExtents)(nil),      // 45: wpd.fsm.v1.AdoptExtents
-	(*SetHold)(nil),           // 46: wpd.fsm.v1.SetHold
-	(*ReleaseHold)(nil),       // 47: wpd.fsm.v1.ReleaseHold
-	(*Expire)(nil),            // 48: wpd.fsm.v1.Expire
-	(*Expiry)(nil),            // 49: wpd.fsm.v1.Expiry
-	(*Job)(nil),               // 50: wpd.fsm.v1.Job
-	(*BeginCompaction)(nil),   // 51: wpd.fsm.v1.BeginCompaction
-	(*Compact)(nil),           // 52: wpd.fsm.v1.Compact
-	(*RetireChains)(nil),      // 53: wpd.fsm.v1.RetireChains
-	(*RequestCuts)(nil),       // 54: wpd.fsm.v1.RequestCuts
-	(*CutsDone)(nil),          // 55: wpd.fsm.v1.CutsDone
-	(*RecordBackup)(nil),      // 56: wpd.fsm.v1.RecordBackup
-	(*LastBackup)(nil),        // 57: wpd.fsm.v1.LastBackup
-	(*PauseCollection)(nil),   // 58: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil),   // 59: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),         // 60: wpd.fsm.v1.Collected
-	(*CreateToken)(nil),       // 61: wpd.fsm.v1.CreateToken
-	(*RevokeToken)(nil),       // 62: wpd.fsm.v1.RevokeToken
-	(*ResumeToken)(nil),       // 63: wpd.fsm.v1.ResumeToken
-	(*SetToken)(nil),          // 64: wpd.fsm.v1.SetToken
-	(*Token)(nil),             // 65: wpd.fsm.v1.Token
-	(*Record)(nil),            // 66: wpd.fsm.v1.Record
-	(*Run)(nil),               // 67: wpd.fsm.v1.Run
-	(*Head)(nil),              // 68: wpd.fsm.v1.Head
-	(*Collection)(nil),        // 69: wpd.fsm.v1.Collection
-	(*Node)(nil),              // 70: wpd.fsm.v1.Node
-	(*Chain)(nil),             // 71: wpd.fsm.v1.Chain
-	(*Compaction)(nil),        // 72: wpd.fsm.v1.Compaction
-	(*Cut)(nil),               // 73: wpd.fsm.v1.Cut
-	(*Log)(nil),               // 74: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),      // 75: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),              // 76: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),          // 77: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),      // 78: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),              // 79: wpd.fsm.v1.Hold
-	(*Extent)(nil),            // 80: wpd.fsm.v1.Extent
-	(*End)(nil),               // 81: wpd.fsm.v1.End
-	(*CreateImport)(nil),      // 82: wpd.fsm.v1.CreateImport
-	(*CleanedPart)(nil),       // 83: wpd.fsm.v1.CleanedPart
-	(*OpenImport)(nil),        // 84: wpd.fsm.v1.OpenImport
-	(*PromoteImport)(nil),     // 85: wpd.fsm.v1.PromoteImport
-	(*Import)(nil),            // 86: wpd.fsm.v1.Import
-	(*SetMirrorState)(nil),    // 87: wpd.fsm.v1.SetMirrorState
-	(*MirrorState)(nil),       // 88: wpd.fsm.v1.MirrorState
+	(*Command)(nil),            // 0: wpd.fsm.v1.Command
+	(*InitCluster)(nil),        // 1: wpd.fsm.v1.InitCluster
+	(*SetFeature)(nil),         // 2: wpd.fsm.v1.SetFeature
+	(*RegisterBoot)(nil),       // 3: wpd.fsm.v1.RegisterBoot
+	(*RemoveNode)(nil),         // 4: wpd.fsm.v1.RemoveNode
+	(*GrantChain)(nil),         // 5: wpd.fsm.v1.GrantChain
+	(*AcceptJournalLoss)(nil),  // 6: wpd.fsm.v1.AcceptJournalLoss
+	(*BeginSeal)(nil),          // 7: wpd.fsm.v1.BeginSeal
+	(*AddCut)(nil),             // 8: wpd.fsm.v1.AddCut
+	(*MergeCuts)(nil),          // 9: wpd.fsm.v1.MergeCuts
+	(*Seal)(nil),               // 10: wpd.fsm.v1.Seal
+	(*Ref)(nil),                // 11: wpd.fsm.v1.Ref
+	(*LogConfig)(nil),          // 12: wpd.fsm.v1.LogConfig
+	(*KeyCompaction)(nil),      // 13: wpd.fsm.v1.KeyCompaction
+	(*Base)(nil),               // 14: wpd.fsm.v1.Base
+	(*SetBase)(nil),            // 15: wpd.fsm.v1.SetBase
+	(*SetValueSpan)(nil),       // 16: wpd.fsm.v1.SetValueSpan
+	(*ValueSpan)(nil),          // 17: wpd.fsm.v1.ValueSpan
+	(*LogSnapshot)(nil),        // 18: wpd.fsm.v1.LogSnapshot
+	(*BeginSnapshot)(nil),      // 19: wpd.fsm.v1.BeginSnapshot
+	(*CommitSnapshot)(nil),     // 20: wpd.fsm.v1.CommitSnapshot
+	(*DeleteSnapshot)(nil),     // 21: wpd.fsm.v1.DeleteSnapshot
+	(*Topic)(nil),              // 22: wpd.fsm.v1.Topic
+	(*ConfigureTopic)(nil),     // 23: wpd.fsm.v1.ConfigureTopic
+	(*RegisterBroker)(nil),     // 24: wpd.fsm.v1.RegisterBroker
+	(*CreateLog)(nil),          // 25: wpd.fsm.v1.CreateLog
+	(*ForkLog)(nil),            // 26: wpd.fsm.v1.ForkLog
+	(*ForkTopic)(nil),          // 27: wpd.fsm.v1.ForkTopic
+	(*DeleteLog)(nil),          // 28: wpd.fsm.v1.DeleteLog
+	(*ConfigureLog)(nil),       // 29: wpd.fsm.v1.ConfigureLog
+	(*Attach)(nil),             // 30: wpd.fsm.v1.Attach
+	(*Detach)(nil),             // 31: wpd.fsm.v1.Detach
+	(*OpenExclusive)(nil),      // 32: wpd.fsm.v1.OpenExclusive
+	(*Trim)(nil),               // 33: wpd.fsm.v1.Trim
+	(*KeepInTrash)(nil),        // 34: wpd.fsm.v1.KeepInTrash
+	(*SetTopicDefaults)(nil),   // 35: wpd.fsm.v1.SetTopicDefaults
+	(*SetTrashWindow)(nil),     // 36: wpd.fsm.v1.SetTrashWindow
+	(*RestoreTrash)(nil),       // 37: wpd.fsm.v1.RestoreTrash
+	(*GroupPatterns)(nil),      // 38: wpd.fsm.v1.GroupPatterns
+	(*FinishRestore)(nil),      // 39: wpd.fsm.v1.FinishRestore
+	(*PurgeTrash)(nil),         // 40: wpd.fsm.v1.PurgeTrash
+	(*TrashItem)(nil),          // 41: wpd.fsm.v1.TrashItem
+	(*NextIncarnation)(nil),    // 42: wpd.fsm.v1.NextIncarnation
+	(*AdoptChain)(nil),         // 43: wpd.fsm.v1.AdoptChain
+	(*AdoptLog)(nil),           // 44: wpd.fsm.v1.AdoptLog
+	(*AdoptExtents)(nil),       // 45: wpd.fsm.v1.AdoptExtents
+	(*SetHold)(nil),            // 46: wpd.fsm.v1.SetHold
+	(*ReleaseHold)(nil),        // 47: wpd.fsm.v1.ReleaseHold
+	(*Expire)(nil),             // 48: wpd.fsm.v1.Expire
+	(*Expiry)(nil),             // 49: wpd.fsm.v1.Expiry
+	(*Job)(nil),                // 50: wpd.fsm.v1.Job
+	(*BeginCompaction)(nil),    // 51: wpd.fsm.v1.BeginCompaction
+	(*Compact)(nil),            // 52: wpd.fsm.v1.Compact
+	(*RetireChains)(nil),       // 53: wpd.fsm.v1.RetireChains
+	(*RequestCuts)(nil),        // 54: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),           // 55: wpd.fsm.v1.CutsDone
+	(*RecordBackup)(nil),       // 56: wpd.fsm.v1.RecordBackup
+	(*ForgetBackupTarget)(nil), // 57: wpd.fsm.v1.ForgetBackupTarget
+	(*LastBackup)(nil),         // 58: wpd.fsm.v1.LastBackup
+	(*PauseCollection)(nil),    // 59: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),    // 60: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),          // 61: wpd.fsm.v1.Collected
+	(*CreateToken)(nil),        // 62: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),        // 63: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),        // 64: wpd.fsm.v1.ResumeToken
+	(*SetToken)(nil),           // 65: wpd.fsm.v1.SetToken
+	(*Token)(nil),              // 66: wpd.fsm.v1.Token
+	(*Record)(nil),             // 67: wpd.fsm.v1.Record
+	(*Run)(nil),                // 68: wpd.fsm.v1.Run
+	(*Head)(nil),               // 69: wpd.fsm.v1.Head
+	(*Collection)(nil),         // 70: wpd.fsm.v1.Collection
+	(*Node)(nil),               // 71: wpd.fsm.v1.Node
+	(*Chain)(nil),              // 72: wpd.fsm.v1.Chain
+	(*Compaction)(nil),         // 73: wpd.fsm.v1.Compaction
+	(*Cut)(nil),                // 74: wpd.fsm.v1.Cut
+	(*Log)(nil),                // 75: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),       // 76: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),               // 77: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),           // 78: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),       // 79: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),               // 80: wpd.fsm.v1.Hold
+	(*Extent)(nil),             // 81: wpd.fsm.v1.Extent
+	(*End)(nil),                // 82: wpd.fsm.v1.End
+	(*CreateImport)(nil),       // 83: wpd.fsm.v1.CreateImport
+	(*CleanedPart)(nil),        // 84: wpd.fsm.v1.CleanedPart
+	(*OpenImport)(nil),         // 85: wpd.fsm.v1.OpenImport
+	(*PromoteImport)(nil),      // 86: wpd.fsm.v1.PromoteImport
+	(*Import)(nil),             // 87: wpd.fsm.v1.Import
+	(*SetMirrorState)(nil),     // 88: wpd.fsm.v1.SetMirrorState
+	(*MirrorState)(nil),        // 89: wpd.fsm.v1.MirrorState
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,   // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -8528,14 +8603,14 @@ var file_fsm_proto_depIdxs = []int32{
 	53,  // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
 	54,  // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
 	55,  // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	58,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	59,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	60,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	59,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	60,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	61,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
 	6,   // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	61,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
-	62,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
-	63,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	64,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
+	62,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	63,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	64,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	65,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
 	32,  // 36: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
 	26,  // 37: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
 	25,  // 38: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
@@ -8544,9 +8619,9 @@ var file_fsm_proto_depIdxs = []int32{
 	24,  // 41: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
 	15,  // 42: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
 	27,  // 43: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
-	82,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
-	84,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
-	85,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
+	83,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
+	85,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
+	86,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
 	19,  // 47: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
 	20,  // 48: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
 	21,  // 49: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
@@ -8557,80 +8632,82 @@ var file_fsm_proto_depIdxs = []int32{
 	40,  // 54: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
 	39,  // 55: wpd.fsm.v1.Command.finish_restore:type_name -> wpd.fsm.v1.FinishRestore
 	56,  // 56: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
-	35,  // 57: wpd.fsm.v1.Command.set_topic_defaults:type_name -> wpd.fsm.v1.SetTopicDefaults
-	87,  // 58: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
-	11,  // 59: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 60: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 61: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	22,  // 62: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
-	13,  // 63: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
-	14,  // 64: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
-	18,  // 65: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	12,  // 66: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
-	34,  // 67: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 68: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	25,  // 69: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	25,  // 70: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
-	26,  // 71: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
-	34,  // 72: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 73: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	34,  // 74: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	34,  // 75: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	26,  // 76: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
-	38,  // 77: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
-	38,  // 78: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
-	73,  // 79: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12,  // 80: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	80,  // 81: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	76,  // 82: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	77,  // 83: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	78,  // 84: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	86,  // 85: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
-	14,  // 86: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	18,  // 87: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
-	80,  // 88: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	49,  // 89: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	50,  // 90: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11,  // 91: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	57,  // 92: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
-	65,  // 93: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	68,  // 94: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	70,  // 95: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	71,  // 96: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	73,  // 97: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	74,  // 98: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	80,  // 99: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	81,  // 100: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	79,  // 101: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	65,  // 102: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	77,  // 103: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	78,  // 104: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	67,  // 105: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	67,  // 106: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
-	18,  // 107: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	17,  // 108: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
-	41,  // 109: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
-	88,  // 110: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
-	69,  // 111: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	57,  // 112: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
-	11,  // 113: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	72,  // 114: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	50,  // 115: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11,  // 116: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12,  // 117: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	86,  // 118: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
-	76,  // 119: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14,  // 120: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	75,  // 121: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	25,  // 122: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
-	83,  // 123: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	83,  // 124: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	88,  // 125: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
-	126, // [126:126] is the sub-list for method output_type
-	126, // [126:126] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	57,  // 57: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
+	35,  // 58: wpd.fsm.v1.Command.set_topic_defaults:type_name -> wpd.fsm.v1.SetTopicDefaults
+	88,  // 59: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
+	11,  // 60: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 61: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 62: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	22,  // 63: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	13,  // 64: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
+	14,  // 65: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
+	18,  // 66: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	12,  // 67: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	34,  // 68: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 69: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	25,  // 70: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	25,  // 71: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
+	26,  // 72: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
+	34,  // 73: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 74: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	34,  // 75: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	34,  // 76: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	26,  // 77: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
+	38,  // 78: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
+	38,  // 79: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
+	74,  // 80: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12,  // 81: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	81,  // 82: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	77,  // 83: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	78,  // 84: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	79,  // 85: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	87,  // 86: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
+	14,  // 87: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
+	18,  // 88: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
+	81,  // 89: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	49,  // 90: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	50,  // 91: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11,  // 92: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	58,  // 93: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
+	66,  // 94: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	69,  // 95: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	71,  // 96: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	72,  // 97: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	74,  // 98: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	75,  // 99: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	81,  // 100: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	82,  // 101: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	80,  // 102: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	66,  // 103: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	78,  // 104: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	79,  // 105: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	68,  // 106: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	68,  // 107: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	18,  // 108: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	17,  // 109: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
+	41,  // 110: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
+	89,  // 111: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
+	70,  // 112: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	58,  // 113: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
+	58,  // 114: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
+	11,  // 115: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	73,  // 116: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	50,  // 117: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11,  // 118: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12,  // 119: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	87,  // 120: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	77,  // 121: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	14,  // 122: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	76,  // 123: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	25,  // 124: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
+	84,  // 125: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	84,  // 126: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	89,  // 127: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
+	128, // [128:128] is the sub-list for method output_type
+	128, // [128:128] is the sub-list for method input_type
+	128, // [128:128] is the sub-list for extension type_name
+	128, // [128:128] is the sub-list for extension extendee
+	0,   // [0:128] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -8696,11 +8773,12 @@ func file_fsm_proto_init() {
 		(*Command_PurgeTrash)(nil),
 		(*Command_FinishRestore)(nil),
 		(*Command_RecordBackup)(nil),
+		(*Command_ForgetBackupTarget)(nil),
 		(*Command_SetTopicDefaults)(nil),
 		(*Command_SetMirrorState)(nil),
 	}
 	file_fsm_proto_msgTypes[26].OneofWrappers = []any{}
-	file_fsm_proto_msgTypes[66].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[67].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -8725,7 +8803,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   89,
+			NumMessages:   90,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -8,7 +8,7 @@ import (
 
 func backupsOf(c *conn) adminv1.BackupServiceClient { return adminv1.NewBackupServiceClient(c) }
 
-// RecordBackup tells the cluster of a good backup. It is for node.Backup. Errors: *api.LevelError;
+// RecordBackup tells the cluster of a good backup. It is for node.Backup and wpd backup forget. Errors: *api.LevelError;
 // api.ErrInvalid, also from an older node.
 func (a *Admin) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error {
 	_, err := ask(ctx, a.pool, overwriting, r, backupsOf, adminv1.BackupServiceClient.RecordBackup)

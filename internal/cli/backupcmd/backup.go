@@ -64,7 +64,7 @@ uploaded them; the backup then holds everything else, and the command names thos
 	cmd.Flags().String("keep", "", "keep each run for this `PERIOD`, such as 30d, or off for only the last (default: as the copy remembers)")
 	cmd.Flags().Bool("dry-run", false, "only say how many runs of the copy this one would delete")
 	cmdline.AddYesFlag(cmd)
-	cmd.AddCommand(newListCommand())
+	cmd.AddCommand(newListCommand(), newForgetCommand())
 	return cmd
 }
 

@@ -32,36 +32,37 @@ type nodeAdmin interface {
 
 // nodeStatus is a node at a glance.
 type nodeStatus struct {
-	Node        string          `json:"node"`
-	Identity    string          `json:"identity"`
-	State       string          `json:"state"` // serving, read-only, refusing, sick, draining or failed
-	Failure     string          `json:"failure,omitempty"`
-	Refusal     string          `json:"refusal,omitempty"` // why it takes no appends for now
-	Outage      *outageStatus   `json:"outage,omitempty"`
-	ReadOnly    *readOnlyStatus `json:"read_only,omitempty"`
-	Cluster     string          `json:"cluster"`
-	Version     string          `json:"version"`
-	Commit      string          `json:"commit,omitempty"`
-	Started     time.Time       `json:"started"`
-	UptimeS     float64         `json:"uptime_seconds"`
-	Bucket      string          `json:"bucket"`
-	DataDir     string          `json:"data_dir,omitempty"`
-	Stateless   bool            `json:"stateless,omitempty"`
-	Listeners   []listenerJSON  `json:"listeners"`
-	Boot        uint64          `json:"boot"`
-	Incarnation uint64          `json:"incarnation"`
-	RaftIndex   uint64          `json:"raft_index"`
-	Chain       uint64          `json:"chain_epoch"` // 0: none is open
-	Logs        uint64          `json:"logs"`
-	Scrub       *scrubStatus    `json:"scrub,omitempty"`
-	GC          *gcProblems     `json:"gc,omitempty"`
-	Journal     *journalStatus  `json:"journal,omitempty"`
-	Keys        *keysStatus     `json:"keys,omitempty"`
-	Backup      *backupStatus   `json:"last_backup,omitempty"`
-	LogsAhead   []logAheadJSON  `json:"logs_ahead,omitempty"`
-	Totals      statusTotals    `json:"since_start"`
-	Rates       nodestats.Rates `json:"now"`
-	Cost        *requestCost    `json:"cost,omitempty"`
+	Node          string          `json:"node"`
+	Identity      string          `json:"identity"`
+	State         string          `json:"state"` // serving, read-only, refusing, sick, draining or failed
+	Failure       string          `json:"failure,omitempty"`
+	Refusal       string          `json:"refusal,omitempty"` // why it takes no appends for now
+	Outage        *outageStatus   `json:"outage,omitempty"`
+	ReadOnly      *readOnlyStatus `json:"read_only,omitempty"`
+	Cluster       string          `json:"cluster"`
+	Version       string          `json:"version"`
+	Commit        string          `json:"commit,omitempty"`
+	Started       time.Time       `json:"started"`
+	UptimeS       float64         `json:"uptime_seconds"`
+	Bucket        string          `json:"bucket"`
+	DataDir       string          `json:"data_dir,omitempty"`
+	Stateless     bool            `json:"stateless,omitempty"`
+	Listeners     []listenerJSON  `json:"listeners"`
+	Boot          uint64          `json:"boot"`
+	Incarnation   uint64          `json:"incarnation"`
+	RaftIndex     uint64          `json:"raft_index"`
+	Chain         uint64          `json:"chain_epoch"` // 0: none is open
+	Logs          uint64          `json:"logs"`
+	Scrub         *scrubStatus    `json:"scrub,omitempty"`
+	GC            *gcProblems     `json:"gc,omitempty"`
+	Journal       *journalStatus  `json:"journal,omitempty"`
+	Keys          *keysStatus     `json:"keys,omitempty"`
+	Backup        *backupStatus   `json:"last_backup,omitempty"`
+	BackupTargets []*backupStatus `json:"backup_targets,omitempty"`
+	LogsAhead     []logAheadJSON  `json:"logs_ahead,omitempty"`
+	Totals        statusTotals    `json:"since_start"`
+	Rates         nodestats.Rates `json:"now"`
+	Cost          *requestCost    `json:"cost,omitempty"`
 
 	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
 	CutFailure      string `json:"cut_failure,omitempty"`
@@ -111,7 +112,7 @@ The command also lists the objects that the node's scrub found damaged, missing 
 written by wpd, each with the entries lost with it. It says why the node's last cycle
 of garbage collection or its last checkpoint failed, if one did, and why a cut keeps failing.
 During an outage of the bucket it gives the cause, and how long the outage has lasted.
-It also names the cluster's sick nodes, and gives the age of its last good backup.`,
+It also names the cluster's sick nodes, and gives the age of its last good backup to each target.`,
 		Example: `  wpd status
   wpd status --addr 10.0.0.5:7070 -o json | jq .now`,
 		Args: cobra.NoArgs,
@@ -177,7 +178,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub(), s.GetNowMicros()), Rates: r,
 		Journal: journalOf(s.GetJournals()), Keys: keysOf(s.GetKeys()), RetentionPaused: s.GetRetentionPausedLogs(),
 		CutFailure: s.GetCutFailure(), CreateFailure: s.GetCreateFailure(), Outage: outageOf(s.GetOutage(), s.GetNowMicros()),
-		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()), Stateless: nodestats.Stateless(s), Backup: backupOf(s),
+		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()), Stateless: nodestats.Stateless(s), Backup: backupOf(s), BackupTargets: backupTargetsOf(s),
 	}
 	n.MemoryShortage = s.GetMemoryShortage()
 	for _, l := range s.GetListeners() {
@@ -263,8 +264,11 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	if s.TrashWindowS != nil {
 		line("trash", "%s", notice.TrashText(output.Seconds(*s.TrashWindowS)))
 	}
-	if s.Backup != nil {
+	if s.Backup != nil && len(s.BackupTargets) == 0 {
 		line("backup", "%s", s.Backup.text(ink))
+	}
+	for _, b := range s.BackupTargets {
+		line("backup", "%s", b.text(ink))
 	}
 	for _, l := range s.GC.lines(ink) {
 		line("gc", "%s", l)

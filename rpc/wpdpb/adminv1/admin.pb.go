@@ -109,6 +109,8 @@ type GetStatusResponse struct {
 	ReadOnly *ReadOnly `protobuf:"bytes,70,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	// The cluster's last good backup. Absent below feature level 6.
 	LastBackup *LastBackup `protobuf:"bytes,170,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`
+	// The last good backup to each target, sorted by target. Below feature level 7 it has only last_backup.
+	BackupTargets []*LastBackup `protobuf:"bytes,200,rep,name=backup_targets,json=backupTargets,proto3" json:"backup_targets,omitempty"`
 	// The cluster's sick nodes by name, perhaps this one too, as it last heard from the leader.
 	SickNodes     []*SickNode `protobuf:"bytes,171,rep,name=sick_nodes,json=sickNodes,proto3" json:"sick_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -365,6 +367,13 @@ func (x *GetStatusResponse) GetReadOnly() *ReadOnly {
 func (x *GetStatusResponse) GetLastBackup() *LastBackup {
 	if x != nil {
 		return x.LastBackup
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetBackupTargets() []*LastBackup {
+	if x != nil {
+		return x.BackupTargets
 	}
 	return nil
 }
@@ -2224,7 +2233,8 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\x1a\x19wpd/admin/v1/backup.proto\x1a\x1awpd/admin/v1/cluster.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xf0\t\n" +
+	"\x10GetStatusRequest\"\xb2\n" +
+	"\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -2265,7 +2275,8 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x0fmemory_shortage\x18\xd2\x01 \x01(\tR\x0ememoryShortage\x123\n" +
 	"\tread_only\x18F \x01(\v2\x16.wpd.admin.v1.ReadOnlyR\breadOnly\x12:\n" +
 	"\vlast_backup\x18\xaa\x01 \x01(\v2\x18.wpd.admin.v1.LastBackupR\n" +
-	"lastBackup\x126\n" +
+	"lastBackup\x12@\n" +
+	"\x0ebackup_targets\x18\xc8\x01 \x03(\v2\x18.wpd.admin.v1.LastBackupR\rbackupTargets\x126\n" +
 	"\n" +
 	"sick_nodes\x18\xab\x01 \x03(\v2\x16.wpd.admin.v1.SickNodeR\tsickNodes\"Z\n" +
 	"\bReadOnly\x12#\n" +
@@ -2478,32 +2489,33 @@ var file_wpd_admin_v1_admin_proto_depIdxs = []int32{
 	3,  // 7: wpd.admin.v1.GetStatusResponse.outage:type_name -> wpd.admin.v1.Outage
 	2,  // 8: wpd.admin.v1.GetStatusResponse.read_only:type_name -> wpd.admin.v1.ReadOnly
 	28, // 9: wpd.admin.v1.GetStatusResponse.last_backup:type_name -> wpd.admin.v1.LastBackup
-	29, // 10: wpd.admin.v1.GetStatusResponse.sick_nodes:type_name -> wpd.admin.v1.SickNode
-	8,  // 11: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
-	10, // 12: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
-	13, // 13: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
-	12, // 14: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
-	18, // 15: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
-	25, // 16: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
-	0,  // 17: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
-	14, // 18: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
-	16, // 19: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
-	19, // 20: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
-	21, // 21: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
-	23, // 22: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
-	26, // 23: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
-	1,  // 24: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
-	15, // 25: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
-	17, // 26: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
-	20, // 27: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
-	22, // 28: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
-	24, // 29: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
-	27, // 30: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
-	24, // [24:31] is the sub-list for method output_type
-	17, // [17:24] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	28, // 10: wpd.admin.v1.GetStatusResponse.backup_targets:type_name -> wpd.admin.v1.LastBackup
+	29, // 11: wpd.admin.v1.GetStatusResponse.sick_nodes:type_name -> wpd.admin.v1.SickNode
+	8,  // 12: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
+	10, // 13: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
+	13, // 14: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
+	12, // 15: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
+	18, // 16: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
+	25, // 17: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
+	0,  // 18: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
+	14, // 19: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
+	16, // 20: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
+	19, // 21: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
+	21, // 22: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
+	23, // 23: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
+	26, // 24: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
+	1,  // 25: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
+	15, // 26: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
+	17, // 27: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
+	20, // 28: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
+	22, // 29: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
+	24, // 30: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
+	27, // 31: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
+	25, // [25:32] is the sub-list for method output_type
+	18, // [18:25] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_admin_proto_init() }

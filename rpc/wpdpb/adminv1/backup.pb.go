@@ -24,8 +24,11 @@ const (
 type RecordBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The cluster that was backed up. Any other refuses the call.
-	ClusterId     string      `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Backup        *LastBackup `protobuf:"bytes,2,opt,name=backup,proto3" json:"backup,omitempty"`
+	ClusterId string      `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Backup    *LastBackup `protobuf:"bytes,2,opt,name=backup,proto3" json:"backup,omitempty"`
+	// Remove the record of backup.target instead, if there is one. It needs feature level 7. Leave
+	// the other fields of backup unset, so that a node which does not know this field refuses the call.
+	ForgetTarget  bool `protobuf:"varint,200,opt,name=forget_target,json=forgetTarget,proto3" json:"forget_target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -72,6 +75,13 @@ func (x *RecordBackupRequest) GetBackup() *LastBackup {
 		return x.Backup
 	}
 	return nil
+}
+
+func (x *RecordBackupRequest) GetForgetTarget() bool {
+	if x != nil {
+		return x.ForgetTarget
+	}
+	return false
 }
 
 type RecordBackupResponse struct {
@@ -178,11 +188,12 @@ var File_wpd_admin_v1_backup_proto protoreflect.FileDescriptor
 
 const file_wpd_admin_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x19wpd/admin/v1/backup.proto\x12\fwpd.admin.v1\"f\n" +
+	"\x19wpd/admin/v1/backup.proto\x12\fwpd.admin.v1\"\x8c\x01\n" +
 	"\x13RecordBackupRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x120\n" +
-	"\x06backup\x18\x02 \x01(\v2\x18.wpd.admin.v1.LastBackupR\x06backup\"\x16\n" +
+	"\x06backup\x18\x02 \x01(\v2\x18.wpd.admin.v1.LastBackupR\x06backup\x12$\n" +
+	"\rforget_target\x18\xc8\x01 \x01(\bR\fforgetTarget\"\x16\n" +
 	"\x14RecordBackupResponse\"g\n" +
 	"\n" +
 	"LastBackup\x12\x1f\n" +

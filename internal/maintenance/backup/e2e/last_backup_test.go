@@ -69,6 +69,22 @@ func TestClusterKnowsItsLastGoodBackup(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, s.GetLastBackup().GetTarget(), "s3://copy")
 		require.NotContains(t, s.GetLastBackup().GetTarget(), "secret")
+
+		families, err := metrics.Gather()
+		require.NoError(t, err)
+		targets := make(map[string]float64)
+		for _, f := range families {
+			if f.GetName() != "wpd_cluster_backup_target_timestamp_seconds" {
+				continue
+			}
+			for _, m := range f.GetMetric() {
+				targets[m.GetLabel()[0].GetValue()] = m.GetGauge().GetValue()
+			}
+		}
+		require.Equal(t, map[string]float64{
+			"":                            float64(good.Began.UnixMicro()) / 1e6, // a store without a URL
+			s.GetLastBackup().GetTarget(): float64(byHand.Backup.TimeMicros) / 1e6,
+		}, targets)
 	})
 }
 

@@ -1,0 +1,84 @@
+package backupcmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/dirurl"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+)
+
+func newForgetCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "forget DIR|URL",
+		Short: "Stop reporting the age of the backups to a target",
+		Long: `Remove a target that gets no more backups from wpd status and the metrics, so that its
+alert ends. The copy stays as it is, and another backup to it adds the target again.
+
+Give the target as wpd status shows it, or as wpd backup got it. The exit code is 3 if the
+cluster does not know it.`,
+		Example: `  wpd backup forget s3://our-old-backup`,
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(cmd *cobra.Command, args []string) error { return runForget(cmd, args[0]) },
+	}
+	connect.AddFlags(cmd)
+	return cmd
+}
+
+// forgottenJSON is what the command prints with -o json.
+type forgottenJSON struct {
+	Target string `json:"target"`
+}
+
+func runForget(cmd *cobra.Command, given string) (err error) {
+	ctx, a, done, err := connect.Admin(cmd)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, done()) }()
+	status, err := a.Status(ctx)
+	if err != nil {
+		return err
+	}
+	target, err := findTarget(status, given)
+	if err != nil {
+		return err
+	}
+	request := &adminv1.RecordBackupRequest{ClusterId: status.GetClusterId(), Backup: &adminv1.LastBackup{Target: target}, ForgetTarget: true}
+	if err := a.RecordBackup(ctx, request); err != nil {
+		return err
+	}
+	return output.Result(cmd, forgottenJSON{target}, func(w io.Writer, _ output.Ink) error {
+		_, err := fmt.Fprintf(w, "forgot the backups to %s; the copy is unchanged\n", target)
+		return err
+	})
+}
+
+// findTarget returns a target's name as the cluster has recorded it.
+func findTarget(status *adminv1.GetStatusResponse, given string) (string, error) {
+	var known []string
+	for _, b := range status.GetBackupTargets() {
+		known = append(known, b.GetTarget())
+	}
+	if slices.Contains(known, given) { // it may be no valid URL, for example if it was cut short
+		return given, nil
+	}
+	url, err := dirurl.Parse(given)
+	if err != nil {
+		return "", err
+	}
+	target := blobstore.Redact(url)
+	if !slices.Contains(known, target) {
+		err := fmt.Errorf("the cluster has no record of a backup to %s", target)
+		return "", exit.Advise(exit.WithCode(exit.NotFound, err), "wpd status shows the targets")
+	}
+	return target, nil
+}
