@@ -292,7 +292,7 @@ func (n *Node) Err() error {
 // calls but is no longer ready. An error
 // means that something was not flushed, sealed or saved; then the next run does
 // it. A seal that only lacks a majority is no error, so a whole cluster can stop.
-// A stateless node first gives overdue retention and collection up to a quarter of that time.
+// A node without peers first gives overdue retention and collection up to a quarter of that time.
 // Errors of earlier appends stay with their Writer. Idempotent.
 func (n *Node) Close() error {
 	n.once.Do(func() { n.err = n.close() })

@@ -12,9 +12,10 @@ import (
 // overdueDelay keeps overdue work out of the way of a start's first appends.
 const overdueDelay = 500 * time.Millisecond
 
-// startOverdue lets a stateless node do the periodic work that earlier instances have ended too soon for.
+// startOverdue lets a node without peers do the periodic work that its earlier runs have ended too soon for.
 func (n *Node) startOverdue() {
-	if !n.cfg.Stateless || n.cfg.GC.Interval < 0 || !n.gc.Overdue() {
+	soleWriter := n.peers == nil && !n.cfg.ReadOnly
+	if !soleWriter || n.cfg.GC.Interval < 0 || !n.gc.Overdue() {
 		return
 	}
 	done := make(chan struct{})

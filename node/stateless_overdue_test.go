@@ -60,6 +60,24 @@ func TestStatelessShortLivesFreeSpace(t *testing.T) {
 	}
 }
 
+func TestShortLivesWithADataDirectoryFreeSpace(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const entryBytes, lives = 20_000, 12
+		b := newStatelessBucket(t)
+		b.config = node.Config{DataDir: t.TempDir(), NoSync: true, MinFree: -1, CloseTimeout: 30 * time.Second}
+		for range lives {
+			in := b.start()
+			_, err := in.Client().CreateOrOpen(t.Context(), "a", wpd.LogConfig{RetentionBytes: entryBytes})
+			require.NoError(t, err)
+			in.put(t, "a", strings.Repeat("x", entryBytes))
+			require.NoError(t, in.Close())
+			time.Sleep(11 * time.Minute)
+		}
+		require.Less(t, b.entryBytes(), lives*entryBytes/2)
+		b.requireWhole()
+	})
+}
+
 func TestStatelessShortLivesExpireAndClean(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
