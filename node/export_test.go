@@ -1,10 +1,6 @@
 package node
 
 import (
-	"net/http"
-
-	"github.com/wpd-io/wpd/internal/frontend/budget"
-	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -22,15 +18,6 @@ func Journals(n *Node) *journal.Store { return n.journals.store }
 // RemoteJournals returns the journals of another node as n reaches them.
 func RemoteJournals(n, other *Node) journal.Member {
 	return n.peers.client.Journals(other.member.Identity(), n.peers.find)
-}
-
-// APIHandler returns the HTTP API of a node that has no HTTP listener. Call it once for a node.
-func APIHandler(n *Node) http.Handler {
-	var s http.Server
-	n.cfg.HTTPAPI.Enabled = true
-	n.plan = budget.Divide(n.cfg.wants())
-	n.serveAPI(&s, auth.NewMux(n.auth))
-	return s.Handler
 }
 
 // StoreRequests counts the node's requests to the bucket.
