@@ -143,6 +143,9 @@ func (g *raftBackend) claim(ctx context.Context) error {
 		if err := g.refuseStatelessBucket(ctx); err != nil {
 			return err
 		}
+		if err := refuseLostCluster(ctx, g.config); err != nil {
+			return err
+		}
 	}
 	switch {
 	case fresh && g.config.networked():

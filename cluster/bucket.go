@@ -134,6 +134,21 @@ func claimBucket(ctx context.Context, c Config, me self, fresh bool) error {
 	return refusal
 }
 
+// refuseLostCluster keeps a new node from founding a cluster on another's chains. A cluster creates
+// cluster.json before its first chain, so the listing comes first.
+func refuseLostCluster(ctx context.Context, c Config) error {
+	chain, _, err := findEpoch(ctx, c.Bucket, 0)
+	if err != nil || chain == "" {
+		return err
+	}
+	there, err := readCluster(ctx, c.Bucket)
+	if err != nil || !there.IsZero() {
+		return err
+	}
+	lost := &BucketError{Key: fragment.ClusterKey, Reason: fmt.Sprintf("is lost from %s, which has the object %s of a cluster", c.BucketURL, chain)}
+	return fmt.Errorf("%w: %w", lost, fs.ErrNotExist)
+}
+
 // createBoot creates the object of a boot. It also succeeds if the same object exists. If a
 // different one does, it returns a *CopiedError.
 func createBoot(ctx context.Context, c Config, me self, b boot) error {

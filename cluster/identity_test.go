@@ -87,6 +87,15 @@ func TestRolledBackEpoch(t *testing.T) {
 	require.Equal(t, RolledBackError{What: "chain epoch", Where: fragment.ChainKey(4, 0), Found: 4, Have: 3}, *e)
 }
 
+func TestNewDirectoryFoundsNoClusterOnChains(t *testing.T) {
+	b := newBucket()
+	chain := fragment.ChainKey(1, 0)
+	b.put(chain, "opened")
+	e := refuse[*BucketError](t, Config{Dir: t.TempDir(), Bucket: b})
+	require.Equal(t, fragment.ClusterKey, e.Key)
+	require.Equal(t, []string{chain}, b.keys(""))
+}
+
 func TestCheckRaftIndex(t *testing.T) {
 	m := open(t, t.TempDir(), newBucket())
 	applied := m.Applied()
