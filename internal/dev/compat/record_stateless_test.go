@@ -142,7 +142,8 @@ func (r *recorder) addCrowd() {
 func (r *recorder) commitInParts(data compat.Data) {
 	defer func(bytes int) { shardlog.PartBytes = bytes }(shardlog.PartBytes)
 	shardlog.PartBytes = 16
-	n, err := node.Open(r.t.Context(), node.Config{Bucket: data.Bucket, Stateless: true, MinFree: -1})
+	withoutKeys := node.EncryptionConfig{AllowMissingKeys: true}
+	n, err := node.Open(r.t.Context(), node.Config{Bucket: data.Bucket, Stateless: true, MinFree: -1, Encryption: withoutKeys})
 	require.NoError(r.t, err)
 	r.client = n.Client()
 	r.commit("restarted", "stored-in-parts", 2)
