@@ -70,7 +70,7 @@ func TestReadOnlyLagOnCloud(t *testing.T) {
 			linearizable = append(linearizable, time.Since(began))
 		}
 		t.Logf("a linearizable tail: %s", percentiles(linearizable))
-		require.Less(t, reader.faults.Count(blobtest.List)-lists, calls*3/2, "one listing for each")
+		require.Less(t, reader.faults.Count(blobtest.List)-lists, calls*5/2, "two listings for each")
 	})
 }
 
@@ -109,7 +109,7 @@ func TestReadOnlyIdleCost(t *testing.T) {
 			time.Sleep(lasts)
 			perMonth := (dollars() - before) * 30 * 24 / lasts.Hours()
 			t.Logf("%d followers of %d logs, with tokens and encryption %v: $%.2f a month", 2*c.logs, c.logs, c.secure, perMonth)
-			require.Less(t, perMonth, 10.0)
+			require.Less(t, perMonth, 10.5)
 		})
 	}
 }

@@ -78,7 +78,7 @@ func serve(in *instance, method, path, body string) *httptest.ResponseRecorder {
 func TestReadOnlyReportsLostFragments(t *testing.T) {
 	for name, lost := range map[string][]int{
 		"one": {11}, "the first": {1}, "the last but one": {39}, "two apart": {11, 13}, "several": {11, 12, 13},
-		"more than the probes reach": {11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24},
+		"many": {11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withReader(t, func(t *testing.T, b *statelessBucket, writer, reader *instance) {
@@ -103,6 +103,26 @@ func TestReadOnlyReportsLostFragments(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The reader has just found the end of the log, and a long run of fragments is lost right there.
+func TestReadOnlyNoticesALongRunAtOnce(t *testing.T) {
+	withReader(t, func(t *testing.T, b *statelessBucket, writer, reader *instance) {
+		b.putEach(writer, "a", 1, 1)
+		require.Equal(t, entriesExcept(1), readWithLosses(t, reader.Client(), "a"))
+		resume := reader.pause()
+		time.Sleep(200 * time.Millisecond) // requests that were on their way end
+		before := len(b.mem.Keys(fragment.ChainsPrefix()))
+		keys := b.putEach(writer, "a", 2, 14)
+		time.Sleep(2 * time.Second) // so do hedged creates
+		for _, key := range b.mem.Keys(fragment.ChainsPrefix())[before:] {
+			if key < keys[12] {
+				require.True(t, b.mem.Lose(key))
+			}
+		}
+		resume()
+		require.Equal(t, entriesExcept(14, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11), readWithLosses(t, reader.Client(), "a"))
+	})
 }
 
 func TestReadOnlyReportsLossAtEveryFrontEnd(t *testing.T) {

@@ -35,7 +35,6 @@ type Follower struct {
 	feed  feedState // owned by the goroutine that calls Begin and Take
 
 	walking chan struct{} // a semaphore: one walk at a time
-	listed  time.Time     // when a listing last found nothing behind a hole; guarded by walking
 
 	mu     sync.RWMutex
 	have   *followed

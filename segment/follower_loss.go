@@ -14,13 +14,8 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
-const (
-	// holeListEvery is how often a walk lists what lies behind a hole although its probes find nothing. A listing costs as
-	// much as twelve reads.
-	holeListEvery = 30 * time.Second
-	// holeListPatience is far above the time that a short listing takes.
-	holeListPatience = time.Second
-)
+// holeListPatience is far above the time that a short listing takes.
+const holeListPatience = time.Second
 
 // WalkPastLosses is WalkChecked for a Follower that has no feed, and so must tell a lost object from the chain's end.
 // A hole is a loss if a later object proves that it was durable, by the rules of a sealer. Any other hole is the end,
@@ -76,28 +71,18 @@ func (f *Follower) isLost(ctx context.Context, store Store, n uint64, l link, fr
 }
 
 // provenDurable reports whether later objects prove that position n was durable. It may say no if n is there by now.
+// Only a listing finds them behind a run of lost objects of any length.
 func (f *Follower) provenDurable(ctx context.Context, store Store, n uint64) (bool, error) {
-	if time.Since(f.listed) < holeListEvery {
-		there := func(ctx context.Context, m uint64) (bool, error) { return exists(ctx, store, f.chain, m) }
-		later, err := each(ctx, []uint64{n + 1, n + 2, n + 3, n + 4, n + 8}, there)
-		if err != nil || !slices.Contains(later, true) {
-			return false, err
-		}
-		if filled, err := there(ctx, n); filled || err != nil { // that is usual while the writer is busy
-			return false, err
-		}
-	}
-	began := time.Now()
 	s := &scan{loader: loader{store: store, chain: f.chain}}
 	err := retry.IfSlow(ctx, holeListPatience, func(ctx context.Context) (err error) {
-		s.listed, err = ListChainFrom(ctx, store, f.chain.Epoch, n+1)
+		s.listed, err = ListChainFrom(ctx, store, f.chain.Epoch, n)
 		return err
 	})
-	if err != nil {
+	if err != nil || s.listed.Len() == 0 {
 		return false, err
 	}
-	if s.listed.Len() == 0 { // otherwise the next walk lists again, because the probes may miss these objects
-		f.listed = began
+	if filled := s.listed.Runs[0].From == n; filled { // that is usual while the writer is busy
+		return false, nil
 	}
 	return s.wasDurable(ctx, n)
 }
