@@ -127,7 +127,8 @@ func (e *OtherClusterError) Error() string {
 	case e.Fresh:
 		return fmt.Sprintf("%s belongs to cluster %s already, and data directory %s is new: use that cluster's data directory. %s", e.BucketURL, e.Bucket, e.Dir, recoverAdvice)
 	case e.Bucket.IsZero():
-		return fmt.Sprintf("data directory %s belongs to cluster %s, but %s holds no cluster (no cluster.json): is it the right bucket? It was %s", e.Dir, e.Mine, e.BucketURL, e.WasURL)
+		return fmt.Sprintf("data directory %s belongs to cluster %s, but %s holds no cluster (no cluster.json): is it the right bucket? It was %s. "+
+			"If it has only lost that object, wpd cluster recover writes it again", e.Dir, e.Mine, e.BucketURL, e.WasURL)
 	}
 	return fmt.Sprintf("data directory %s belongs to cluster %s (bucket %s), but %s belongs to cluster %s", e.Dir, e.Mine, e.WasURL, e.BucketURL, e.Bucket)
 }

@@ -63,6 +63,11 @@ func (b *readOnlyBackend) start(ctx context.Context, checkIncarnation func(conte
 	if err != nil {
 		return err
 	}
+	if state.Cluster().Incarnation > mode.incarnation { // a recovery may have run in between
+		if mode, err = readBucketMode(ctx, b.config.Bucket); err != nil {
+			return err
+		}
+	}
 	if err := mode.admits(state, b.config.BucketURL); err != nil {
 		return err
 	}

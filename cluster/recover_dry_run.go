@@ -36,6 +36,9 @@ func (r *Recovery) openDirUnchanged(c Config) error {
 	if _, err := os.Stat(original); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	if err := checkStoresFree(path); err != nil {
+		return err
+	}
 	if r.copied, err = os.MkdirTemp("", "wpd-dry-run-"); err != nil {
 		return err
 	}
@@ -50,7 +53,7 @@ func (r *Recovery) openDirUnchanged(c Config) error {
 }
 
 // lockUnchanged locks a data directory without writing to it. It returns nil if the directory has no lock
-// file, which a running node would have.
+// file.
 func lockUnchanged(path string) (*dataDir, error) {
 	f, err := os.OpenFile(filepath.Join(path, lockName), os.O_RDWR, 0) // as the real run needs it
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,4 +73,24 @@ func lockUnchanged(path string) (*dataDir, error) {
 	}
 	_ = f.Close() // nothing was written
 	return nil, err
+}
+
+// checkStoresFree finds a node whose lock file was deleted while it runs, by bbolt's lock on Raft's file.
+func checkStoresFree(path string) error {
+	f, err := os.Open(filepath.Join(path, raftName, raftstore.BoltName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return &DataDirError{Dir: path, Reason: "can't be copied for a dry run", Err: err}
+	}
+	defer f.Close() //nolint:errcheck // it was only opened
+	free, err := localdisk.TryLock(f)
+	switch {
+	case err != nil:
+		return &DataDirError{Dir: path, Reason: "can't be locked", Err: err}
+	case !free:
+		return &LockedError{Dir: path}
+	}
+	return localdisk.Unlock(f)
 }

@@ -21,9 +21,11 @@ type (
 	//		// Cuts lists each chain's consecutive cuts. They start at fragment 1, or after the last
 	//		// cut that the metadata has.
 	//		Cuts map[fragment.Epoch][]fsm.Cut
-	//		// Seals has the seal of each chain that the metadata does not record as sealed. It is nil
-	//		// in a preview.
+	//		// Seals has the seal of each chain that the metadata does not record as sealed. A preview
+	//		// may lack some.
 	//		Seals map[fragment.Epoch]fsm.Seal
+	//		// Rebuilt has the indexes that replace the lost ones at the ends of chains.
+	//		Rebuilt map[fragment.Epoch]reindex.Result
 	//		// JournalsLostSince is the time from which acknowledged entries may be lost for lack of
 	//		// journals, or 0 if none are.
 	//		JournalsLostSince fragment.Micros
@@ -83,9 +85,21 @@ type (
 	//		RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
 	//		// TrashItems counts the items of the trash. Its window begins anew for them.
 	//		TrashItems int `json:"trash_items,omitempty"`
-	//		// TrashTurnedOff says that no metadata were left to tell the window of the trash. So the trash is
-	//		// empty and off, also if the cluster had it on.
+	//		// TrashTurnedOff says that no metadata were left, and that the bucket shows no feature level with a trash.
+	//		// So the trash is empty and off, also if the cluster had it on.
 	//		TrashTurnedOff bool `json:"trash_turned_off,omitempty"`
+	//		// TrashWindowReset says that no metadata were left to tell the window of the trash. So the trash is
+	//		// empty and has the default window, also if the cluster had it off.
+	//		TrashWindowReset bool `json:"trash_window_reset,omitempty"`
+	//		// ChainsReindexed are the chains whose last indexes were lost, and are rebuilt.
+	//		ChainsReindexed []uint64 `json:"chains_reindexed,omitempty"`
+	//		// StatesLost names the logs that have lost their state with those indexes: their producers, the state
+	//		// of their HTTP stream, and their open transactions.
+	//		StatesLost []string `json:"states_lost,omitempty"`
+	//		// JournalsMissing says for each chain with too few intact journals what is wrong with the others.
+	//		JournalsMissing []string `json:"journals_missing,omitempty"`
+	//		// ClusterObjectLost says that the bucket lacked cluster.json, which the recovery writes again.
+	//		ClusterObjectLost bool `json:"cluster_object_lost,omitempty"`
 	//		// TokensSuspended counts the tokens that are not valid until an admin resumes them.
 	//		TokensSuspended int `json:"tokens_suspended"`
 	//		// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.

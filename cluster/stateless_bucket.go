@@ -79,14 +79,17 @@ func (b bucketMode) admits(s *fsm.State, bucketURL string) error {
 	have := s.Cluster()
 	switch {
 	case b.cluster.IsZero():
-		lost := &BucketError{Key: fragment.ClusterKey, Reason: fmt.Sprintf("is lost from %s, which has the metadata of cluster %s", bucketURL, have.ID)}
+		lost := &BucketError{Key: fragment.ClusterKey, Reason: fmt.Sprintf("is lost from %s, which has the metadata of cluster %s; wpd cluster recover --stateless writes it again", bucketURL, have.ID)}
 		return fmt.Errorf("%w: %w", lost, fs.ErrNotExist)
 	case !b.stateless:
 		return &ModeError{BucketURL: bucketURL}
 	case !have.ID.IsZero() && have.ID != b.cluster:
 		return &BucketError{Key: fragment.ClusterKey, Reason: fmt.Sprintf("names cluster %s, but the metadata in the bucket are of cluster %s", b.cluster, have.ID)}
+	case have.Incarnation > b.incarnation: // a recovery creates that object before any metadata
+		lost := &BucketError{Key: fragment.IncarnationKey(have.Incarnation), Reason: "is lost: put it back, or run wpd cluster recover --stateless"}
+		return fmt.Errorf("%w: %w", lost, fs.ErrNotExist)
 	case max(have.Incarnation, 1) != b.incarnation:
-		return &BucketError{Key: fragment.IncarnationKey(max(b.incarnation, have.Incarnation)), Reason: "belongs to a recovery or conversion that is still running or was cut off: let it end, or run it again"}
+		return &BucketError{Key: fragment.IncarnationKey(b.incarnation), Reason: "belongs to a recovery or conversion that is still running or was cut off: let it end, or run it again"}
 	}
 	return nil
 }

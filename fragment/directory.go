@@ -19,6 +19,9 @@ type Directory struct {
 	// Journals is how many nodes keep a journal of the chain. Only the opening of a journal chain
 	// has it, from feature level 6 on; otherwise it is 0.
 	Journals int
+	// Level is the cluster's feature level when the chain was opened. Only an opening has it, from
+	// level 7 on; otherwise it is 0.
+	Level uint64
 	// Root is all that an index root holds: the list of its blocks, as docs/internals/format.md describes it.
 	Root []byte
 }
@@ -131,6 +134,7 @@ const (
 	sectionRoot      = 0x93
 	sectionDeleted   = 0x94
 	sectionImports   = 0x95
+	sectionLevel     = 0x3e
 )
 
 func (d *Directory) encode() []byte {
@@ -162,6 +166,7 @@ func (d *Directory) encode() []byte {
 	section(sectionRoot, d.Root != nil, func(b []byte) []byte { return append(b, d.Root...) })
 	section(sectionDeleted, d.hasDeleted(), d.appendDeleted)
 	section(sectionImports, d.hasImports(), d.appendImports)
+	section(sectionLevel, d.Level > 0, func(b []byte) []byte { return appendUvarint(b, d.Level) })
 	return out
 }
 
@@ -182,7 +187,7 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
 		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns, tag == sectionJournals,
-			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports:
+			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports, tag == sectionLevel:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
@@ -242,6 +247,11 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.Journals = int(c.bounded(255))
 		if d.Journals == 0 || d.Opening == nil || d.Opening.Type != OpeningJournal {
 			c.fail("a number of journals that is zero, or outside the opening of a journal chain")
+		}
+	case sectionLevel:
+		d.Level = c.uvarint()
+		if d.Level == 0 || d.Opening == nil {
+			c.fail("a feature level that is zero, or outside an opening")
 		}
 	case sectionRoot:
 		if len(c.b) == 0 {

@@ -181,6 +181,7 @@ func goldens(t testing.TB) map[string]Frozen {
 		"journals": {Object: Encode(goldenHead(KindOpening, 0), &Directory{
 			Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8, Type: OpeningJournal}, Journals: 1,
 		})},
+		"level":   {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}, Level: 7})},
 		"opening": {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}})},
 		"seal":    {Object: Encode(goldenHead(KindSeal, 70), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
 		"gap":     {Object: Encode(goldenHead(KindGap, 12), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
@@ -261,6 +262,9 @@ func dump(t testing.TB, f Frozen) []byte {
 	fmt.Fprintf(&out, "bytes=%d directory=%d+%d header checksum=%08x\n", f.Size, h.dirOffset, h.dirLen, h.sum)
 	if d.Opening != nil {
 		fmt.Fprintf(&out, "opening %+v\n", *d.Opening)
+	}
+	if d.Level > 0 {
+		fmt.Fprintf(&out, "level %d\n", d.Level)
 	}
 	if d.Journals > 0 {
 		fmt.Fprintf(&out, "journals %d\n", d.Journals)

@@ -116,6 +116,8 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.nextIncarnation(k.NextIncarnation)
 	case *fsmpb.Command_AdoptChain:
 		return s.adoptChain(k.AdoptChain)
+	case *fsmpb.Command_ReplaceIndexes:
+		return replaceIndexes(s, k.ReplaceIndexes)
 	case *fsmpb.Command_AdoptLog:
 		return s.adoptLog(k.AdoptLog)
 	case *fsmpb.Command_AdoptExtents:

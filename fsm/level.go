@@ -121,6 +121,8 @@ var levels = map[protoreflect.FullName]uint64{
 
 	"wpd.fsm.v1.Command.set_mirror_state": LevelMirrorState,
 
+	"wpd.fsm.v1.Command.replace_indexes": levelReplaceIndexes,
+
 	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
 	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,
 

@@ -21,12 +21,16 @@ import (
 
 func bucketOf(mem *blobtest.Mem) *blobstore.Bucket { return blobstore.New(mem, blobstore.Options{}) }
 
+// unrecordedLevel is the last feature level that the opening of a chain does not record.
+const unrecordedLevel = 6
+
 // worldAtLevel returns a world whose cluster is at a feature level. A recovery does not raise
 // the level of a bucket that shows no sign of level 2.
 func worldAtLevel(t *testing.T, mem *blobtest.Mem, level uint64) *testcluster.World {
 	w := quietWorld(t, mem)
 	w.Config.Log.CutFragments = 1 << 20
 	if level == 1 {
+		w.Config.Cluster.FoundingLevel = unrecordedLevel
 		stop(t, start(t, w))
 		for _, key := range mem.Keys("checkpoint") {
 			mem.Lose(key)

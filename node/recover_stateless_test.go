@@ -122,6 +122,40 @@ func TestRecoveryRepairsRecords(t *testing.T) {
 	}
 }
 
+func TestLostLastRecordsAreNoticed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		b := newStatelessBucket(t)
+		b.config.Log.ScrubInterval = time.Minute
+		b.config.GC.Interval = -1
+		in := b.writer()
+		in.put(t, "a", "1")
+		attached := slices.Max(b.mem.Keys(metalog.Prefix))
+		_, err := in.Client().Create(ctx, "empty", wpd.LogConfig{})
+		require.NoError(t, err)
+		created := slices.Max(b.mem.Keys(metalog.Prefix))
+
+		b.lose(created) // it has left no trace in a chain, so only the node knows it
+		report, err := in.Verify(ctx, func(_, _ uint64) {})
+		require.NoError(t, err)
+		require.Contains(t, string(report), created)
+		for in.Logs().Scrub().Passes == 0 {
+			time.Sleep(time.Second)
+		}
+		require.Len(t, in.Logs().Scrub().Problems, 1)
+		require.Equal(t, created, in.Logs().Scrub().Problems[0].Object)
+
+		b.lose(attached)
+		problems := b.verify().Problems
+		require.Len(t, problems, 1)
+		require.Equal(t, attached, problems[0].Object)
+
+		_, err = in.Client().RunGC(ctx)
+		require.NoError(t, err)
+		b.requireWhole()
+	})
+}
+
 // This is the repair that the scrub advises.
 func TestCheckpointReplacesDamagedRecord(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 func TestManyProducersAreRecovered(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := quietWorld(t, blobtest.NewMem())
+		w.Config.Cluster.FoundingLevel = unrecordedLevel
 		p := start(t, w)
 		api := node.APIHandler(p.Node)
 		do := func(method string, producer, seq int) int {
@@ -57,6 +58,7 @@ func TestStreamStateIsRecovered(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				w := quietWorld(t, blobtest.NewMem())
+				w.Config.Cluster.FoundingLevel = unrecordedLevel
 				p := start(t, w)
 				api := node.APIHandler(p.Node)
 				want := func(code int, method, path, body string, headers ...string) *httptest.ResponseRecorder {
@@ -107,6 +109,7 @@ func TestExpiredStreamOutlastsRecovery(t *testing.T) {
 	for _, checkpoint := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
 			w := quietWorld(t, blobtest.NewMem())
+			w.Config.Cluster.FoundingLevel = unrecordedLevel
 			p := start(t, w)
 			api := node.APIHandler(p.Node)
 			do := func(method string) int {

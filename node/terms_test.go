@@ -66,6 +66,7 @@ func TestTerms(t *testing.T) {
 // The newest writer never appends, and no checkpoint knows of it.
 func TestTermIsRecovered(t *testing.T) {
 	w := quietWorld(t, blobtest.NewMem())
+	w.Config.Cluster.FoundingLevel = unrecordedLevel
 	p := start(t, w)
 	log := create(t, p, "log")
 	put(t, openWriter(t, log, wpd.ExclusiveAt(2)), "a")

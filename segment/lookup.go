@@ -8,6 +8,7 @@ import (
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // View is the readable part of a chain: its cuts, and either its seal or its open part.
@@ -120,7 +121,7 @@ func (r *Reader) search(ctx context.Context, v View, cuts []Cut, k Stay, lsn fra
 		}
 	}
 	if found == nil && i < j {
-		return nil, 0, 0, lost
+		return nil, 0, 0, indexstore.EndLost(lost)
 	}
 	return found, i, j, nil
 }
@@ -134,7 +135,8 @@ func (r *Reader) Final(ctx context.Context, v View) (*fragment.Index, error) {
 // State returns a log's state at the known end of a chain. False means that the chain holds nothing of the log.
 func (r *Reader) State(ctx context.Context, v View, log fragment.LogID) (fragment.LogState, bool, error) {
 	if v.Sealed != nil {
-		return r.stateAt(ctx, v, append(slices.Clip(v.Cuts), *v.Sealed), log)
+		s, ok, err := r.stateAt(ctx, v, append(slices.Clip(v.Cuts), *v.Sealed), log)
+		return s, ok, indexstore.EndLost(err)
 	}
 	s, ok, err := r.openState(ctx, v, log)
 	s.RecordTimes = withOpenRows(v.Open, s)
@@ -151,7 +153,7 @@ func (r *Reader) openState(ctx context.Context, v View, log fragment.LogID) (fra
 	before, found, err := r.stateAt(ctx, v, cuts, log)
 	switch {
 	case err != nil:
-		return fragment.LogState{}, false, err
+		return fragment.LogState{}, false, indexstore.EndLost(err)
 	case !found:
 		return s, ok, nil
 	case ok && s.Attachment >= before.Attachment:

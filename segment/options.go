@@ -63,6 +63,9 @@ type Options struct {
 	// JournalCopies is recorded in the opening, for a recovery whose metadata lack the chain. It must be 0 without a
 	// Journal, and below feature level 6.
 	JournalCopies int
+	// Level is the cluster's feature level. It is recorded in the opening, for a recovery without metadata, and must be
+	// 0 below level 7.
+	Level uint64
 	// A segment is cut at the first of these: default 1 GiB, 10 minutes,
 	// 4,096 fragments, 262,144 slices (which bounds its index object).
 	CutBytes     int64

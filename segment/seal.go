@@ -112,7 +112,7 @@ type sealer struct {
 func (s *sealer) begin(ctx context.Context) error {
 	base, err := loadIndex(ctx, s.store, s.Chain, s.Cuts, indexstore.Index.Read)
 	if err != nil {
-		return err
+		return indexstore.EndLost(err)
 	}
 	s.states = base.root.StateParts()
 	s.found = newFindings(s.Chain.Epoch, base.To, base.Index, s.Attached)

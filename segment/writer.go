@@ -66,6 +66,7 @@ func Create(ctx context.Context, store Store, c Chain, opts Options) (*Writer, e
 	}, &fragment.Directory{
 		Opening:  &fragment.Opening{Node: c.Node, Boot: c.Boot, Window: uint32(c.Window), Type: opts.openingType()},
 		Journals: opts.JournalCopies,
+		Level:    opts.Level,
 	})
 	if err := store.Create(ctx, fragment.ChainKey(c.Epoch, 0), opening.Parts...); err != nil {
 		return nil, err

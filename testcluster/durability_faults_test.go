@@ -322,7 +322,8 @@ func (x *journaled) recover(c node.RecoverConfig) (preview, done *cluster.Recove
 // Execution 19: a recovery from the bucket alone, just after the log was attached to another
 // chain. It reports the loss, and no LSN is used again.
 func TestJournalRecoveryFromTheBucketAlone(t *testing.T) {
-	inJournaled(t, 3, nil, func(x *journaled) {
+	levelNotRecorded := func(_ int, c *node.Config) { c.Cluster.FoundingLevel = 6 }
+	inJournaled(t, 3, levelNotRecorded, func(x *journaled) {
 		x.put(2, wpd.DurabilityJournal)
 		x.moveTo(1)
 		x.put(1, wpd.DurabilityJournal)

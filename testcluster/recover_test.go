@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
@@ -235,7 +236,7 @@ func TestRecover(t *testing.T) {
 		w.lose(w.All()...)
 		w.loseCheckpoint()
 		r = w.recover(1, nil)
-		require.EqualValues(w, 2, r.FeatureLevel, "the checkpoint's part shows the level")
+		require.Equal(w, fsm.FeatureLevel, r.FeatureLevel, "the openings show the level")
 		require.Equal(w, uint64(3), r.Incarnation)
 		require.Zero(w, r.RaftIndex)
 		require.Equal(w, r.LogsTotal, len(states(r)["adopted"]))

@@ -93,6 +93,7 @@ type Command struct {
 	//	*Command_ForgetBackupTarget
 	//	*Command_SetTopicDefaults
 	//	*Command_SetMirrorState
+	//	*Command_ReplaceIndexes
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -675,6 +676,15 @@ func (x *Command) GetSetMirrorState() *SetMirrorState {
 	return nil
 }
 
+func (x *Command) GetReplaceIndexes() *ReplaceIndexes {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ReplaceIndexes); ok {
+			return x.ReplaceIndexes
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -935,6 +945,11 @@ type Command_SetMirrorState struct {
 	SetMirrorState *SetMirrorState `protobuf:"bytes,163,opt,name=set_mirror_state,json=setMirrorState,proto3,oneof"`
 }
 
+type Command_ReplaceIndexes struct {
+	// Only a recovery applies it, directly, so no log of commands has it.
+	ReplaceIndexes *ReplaceIndexes `protobuf:"bytes,190,opt,name=replace_indexes,json=replaceIndexes,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterBoot) isCommand_Command() {}
@@ -1054,6 +1069,8 @@ func (*Command_ForgetBackupTarget) isCommand_Command() {}
 func (*Command_SetTopicDefaults) isCommand_Command() {}
 
 func (*Command_SetMirrorState) isCommand_Command() {}
+
+func (*Command_ReplaceIndexes) isCommand_Command() {}
 
 // InitCluster names the cluster, once.
 type InitCluster struct {
@@ -4213,6 +4230,59 @@ func (x *AdoptChain) GetCuts() []*Cut {
 	return nil
 }
 
+// ReplaceIndexes gives a sealed chain new indexes at its end, in place of lost ones.
+type ReplaceIndexes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cut           *Cut                   `protobuf:"bytes,1,opt,name=cut,proto3" json:"cut,omitempty"`   // a compacted one; it replaces all cuts from its beginning on
+	Seal          *Seal                  `protobuf:"bytes,2,opt,name=seal,proto3" json:"seal,omitempty"` // where the chain is sealed already, with the index of what follows that cut
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceIndexes) Reset() {
+	*x = ReplaceIndexes{}
+	mi := &file_fsm_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceIndexes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceIndexes) ProtoMessage() {}
+
+func (x *ReplaceIndexes) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceIndexes.ProtoReflect.Descriptor instead.
+func (*ReplaceIndexes) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *ReplaceIndexes) GetCut() *Cut {
+	if x != nil {
+		return x.Cut
+	}
+	return nil
+}
+
+func (x *ReplaceIndexes) GetSeal() *Seal {
+	if x != nil {
+		return x.Seal
+	}
+	return nil
+}
+
 // AdoptLog puts a log that the bucket holds into metadata that lack it.
 type AdoptLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4236,7 +4306,7 @@ type AdoptLog struct {
 
 func (x *AdoptLog) Reset() {
 	*x = AdoptLog{}
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4248,7 +4318,7 @@ func (x *AdoptLog) String() string {
 func (*AdoptLog) ProtoMessage() {}
 
 func (x *AdoptLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4261,7 +4331,7 @@ func (x *AdoptLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptLog.ProtoReflect.Descriptor instead.
 func (*AdoptLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{44}
+	return file_fsm_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AdoptLog) GetLog() uint64 {
@@ -4372,7 +4442,7 @@ type AdoptExtents struct {
 
 func (x *AdoptExtents) Reset() {
 	*x = AdoptExtents{}
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4384,7 +4454,7 @@ func (x *AdoptExtents) String() string {
 func (*AdoptExtents) ProtoMessage() {}
 
 func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4397,7 +4467,7 @@ func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptExtents.ProtoReflect.Descriptor instead.
 func (*AdoptExtents) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{45}
+	return file_fsm_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AdoptExtents) GetLog() uint64 {
@@ -4454,7 +4524,7 @@ type SetHold struct {
 
 func (x *SetHold) Reset() {
 	*x = SetHold{}
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4466,7 +4536,7 @@ func (x *SetHold) String() string {
 func (*SetHold) ProtoMessage() {}
 
 func (x *SetHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4479,7 +4549,7 @@ func (x *SetHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHold.ProtoReflect.Descriptor instead.
 func (*SetHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{46}
+	return file_fsm_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetHold) GetLog() uint64 {
@@ -4514,7 +4584,7 @@ type ReleaseHold struct {
 
 func (x *ReleaseHold) Reset() {
 	*x = ReleaseHold{}
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4526,7 +4596,7 @@ func (x *ReleaseHold) String() string {
 func (*ReleaseHold) ProtoMessage() {}
 
 func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4539,7 +4609,7 @@ func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
 func (*ReleaseHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{47}
+	return file_fsm_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReleaseHold) GetLog() uint64 {
@@ -4567,7 +4637,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4579,7 +4649,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4592,7 +4662,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{48}
+	return file_fsm_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Expire) GetLogs() []*Expiry {
@@ -4621,7 +4691,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4633,7 +4703,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4646,7 +4716,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{49}
+	return file_fsm_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Expiry) GetLog() uint64 {
@@ -4681,7 +4751,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4693,7 +4763,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4706,7 +4776,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{50}
+	return file_fsm_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Job) GetIncarnation() uint64 {
@@ -4736,7 +4806,7 @@ type BeginCompaction struct {
 
 func (x *BeginCompaction) Reset() {
 	*x = BeginCompaction{}
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4748,7 +4818,7 @@ func (x *BeginCompaction) String() string {
 func (*BeginCompaction) ProtoMessage() {}
 
 func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4761,7 +4831,7 @@ func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCompaction.ProtoReflect.Descriptor instead.
 func (*BeginCompaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{51}
+	return file_fsm_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BeginCompaction) GetEpoch() uint64 {
@@ -4804,7 +4874,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4816,7 +4886,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4829,7 +4899,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{52}
+	return file_fsm_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Compact) GetEpoch() uint64 {
@@ -4863,7 +4933,7 @@ type RetireChains struct {
 
 func (x *RetireChains) Reset() {
 	*x = RetireChains{}
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4875,7 +4945,7 @@ func (x *RetireChains) String() string {
 func (*RetireChains) ProtoMessage() {}
 
 func (x *RetireChains) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4888,7 +4958,7 @@ func (x *RetireChains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireChains.ProtoReflect.Descriptor instead.
 func (*RetireChains) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{53}
+	return file_fsm_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RetireChains) GetEpochs() []uint64 {
@@ -4907,7 +4977,7 @@ type RequestCuts struct {
 
 func (x *RequestCuts) Reset() {
 	*x = RequestCuts{}
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4919,7 +4989,7 @@ func (x *RequestCuts) String() string {
 func (*RequestCuts) ProtoMessage() {}
 
 func (x *RequestCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4932,7 +5002,7 @@ func (x *RequestCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCuts.ProtoReflect.Descriptor instead.
 func (*RequestCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{54}
+	return file_fsm_proto_rawDescGZIP(), []int{55}
 }
 
 // CutsDone is a writer's answer to RequestCuts.
@@ -4946,7 +5016,7 @@ type CutsDone struct {
 
 func (x *CutsDone) Reset() {
 	*x = CutsDone{}
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4958,7 +5028,7 @@ func (x *CutsDone) String() string {
 func (*CutsDone) ProtoMessage() {}
 
 func (x *CutsDone) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4971,7 +5041,7 @@ func (x *CutsDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutsDone.ProtoReflect.Descriptor instead.
 func (*CutsDone) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{55}
+	return file_fsm_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CutsDone) GetEpoch() uint64 {
@@ -4999,7 +5069,7 @@ type RecordBackup struct {
 
 func (x *RecordBackup) Reset() {
 	*x = RecordBackup{}
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5011,7 +5081,7 @@ func (x *RecordBackup) String() string {
 func (*RecordBackup) ProtoMessage() {}
 
 func (x *RecordBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5024,7 +5094,7 @@ func (x *RecordBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackup.ProtoReflect.Descriptor instead.
 func (*RecordBackup) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{56}
+	return file_fsm_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RecordBackup) GetBackup() *LastBackup {
@@ -5051,7 +5121,7 @@ type ForgetBackupTarget struct {
 
 func (x *ForgetBackupTarget) Reset() {
 	*x = ForgetBackupTarget{}
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5063,7 +5133,7 @@ func (x *ForgetBackupTarget) String() string {
 func (*ForgetBackupTarget) ProtoMessage() {}
 
 func (x *ForgetBackupTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5076,7 +5146,7 @@ func (x *ForgetBackupTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetBackupTarget.ProtoReflect.Descriptor instead.
 func (*ForgetBackupTarget) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{57}
+	return file_fsm_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ForgetBackupTarget) GetTarget() string {
@@ -5097,7 +5167,7 @@ type LastBackup struct {
 
 func (x *LastBackup) Reset() {
 	*x = LastBackup{}
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5179,7 @@ func (x *LastBackup) String() string {
 func (*LastBackup) ProtoMessage() {}
 
 func (x *LastBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5192,7 @@ func (x *LastBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastBackup.ProtoReflect.Descriptor instead.
 func (*LastBackup) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{58}
+	return file_fsm_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LastBackup) GetTimeMicros() int64 {
@@ -5156,7 +5226,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5238,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5251,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -5200,7 +5270,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5212,7 +5282,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5225,7 +5295,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -5241,7 +5311,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5253,7 +5323,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5266,7 +5336,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -5307,7 +5377,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5319,7 +5389,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5332,7 +5402,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -5352,7 +5422,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5364,7 +5434,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5377,7 +5447,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{63}
+	return file_fsm_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RevokeToken) GetName() string {
@@ -5397,7 +5467,7 @@ type ResumeToken struct {
 
 func (x *ResumeToken) Reset() {
 	*x = ResumeToken{}
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5409,7 +5479,7 @@ func (x *ResumeToken) String() string {
 func (*ResumeToken) ProtoMessage() {}
 
 func (x *ResumeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5422,7 +5492,7 @@ func (x *ResumeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
 func (*ResumeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{64}
+	return file_fsm_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ResumeToken) GetName() string {
@@ -5448,7 +5518,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5460,7 +5530,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5473,7 +5543,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{65}
+	return file_fsm_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetToken) GetName() string {
@@ -5548,7 +5618,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5630,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5643,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{66}
+	return file_fsm_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Token) GetName() string {
@@ -5707,7 +5777,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5719,7 +5789,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5732,7 +5802,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{67}
+	return file_fsm_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -6011,7 +6081,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6023,7 +6093,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6036,7 +6106,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{68}
+	return file_fsm_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Run) GetItems() []byte {
@@ -6067,7 +6137,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6079,7 +6149,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6092,7 +6162,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{69}
+	return file_fsm_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -6201,7 +6271,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6213,7 +6283,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6226,7 +6296,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{70}
+	return file_fsm_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -6301,7 +6371,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6313,7 +6383,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6326,7 +6396,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{71}
+	return file_fsm_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Node) GetIdentity() string {
@@ -6459,7 +6529,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6471,7 +6541,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6484,7 +6554,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{72}
+	return file_fsm_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -6618,7 +6688,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6630,7 +6700,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6643,7 +6713,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{73}
+	return file_fsm_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -6685,7 +6755,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6697,7 +6767,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6710,7 +6780,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{74}
+	return file_fsm_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -6760,7 +6830,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6772,7 +6842,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6785,7 +6855,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{75}
+	return file_fsm_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Log) GetId() uint64 {
@@ -6926,7 +6996,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6938,7 +7008,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6951,7 +7021,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{76}
+	return file_fsm_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -6985,7 +7055,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6997,7 +7067,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7010,7 +7080,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{77}
+	return file_fsm_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -7038,7 +7108,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7050,7 +7120,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7063,7 +7133,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{78}
+	return file_fsm_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -7095,7 +7165,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7107,7 +7177,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7120,7 +7190,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{79}
+	return file_fsm_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -7175,7 +7245,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7187,7 +7257,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7200,7 +7270,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{80}
+	return file_fsm_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Hold) GetName() string {
@@ -7230,7 +7300,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7242,7 +7312,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7255,7 +7325,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{81}
+	return file_fsm_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -7303,7 +7373,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7315,7 +7385,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7328,7 +7398,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{82}
+	return file_fsm_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -7352,7 +7422,7 @@ type CreateImport struct {
 
 func (x *CreateImport) Reset() {
 	*x = CreateImport{}
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7364,7 +7434,7 @@ func (x *CreateImport) String() string {
 func (*CreateImport) ProtoMessage() {}
 
 func (x *CreateImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7377,7 +7447,7 @@ func (x *CreateImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateImport.ProtoReflect.Descriptor instead.
 func (*CreateImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{83}
+	return file_fsm_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CreateImport) GetCreate() *CreateLog {
@@ -7429,7 +7499,7 @@ type CleanedPart struct {
 
 func (x *CleanedPart) Reset() {
 	*x = CleanedPart{}
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7441,7 +7511,7 @@ func (x *CleanedPart) String() string {
 func (*CleanedPart) ProtoMessage() {}
 
 func (x *CleanedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7454,7 +7524,7 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{84}
+	return file_fsm_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *CleanedPart) GetTo() uint64 {
@@ -7505,7 +7575,7 @@ type OpenImport struct {
 
 func (x *OpenImport) Reset() {
 	*x = OpenImport{}
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7517,7 +7587,7 @@ func (x *OpenImport) String() string {
 func (*OpenImport) ProtoMessage() {}
 
 func (x *OpenImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7530,7 +7600,7 @@ func (x *OpenImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImport.ProtoReflect.Descriptor instead.
 func (*OpenImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{85}
+	return file_fsm_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *OpenImport) GetLog() uint64 {
@@ -7571,7 +7641,7 @@ type PromoteImport struct {
 
 func (x *PromoteImport) Reset() {
 	*x = PromoteImport{}
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7583,7 +7653,7 @@ func (x *PromoteImport) String() string {
 func (*PromoteImport) ProtoMessage() {}
 
 func (x *PromoteImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7596,7 +7666,7 @@ func (x *PromoteImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImport.ProtoReflect.Descriptor instead.
 func (*PromoteImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{86}
+	return file_fsm_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PromoteImport) GetLog() uint64 {
@@ -7619,7 +7689,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7631,7 +7701,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7644,7 +7714,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{87}
+	return file_fsm_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Import) GetSource() string {
@@ -7687,7 +7757,7 @@ type SetMirrorState struct {
 
 func (x *SetMirrorState) Reset() {
 	*x = SetMirrorState{}
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7699,7 +7769,7 @@ func (x *SetMirrorState) String() string {
 func (*SetMirrorState) ProtoMessage() {}
 
 func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7712,7 +7782,7 @@ func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorState.ProtoReflect.Descriptor instead.
 func (*SetMirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{88}
+	return file_fsm_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SetMirrorState) GetLog() uint64 {
@@ -7749,7 +7819,7 @@ type MirrorState struct {
 
 func (x *MirrorState) Reset() {
 	*x = MirrorState{}
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7761,7 +7831,7 @@ func (x *MirrorState) String() string {
 func (*MirrorState) ProtoMessage() {}
 
 func (x *MirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7774,7 +7844,7 @@ func (x *MirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorState.ProtoReflect.Descriptor instead.
 func (*MirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{89}
+	return file_fsm_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *MirrorState) GetOverrides() []string {
@@ -7810,7 +7880,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xa0\x1d\n" +
+	"wpd.fsm.v1\"\xe8\x1d\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -7883,7 +7953,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\rrecord_backup\x18\xaa\x01 \x01(\v2\x18.wpd.fsm.v1.RecordBackupH\x00R\frecordBackup\x12S\n" +
 	"\x14forget_backup_target\x18\xc8\x01 \x01(\v2\x1e.wpd.fsm.v1.ForgetBackupTargetH\x00R\x12forgetBackupTarget\x12M\n" +
 	"\x12set_topic_defaults\x18\xe6\x01 \x01(\v2\x1c.wpd.fsm.v1.SetTopicDefaultsH\x00R\x10setTopicDefaults\x12G\n" +
-	"\x10set_mirror_state\x18\xa3\x01 \x01(\v2\x1a.wpd.fsm.v1.SetMirrorStateH\x00R\x0esetMirrorStateB\t\n" +
+	"\x10set_mirror_state\x18\xa3\x01 \x01(\v2\x1a.wpd.fsm.v1.SetMirrorStateH\x00R\x0esetMirrorState\x12F\n" +
+	"\x0freplace_indexes\x18\xbe\x01 \x01(\v2\x1a.wpd.fsm.v1.ReplaceIndexesH\x00R\x0ereplaceIndexesB\t\n" +
 	"\acommand\"r\n" +
 	"\vInitCluster\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
@@ -8162,7 +8233,10 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04kind\x18\x06 \x01(\rR\x04kind\x12\x10\n" +
 	"\x03log\x18\a \x01(\x04R\x03log\x12\x16\n" +
 	"\x06sealer\x18\b \x01(\tR\x06sealer\x12#\n" +
-	"\x04cuts\x18\t \x03(\v2\x0f.wpd.fsm.v1.CutR\x04cuts\"\x81\x04\n" +
+	"\x04cuts\x18\t \x03(\v2\x0f.wpd.fsm.v1.CutR\x04cuts\"Y\n" +
+	"\x0eReplaceIndexes\x12!\n" +
+	"\x03cut\x18\x01 \x01(\v2\x0f.wpd.fsm.v1.CutR\x03cut\x12$\n" +
+	"\x04seal\x18\x02 \x01(\v2\x10.wpd.fsm.v1.SealR\x04seal\"\x81\x04\n" +
 	"\bAdoptLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -8481,7 +8555,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),            // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),        // 1: wpd.fsm.v1.InitCluster
@@ -8527,52 +8601,53 @@ var file_fsm_proto_goTypes = []any{
 	(*TrashItem)(nil),          // 41: wpd.fsm.v1.TrashItem
 	(*NextIncarnation)(nil),    // 42: wpd.fsm.v1.NextIncarnation
 	(*AdoptChain)(nil),         // 43: wpd.fsm.v1.AdoptChain
-	(*AdoptLog)(nil),           // 44: wpd.fsm.v1.AdoptLog
-	(*AdoptExtents)(nil),       // 45: wpd.fsm.v1.AdoptExtents
-	(*SetHold)(nil),            // 46: wpd.fsm.v1.SetHold
-	(*ReleaseHold)(nil),        // 47: wpd.fsm.v1.ReleaseHold
-	(*Expire)(nil),             // 48: wpd.fsm.v1.Expire
-	(*Expiry)(nil),             // 49: wpd.fsm.v1.Expiry
-	(*Job)(nil),                // 50: wpd.fsm.v1.Job
-	(*BeginCompaction)(nil),    // 51: wpd.fsm.v1.BeginCompaction
-	(*Compact)(nil),            // 52: wpd.fsm.v1.Compact
-	(*RetireChains)(nil),       // 53: wpd.fsm.v1.RetireChains
-	(*RequestCuts)(nil),        // 54: wpd.fsm.v1.RequestCuts
-	(*CutsDone)(nil),           // 55: wpd.fsm.v1.CutsDone
-	(*RecordBackup)(nil),       // 56: wpd.fsm.v1.RecordBackup
-	(*ForgetBackupTarget)(nil), // 57: wpd.fsm.v1.ForgetBackupTarget
-	(*LastBackup)(nil),         // 58: wpd.fsm.v1.LastBackup
-	(*PauseCollection)(nil),    // 59: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil),    // 60: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),          // 61: wpd.fsm.v1.Collected
-	(*CreateToken)(nil),        // 62: wpd.fsm.v1.CreateToken
-	(*RevokeToken)(nil),        // 63: wpd.fsm.v1.RevokeToken
-	(*ResumeToken)(nil),        // 64: wpd.fsm.v1.ResumeToken
-	(*SetToken)(nil),           // 65: wpd.fsm.v1.SetToken
-	(*Token)(nil),              // 66: wpd.fsm.v1.Token
-	(*Record)(nil),             // 67: wpd.fsm.v1.Record
-	(*Run)(nil),                // 68: wpd.fsm.v1.Run
-	(*Head)(nil),               // 69: wpd.fsm.v1.Head
-	(*Collection)(nil),         // 70: wpd.fsm.v1.Collection
-	(*Node)(nil),               // 71: wpd.fsm.v1.Node
-	(*Chain)(nil),              // 72: wpd.fsm.v1.Chain
-	(*Compaction)(nil),         // 73: wpd.fsm.v1.Compaction
-	(*Cut)(nil),                // 74: wpd.fsm.v1.Cut
-	(*Log)(nil),                // 75: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),       // 76: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),               // 77: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),           // 78: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),       // 79: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),               // 80: wpd.fsm.v1.Hold
-	(*Extent)(nil),             // 81: wpd.fsm.v1.Extent
-	(*End)(nil),                // 82: wpd.fsm.v1.End
-	(*CreateImport)(nil),       // 83: wpd.fsm.v1.CreateImport
-	(*CleanedPart)(nil),        // 84: wpd.fsm.v1.CleanedPart
-	(*OpenImport)(nil),         // 85: wpd.fsm.v1.OpenImport
-	(*PromoteImport)(nil),      // 86: wpd.fsm.v1.PromoteImport
-	(*Import)(nil),             // 87: wpd.fsm.v1.Import
-	(*SetMirrorState)(nil),     // 88: wpd.fsm.v1.SetMirrorState
-	(*MirrorState)(nil),        // 89: wpd.fsm.v1.MirrorState
+	(*ReplaceIndexes)(nil),     // 44: wpd.fsm.v1.ReplaceIndexes
+	(*AdoptLog)(nil),           // 45: wpd.fsm.v1.AdoptLog
+	(*AdoptExtents)(nil),       // 46: wpd.fsm.v1.AdoptExtents
+	(*SetHold)(nil),            // 47: wpd.fsm.v1.SetHold
+	(*ReleaseHold)(nil),        // 48: wpd.fsm.v1.ReleaseHold
+	(*Expire)(nil),             // 49: wpd.fsm.v1.Expire
+	(*Expiry)(nil),             // 50: wpd.fsm.v1.Expiry
+	(*Job)(nil),                // 51: wpd.fsm.v1.Job
+	(*BeginCompaction)(nil),    // 52: wpd.fsm.v1.BeginCompaction
+	(*Compact)(nil),            // 53: wpd.fsm.v1.Compact
+	(*RetireChains)(nil),       // 54: wpd.fsm.v1.RetireChains
+	(*RequestCuts)(nil),        // 55: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),           // 56: wpd.fsm.v1.CutsDone
+	(*RecordBackup)(nil),       // 57: wpd.fsm.v1.RecordBackup
+	(*ForgetBackupTarget)(nil), // 58: wpd.fsm.v1.ForgetBackupTarget
+	(*LastBackup)(nil),         // 59: wpd.fsm.v1.LastBackup
+	(*PauseCollection)(nil),    // 60: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),    // 61: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),          // 62: wpd.fsm.v1.Collected
+	(*CreateToken)(nil),        // 63: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),        // 64: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),        // 65: wpd.fsm.v1.ResumeToken
+	(*SetToken)(nil),           // 66: wpd.fsm.v1.SetToken
+	(*Token)(nil),              // 67: wpd.fsm.v1.Token
+	(*Record)(nil),             // 68: wpd.fsm.v1.Record
+	(*Run)(nil),                // 69: wpd.fsm.v1.Run
+	(*Head)(nil),               // 70: wpd.fsm.v1.Head
+	(*Collection)(nil),         // 71: wpd.fsm.v1.Collection
+	(*Node)(nil),               // 72: wpd.fsm.v1.Node
+	(*Chain)(nil),              // 73: wpd.fsm.v1.Chain
+	(*Compaction)(nil),         // 74: wpd.fsm.v1.Compaction
+	(*Cut)(nil),                // 75: wpd.fsm.v1.Cut
+	(*Log)(nil),                // 76: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),       // 77: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),               // 78: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),           // 79: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),       // 80: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),               // 81: wpd.fsm.v1.Hold
+	(*Extent)(nil),             // 82: wpd.fsm.v1.Extent
+	(*End)(nil),                // 83: wpd.fsm.v1.End
+	(*CreateImport)(nil),       // 84: wpd.fsm.v1.CreateImport
+	(*CleanedPart)(nil),        // 85: wpd.fsm.v1.CleanedPart
+	(*OpenImport)(nil),         // 86: wpd.fsm.v1.OpenImport
+	(*PromoteImport)(nil),      // 87: wpd.fsm.v1.PromoteImport
+	(*Import)(nil),             // 88: wpd.fsm.v1.Import
+	(*SetMirrorState)(nil),     // 89: wpd.fsm.v1.SetMirrorState
+	(*MirrorState)(nil),        // 90: wpd.fsm.v1.MirrorState
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,   // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -8593,24 +8668,24 @@ var file_fsm_proto_depIdxs = []int32{
 	9,   // 15: wpd.fsm.v1.Command.merge_cuts:type_name -> wpd.fsm.v1.MergeCuts
 	42,  // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
 	43,  // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
-	44,  // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
-	45,  // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
-	46,  // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
-	47,  // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
-	48,  // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
-	51,  // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
-	52,  // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
-	53,  // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
-	54,  // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
-	55,  // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	59,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	60,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	61,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	45,  // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
+	46,  // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
+	47,  // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
+	48,  // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
+	49,  // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
+	52,  // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
+	53,  // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
+	54,  // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
+	55,  // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
+	56,  // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
+	60,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	61,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	62,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
 	6,   // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	62,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
-	63,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
-	64,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	65,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
+	63,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	64,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	65,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	66,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
 	32,  // 36: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
 	26,  // 37: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
 	25,  // 38: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
@@ -8619,9 +8694,9 @@ var file_fsm_proto_depIdxs = []int32{
 	24,  // 41: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
 	15,  // 42: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
 	27,  // 43: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
-	83,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
-	85,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
-	86,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
+	84,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
+	86,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
+	87,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
 	19,  // 47: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
 	20,  // 48: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
 	21,  // 49: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
@@ -8631,83 +8706,86 @@ var file_fsm_proto_depIdxs = []int32{
 	37,  // 53: wpd.fsm.v1.Command.restore_trash:type_name -> wpd.fsm.v1.RestoreTrash
 	40,  // 54: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
 	39,  // 55: wpd.fsm.v1.Command.finish_restore:type_name -> wpd.fsm.v1.FinishRestore
-	56,  // 56: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
-	57,  // 57: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
+	57,  // 56: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
+	58,  // 57: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
 	35,  // 58: wpd.fsm.v1.Command.set_topic_defaults:type_name -> wpd.fsm.v1.SetTopicDefaults
-	88,  // 59: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
-	11,  // 60: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 61: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 62: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	22,  // 63: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
-	13,  // 64: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
-	14,  // 65: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
-	18,  // 66: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	12,  // 67: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
-	34,  // 68: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 69: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	25,  // 70: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	25,  // 71: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
-	26,  // 72: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
-	34,  // 73: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 74: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	34,  // 75: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	34,  // 76: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	26,  // 77: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
-	38,  // 78: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
-	38,  // 79: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
-	74,  // 80: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12,  // 81: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	81,  // 82: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	77,  // 83: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	78,  // 84: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	79,  // 85: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	87,  // 86: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
-	14,  // 87: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	18,  // 88: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
-	81,  // 89: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	49,  // 90: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	50,  // 91: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11,  // 92: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	58,  // 93: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
-	66,  // 94: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	69,  // 95: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	71,  // 96: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	72,  // 97: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	74,  // 98: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	75,  // 99: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	81,  // 100: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	82,  // 101: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	80,  // 102: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	66,  // 103: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	78,  // 104: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	79,  // 105: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	68,  // 106: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	68,  // 107: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
-	18,  // 108: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	17,  // 109: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
-	41,  // 110: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
-	89,  // 111: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
-	70,  // 112: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	58,  // 113: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
-	58,  // 114: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
-	11,  // 115: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	73,  // 116: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	50,  // 117: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11,  // 118: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12,  // 119: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	87,  // 120: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
-	77,  // 121: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14,  // 122: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	76,  // 123: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	25,  // 124: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
-	84,  // 125: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	84,  // 126: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	89,  // 127: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
-	128, // [128:128] is the sub-list for method output_type
-	128, // [128:128] is the sub-list for method input_type
-	128, // [128:128] is the sub-list for extension type_name
-	128, // [128:128] is the sub-list for extension extendee
-	0,   // [0:128] is the sub-list for field type_name
+	89,  // 59: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
+	44,  // 60: wpd.fsm.v1.Command.replace_indexes:type_name -> wpd.fsm.v1.ReplaceIndexes
+	11,  // 61: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 62: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 63: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	22,  // 64: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	13,  // 65: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
+	14,  // 66: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
+	18,  // 67: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	12,  // 68: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	34,  // 69: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 70: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	25,  // 71: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	25,  // 72: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
+	26,  // 73: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
+	34,  // 74: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 75: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	34,  // 76: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	34,  // 77: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	26,  // 78: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
+	38,  // 79: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
+	38,  // 80: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
+	75,  // 81: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	75,  // 82: wpd.fsm.v1.ReplaceIndexes.cut:type_name -> wpd.fsm.v1.Cut
+	10,  // 83: wpd.fsm.v1.ReplaceIndexes.seal:type_name -> wpd.fsm.v1.Seal
+	12,  // 84: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	82,  // 85: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	78,  // 86: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	79,  // 87: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	80,  // 88: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	88,  // 89: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
+	14,  // 90: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
+	18,  // 91: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
+	82,  // 92: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	50,  // 93: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	51,  // 94: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11,  // 95: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	59,  // 96: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
+	67,  // 97: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	70,  // 98: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	72,  // 99: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	73,  // 100: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	75,  // 101: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	76,  // 102: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	82,  // 103: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	83,  // 104: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	81,  // 105: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	67,  // 106: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	79,  // 107: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	80,  // 108: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	69,  // 109: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	69,  // 110: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	18,  // 111: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	17,  // 112: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
+	41,  // 113: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
+	90,  // 114: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
+	71,  // 115: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	59,  // 116: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
+	59,  // 117: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
+	11,  // 118: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	74,  // 119: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	51,  // 120: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11,  // 121: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12,  // 122: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	88,  // 123: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	78,  // 124: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	14,  // 125: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	77,  // 126: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	25,  // 127: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
+	85,  // 128: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	85,  // 129: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	90,  // 130: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
+	131, // [131:131] is the sub-list for method output_type
+	131, // [131:131] is the sub-list for method input_type
+	131, // [131:131] is the sub-list for extension type_name
+	131, // [131:131] is the sub-list for extension extendee
+	0,   // [0:131] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -8776,9 +8854,10 @@ func file_fsm_proto_init() {
 		(*Command_ForgetBackupTarget)(nil),
 		(*Command_SetTopicDefaults)(nil),
 		(*Command_SetMirrorState)(nil),
+		(*Command_ReplaceIndexes)(nil),
 	}
 	file_fsm_proto_msgTypes[26].OneofWrappers = []any{}
-	file_fsm_proto_msgTypes[67].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[68].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -8803,7 +8882,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   90,
+			NumMessages:   91,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

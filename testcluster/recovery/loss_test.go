@@ -229,7 +229,7 @@ func TestSealFollowsTheAdoptedCuts(t *testing.T) {
 		journals := w.loseAll()
 		preview, report, err := w.recover(node.RecoverConfig{JournalDirs: journals})
 		require.NoError(w, err)
-		require.EqualValues(w, 3, preview.Logs[0].Tail, "the last entry is only in the journal")
+		require.EqualValues(w, 4, preview.Logs[0].Tail, "the last entry is only in the journal")
 		require.EqualValues(w, 4, report.Logs[0].Tail)
 
 		state, _, err := checkpoint.Newest(w.Context(), w.bucket())

@@ -100,6 +100,9 @@ func (o *Object) directory(b []byte) {
 			o.deleted(s)
 		case 0x95:
 			o.imports(s)
+		case 0x3e:
+			o.Level = s.uvarint()
+			must(o.Opening != nil && o.Level > 0, "a feature level in an opening")
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

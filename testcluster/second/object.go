@@ -40,6 +40,7 @@ type Object struct {
 	Index     *Index
 	Recovered *Recovered
 	Journals  uint64 // how many the chain has; 0 if its opening does not say
+	Level     uint64 // the cluster's feature level; 0 if the opening does not say
 	Root      *Root
 }
 

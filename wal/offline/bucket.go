@@ -36,7 +36,8 @@ type Bucket struct {
 	logs       []*Log   // by id
 	strays     []string // keys found on the way that are not wpd's
 
-	recordDamage error // why a stateless node cannot read its metadata
+	recordDamage error         // why a stateless node cannot read its metadata
+	recorded     checkpoint.ID // where its records ended; zero if it has none, or they are damaged
 
 	mu    sync.Mutex
 	newer *Bucket // the view that reads continue with after a collection; see reopen

@@ -34,6 +34,7 @@ type chain struct {
 
 	opening *fragment.Opening // nil if it can't be read
 	nonce   fragment.Nonce    // of its boot
+	applied checkpoint.ID     // the newest metadata under which one of its objects was written
 	end     uint64            // objects [0, end) are the chain
 	sealed  bool              // object end is its seal
 	holes   bool              // an object before its end is missing
@@ -169,10 +170,13 @@ func (c *chain) survey(ctx context.Context, b *Bucket, each func(*segment.Scanne
 	return s.finish(g, c, c.closing(ctx, b, g)), nil
 }
 
-// describe records the opening and the nonce from a chain's first objects.
+// describe records the opening and the nonce from a chain's first objects, and the metadata of its last.
 func (c *chain) describe(x *segment.Scanned) {
 	if x.Directory == nil {
 		return
+	}
+	if id := (checkpoint.ID{Incarnation: x.Head.Incarnation, Index: x.Head.Applied}); id.Compare(c.applied) > 0 {
+		c.applied = id
 	}
 	if x.Directory.Opening != nil {
 		c.opening = x.Directory.Opening

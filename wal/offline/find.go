@@ -52,6 +52,8 @@ type FoundChain struct {
 	LastAttachments map[fragment.LogID]fragment.Attachment
 	// Journals is how many nodes keep a journal of the chain; 0 if its opening does not say.
 	Journals int
+	// Level is the cluster's feature level when the chain was opened; 0 if its opening does not say.
+	Level uint64
 	// Incomplete says that the chain may have lost an attach record. A gap at its end does not
 	// count unless that object was durable: it may stand for the entries of lost journals.
 	Incomplete bool
@@ -148,6 +150,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		}
 		x.StreamFloors = x.StreamFloors || o.Directory.HasStreamFloors()
 		x.Journals = max(x.Journals, o.Directory.Journals)
+		x.Level = max(x.Level, o.Directory.Level)
 		h := o.Head
 		if x.Incarnation == 0 {
 			x.Incarnation, x.Time = h.Incarnation, h.Time

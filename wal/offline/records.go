@@ -14,6 +14,7 @@ import (
 // If that is damaged, the checkpoint stays.
 func (b *Bucket) loadRecords(ctx context.Context) error {
 	b.recordDamage = nil
+	b.recorded = checkpoint.ID{}
 	used, err := metalog.InUse(ctx, b.store, b.meta.id.Incarnation)
 	if err != nil || !used {
 		return err
@@ -21,6 +22,9 @@ func (b *Bucket) loadRecords(ctx context.Context) error {
 	s, err := metalog.Load(ctx, b.store)
 	if err == nil {
 		err = b.ownCheckpoint(s)
+	}
+	if err == nil {
+		b.recorded = checkpoint.Of(s)
 	}
 	switch {
 	case errs.Damaged(err) || isNewer(err):
@@ -38,16 +42,48 @@ func (b *Bucket) loadRecords(ctx context.Context) error {
 }
 
 // records reports what keeps a stateless node from starting.
-func (v *verifier) records() {
+func (v *verifier) records(ctx context.Context) error {
+	if err := v.checkLastRecord(ctx); errs.Damaged(err) {
+		v.recordDamage = err
+	} else if err != nil {
+		return err
+	}
 	if v.recordDamage == nil {
-		return
+		return nil
 	}
 	p := Problem{Kind: kindOf(v.recordDamage), Object: metalog.Prefix, Detail: v.recordDamage.Error()}
 	if damage := metalog.DamagedRecord(v.recordDamage); damage != nil {
 		p.Object, p.Detail = damage.Object, damage.Reason
 	}
-	p.Detail += "; no stateless node starts until it is put back, or until wpd cluster recover --stateless has run"
+	p.Detail += "; no stateless node starts until it is put back, or until wpd cluster recover --stateless has run. If the node still runs, wpd gc run is enough"
 	v.r.problem(p)
+	return nil
+}
+
+// checkLastRecord compares the end of the records with what a running node has applied, and with what the
+// writers of the chains had. Nothing else shows that the last records are lost.
+func (v *verifier) checkLastRecord(ctx context.Context) error {
+	if v.recorded == (checkpoint.ID{}) {
+		return nil
+	}
+	committed := v.recorded
+	later := func(id checkpoint.ID) {
+		if id.Incarnation == committed.Incarnation {
+			committed.Index = max(committed.Index, id.Index)
+		}
+	}
+	later(v.meta.id)
+	for _, c := range v.chains {
+		later(c.applied)
+	}
+	if committed == v.recorded {
+		return nil
+	}
+	s, err := metalog.Load(ctx, v.store) // a node that runs may have added records meanwhile
+	if err != nil {
+		return err
+	}
+	return metalog.CheckReaches(s, committed)
 }
 
 // isOfStatelessNode reports whether a key is that of a record or a stop request.

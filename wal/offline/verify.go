@@ -95,7 +95,9 @@ func (v *verifier) run(ctx context.Context) error {
 	if err := v.checkpoints(ctx); err != nil {
 		return err
 	}
-	v.records()
+	if err := v.records(ctx); err != nil {
+		return err
+	}
 	for _, l := range v.Bucket.logs {
 		v.logs[l.ID] = newLogCheck(l)
 		if _, isData := fsm.SnapshotOwner(l.Name); isData || fsm.IsBase(l.Name) {

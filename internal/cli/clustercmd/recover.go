@@ -54,6 +54,9 @@ its three. With fewer, the command refuses unless --accept-journal-loss is given
 The journals of a node that runs do not count, even with --force.
 If journals are lost, the command lists the cursors and groups that may be ahead of their results.
 
+The command also repairs a bucket that has lost cluster.json, or the last indexes of a
+chain. It rebuilds them, and lists the logs that lose their producers.
+
 Cursors and holds that are beyond the end of their log are set back to it, and listed.
 
 With --stateless, the result goes into the bucket, and a stateless node starts on it.

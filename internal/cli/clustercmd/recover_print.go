@@ -75,6 +75,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 		fmt.Fprintf(w, "durability of %s: bucket in place of journal, because a stateless node has no journals\n", name)
 	}
 	printJournalDefault(w, r)
+	printRepairs(w, ink, r)
 	for _, l := range r.Dropped {
 		fmt.Fprintf(w, "not taken in: log %s (%d): %s\n", l.Name, l.ID, l.Reason)
 	}
@@ -117,11 +118,33 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	return err
 }
 
+// printRepairs names the lost objects and journals that the recovery goes on without.
+func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+	if r.ClusterObjectLost {
+		fmt.Fprintln(w, "cluster.json is lost: the recovery writes it again, and nothing is given up with it")
+	}
+	for _, text := range r.JournalsMissing {
+		fmt.Fprintln(w, ink.Red("too few journals: ")+text)
+	}
+	for _, chain := range r.ChainsReindexed {
+		fmt.Fprintf(w, "%sthe recovery rebuilds those of chain %d from the objects that are left. If a backup has them, put them back instead\n", ink.Red("lost indexes: "), chain)
+	}
+	for _, name := range r.StatesLost[:min(len(r.StatesLost), recoverLogsShown)] {
+		fmt.Fprintf(w, "%slog %s\n", ink.Red("state lost: "), name)
+	}
+	if left := len(r.StatesLost) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
+	}
+	if len(r.StatesLost) > 0 {
+		fmt.Fprintln(w, "these logs forget their producers and open transactions, and a closed HTTP stream is open again. Resume producers from what the log holds, or a retry is stored twice")
+	}
+}
+
 // levelText says so if the cluster may have had a higher feature level, which only its metadata knew.
 func levelText(r *cluster.RecoveryReport) string {
 	text := output.Count(r.FeatureLevel)
 	if r.Base == "none" && r.FeatureLevel < fsm.FeatureLevel {
-		text += ", the lowest that the bucket's contents need; wpd cluster upgrade raises it again"
+		text += ", the highest that the bucket shows; wpd cluster upgrade raises it again"
 	}
 	return text
 }
@@ -230,14 +253,12 @@ func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 }
 
 func printTrashOff(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
-	if !r.TrashTurnedOff {
-		return
+	if r.TrashWindowReset {
+		fmt.Fprintln(w, "the trash is empty and has the default window, because no metadata tell another: wpd trash window changes it")
 	}
-	remedy := "wpd trash window 24h"
-	if r.FeatureLevel < fsm.LevelTrash {
-		remedy = "wpd cluster upgrade, then " + remedy
+	if r.TrashTurnedOff {
+		fmt.Fprintf(w, "%sthe bucket shows no feature level that has one, so deletions are final until you run wpd cluster upgrade, then wpd trash window 24h\n", ink.Red("the trash is off: "))
 	}
-	fmt.Fprintf(w, "%sno metadata tell its window, so deletions are final until you run %s\n", ink.Red("the trash is off: "), remedy)
 }
 
 func printImporting(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -146,8 +147,8 @@ func TestRestoreErrors(t *testing.T) {
 	code, stdout, stderr := clitest.Run("cluster", "recover", "--bucket", w.Bucket, "--data-dir", fresh, "--yes")
 	require.Zero(t, code, stderr)
 	require.Contains(t, stdout, "no snapshot; rebuilt from the bucket")
-	require.Contains(t, stdout, "wpd cluster upgrade raises it again")
-	require.Regexp(t, "the trash is off: .* wpd cluster upgrade, then wpd trash window 24h", stdout)
+	require.NotContains(t, stdout, "wpd cluster upgrade")
+	require.Contains(t, stdout, "the trash is empty and has the default window")
 	require.Contains(t, stdout, "without any metadata, the recovery cannot know:")
 	require.Regexp(t, `incarnation +2, a new one, with node n1 as its only member`, stdout)
 	require.Contains(t, stderr, "start node n1 on it")
@@ -233,4 +234,18 @@ func TestRecoveryNoticesASecuredNode(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	require.True(t, answers(t.Context(), "any", n.Addr().String()))
+}
+
+func TestReportNamesWhatIsGivenUp(t *testing.T) {
+	var out strings.Builder
+	require.NoError(t, printRecovery(&out, output.Ink{}, &cluster.RecoveryReport{
+		Base: "none", FeatureLevel: 2, TrashTurnedOff: true, ClusterObjectLost: true,
+		JournalsMissing: []string{"chain 4 has 0 intact journals"}, ChainsReindexed: []uint64{3}, StatesLost: []string{"orders"},
+	}, node.RecoverConfig{}))
+	for _, want := range []string{
+		"wpd cluster upgrade raises it again", "the trash is off: .* wpd cluster upgrade, then wpd trash window 24h", "cluster.json is lost",
+		"too few journals: chain 4", "lost indexes: .* chain 3", "state lost: log orders",
+	} {
+		require.Regexp(t, want, out.String())
+	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/service/cursors"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
@@ -118,7 +119,10 @@ var kinds = []kind{
 	{errs.Has[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
 	{anyOf(offline.ErrBackupDamaged), DataLoss, "take another run: wpd backup list --bucket COPY shows them, and --at with the exact time of one chooses it"},
 	{isDamagedRecord, DataLoss, "put the object back from a copy; without one, wpd cluster recover --bucket URL --stateless goes on from the records before it and the chains"},
-	{isLostClusterObject, DataLoss, "put cluster.json back from a backup or an earlier version of the object; it never changes, so a copy of any age fits"},
+	{isLost(fragment.ClusterKey), DataLoss, tryClusterObject},
+	{isLost(fragment.IncarnationsPrefix()), DataLoss, "put the object back from a copy; without one, run wpd cluster recover --bucket URL --stateless"},
+	{isDamagedClusterObject, DataLoss, "if the bucket is wpd's, delete the damaged object; then " + tryClusterObject},
+	{isLostEnd, DataLoss, "put the objects that wpd verify names back from a backup; without one, stop all nodes and run wpd cluster recover, whose --dry-run says what it gives up"},
 	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
 	{errs.Has[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
 	{errs.Has[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
@@ -171,6 +175,7 @@ var kinds = []kind{
 	{errs.Has[*cluster.LockedError], Conflict, tryLocked},
 	{errs.Has[*cluster.ModeError], Conflict, "docs/operations/stateless.md says how to convert a deployment"},
 	{isNewDataDir, Conflict, "the cluster's data directory; if all of them are lost: wpd cluster recover --bucket URL --data-dir DIR"},
+	{isBucketWithoutCluster, Conflict, "use the data directory and the bucket that belong together. If they do, " + tryClusterObject},
 	{errs.Has[*cluster.OtherClusterError], Conflict, "use the data directory and the bucket that belong together"},
 	{errs.Has[*cluster.CopiedError], Conflict, "use the data directory that was used last"},
 	{errs.Has[*cluster.RolledBackError], Conflict, "use the data directory that was used last; a stateless node has lost records, and needs wpd cluster recover --stateless"},
@@ -195,9 +200,29 @@ var kinds = []kind{
 
 func isDamagedRecord(err error) bool { return metalog.DamagedRecord(err) != nil }
 
-func isLostClusterObject(err error) bool {
-	return errs.Has[*cluster.BucketError](err) && errors.Is(err, fs.ErrNotExist)
+// isLost matches the loss of one of the cluster's own objects, by the beginning of its key.
+func isLost(prefix string) func(error) bool {
+	return func(err error) bool {
+		e, ok := errors.AsType[*cluster.BucketError](err)
+		return ok && strings.HasPrefix(e.Key, prefix) && errors.Is(err, fs.ErrNotExist)
+	}
 }
+
+const tryClusterObject = "put cluster.json back from a backup or an earlier version of the object, of any age; " +
+	"without one, stop all nodes and run wpd cluster recover, which writes it again"
+
+func isDamagedClusterObject(err error) bool {
+	e, ok := errors.AsType[*cluster.BucketError](err)
+	return ok && e.Key == fragment.ClusterKey && strings.HasPrefix(e.Reason, "is damaged")
+}
+
+func isBucketWithoutCluster(err error) bool {
+	e, ok := errors.AsType[*cluster.OtherClusterError](err)
+	return ok && e.Bucket.IsZero()
+}
+
+// isLostEnd goes by the text, because a node's answer has no more than that.
+func isLostEnd(err error) bool { return strings.Contains(err.Error(), indexstore.ErrEndLost.Error()) }
 
 func isOverWithoutDataDir(err error) bool {
 	e, ok := errors.AsType[*cluster.OverError](err)

@@ -169,6 +169,9 @@ func (p *inspectPrinter) directory(d *fragment.Directory) {
 	if o := d.Opening; o != nil {
 		p.table("Opening", []string{"<node", "boot", "window", "type"}, [][]string{{o.Node, num(o.Boot), num(o.Window), num(o.Type)}})
 	}
+	if d.Level > 0 {
+		p.table("Cluster", []string{"feature level"}, [][]string{{num(d.Level)}})
+	}
 	if d.Journals > 0 {
 		p.table("Journals", []string{"copies"}, [][]string{{num(uint64(d.Journals))}})
 	}

@@ -31,7 +31,7 @@ var layers = []struct {
 	{"maintenance", []string{"internal/maintenance"}},
 	{"engine", []string{
 		"wal", "cluster", "rpc/server", "rpc/peer",
-		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt",
+		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt", "internal/maintenance/recovery/reindex",
 	}},
 	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics", "internal/maintenance/recovery"}},
 	{"frontend", []string{"internal/frontend"}},

@@ -5,6 +5,7 @@ package chainmeta
 import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -55,6 +56,15 @@ func Attachments(m *fsm.State, e fragment.Epoch) (all []segment.Stay) {
 				all = append(all, segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First})
 			}
 		}
+	}
+	return all
+}
+
+// Indexes returns the indexes of cuts.
+func Indexes(cuts []segment.Cut) []indexstore.Ref {
+	all := make([]indexstore.Ref, len(cuts))
+	for i, c := range cuts {
+		all[i] = indexstore.Ref(c.Index)
 	}
 	return all
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -94,17 +95,23 @@ func (r *Recovery) needsJournals(x *offline.FoundChain, f cluster.Found) bool {
 // exposed returns the stays on a chain that nothing shows to be over. A log leaves a chain
 // only after all of it is uploaded.
 func (r *Recovery) exposed(x *offline.FoundChain, f cluster.Found) []offline.FoundStay {
+	last := lastAttachments(f)
+	s := r.State()
+	return slices.DeleteFunc(slices.Clone(x.Stays), func(stay offline.FoundStay) bool {
+		_, exists := s.Log(stay.Log)
+		return stay.Attachment < last[stay.Log] || ended(s, stay) || !exists && stay.Log <= s.HighestLog()
+	})
+}
+
+// lastAttachments returns the highest attachment of each log on the found chains.
+func lastAttachments(f cluster.Found) map[fragment.LogID]fragment.Attachment {
 	last := make(map[fragment.LogID]fragment.Attachment)
 	for _, c := range f.Chains {
 		for _, stay := range c.Stays {
 			last[stay.Log] = max(last[stay.Log], stay.Attachment)
 		}
 	}
-	s := r.State()
-	return slices.DeleteFunc(slices.Clone(x.Stays), func(stay offline.FoundStay) bool {
-		_, exists := s.Log(stay.Log)
-		return stay.Attachment < last[stay.Log] || ended(s, stay) || !exists && stay.Log <= s.HighestLog()
-	})
+	return last
 }
 
 // journalCount returns how many journals a chain has: one or three. In doubt it says three,
@@ -122,24 +129,25 @@ func (r *Recovery) journalCount(x *offline.FoundChain) int {
 	return 3
 }
 
-// membersOf returns a chain's members, and how many of them have a usable journal here.
-func (r *Recovery) membersOf(x *offline.FoundChain) (members []journal.Member, present int) {
+// membersOf returns a chain's members. With readOnly, they answer a fence without being fenced.
+func (r *Recovery) membersOf(x *offline.FoundChain, readOnly bool) (members []journal.Member) {
 	size := r.journalCount(x)
 	var inUse []journal.Member
-	for _, j := range r.journals {
-		switch {
+	for _, identity := range slices.Sorted(maps.Keys(r.journals)) {
+		switch j := r.journals[identity]; {
 		case !slices.Contains(j.Epochs(), x.Epoch):
 		case j.user != "":
 			inUse = append(inUse, journal.Absent(fmt.Errorf("the journal in %s is in use by %s", j.dir, j.user)))
+		case readOnly:
+			members = append(members, journal.Unfenced(j.Store))
 		default:
 			members = append(members, j.Store)
 		}
 	}
-	present = min(len(members), size)
 	for members = append(members, inUse...); len(members) < size; {
 		members = append(members, journal.Absent(errors.New("its journal directory was not given")))
 	}
-	return members[:size], present
+	return members[:size]
 }
 
 // checkJournals fences the journals, and refuses to give up entries unless the caller accepts that.
@@ -149,8 +157,7 @@ func (r *Recovery) checkJournals(ctx context.Context) error {
 		if r.cfg.AcceptJournalLoss || !r.needsJournals(x, r.found) {
 			continue
 		}
-		members, _ := r.membersOf(x)
-		if _, err := journal.Recover(ctx, x.Epoch, members); err != nil {
+		if _, err := journal.Recover(ctx, x.Epoch, r.membersOf(x, false)); err != nil {
 			short.Chains = append(short.Chains, err.Error())
 		}
 	}
@@ -167,17 +174,19 @@ func (r *Recovery) checkJournals(ctx context.Context) error {
 
 // withJournals completes the request to seal a chain that needs journals. A chain that was
 // opened after checkJournals may lack them too: the report then lists its logs as lost.
-func (r *Recovery) withJournals(ctx context.Context, q *segment.SealRequest, x *offline.FoundChain, f cluster.Found) error {
-	if !r.journaled(x) {
+func (s *sealing) withJournals(ctx context.Context, q *segment.SealRequest, x *offline.FoundChain, f cluster.Found) error {
+	if !s.journaled(x) {
 		return nil
 	}
-	if r.needsJournals(x, f) {
-		members, _ := r.membersOf(x)
-		held, _ := journal.Recover(ctx, x.Epoch, members) // held says whether it is intact
+	if s.needsJournals(x, f) { // such chains are sealed one at a time
+		held, err := journal.Recover(ctx, x.Epoch, s.membersOf(x, s.preview))
+		if err != nil {
+			s.missing = append(s.missing, err.Error())
+		}
 		q.Tail = segment.TailOf(held)
 	}
 	// Also for a chain that has its seal already: every run must arrive at the same index.
-	exposed := r.exposed(x, f)
+	exposed := s.exposed(x, f)
 	q.Attached = slices.DeleteFunc(q.Attached, func(k segment.Stay) bool {
 		is := func(stay offline.FoundStay) bool { return stay.Attachment == k.Attachment }
 		if !slices.ContainsFunc(x.Stays, is) {
@@ -188,56 +197,16 @@ func (r *Recovery) withJournals(ctx context.Context, q *segment.SealRequest, x *
 	return ctx.Err()
 }
 
-// lacksJournals reports whether a chain needs more journal files than are here. It writes
-// nothing, so it does not find a damaged journal.
-func (r *Recovery) lacksJournals(x *offline.FoundChain, f cluster.Found) bool {
-	if !r.needsJournals(x, f) {
-		return false
-	}
-	members, present := r.membersOf(x)
-	return present < journal.Quorum(len(members))
-}
-
-// journalsLostSince returns the value of Found.JournalsLostSince. Once such a chain is sealed,
-// the gap at its end shows the loss, also to a recovery that is run again.
+// journalsLostSince returns the value of Found.JournalsLostSince. A chain that was sealed without
+// its journals has a gap at its end, which shows the loss also to a recovery that is run again.
 func (r *Recovery) journalsLostSince(f cluster.Found) (since fragment.Micros) {
 	for _, x := range f.Chains {
-		hasGap := r.journaled(x) && x.Damaged
-		if hasGap || r.lacksJournals(x, f) {
+		if r.journaled(x) && x.Damaged {
 			covered := max(x.Covered, 1)
 			since = min(cmp.Or(since, covered), covered)
 		}
 	}
 	return since
-}
-
-// previewJournalLoss lists the logs on chains that lack journals.
-func (r *Recovery) previewJournalLoss() (lost []cluster.LostRange) {
-	for _, x := range r.found.Chains {
-		if r.lacksJournals(x, r.found) {
-			for _, stay := range r.exposed(x, r.found) {
-				lost = append(lost, cluster.LostRange{ID: stay.Log, From: max(stay.End, stay.First)})
-			}
-		}
-	}
-	return lost
-}
-
-// omitJournaled takes the positions in logs that need journals out of a preview. Those logs end
-// later than the bucket shows: they get the journals' entries, or skip LSNs.
-func (r *Recovery) omitJournaled(preview *cluster.RecoveryReport) {
-	if preview == nil {
-		return
-	}
-	longer := make(map[fragment.LogID]bool)
-	for _, x := range r.found.Chains {
-		if r.needsJournals(x, r.found) {
-			for _, stay := range r.exposed(x, r.found) {
-				longer[stay.Log] = true
-			}
-		}
-	}
-	preview.SetBack = slices.DeleteFunc(preview.SetBack, func(p cluster.SetBack) bool { return longer[p.LogID] })
 }
 
 // skippedIn lists where the seal of a journal chain made logs skip LSNs: at their ends, and in
@@ -261,7 +230,7 @@ func skippedIn(s segment.Sealed) (lost []cluster.LostRange) {
 
 // addLost adds ranges to a report, unless it has a range of the log with the same end.
 func addLost(report *cluster.RecoveryReport, lost []cluster.LostRange) {
-	if report == nil || len(lost) == 0 {
+	if len(lost) == 0 {
 		return
 	}
 	names := make(map[fragment.LogID]string)

@@ -9,10 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
@@ -20,7 +17,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
@@ -105,8 +101,11 @@ type Recovery struct {
 	finder   *offline.Finder
 	found    cluster.Found // by Look
 	journals oldJournals
-	skipped  []cluster.LostRange // for lack of journals, by the seals so far
-	ends     chainEnds           // as Look left them
+	ends     chainEnds // as Look left them
+
+	convert bool
+	// clusterObject is the content for a lost cluster.json; nil if the bucket has one.
+	clusterObject []byte
 
 	identities []string // see cluster.Recovery.Identities
 
@@ -129,7 +128,7 @@ type Buckets interface {
 // Open takes a data directory, and reads the metadata that a cluster is to go on with. Close must follow.
 // c.Logger must be set. For convert, see cluster.RecoveryConfig.Convert.
 func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Recovery, err error) {
-	r := &Recovery{cfg: c, buckets: buckets}
+	r := &Recovery{cfg: c, buckets: buckets, convert: convert}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, r.Close())
@@ -139,8 +138,14 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 		return nil, err
 	}
 	r.bucket.Store = r.view
-	if _, isCopy := r.view.(*backup.View); isCopy && convert { // its metadata may lack revocations and fencing
+	_, isCopy := r.view.(*backup.View)
+	if isCopy && convert { // its metadata may lack revocations and fencing
 		return nil, buckets.RefuseCopy(r.store)
+	}
+	if !isCopy && !convert {
+		if err := r.assumeClusterObject(ctx); err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
 	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
 		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
@@ -159,7 +164,7 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	if err := r.openOldJournals(); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
-	r.finder, err = offline.NewFinder(ctx, r.view, offline.Options{Progress: c.Progress})
+	r.finder, err = offline.NewFinder(ctx, r.bucket.Store, offline.Options{Progress: c.Progress})
 	return r, err
 }
 
@@ -193,10 +198,7 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.findRunningOwners(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
-	report, err := r.Preview(ctx, r.found)
-	r.omitJournaled(report)
-	addLost(report, r.previewJournalLoss())
-	return report, err
+	return r.preview(ctx)
 }
 
 // Run makes the next incarnation, after Look: from its first step on there is no
@@ -221,6 +223,9 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.takeBucket(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
+	if err := r.restoreClusterObject(ctx); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
+	}
 	if err := r.Begin(ctx, r.found); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
@@ -232,9 +237,9 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	}
 	// From the seals on, nothing is acknowledged on these chains. A node that still runs
 	// opens one more chain before it sees the claim, and that needs a seal too.
+	s := &sealing{Recovery: r, store: r.store}
 	for {
-		seals, err := r.seal(ctx, found)
-		if err != nil {
+		if err := s.run(ctx, found); err != nil {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
 		cuts := found.Cuts
@@ -242,14 +247,16 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
 		// A seal's index begins where these cuts end. A cut that only this look finds would overlap it.
-		found.Cuts, found.Seals = cuts, seals
+		found.Cuts = cuts
+		found.Seals = s.seals
+		found.Rebuilt = s.rebuilt
 		if !slices.ContainsFunc(found.Chains, func(x *offline.FoundChain) bool {
 			_, known := r.State().Chain(x.Epoch)
-			_, sealed := seals[x.Epoch]
+			_, sealed := s.seals[x.Epoch]
 			return x.Written() && !known && !sealed
 		}) {
 			report, err := r.Finish(ctx, found)
-			addLost(report, r.skipped)
+			s.addTo(report)
 			return report, err
 		}
 	}
@@ -379,95 +386,4 @@ func ended(s *fsm.State, stay offline.FoundStay) bool {
 	}
 	last, _ := l.Last()
 	return stay.Attachment < last.Attachment || stay.Attachment == last.Attachment && last.End != 0 && stay.End <= last.End
-}
-
-// sealsAtOnce bounds the chains that a recovery seals at the same time.
-const sealsAtOnce = 8
-
-// seal seals the chains that are not known to be, as a node would that takes
-// over.
-func (r *Recovery) seal(ctx context.Context, f cluster.Found) (map[fragment.Epoch]fsm.Seal, error) {
-	found := make(map[fragment.Epoch]*offline.FoundChain)
-	for _, x := range f.Chains {
-		found[x.Epoch] = x
-	}
-	var mu sync.Mutex // guards seals and r.skipped
-	seals := make(map[fragment.Epoch]fsm.Seal)
-	seal := func(ctx context.Context, q segment.SealRequest) error {
-		if err := r.withJournals(ctx, &q, found[q.Chain.Epoch], f); err != nil {
-			return err
-		}
-		sealed, err := segment.Seal(ctx, r.store, q)
-		if err != nil {
-			return err
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		if q.Tail != nil {
-			r.skipped = append(r.skipped, skippedIn(sealed)...)
-		}
-		seals[q.Chain.Epoch] = fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}
-		return nil
-	}
-	var journaled []segment.SealRequest
-	g, sealing := errgroup.WithContext(ctx)
-	g.SetLimit(sealsAtOnce)
-	for _, q := range r.unsealed(f) {
-		x := found[q.Chain.Epoch]
-		r.completeRequest(&q, x, f)
-		if r.journaled(x) {
-			journaled = append(journaled, q)
-		} else {
-			g.Go(func() error { return seal(sealing, q) })
-		}
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	for _, q := range journaled { // one at a time, because each holds its journal in memory
-		if err := seal(ctx, q); err != nil {
-			return nil, err
-		}
-	}
-	return seals, nil
-}
-
-// unsealed returns the beginning of a request for each chain whose seal the metadata lack.
-func (r *Recovery) unsealed(f cluster.Found) (all []segment.SealRequest) {
-	for c := range r.State().Unsealed() {
-		q := segment.SealRequest{Chain: segment.Chain{Epoch: c.Epoch, Node: c.Node, Boot: c.Boot, Window: uint64(c.Window)}, Durable: c.DurableHint}
-		q.Cuts, q.Attached = chainmeta.Cuts(c.Cuts), chainmeta.Attachments(r.State(), c.Epoch)
-		all = append(all, q)
-	}
-	for _, x := range f.Chains {
-		if _, known := r.State().Chain(x.Epoch); known || !x.Written() {
-			continue
-		}
-		q := segment.SealRequest{Chain: segment.Chain{Epoch: x.Epoch, Window: fsm.WindowMax}}
-		if o := x.Opening; o != nil {
-			q.Chain.Node = o.Node
-			q.Chain.Boot = o.Boot
-			q.Chain.Window = uint64(o.Window)
-		}
-		all = append(all, q)
-	}
-	return all
-}
-
-// completeRequest adds what the bucket tells of a chain, and who seals it. x may be nil.
-func (r *Recovery) completeRequest(q *segment.SealRequest, x *offline.FoundChain, f cluster.Found) {
-	if x != nil {
-		q.Durable = max(q.Durable, x.Durable)
-		for _, stay := range x.Stays {
-			if ended(r.State(), stay) {
-				continue
-			}
-			q.Attached = append(q.Attached, segment.Stay{Log: stay.Log, Attachment: stay.Attachment, First: max(stay.First, 1)})
-		}
-	}
-	q.Cuts = append(q.Cuts, chainmeta.Cuts(f.Cuts[q.Chain.Epoch])...)
-	q.Chain.Cluster = r.ClusterID()
-	q.Sealer = segment.Chain{Cluster: r.ClusterID(), Incarnation: r.Incarnation(), Node: r.Identity(), Boot: 1, Nonce: r.Nonce()}
-	q.Applied, q.Logger = r.Applied(), r.cfg.Logger
-	q.SplitIndex = r.State().Require(fsm.LevelSplitIndexes) == nil
 }

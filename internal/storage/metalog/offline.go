@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
 // InUse reports whether an incarnation has a record. It has from the first start of a stateless
@@ -30,4 +33,14 @@ func DamagedRecord(err error) *fragment.CorruptError {
 		return nil
 	}
 	return damage
+}
+
+// CheckReaches returns the error for a missing record if s, a result of Load, ends before a command of its
+// incarnation that is known to have been committed before that call.
+func CheckReaches(s *fsm.State, committed checkpoint.ID) error {
+	next := after(s)
+	if committed.Incarnation != next.Incarnation || committed.Index < next.Index {
+		return nil
+	}
+	return missingIsCorrupt(next, fs.ErrNotExist)
 }

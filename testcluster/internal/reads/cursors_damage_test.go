@@ -18,7 +18,8 @@ type keepOpen struct{ blobstore.Raw }
 func (keepOpen) Close() error { return nil }
 
 func TestRecoverFromTheBucketAlone(t *testing.T) {
-	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
+	levelNotRecorded := func(c *node.Config) { c.Cluster.FoundingLevel = 6 }
+	inCursorWorld(t, 1, levelNotRecorded, func(w *cursorWorld) {
 		require.NoError(w, w.open(w.log, "billing").CommitTo(w.ctx, 4))
 		_, err := w.log.HoldCursor(w.ctx, "billing", true)
 		require.NoError(w, err)

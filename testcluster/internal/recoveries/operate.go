@@ -24,7 +24,7 @@ func (r *Recovered) operate(ctx context.Context) error {
 			return fmt.Errorf("append to log %s: %w", c.Log, err)
 		}
 	}
-	// Without a checkpoint, the cluster has the lowest feature level that its entries need.
+	// Without a checkpoint or a recorded level, the cluster has the lowest feature level that its entries need.
 	if r.Report.FeatureLevel < fsm.LevelCollection {
 		if _, _, err := r.UpgradeCluster(ctx); err != nil {
 			return err

@@ -190,8 +190,14 @@ func (s *Set) noteLevel(m *fsm.State) { s.level.Store(m.Cluster().Feature) }
 // Level returns the cluster's feature level. It may lag behind the metadata for a moment.
 func (c *Chain) Level() uint64 { return c.level.Load() }
 
+// recordedLevel is the first feature level that an opening records.
+const recordedLevel = 7
+
 func (s *Set) segmentOptions(c *Chain) segment.Options {
 	o := s.cfg.Options
+	if level := c.Level(); level >= recordedLevel {
+		o.Level = level
+	}
 	o.Lease = func() bool { return s.meta.LeaseHeld(c.Epoch) && !s.pauser.stops(c) }
 	o.Commit = func(ctx context.Context, cut segment.Cut) error { return s.commitCut(ctx, c.Epoch, cut) }
 	o.Merge = func(ctx context.Context, cut segment.Cut) error { return s.commitMerge(ctx, c.Epoch, cut) }

@@ -65,7 +65,7 @@ type Set struct {
 	slots   map[Slot]*chainSlot
 	chains  map[fragment.Epoch]*Chain // those this process wrote, until their seal is committed
 	sealing map[fragment.Epoch]bool   // chains that this node is sealing
-	awaited map[fragment.Epoch]chan struct{}
+	awaited map[fragment.Epoch]*awaitedSeal
 	failed  error // why this node writes nothing any more
 }
 
@@ -74,7 +74,7 @@ func New(meta *metadata.Client, cfg Config) *Set {
 	s := &Set{
 		cfg: cfg, meta: meta, tasks: meta.Tasks, failure: make(chan struct{}), abandoned: make(chan struct{}),
 		slots: make(map[Slot]*chainSlot), chains: make(map[fragment.Epoch]*Chain),
-		sealing: make(map[fragment.Epoch]bool), awaited: make(map[fragment.Epoch]chan struct{}),
+		sealing: make(map[fragment.Epoch]bool), awaited: make(map[fragment.Epoch]*awaitedSeal),
 	}
 	s.cfg.Room = semaphore.NewWeighted(max(cfg.BufferBytes, BufferBytesMin))
 	s.cfg.Durable = func(f *fragment.Frozen) {

@@ -52,9 +52,9 @@ func (s *Set) lookAtChains() {
 		s.cfg.Journals.Forget(func(e fragment.Epoch) bool { return !unsealed[e] })
 	}
 	s.mu.Lock()
-	for e, done := range s.awaited {
+	for e, w := range s.awaited {
 		if !unsealed[e] {
-			close(done)
+			close(w.done)
 			delete(s.awaited, e)
 		}
 	}
@@ -80,24 +80,28 @@ func (s *Set) lookAtChains() {
 // AwaitSeal returns once View shows that a chain is sealed.
 func (s *Set) AwaitSeal(ctx context.Context, e fragment.Epoch) error {
 	s.mu.Lock()
-	done := s.awaited[e]
-	if done == nil {
-		done = make(chan struct{})
-		s.awaited[e] = done
+	w := s.awaited[e]
+	first := w == nil
+	if first {
+		w = &awaitedSeal{done: make(chan struct{})}
+		s.awaited[e] = w
 	}
 	s.mu.Unlock()
 	if c, ok := s.meta.Chain(e); !ok || c.State == fsm.ChainSealed {
 		return nil // Watch removes the unused entry of s.awaited
 	}
+	if first {
+		s.tasks.Go(func() { s.explainWait(e, w) })
+	}
 	select {
-	case <-done:
+	case <-w.done:
 		return nil
 	case <-s.abandoned:
 		return s.abandonedError()
 	case <-s.tasks.Context().Done():
 		return api.ErrClosed
 	case <-ctx.Done():
-		return fmt.Errorf("%w: chain %d is being sealed: %w", api.ErrUnavailable, uint64(e), ctx.Err())
+		return fmt.Errorf("%w: chain %d is being sealed%s: %w", api.ErrUnavailable, uint64(e), w.obstacle(), ctx.Err())
 	}
 }
 

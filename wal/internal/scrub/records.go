@@ -3,7 +3,9 @@ package scrub
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -11,7 +13,12 @@ import (
 // checkRecords reads what the next start of a stateless node would read. It is not paced, because
 // collection would overtake a slow replay.
 func (x *Scrubber) checkRecords(ctx context.Context) error {
-	_, err := metalog.Load(ctx, x.cfg.Store)
+	var applied checkpoint.ID
+	x.cfg.Meta.View(func(m *fsm.State) { applied = checkpoint.Of(m) })
+	stored, err := metalog.Load(ctx, x.cfg.Store)
+	if err == nil {
+		err = metalog.CheckReaches(stored, applied)
+	}
 	if !errs.Damaged(err) {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -38,9 +39,11 @@ type Found struct {
 	// Cuts lists each chain's consecutive cuts. They start at fragment 1, or after the last
 	// cut that the metadata has.
 	Cuts map[fragment.Epoch][]fsm.Cut
-	// Seals has the seal of each chain that the metadata does not record as sealed. It is nil
-	// in a preview.
+	// Seals has the seal of each chain that the metadata does not record as sealed. A preview
+	// may lack some.
 	Seals map[fragment.Epoch]fsm.Seal
+	// Rebuilt has the indexes that replace the lost ones at the ends of chains.
+	Rebuilt map[fragment.Epoch]reindex.Result
 	// JournalsLostSince is the time from which acknowledged entries may be lost for lack of
 	// journals, or 0 if none are.
 	JournalsLostSince fragment.Micros
@@ -128,9 +131,10 @@ func (a *adoption) steps(ctx context.Context) []func() error {
 	}
 	setBack := func() error { return a.setBack(ctx) }
 	return []func() error{
-		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.findSnapshotLogs, a.logs, a.topics, a.imports,
+		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.replaceIndexes, a.findSnapshotLogs, a.logs, a.topics, a.imports,
 		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.dropJournalDefault, a.pause, a.Check, losses, setBack,
-		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow,
+		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow, a.defaultTrashWindow,
+		func() error { return a.listStatesLost(ctx) },
 	}
 }
 
@@ -189,7 +193,7 @@ func (a *adoption) cuts() error {
 }
 
 // begin starts the new incarnation, with the new node as its only member. It also raises the
-// feature level to what the bucket's content requires.
+// feature level to what the chains' openings record, or their content requires.
 func (a *adoption) begin() error {
 	me := a.in.Node.Identity
 	epoch, log, attachment := a.HighestEpoch(), a.HighestLog(), a.HighestAttachment()
@@ -214,6 +218,7 @@ func (a *adoption) begin() error {
 	}
 	level := a.in.Level
 	for _, c := range a.in.Found.Chains {
+		level = max(level, c.Level)
 		if c.Opening != nil && c.Opening.Type == fragment.OpeningJournal {
 			level = max(level, fsm.LevelJournal)
 		}
@@ -332,8 +337,8 @@ func (a *adoption) chains() error {
 	return a.seals()
 }
 
-// seals records the seal of every unsealed chain. A preview has no seals yet, so it assumes
-// each where a sealer would put it, with an index key that does not exist. A reader then
+// seals records the seal of every unsealed chain. If a preview has none for a chain, it assumes
+// one where a sealer would put it, with an index key that does not exist. A reader then
 // rebuilds the index from the chain, and caches it under that key.
 func (a *adoption) seals() error {
 	ends := make(map[fragment.Epoch]uint64)
@@ -342,7 +347,7 @@ func (a *adoption) seals() error {
 	}
 	for _, c := range slices.Collect(a.Unsealed()) {
 		s, ok := a.in.Found.Seals[c.Epoch]
-		if a.in.Preview {
+		if a.in.Preview && !ok {
 			s, ok = fsm.Seal{At: max(ends[c.Epoch], c.DurableHint+1), Index: fsm.Ref{Key: "preview-" + c.Epoch.String(), Size: 1}}, true
 			if n := len(c.Cuts); n > 0 {
 				s.At = max(s.At, c.Cuts[n-1].To)

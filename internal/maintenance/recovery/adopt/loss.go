@@ -103,8 +103,9 @@ func (a *adoption) losses(ctx context.Context) error {
 	for known := range a.in.Base.Chains() {
 		if c, _ := a.Chain(known.Epoch); len(extents[c.Epoch]) > 0 {
 			chains = append(chains, c)
-			// A sealer fills holes with gaps, which a listing does not show.
-			gaps[c.Epoch] = known.State != fsm.ChainSealed && damaged[c.Epoch]
+			// A sealer fills holes with gaps, which a listing does not show. Nor does it show what a rebuilt index lacks.
+			_, rebuilt := a.in.Found.Rebuilt[c.Epoch]
+			gaps[c.Epoch] = rebuilt || known.State != fsm.ChainSealed && damaged[c.Epoch]
 		}
 	}
 	for some := range slices.Chunk(chains, listingsAtOnce) {

@@ -62,9 +62,21 @@ type Report struct {
 	RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
 	// TrashItems counts the items of the trash. Its window begins anew for them.
 	TrashItems int `json:"trash_items,omitempty"`
-	// TrashTurnedOff says that no metadata were left to tell the window of the trash. So the trash is
-	// empty and off, also if the cluster had it on.
+	// TrashTurnedOff says that no metadata were left, and that the bucket shows no feature level with a trash.
+	// So the trash is empty and off, also if the cluster had it on.
 	TrashTurnedOff bool `json:"trash_turned_off,omitempty"`
+	// TrashWindowReset says that no metadata were left to tell the window of the trash. So the trash is
+	// empty and has the default window, also if the cluster had it off.
+	TrashWindowReset bool `json:"trash_window_reset,omitempty"`
+	// ChainsReindexed are the chains whose last indexes were lost, and are rebuilt.
+	ChainsReindexed []uint64 `json:"chains_reindexed,omitempty"`
+	// StatesLost names the logs that have lost their state with those indexes: their producers, the state
+	// of their HTTP stream, and their open transactions.
+	StatesLost []string `json:"states_lost,omitempty"`
+	// JournalsMissing says for each chain with too few intact journals what is wrong with the others.
+	JournalsMissing []string `json:"journals_missing,omitempty"`
+	// ClusterObjectLost says that the bucket lacked cluster.json, which the recovery writes again.
+	ClusterObjectLost bool `json:"cluster_object_lost,omitempty"`
 	// TokensSuspended counts the tokens that are not valid until an admin resumes them.
 	TokensSuspended int `json:"tokens_suspended"`
 	// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.
@@ -124,7 +136,6 @@ func newReport(in Input) *Report {
 	}
 	if in.Fresh {
 		rep.RaftIndex = 0
-		rep.TrashTurnedOff = true
 	}
 	for _, c := range in.Found.Chains {
 		if c.Highest == in.Base.Cluster().Incarnation {

@@ -52,11 +52,11 @@ func (a *adoption) listAborts(ctx context.Context, logs *sealedLogs, stored []po
 		return t
 	}
 	for l := range a.Logs("") {
-		state, err := logs.txns(ctx, l)
+		state, _, err := logs.lastState(ctx, l)
 		if err != nil {
 			return err
 		}
-		for _, o := range state.AllOpen() {
+		for _, o := range state.Txns.AllOpen() {
 			t := abortOf(o)
 			t.Logs = append(t.Logs, l.Name)
 		}
@@ -78,8 +78,9 @@ func (a *adoption) listAborts(ctx context.Context, logs *sealedLogs, stored []po
 	return nil
 }
 
-// txns returns the transactions of a log, from the last chain that holds anything of it.
-func (s *sealedLogs) txns(ctx context.Context, l *fsm.Log) (*fragment.TxnState, error) {
+// lastState returns the state of a log from the last chain that holds anything of it, and that chain. Both
+// are zero if there is none.
+func (s *sealedLogs) lastState(ctx context.Context, l *fsm.Log) (fragment.LogState, fragment.Epoch, error) {
 	for _, x := range slices.Backward(l.AllExtents()) {
 		v, stored := s.viewOf(x.Epoch)
 		if !stored {
@@ -87,11 +88,11 @@ func (s *sealedLogs) txns(ctx context.Context, l *fsm.Log) (*fragment.TxnState, 
 		}
 		st, ok, err := s.reader.State(ctx, v, l.ID)
 		if err != nil && !errs.Damaged(err) { // losses has reported damage
-			return nil, fmt.Errorf("find the open transactions of log %s: %w", l.Name, err)
+			return fragment.LogState{}, 0, fmt.Errorf("read the state of log %s: %w", l.Name, err)
 		}
 		if ok && st.Attachment >= x.Attachment {
-			return st.Txns, nil
+			return st, x.Epoch, nil
 		}
 	}
-	return nil, nil
+	return fragment.LogState{}, 0, nil
 }

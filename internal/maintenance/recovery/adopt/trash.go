@@ -23,6 +23,23 @@ func (a *adoption) restartTrashWindow() error {
 	return nil
 }
 
+// defaultTrashWindow gives a cluster without metadata the window of a new one. If the operator had turned
+// the trash off, that only delays deletions.
+func (a *adoption) defaultTrashWindow() error {
+	if !a.in.Fresh {
+		return nil
+	}
+	if a.Cluster().Feature < fsm.LevelTrash {
+		a.report.TrashTurnedOff = true
+		return nil
+	}
+	if err := a.do(fsm.NewSetTrashWindow(fragment.Micros(trash.DefaultWindow.Microseconds()))); err != nil {
+		return fmt.Errorf("set the window of the trash: %w", err)
+	}
+	a.report.TrashWindowReset = true
+	return nil
+}
+
 // appendTrashedExtents adds, by chain, the ranges that only the trash needs.
 func (a *adoption) appendTrashedExtents(all map[fragment.Epoch][]logExtent) {
 	for _, n := range trash.Needs(a.State) {

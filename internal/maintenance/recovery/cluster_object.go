@@ -1,0 +1,77 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// witnesses is how many objects of chains must not contradict each other about the bucket's cluster.
+const witnesses = 16
+
+// assumeClusterObject lets the recovery see a cluster.json if the bucket has lost it. The founders are left out:
+// only nodes of the first incarnation need them.
+func (r *Recovery) assumeClusterObject(ctx context.Context) error {
+	_, _, err := r.view.ReadRange(ctx, fragment.ClusterKey, 0, 1)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return nil // cluster.OpenRecovery reads it, and reports any failure
+	}
+	id, err := clusterOfChains(ctx, r.view)
+	if err != nil || id.IsZero() {
+		return err
+	}
+	foundedStateless, err := metalog.InUse(ctx, r.view, 1)
+	if err != nil {
+		return err
+	}
+	r.clusterObject = fmt.Appendf(nil, `{"version":1,"cluster":%q}`+"\n", id)
+	if foundedStateless {
+		r.clusterObject = fmt.Appendf(nil, `{"version":2,"cluster":%q,"stateless":true}`+"\n", id)
+	}
+	assumed := newOverlay(r.view)
+	assumed.putIfAbsent(fragment.ClusterKey, r.clusterObject)
+	r.bucket.Store = assumed
+	return nil
+}
+
+// restoreClusterObject stores what assumeClusterObject has assumed, if anything.
+func (r *Recovery) restoreClusterObject(ctx context.Context) error {
+	if r.clusterObject == nil {
+		return nil
+	}
+	if err := r.view.Create(ctx, fragment.ClusterKey, r.clusterObject); err != nil {
+		return errs.Object("create", fragment.ClusterKey, err)
+	}
+	r.bucket.Store = r.view
+	return nil
+}
+
+// clusterOfChains returns the cluster in the headers of the first chain objects; zero if there is none.
+func clusterOfChains(ctx context.Context, store segment.Store) (id fragment.ClusterID, _ error) {
+	seen := 0
+	for key, err := range store.List(ctx, fragment.ChainsPrefix(), "") {
+		if err != nil {
+			return id, fmt.Errorf("list %s: %w", fragment.ChainsPrefix(), err)
+		}
+		b, _, err := store.ReadRange(ctx, key, 0, fragment.HeadLen)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return id, errs.Object("read", key, err)
+		}
+		if h, err := fragment.DecodeHead(b); err == nil {
+			if !id.IsZero() && h.Cluster != id {
+				return id, fmt.Errorf("%s is lost, and the chains are of two clusters, %s and %s: put it back from a copy", fragment.ClusterKey, id, h.Cluster)
+			}
+			id = h.Cluster
+		}
+		if seen++; seen == witnesses {
+			break
+		}
+	}
+	return id, nil
+}

@@ -1,0 +1,59 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// preview reports what Run would do. The bucket alone does not show what becomes of a chain that needs journals or has
+// lost its last indexes, so it seals those in memory. That takes as much as their writers had not uploaded, and the indexes.
+func (r *Recovery) preview(ctx context.Context) (*cluster.RecoveryReport, error) {
+	bucket := r.bucket.Store
+	defer func() { r.bucket.Store = bucket }()
+	r.bucket.Store = newOverlay(bucket)
+
+	s := &sealing{Recovery: r, store: r.bucket.Store, preview: true}
+	f := r.found
+	err := s.run(ctx, f)
+	if err == nil {
+		f.Chains, err = s.findAgain(ctx, f.Chains)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
+	}
+	f.Seals = s.seals
+	f.Rebuilt = s.rebuilt
+	f.JournalsLostSince = r.journalsLostSince(f)
+	report, err := r.Preview(ctx, f)
+	s.addTo(report)
+	return report, err
+}
+
+// findAgain returns the chains as they are after the seals. The recovery's own Finder would remember them as sealed.
+func (s *sealing) findAgain(ctx context.Context, chains []*offline.FoundChain) ([]*offline.FoundChain, error) {
+	if len(s.seals) == 0 {
+		return chains, nil
+	}
+	finder, err := offline.NewFinder(ctx, s.store, offline.Options{})
+	if err != nil {
+		return nil, err
+	}
+	finder.SetBase(s.State())
+	chains = slices.Clone(chains)
+	for i, x := range chains {
+		if _, sealed := s.seals[x.Epoch]; !sealed {
+			continue
+		}
+		again, err := finder.Find(ctx, []fragment.Epoch{x.Epoch})
+		if err != nil {
+			return nil, err
+		}
+		chains[i] = again[0]
+	}
+	return chains, nil
+}
