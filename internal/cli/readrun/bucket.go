@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
@@ -33,26 +32,19 @@ func FromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *Optio
 	out.takeValuesFromBucket(ctx, b, l)
 	out.values.skipsTrimmed = s.startsAtWhatIsLeft()
 	info := l.Info()
-	out.deletions = deletionCheck{
-		info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: s.From.Kind == cmdline.PlaceLSN,
-	}
 	var met wpd.CleaningInfo
 	o.Cleaning = &met
-	next, err := s.copyOffline(ctx, b, l, o, out)
+	deletions := newBucketDeletions(out, info, &met)
+	next, err := s.copyOffline(ctx, b, l, o, out, deletions)
+	if err == nil {
+		err = deletions.check(next)
+	}
 	end := next
 	if s.Until.IsZero() {
 		end = s.To
 	}
 	if err == nil && met.To > end && out.mayLackKeys(max(o.From, l.First), end) {
 		err = out.endedInCleanedPart(met.To > info.Cleaning.To)
-	}
-	if met.DroppedTombstone > info.Cleaning.DroppedTombstone { // a cleaning has overtaken the read
-		info.Cleaning.Time, info.Cleaning.DroppedTombstone = time.Now(), met.DroppedTombstone
-	}
-	if s.From.Kind == cmdline.PlaceTime && out.deletions.missedSince(s.From.Time, info) {
-		out.missedDeletions(info.Cleaning.DroppedTombstone)
-	} else {
-		out.checkDeletions(ctx, next)
 	}
 	wantsTheEnd := s.Limit == 0 && s.Until.IsZero() && (s.To == 0 || s.To > l.Stable())
 	if err == nil && wantsTheEnd {
@@ -69,7 +61,7 @@ func FromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *Optio
 
 // copyOffline writes what the bucket has of a log, and returns the LSN behind
 // what was written.
-func (s *Options) copyOffline(ctx context.Context, b *offline.Bucket, l *offline.Log, o offline.ReadOptions, out *readOutput) (next wpd.LSN, err error) {
+func (s *Options) copyOffline(ctx context.Context, b *offline.Bucket, l *offline.Log, o offline.ReadOptions, out *readOutput, deletions *bucketDeletions) (next wpd.LSN, err error) {
 	next = max(o.From, l.First)
 	// Losses wait for the next entry. If that is from before the start, so were they.
 	var losses []error
@@ -89,12 +81,12 @@ func (s *Options) copyOffline(ctx context.Context, b *offline.Bucket, l *offline
 			return next, errors.Join(err, tell())
 		case s.From.Kind == cmdline.PlaceTime && e.Time.Before(s.From.Time):
 			losses = nil
-			out.deletions.from = e.LSN + 1
+			deletions.start.from = e.LSN + 1
 			continue
 		case e.LSN == l.First:
-			out.deletions.hasFirst = true
+			deletions.start.hasFirst = true
 		}
-		if err := tell(); err != nil {
+		if err := cmp.Or(tell(), deletions.check(next)); err != nil {
 			return next, err
 		}
 		if !s.Until.IsZero() && !e.Time.Before(s.Until) { // times never decrease within a log

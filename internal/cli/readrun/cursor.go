@@ -62,6 +62,7 @@ func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (e
 	opts := s.readerOptions(c.out)
 	if cursor.SkipLost {
 		opts = append(opts, wpd.SkipLost())
+		c.out.values.skipsLost = true
 	}
 	if c.r, err = log.CursorReader(ctx, cursor.Name, s.From.Position(), opts...); err != nil {
 		return c.advise(err)

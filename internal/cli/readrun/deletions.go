@@ -6,12 +6,15 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // deletionCheck tells whether tombstones have expired before a read got to them. It asks about the
 // log only if the read has passed LSNs without an entry, so other logs pay nothing. It is for
-// the bucket and for nodes of earlier releases. Other nodes tell the reader, which is exact.
+// a bucket's topics and for nodes of earlier releases. Other nodes tell the reader, which is exact.
 type deletionCheck struct {
 	info func(context.Context) (wpd.LogInfo, error)
 
@@ -56,4 +59,43 @@ func (o *readOutput) checkDeletions(ctx context.Context, next wpd.LSN) {
 	} else if c.missed(info) {
 		o.missedDeletions(info.Cleaning.DroppedTombstone)
 	}
+}
+
+// bucketDeletions follows a read of a bucket's log by the rule of a wpd.Reader, so that both warn and fail alike.
+type bucketDeletions struct {
+	out     *readOutput
+	info    wpd.LogInfo       // when the read began
+	met     *wpd.CleaningInfo // see offline.ReadOptions.Cleaning
+	tracked readopts.Deletions
+	start   deletionCheck // of a read from a time
+	byTime  bool          // that start is not checked yet
+}
+
+func newBucketDeletions(out *readOutput, info wpd.LogInfo, met *wpd.CleaningInfo) *bucketDeletions {
+	d := &bucketDeletions{out: out, info: info, met: met, start: deletionCheck{from: info.First}}
+	switch out.options.From.Kind {
+	case cmdline.PlaceLSN:
+	case cmdline.PlaceTime:
+		d.byTime = true
+		d.tracked.Missed = info.Cleaning.DroppedTombstone // missedSince decides on these
+	default:
+		d.tracked.Start(api.FromEarliest)
+	}
+	return d
+}
+
+// check is called before the entries from an LSN on are written, and at the end. An error ends the read.
+func (d *bucketDeletions) check(next wpd.LSN) error {
+	at := max(next, d.start.from)
+	missed := d.byTime && d.start.missedSince(d.out.options.From.Time, d.info)
+	d.byTime = false
+	risen := d.tracked.Observe(at, api.CleanedPart{To: d.met.To, DroppedTombstone: d.met.DroppedTombstone})
+	if !missed && !risen {
+		return nil
+	}
+	if d.out.options.Strict {
+		return &wpd.MissedDeletionsError{LSN: at, Tombstone: d.tracked.Missed}
+	}
+	d.out.missedDeletions(d.tracked.Missed)
+	return nil
 }

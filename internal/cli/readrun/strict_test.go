@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
@@ -59,4 +60,30 @@ func TestOvertakenBucketReadWithoutTombstones(t *testing.T) {
 	close(resume)
 	require.Equal(t, exit.Done, <-r.code, "%s", &r.stderr)
 	require.True(t, strings.HasSuffix(string(r.last), "moved\n"))
+}
+
+func TestBucketAndNodeAgreeOnExpiredTombstones(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	bucket := &clitest.World{T: t, Flags: []string{"--bucket", w.Bucket}}
+	w.OK("log", "create", "t", "--compact", "--tombstone-age", "0")
+	starts := []string{"earliest", "1", "2", "3", "4", "5", "6", "7", "-1", "-3", "-9"}
+	for _, line := range []string{`"a","data":1`, `"b","data":1`, `"c","data":1`, `"d","data":1`, `"d","tombstone":true`, `"e","data":1`} {
+		w.OK("append", "t", "--format", "json", clitest.InputFile(t, `{"key":`+line+`}`))
+		starts = append(starts, time.Now().Format(time.RFC3339Nano))
+	}
+	for range 2 {
+		w.OK("gc", "run", "--wait")
+	}
+	w.Fails(exit.Conflict, "read", "t", "--from", "2", "--limit", "1", "--strict")
+	for _, from := range starts {
+		for _, flags := range []string{"--strict", "--strict --limit 1", "--strict --to 7", "--strict --count", "--limit 1"} {
+			args := strings.Fields("read t --from " + from + " " + flags)
+			wantCode, want, wantSaid := w.Run(args...)
+			code, got, said := bucket.Run(args...)
+			assert.Equal(t, wantCode, code, "%v: %s%s", args, wantSaid, said)
+			assert.Equal(t, want, got, args)
+			assert.Equal(t, strings.Contains(wantSaid, "missed deletions"), strings.Contains(said, "missed deletions"), args)
+		}
+	}
 }

@@ -22,6 +22,7 @@ type largeValues struct {
 	// nil: the read takes no large values.
 	copy         func(e wpd.Entry, write func(copyTo func(io.Writer) error) error) error
 	skipsTrimmed bool    // a value whose beginning is trimmed is only worth a warning
+	skipsLost    bool    // the read goes on after a value that has lost a part, even if it has met no loss before
 	failed       wpd.LSN // the value that has ended the read; 0: none
 	begun        bool    // the output may have a part of it
 }
@@ -119,10 +120,19 @@ func leaveChunksOutOfLast(ctx context.Context, b *offline.Bucket, l *offline.Log
 func (o *readOutput) writeLarge(e wpd.Entry) error {
 	v := &o.values
 	v.begun = false
-	err := v.copy(e, func(copyTo func(io.Writer) error) error {
-		v.begun = true
-		return o.entries.WriteValue(e, copyTo)
-	})
+	var err error
+	if v.skipsLost || o.losses > 0 { // the output cannot take back the beginning of a value, so it is checked first
+		err = v.copy(e, func(copyTo func(io.Writer) error) error { return copyTo(io.Discard) })
+		if errs.Has[*wpd.DataLossError](err) {
+			return o.lost(fmt.Errorf("the large value at LSN %d is left out: %w", e.LSN, err))
+		}
+	}
+	if err == nil {
+		err = v.copy(e, func(copyTo func(io.Writer) error) error {
+			v.begun = true
+			return o.entries.WriteValue(e, copyTo)
+		})
+	}
 	switch {
 	case err == nil:
 		size, _ := e.LargeValue()
