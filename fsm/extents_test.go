@@ -145,7 +145,7 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		"wal/offline/logs.go", "wal/offline/metadata.go",
 		// The field is that of another type.
 		"internal/cli/demo/demo.go", "internal/cli/logcmd/show.go", "internal/frontend/jsonlines/log.go",
-		"rpc/convert.go", "wal/offline/info.go", "wal/offline/read.go", "wal/offline/verify.go",
+		"rpc/convert.go", "wal/offline/fork.go", "wal/offline/info.go", "wal/offline/read.go", "wal/offline/verify.go",
 	}
 	use := regexp.MustCompile(`(?m)^[^/\n]*\.Extents([^\w(]|$)`) // a call is not the field
 	module := os.DirFS("..")

@@ -16,9 +16,12 @@ import (
 
 // Limits of a fork; see limits.go for what it takes to change them.
 const (
-	SharedExtentsMax = 4096 // that many fit into an AdoptLog
+	SharedExtentsMax = 4096 // that an attach record lists, and that a fork has below LevelLongForks
 	AncestorsMax     = 32   // older ones are forgotten, which changes no entry
 )
+
+// LevelLongForks is the feature level from which the fork of a log, and a restore from the trash, share any number of extents.
+const LevelLongForks uint64 = 7
 
 // NewForkLog creates a log that shares the source's entries before at. The proposer vouches
 // that these are in the bucket, and that none of them is later than last. Result.Log is the
@@ -34,7 +37,7 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	f, err := source.planFork(c, keyOf(c.GetCreate().GetConfig().GetKeyId()))
+	f, err := source.planFork(c, keyOf(c.GetCreate().GetConfig().GetKeyId()), s.cluster.Feature)
 	if err != nil {
 		return Result{}, err
 	}
@@ -55,15 +58,23 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 }
 
 // planFork returns what a fork of l shares. key is that of the fork.
-func (l *Log) planFork(c *fsmpb.ForkLog, key fragment.KeyID) (*fragment.Fork, error) {
+func (l *Log) planFork(c *fsmpb.ForkLog, key fragment.KeyID, level uint64) (*fragment.Fork, error) {
 	f, err := l.share(c)
-	if err == nil && !l.Config.Key.IsZero() && (key.IsZero() || key == l.Config.Key) {
+	if err != nil {
+		return nil, err
+	}
+	if level < LevelLongForks {
+		if err := l.checkSharedExtents(f); err != nil {
+			return nil, err
+		}
+	}
+	if !l.Config.Key.IsZero() && (key.IsZero() || key == l.Config.Key) {
 		return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf("log %q is encrypted, so its fork needs a key of its own", l.Name)}
 	}
-	return f, err
+	return f, nil
 }
 
-// share is planFork without the check of the key.
+// share is planFork without the checks of the key and of the number of extents.
 func (l *Log) share(c *fsmpb.ForkLog) (*fragment.Fork, error) {
 	at := fragment.LSN(c.GetAt())
 	if end := l.endMax(); at < l.First || at > end {
@@ -95,11 +106,17 @@ func (l *Log) share(c *fsmpb.ForkLog) (*fragment.Fork, error) {
 		share(fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, at), Key: l.Config.Key})
 	}
 	f.Shared = slices.Concat(shared) // without spare capacity
-	if len(f.Shared) > SharedExtentsMax {
-		return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf(
-			"log %q has %d extents before LSN %d, the limit is %d: trim it, or fork at a lower LSN", l.Name, len(f.Shared), at, SharedExtentsMax)}
-	}
 	return f, nil
+}
+
+// checkSharedExtents refuses a fork of l that needs LevelLongForks.
+func (l *Log) checkSharedExtents(f *fragment.Fork) error {
+	if len(f.Shared) <= SharedExtentsMax {
+		return nil
+	}
+	return &InvalidError{Field: "fork", Reason: fmt.Sprintf(
+		"log %q has %d extents before LSN %d, and more than %d need feature level %d: raise it with wpd cluster upgrade",
+		l.Name, len(f.Shared), f.At, SharedExtentsMax, LevelLongForks)}
 }
 
 // Shared returns the extents of other logs that hold untrimmed entries of a fork.
@@ -206,8 +223,10 @@ func (s *State) checkFork(l *Log) error {
 	switch {
 	case f == nil:
 		return nil
-	case !f.Valid() || f.At > lsnMax || len(f.Ancestors) > AncestorsMax || len(f.Shared) > SharedExtentsMax:
+	case !f.Valid() || f.At > lsnMax || len(f.Ancestors) > AncestorsMax:
 		return errors.New("its ancestors or shared extents are out of order or range")
+	case len(f.Shared) > SharedExtentsMax && s.cluster.Feature < LevelLongForks:
+		return fmt.Errorf("it shares %d extents, which needs feature level %d", len(f.Shared), LevelLongForks)
 	case len(f.Shared) != len(l.Shared()):
 		return fmt.Errorf("it shares an extent below its trim point %d", l.First)
 	case l.First < f.At && (len(f.Shared) == 0 || f.Shared[0].First > l.First):

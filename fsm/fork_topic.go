@@ -49,7 +49,7 @@ func (s *State) planTopicFork(c *fsmpb.ForkTopic) ([]*Log, error) {
 		if !ok || uint64(source.ID) != points[p].GetSource() {
 			return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf("log %d is not partition %d of topic %q", points[p].GetSource(), p, topic)}
 		}
-		if l.Fork, err = source.planFork(points[p], l.Config.Key); err != nil {
+		if l.Fork, err = source.planFork(points[p], l.Config.Key, s.cluster.Feature); err != nil {
 			return nil, err
 		}
 		l.First, l.Base = source.First, source.Base

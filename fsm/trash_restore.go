@@ -80,8 +80,10 @@ func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
 			return nil, err
 		}
 		shared += len(fork.Shared)
-		if err := s.checkTopicSharedExtents(item.Name(), shared); err != nil {
-			return nil, err
+		if s.cluster.Feature < LevelLongForks { // from there on no size is refused, because nobody can trim a deleted log
+			if err := cmp.Or(source.checkSharedExtents(fork), s.checkTopicSharedExtents(item.Name(), shared)); err != nil {
+				return nil, err
+			}
 		}
 		l := source.restored(fork)
 		l.ID = s.highestLog + 1 + fragment.LogID(p)

@@ -59,7 +59,7 @@ func LogTo(l api.LogInfo) *logv1.Log {
 	for _, h := range l.Holds {
 		m.Holds = append(m.Holds, HoldTo(h))
 	}
-	for _, x := range l.Extents {
+	for _, x := range l.Extents[max(0, len(l.Extents)-listedExtentsMax):] {
 		m.Extents = append(m.Extents, &logv1.Extent{
 			ChainEpoch: uint64(x.Chain), Attachment: uint64(x.Attachment), FromLsn: uint64(x.From), ToLsn: uint64(x.To),
 		})
@@ -233,3 +233,6 @@ func durationTo(d time.Duration) uint64 {
 func DurationFrom(us uint64) time.Duration {
 	return time.Duration(min(us, math.MaxInt64/uint64(time.Microsecond))) * time.Microsecond
 }
+
+// listedExtentsMax is how many of its newest extents a logv1.Log has. They take less than three quarters of MessageBytesMax.
+const listedExtentsMax = 16384

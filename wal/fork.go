@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -106,5 +107,5 @@ func attachedFork(m *fsm.Log) *fragment.Fork {
 	if len(m.Extents) > 1 {
 		return nil
 	}
-	return m.Fork
+	return visibility.ListedFork(m.Fork)
 }

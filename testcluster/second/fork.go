@@ -49,3 +49,25 @@ func (b *bucket) share(l *Log, f *Fork) {
 	}
 	l.reach(f.At, 0)
 }
+
+// listedExtentsMax is how many shared extents an attach record lists.
+const listedExtentsMax = 4096
+
+// inherit begins a log with the entries before the extents that its attach record lists. f is nil if it is no fork.
+func (l *Log) inherit(f *Fork, logs map[uint64]*Log) {
+	if f == nil || len(f.Shared) < listedExtentsMax {
+		return
+	}
+	must(len(f.Shared) == listedExtentsMax, "the attach record of fork %d lists %d extents", l.ID, len(f.Shared))
+	oldest := f.Shared[0]
+	source := logs[oldest.Log]
+	for _, a := range f.Ancestors {
+		if source == nil && a.Log > oldest.Log {
+			source = logs[a.Log]
+		}
+	}
+	if source != nil {
+		all := &stay{first: 1, next: source.Next, entries: source.Entries, lost: source.Lost}
+		l.add(all.before(oldest.First))
+	}
+}

@@ -91,6 +91,7 @@ func (b *bucket) logs() (logs []*Log) {
 		if all[s.log] == nil && s.log > b.base.highestLog {
 			all[s.log] = &Log{ID: s.log, First: 1, Next: 1}
 			if s.attached != nil {
+				all[s.log].inherit(s.attached.Fork, all)
 				b.share(all[s.log], s.attached.Fork)
 				bases[s.log] = s.attached.Cleaning.Base
 			}

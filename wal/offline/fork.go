@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 )
 
 // forkOf returns what the metadata, or else a log's first attach record, say of its fork and its base.
@@ -20,6 +21,35 @@ func forkOf(m *fsm.Log, places []*place) (*fragment.Fork, *fragment.Base) {
 		}
 	}
 	return nil, nil
+}
+
+// completeForks gives the forks that are newer than the metadata the extents that their attach records leave out.
+func (b *Bucket) completeForks(logs []*Log) {
+	var known visibility.Predecessors
+	for _, l := range logs {
+		if !visibility.LacksExtents(l.Fork, l.uncleaned()) {
+			continue
+		}
+		if known == nil {
+			known = b.predecessors(logs)
+		}
+		l.Fork, _ = known.Complete(l.Fork, l.uncleaned()) // a read reports what is lost
+	}
+}
+
+func (b *Bucket) predecessors(logs []*Log) visibility.Predecessors {
+	known := make(visibility.Predecessors)
+	for _, l := range b.meta.trashed {
+		known.Add(visibility.Extents(l, 0))
+	}
+	for _, l := range logs {
+		extents := slices.Clone(l.Fork.From(0))
+		for _, x := range l.Extents {
+			extents = append(extents, fragment.SharedExtent{Log: l.ID, Epoch: x.Chain, Attachment: x.Attachment, First: x.From, Key: l.Key})
+		}
+		known.Add(extents)
+	}
+	return known
 }
 
 // share finds the places of a fork's shared extents. found includes the places of deleted logs.

@@ -64,9 +64,11 @@ func (b *Bucket) assemble(found []*place) []*Log {
 	for _, id := range slices.Sorted(maps.Keys(places)) {
 		// Attachments are numbered in ascending order, so this is the order of the extents.
 		slices.SortFunc(places[id], func(a, b *place) int { return cmp.Compare(a.attachment, b.attachment) })
-		l := b.assembleLog(id, places[id])
+		logs = append(logs, b.assembleLog(id, places[id]))
+	}
+	b.completeForks(logs)
+	for _, l := range logs {
 		b.share(l, all)
-		logs = append(logs, l)
 	}
 	return logs
 }

@@ -26,6 +26,7 @@ type metadata struct {
 	highestAttachment fragment.Attachment
 	collection        fsm.Collection
 
+	trashed         []*fsm.Log
 	trashedBases    map[fragment.LogID]*fsm.Log // the user of each base that only the trash needs
 	trashedWithKeys []*fsm.Log
 }

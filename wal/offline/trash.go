@@ -15,6 +15,7 @@ func (m *metadata) noteTrash(s *fsm.State) {
 	m.trashedBases = make(map[fragment.LogID]*fsm.Log)
 	for item := range s.Trash() {
 		for _, l := range item.Logs {
+			m.trashed = append(m.trashed, l.Log)
 			if len(l.Keys()) > 0 {
 				m.trashedWithKeys = append(m.trashedWithKeys, trash.Marked(l.Log))
 			}

@@ -795,8 +795,9 @@ type Log struct {
 	// Stored bytes, trimmed ones included.
 	Bytes uint64 `protobuf:"varint,9,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Of these, trimmed and not yet freed.
-	TrimmedBytes uint64    `protobuf:"varint,10,opt,name=trimmed_bytes,json=trimmedBytes,proto3" json:"trimmed_bytes,omitempty"`
-	Extents      []*Extent `protobuf:"bytes,11,rep,name=extents,proto3" json:"extents,omitempty"`
+	TrimmedBytes uint64 `protobuf:"varint,10,opt,name=trimmed_bytes,json=trimmedBytes,proto3" json:"trimmed_bytes,omitempty"`
+	// The newest 16,384 of them.
+	Extents []*Extent `protobuf:"bytes,11,rep,name=extents,proto3" json:"extents,omitempty"`
 	// Name of the node that writes the log; empty: nobody does now.
 	Writer string `protobuf:"bytes,12,opt,name=writer,proto3" json:"writer,omitempty"`
 	// Epoch of the chain that it is attached to; 0: none.

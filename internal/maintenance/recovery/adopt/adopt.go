@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -99,6 +100,7 @@ type adoption struct {
 	byAttachment map[fragment.Attachment]offline.FoundStay
 	opened       map[fragment.Epoch]fragment.Micros // when the first object of each found chain was written
 	snapshotted  map[fragment.LogID]bool            // the logs whose trims may rely on a snapshot
+	predecessors visibility.Predecessors            // nil until a fork needs them
 	report       *Report
 }
 

@@ -1,10 +1,14 @@
 package adopt
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // storedExtents returns a log's shared extents and its own, each with the log that stored it.
@@ -14,6 +18,53 @@ func storedExtents(l *fsm.Log) []fragment.SharedExtent {
 		all = append(all, fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: x.End})
 	}
 	return all
+}
+
+// completeFork adds the shared extents that a log's attach record leaves out. Such a record proves its feature level.
+func (a *adoption) completeFork(f *foundLog) error {
+	if !visibility.LacksExtents(f.Fork, f.First) {
+		return nil
+	}
+	if have := a.Cluster().Feature; have < fsm.LevelLongForks {
+		if err := a.do(fsm.NewSetFeature(have, fsm.LevelLongForks)); err != nil {
+			return fmt.Errorf("raise the feature level to %d: %w", fsm.LevelLongForks, err)
+		}
+	}
+	if a.predecessors == nil {
+		a.predecessors = a.findPredecessors()
+	}
+	var whole bool
+	if f.Fork, whole = a.predecessors.Complete(f.Fork, f.First); !whole {
+		a.report.conflict("log %s (%d) is a fork, and its oldest entries are lost with the log that stored them", f.Name, f.ID)
+	}
+	return nil
+}
+
+// findPredecessors looks at the base, which is older than any fork that is adopted, and so has trimmed nothing that one shares.
+func (a *adoption) findPredecessors() visibility.Predecessors {
+	known := make(visibility.Predecessors)
+	for l := range a.in.Base.Logs("") {
+		known.Add(visibility.Extents(l, 0))
+	}
+	for item := range a.in.Base.Trash() {
+		for _, l := range item.Logs {
+			known.Add(visibility.Extents(l.Log, 0))
+		}
+	}
+	for id, stays := range a.stays {
+		l, ok := a.in.Base.Log(id)
+		if !ok {
+			l = new(describeLog(id, stays).Log)
+		}
+		last, _ := l.Last()
+		since := slices.DeleteFunc(slices.Clone(stays), func(s offline.FoundStay) bool { return s.Attachment <= last.Attachment })
+		extents := visibility.Extents(l, 0)
+		for _, x := range extentsOf(since, cmp.Or(last, fsm.Extent{First: l.Fork.Start()})) {
+			extents = append(extents, fragment.SharedExtent{Log: id, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, Key: l.Config.Key})
+		}
+		known.Add(extents)
+	}
+	return known
 }
 
 // reachableFork returns f.Fork, which may be nil, without its shared extents on chains that

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -142,7 +143,7 @@ func (w *world) attach(id fragment.LogID, e fragment.Epoch, entries int) {
 		Generation: l.Generation, First: first, Trim: l.Start(),
 	}
 	if previous.Attachment == 0 {
-		record.Fork = l.Fork
+		record.Fork = visibility.ListedFork(l.Fork)
 	}
 	if l.Config.Topic.ID != 0 {
 		record.Topic = &l.Config.Topic
