@@ -152,7 +152,7 @@ func (s *State) trim(c *fsmpb.Trim) (Result, error) {
 	if h, held := old.TrimLimit(); held && before > h.From {
 		return Result{}, &HeldError{Log: old.Name, Hold: h}
 	}
-	before = old.TrimPoint(before)
+	before = old.allowedTrimPoint(before)
 	if before == old.Start() {
 		return Result{Log: old}, nil
 	}

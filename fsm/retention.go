@@ -130,7 +130,7 @@ func (s *State) expire(c *fsmpb.Expire) (Result, error) {
 		if h, held := old.TrimLimit(); held {
 			before = min(before, h.From)
 		}
-		before = old.TrimPoint(before)
+		before = old.allowedTrimPoint(before)
 		if before > old.Start() {
 			next := old.trimmed(before)
 			next.Expired = fragment.Micros(c.GetTimeMicros())

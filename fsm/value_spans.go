@@ -18,6 +18,10 @@ const (
 	closedSpansMax = 128
 )
 
+// UnknownValues is the Value of an open span that stands for no value. It says that the entries from its First on may
+// end values whose spans are lost. No trim takes effect until a node has searched them, and has closed this span.
+const UnknownValues uint64 = 1<<64 - 2
+
 // ValueSpan is a range of LSNs with a large value in it, which a trim must keep whole or drop. A span is open
 // while its value is being appended. It stays afterwards only if other entries lie between the value's parts,
 // because the entries at a trim point then do not tell of it.
@@ -38,11 +42,30 @@ func (x ValueSpan) Open() bool { return x.Last == 0 }
 func (l *Log) TrimPoint(before fragment.LSN) fragment.LSN {
 	point := before
 	for _, x := range l.ValueSpans {
-		if x.Open() || before <= x.Last {
+		unfinished := x.Open() && x.Value != UnknownValues
+		if unfinished || before <= x.Last {
 			point = min(point, max(x.First, l.Start()))
 		}
 	}
 	return point
+}
+
+// allowedTrimPoint is TrimPoint for a command. An unknown value may begin at any LSN.
+func (l *Log) allowedTrimPoint(before fragment.LSN) fragment.LSN {
+	if l.UnknownValuesFrom() != 0 {
+		return min(before, l.Start())
+	}
+	return l.TrimPoint(before)
+}
+
+// UnknownValuesFrom returns the First of the span of UnknownValues; 0 if the log has none.
+func (l *Log) UnknownValuesFrom() fragment.LSN {
+	for _, x := range l.ValueSpans {
+		if x.Value == UnknownValues {
+			return x.First
+		}
+	}
+	return 0
 }
 
 // NewOpenValueSpan opens or renews the span of a value. Refused with *NotFoundError, *InvalidError.
@@ -95,13 +118,16 @@ func (x ValueSpan) valid() bool {
 	return x.First <= x.Last && x.Value == 0 && x.Renewed == 0
 }
 
-// boundSpans returns the closed spans by LSN, and then the open ones in the order of their renewal.
+// boundSpans returns the closed spans by LSN, that of UnknownValues, and then the open ones in the order of their renewal.
 func boundSpans(spans []ValueSpan) []ValueSpan {
-	var open, closed []ValueSpan
+	var open, closed, unknown []ValueSpan
 	for _, x := range spans {
-		if x.Open() {
+		switch {
+		case x.Value == UnknownValues:
+			unknown = append(unknown, x)
+		case x.Open():
 			open = append(open, x)
-		} else {
+		default:
 			closed = append(closed, x)
 		}
 	}
@@ -114,7 +140,7 @@ func boundSpans(spans []ValueSpan) []ValueSpan {
 	for len(closed) > closedSpansMax {
 		closed = joinShortest(closed)
 	}
-	return slices.Concat(closed, open)
+	return slices.Concat(closed, unknown, open)
 }
 
 // joinShortest joins the two neighbours that make the shortest span. So the spans stay of similar length, and
@@ -142,11 +168,16 @@ func spansFrom(spans []ValueSpan, start fragment.LSN) (left []ValueSpan) {
 	return left
 }
 
-// SpansBefore returns the spans for a fork or a copy that ends before an LSN. All are closed, because no value goes on there.
+// SpansBefore returns the spans for a fork or a copy that ends before an LSN. No value goes on there, so only
+// the span of UnknownValues stays open.
 func (l *Log) SpansBefore(at fragment.LSN) []ValueSpan {
 	var spans []ValueSpan
 	for _, x := range l.ValueSpans {
-		if x.First < at {
+		switch {
+		case x.First >= at:
+		case x.Value == UnknownValues:
+			spans = append(spans, x)
+		default:
 			spans = append(spans, ValueSpan{First: x.First, Last: min(cmp.Or(x.Last, at), at-1)})
 		}
 	}
@@ -154,7 +185,7 @@ func (l *Log) SpansBefore(at fragment.LSN) []ValueSpan {
 }
 
 func (l *Log) checkValueSpans() error {
-	if n := len(l.ValueSpans); n > openSpansMax+closedSpansMax {
+	if n := len(l.ValueSpans); n > openSpansMax+closedSpansMax+1 {
 		return fmt.Errorf("it has %d spans of large values", n)
 	}
 	for _, x := range l.ValueSpans {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"encoding/hex"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"strings"
@@ -82,4 +83,19 @@ func TestJoinedSpansKeepValuesAndLetTrimsProceed(t *testing.T) {
 	}
 	require.Len(t, l.ValueSpans, closedSpansMax+openSpansMax)
 	require.EqualValues(t, 30000, l.TrimPoint(40000))
+}
+
+func TestUnknownValuesStopEveryTrim(t *testing.T) {
+	r := newSpanned(t)
+	r.do(NewOpenValueSpan(1, UnknownValues, 50, 0))
+	require.EqualValues(t, 1, r.do(NewTrim(1, 20, 100)).Log.Start(), "a value that ends at LSN 50 may begin at LSN 1")
+	for at, want := range map[fragment.LSN]fragment.LSN{50: 0, 51: 50} {
+		create := NewCreateLog(fmt.Sprint("fork", at), LogConfig{EntryBytesMax: 100}, 1).GetCreateLog()
+		require.Equal(t, want, r.do(NewForkLog(create, 1, at, 1)).Log.UnknownValuesFrom())
+	}
+	for i := range uint64(openSpansMax + 1) {
+		require.EqualValues(t, 50, r.do(NewOpenValueSpan(1, i+1, 90, 1)).Log.UnknownValuesFrom())
+	}
+	r.do(NewCloseValueSpan(1, UnknownValues, 0, 0))
+	require.EqualValues(t, 20, r.do(NewTrim(1, 20, 100)).Log.Start())
 }

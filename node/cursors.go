@@ -56,8 +56,9 @@ func (n *Node) atCoordinator(ctx context.Context, log fragment.LogID, repeatable
 // expire applies retention, after the holds have followed their cursors.
 func (n *Node) expire(ctx context.Context, all bool) ([]fsm.Expiry, error) {
 	maintainErr := errors.Join(n.positions.Maintain(ctx), n.cursors.Maintain(ctx, all), n.groups.Maintain(ctx, all), n.txns.Maintain(ctx, all))
+	valuesErr := n.expireSnapshots(ctx, all) // retention waits for its search
 	trims, err := n.retention.Run(ctx, all)
-	return trims, errors.Join(maintainErr, err, n.expireSnapshots(ctx, all))
+	return trims, errors.Join(maintainErr, err, valuesErr)
 }
 
 // isInternal reports whether this node knows a log as an internal one.

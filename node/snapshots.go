@@ -18,7 +18,7 @@ func (n *Node) isSnapshotData(log fragment.LogID) (is bool) {
 	return is
 }
 
-// expireSnapshots deletes abandoned snapshots, and closes the spans of abandoned large values.
+// expireSnapshots deletes abandoned snapshots, closes the spans of abandoned large values, and searches for unknown ones.
 // In the background only the leader does, which avoids double work.
 func (n *Node) expireSnapshots(ctx context.Context, all bool) error {
 	if !all && !n.member.Leads() {
@@ -28,5 +28,5 @@ func (n *Node) expireSnapshots(ctx context.Context, all bool) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(logs.ExpireSnapshots(ctx), logs.Values().Expire(ctx))
+	return errors.Join(logs.ExpireSnapshots(ctx), logs.Values().Expire(ctx), logs.Values().SearchAll(ctx))
 }

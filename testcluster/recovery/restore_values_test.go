@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"io"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/tools/restore"
+	"github.com/wpd-io/wpd/node"
 )
 
 // pausedRead calls a function in the middle of a value.
@@ -36,4 +39,57 @@ func TestRestoredLogKeepsValuesWhole(t *testing.T) {
 		defer restored.Close()
 		require.Len(w, value(io.ReadAll(restored)), 800)
 	})
+}
+
+// appendMixed appends a large value with two entries between its chunks. It returns its LSN, and that of the second of those.
+func appendMixed(w *world, log *wpd.Log) (lsn, inside wpd.LSN) {
+	writer := value(log.Writer(w.Context()))
+	half := make([]byte, 400)
+	other := pausedRead(func() { inside = value(writer.AppendBatch(w.Context(), make([]wpd.Entry, 2))).From + 1 })
+	lsn = value(writer.AppendValue(w.Context(), io.MultiReader(bytes.NewReader(half), other, bytes.NewReader(half)), nil))
+	require.NoError(w, writer.Close())
+	return lsn, inside
+}
+
+func TestRecoveredLogKeepsValuesWhole(t *testing.T) {
+	trimmers := map[string]func(w *world, log *wpd.Log, before wpd.LSN){
+		"trim": func(w *world, log *wpd.Log, before wpd.LSN) { require.NoError(w, log.Trim(w.Context(), before)) },
+		"retention": func(w *world, log *wpd.Log, before wpd.LSN) {
+			value(log.Hold(w.Context(), "hold", before))
+			require.NoError(w, log.Configure(w.Context(), func(c *wpd.LogConfig) { c.RetentionAge = time.Microsecond }))
+			time.Sleep(time.Millisecond)
+			w.gc()
+		},
+	}
+	for name, trim := range trimmers {
+		for _, lost := range [][]string{nil} {
+			inWorld(t, 1, nil, func(w *world) {
+				log := w.create("log", wpd.LogConfig{EntryBytesMax: 263})
+				dropped, _ := appendMixed(w, log)
+				w.gc()
+				lsn, inside := appendMixed(w, log)
+				w.loseAll()
+				for _, prefix := range lost {
+					for _, key := range w.keys(prefix) {
+						require.NoError(w, w.Store.Delete(w.Context(), key))
+					}
+				}
+				if saved, _, err := checkpoint.Newest(w.Context(), w.bucket()); lost == nil {
+					require.NoError(w, err)
+					l, _ := saved.Log(log.ID())
+					require.Len(w, l.ValueSpans, 1, "the checkpoint lacks the second value")
+				}
+				_, _, err := w.recover(node.RecoverConfig{})
+				require.NoError(w, err)
+				w.Start(0)
+
+				log = value(w.Node(0).Client().Log(w.Context(), "log"))
+				trim(w, log, inside)
+				require.Equal(w, dropped+1, value(log.Info(w.Context())).First, "%s without %v", name, lost)
+				kept := value(log.OpenValue(w.Context(), lsn))
+				defer kept.Close()
+				require.Len(w, value(io.ReadAll(kept)), 800)
+			})
+		}
+	}
 }

@@ -78,6 +78,11 @@ func ChunkOf(headers []fragment.Header) (Chunk, bool) {
 	return Chunk{}, false
 }
 
+// Mentioned reports whether encoded entries may have a header of a chunk or of a final entry.
+func Mentioned(encoded []byte) bool {
+	return bytes.Contains(encoded, []byte(chunkKey)) || bytes.Contains(encoded, []byte(valueKey))
+}
+
 // IsChunk reports whether an entry with these headers is a chunk.
 func IsChunk(headers []fragment.Header) bool {
 	_, ok := ChunkOf(headers)

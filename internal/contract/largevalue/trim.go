@@ -46,6 +46,12 @@ func (id ID) Short() uint64 { return binary.BigEndian.Uint64(id[:]) | 1 }
 // Contiguous reports whether a value with its final entry at last has no other entry between its parts.
 func (v Value) Contiguous(last fragment.LSN) bool { return v.First+fragment.LSN(v.Chunks) == last }
 
+// NeedsSpan reports whether Start cannot find a value from each of its LSNs. A final entry that was copied
+// from another log may name any first LSN.
+func (v Value) NeedsSpan(last fragment.LSN) bool {
+	return v.First != 0 && v.First < last && !v.Contiguous(last)
+}
+
 // Logs reads logs, as api.Service does.
 type Logs interface {
 	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
@@ -94,6 +100,25 @@ func findStart(ctx context.Context, logs Logs, log fragment.LogID, lsn fragment.
 	return start, err
 }
 
+// Search returns the spans of the values that end in [from, to), and that have other entries between their parts.
+// With an error, it has searched the entries before next.
+func Search(ctx context.Context, logs Logs, log fragment.LogID, from, to fragment.LSN) (spans []Span, next fragment.LSN, _ error) {
+	if from >= to {
+		return nil, to, nil
+	}
+	next = from
+	err := visit(ctx, logs, log, from, to, func(at fragment.LSN, _ fragment.Micros, headers []fragment.Header) {
+		next = at + 1
+		if value, isFinal := Of(headers); isFinal && value.NeedsSpan(at) {
+			spans = append(spans, Span{Log: log, First: value.First, Last: at})
+		}
+	})
+	if err != nil {
+		return spans, next, err
+	}
+	return spans, to, nil
+}
+
 // visit calls f for the entries in [from, to). It passes over lost and malformed ones, which cannot be
 // part of a readable value, and which a trim must be able to drop.
 func visit(ctx context.Context, logs Logs, log fragment.LogID, from, to fragment.LSN, f func(fragment.LSN, fragment.Micros, []fragment.Header)) error {
@@ -105,6 +130,9 @@ func visit(ctx context.Context, logs Logs, log fragment.LogID, from, to fragment
 	}
 	defer stream.Close()
 	for {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		chunk, err := stream.Next(ctx)
 		switch {
 		case errors.Is(err, io.EOF):

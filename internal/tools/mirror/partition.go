@@ -40,6 +40,7 @@ type partition struct {
 	writer   *importing.Writer // nil: the partition is only compared
 	overlap  *overlap
 	progress progress
+	values   valueSpans
 }
 
 // open fences any other mirror of the partition.
@@ -75,6 +76,9 @@ func (p *partition) copy(ctx context.Context, until int64) error {
 	err := p.keepTrying(ctx, func() error { return p.consume(ctx, until) })
 	if err == nil && p.writer != nil {
 		err = p.writer.Flush(ctx)
+	}
+	if err == nil {
+		err = p.closeValueSpans(ctx)
 	}
 	p.storeStop(ctx, err)
 	return err
@@ -211,6 +215,9 @@ func (p *partition) trimmed(start int64) error {
 // handle takes one answer of the source.
 func (p *partition) handle(ctx context.Context, check *overlapCheck, a fetch.Answer) error {
 	m := p.t.m
+	if err := p.closeValueSpans(ctx); err != nil {
+		return err
+	}
 	if len(a.Batches) == 0 {
 		return p.handleEmpty(ctx, a)
 	}
@@ -229,6 +236,9 @@ func (p *partition) handle(ctx context.Context, check *overlapCheck, a fetch.Ans
 		}
 		if p.writer == nil {
 			continue
+		}
+		if err := p.openValueSpans(ctx, b); err != nil {
+			return fmt.Errorf("copy from offset %d on: %w", p.position(), err)
 		}
 		count, err := m.converter.Import(ctx, p.writer, b)
 		if err != nil {

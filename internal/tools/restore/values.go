@@ -39,7 +39,8 @@ func (r *restore) bringValueSpansOf(ctx context.Context, p int) error {
 		return err
 	}
 	for _, x := range r.logs[p].SpansBefore(tail) {
-		if err := spans.SetValueSpan(ctx, largevalue.Span{Log: target.ID(), First: x.First, Last: x.Last}); err != nil {
+		span := largevalue.Span{Log: target.ID(), Value: x.Value, First: x.First, Last: x.Last, Open: x.Open()}
+		if err := spans.SetValueSpan(ctx, span); err != nil {
 			return err
 		}
 	}

@@ -1,5 +1,6 @@
 // Package values keeps trims from cutting through large values. It records the values' spans in the metadata,
-// closes the spans that were abandoned, and looks for a value at a trim point. Any node can do that.
+// closes the spans that were abandoned, looks for a value at a trim point, and searches for the values whose spans
+// a recovery has lost. Any node can do that.
 package values
 
 import (
@@ -56,23 +57,28 @@ func (s Service) TrimPoint(ctx context.Context, log fragment.LogID, before fragm
 	return start, nil
 }
 
-// Start is largevalue.Start, but reads nothing if no value can lie before lsn.
+// Start is largevalue.Start, but reads nothing if no value can lie before lsn. It first searches for unknown values.
 func (s Service) Start(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error) {
 	m, err := s.Meta.Log(log)
 	if err != nil || lsn <= m.Start() || fsm.Internal(m.Name) {
 		return lsn, err
 	}
+	if err := s.search(ctx, log, time.Time{}); err != nil {
+		return 0, err
+	}
 	return largevalue.Start(ctx, s.Logs, log, lsn)
 }
 
-// OpenSpans returns the open spans of a log, as this node knows them.
+// OpenSpans returns the spans of a log's unfinished values, as this node knows them.
 func (s Service) OpenSpans(log fragment.LogID) []fsm.ValueSpan {
 	m, err := s.Meta.Log(log)
 	if err != nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(m.ValueSpans), func(x fsm.ValueSpan) bool { return !x.Open() })
+	return slices.DeleteFunc(slices.Clone(m.ValueSpans), func(x fsm.ValueSpan) bool { return !unfinished(x) })
 }
+
+func unfinished(x fsm.ValueSpan) bool { return x.Open() && x.Value != fsm.UnknownValues }
 
 // Close closes the open spans of programs that append no more. Each may have stored its final entry before tail.
 func (s Service) Close(ctx context.Context, log fragment.LogID, open []fsm.ValueSpan, tail fragment.LSN) error {
@@ -96,7 +102,7 @@ func (s Service) Expire(ctx context.Context) error {
 	s.Meta.View(func(st *fsm.State) {
 		for l := range st.Logs("") {
 			for _, x := range l.ValueSpans {
-				if x.Open() && x.Renewed < cutoff {
+				if unfinished(x) && x.Renewed < cutoff {
 					idle[l.ID] = append(idle[l.ID], x)
 				}
 			}

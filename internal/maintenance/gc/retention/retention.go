@@ -92,6 +92,9 @@ func (s *Service) pass(ctx context.Context, all, remember bool) (now fragment.Mi
 	)
 	g.SetLimit(logsAtOnce)
 	for _, t := range s.choose(all) {
+		if remember && t.log.UnknownValuesFrom() != 0 { // the metadata would not trim it yet
+			continue
+		}
 		t.now = now
 		if age := t.log.Config.RetentionAge; age > 0 && clockOK {
 			t.cutoff = max(now-age, 0)

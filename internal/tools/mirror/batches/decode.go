@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/records"
 )
 
@@ -40,13 +41,37 @@ func (c *Converter) Each(b Batch, f func(records.Record) error) error {
 	if b.legacy {
 		return c.eachLegacy(b, f)
 	}
+	raw, err := c.decompress(b)
+	if err != nil {
+		return err
+	}
+	return b.eachRecord(raw, f)
+}
+
+// EachIfLargeValues is Each, but decodes nothing of a batch that has no part of a large value.
+func (c *Converter) EachIfLargeValues(b Batch, f func(records.Record) error) error {
+	if b.Hidden || b.legacy { // old messages have no headers
+		return nil
+	}
+	raw, err := c.decompress(b)
+	if err != nil || !largevalue.Mentioned(raw) {
+		return err
+	}
+	return b.eachRecord(raw, f)
+}
+
+func (c *Converter) decompress(b Batch) ([]byte, error) {
 	raw, err := c.decompressor.Decompress(b.bytes[headerLen:], kgo.CompressionCodecType(b.attributes()&codecBits))
 	if overLimit(err) {
-		return b.tooLarge()
+		return nil, b.tooLarge()
 	}
 	if err != nil {
-		return fmt.Errorf("decompress the source's batch at offset %d: %w", b.First, err)
+		return nil, fmt.Errorf("decompress the source's batch at offset %d: %w", b.First, err)
 	}
+	return raw, nil
+}
+
+func (b Batch) eachRecord(raw []byte, f func(records.Record) error) (err error) {
 	next := b.First
 	for range b.count() {
 		var r records.Record
