@@ -183,6 +183,7 @@ func (r *Reader) Close() error {
 	r.done, r.end, r.chunk = ErrClosed, 0, api.Chunk{}
 	r.catchUp = catchUp{}
 	if x := r.restorer; x != nil {
+		x.pin.stop()
 		x.log.reads.removeRestorer(x)
 		r.restorer = nil
 	}
@@ -227,6 +228,9 @@ func (r *Reader) entry() (Entry, bool) {
 func (r *Reader) advance(ctx context.Context) error {
 	if r.pos < r.end {
 		return r.lost(r.end, r.entries.Err())
+	}
+	if r.restorer != nil {
+		r.restorer.noteProgress(r)
 	}
 	if r.done != nil {
 		return r.done

@@ -65,9 +65,10 @@ func (l *Log) DeleteSnapshot(ctx context.Context, id LogID) error {
 }
 
 // OpenSnapshot opens the log's newest snapshot; Close it when done. ctx also bounds the reads of the
-// snapshot. To restore it and read on, use Restore instead. Errors: ErrNotFound (the log has none), ErrDeleted, ErrKey.
+// snapshot. Once it has been open for ten seconds, newer snapshots do not replace it before Close.
+// To restore it and read on, use Restore instead. Errors: ErrNotFound (the log has none), ErrDeleted, ErrKey.
 func (l *Log) OpenSnapshot(ctx context.Context) (*Snapshot, error) {
-	s, err := l.openNewestSnapshot(ctx, 0)
+	s, err := l.openNewestSnapshot(ctx, 0, nil)
 	if s == nil && err == nil {
 		return nil, fmt.Errorf("log %q has no snapshot: %w", l.name, ErrNotFound)
 	}
@@ -75,7 +76,8 @@ func (l *Log) OpenSnapshot(ctx context.Context) (*Snapshot, error) {
 }
 
 // openNewestSnapshot opens the newest snapshot whose Next is at most to, unless that is 0. It returns nil if there is none.
-func (l *Log) openNewestSnapshot(ctx context.Context, to LSN) (*Snapshot, error) {
+// chosen, unless it is nil, is called before each attempt.
+func (l *Log) openNewestSnapshot(ctx context.Context, to LSN, chosen func(SnapshotInfo)) (*Snapshot, error) {
 	for {
 		all, err := l.Snapshots(ctx)
 		if err != nil {
@@ -86,8 +88,12 @@ func (l *Log) openNewestSnapshot(ctx context.Context, to LSN) (*Snapshot, error)
 			return nil, nil
 		}
 		s := &Snapshot{info: all[len(all)-1], ctx: ctx, log: l}
+		if chosen != nil {
+			chosen(s.info)
+		}
 		err = s.open()
 		if err == nil {
+			s.pin = startPin(l, s.info.ID)
 			return s, nil
 		}
 		if !errors.Is(err, ErrSnapshotGone) {
@@ -104,8 +110,9 @@ type Snapshot struct {
 	log     *Log
 	entries *Reader // of the data log; nil if the snapshot is empty
 	bytes   *chunks.Reader
-	err     error // returned by every further call
-	lent    bool  // to the function of Restore, which need not close it
+	pin     *snapshotPin // nil once a restorer has taken it
+	err     error        // returned by every further call
+	lent    bool         // to the function of Restore, which need not close it
 }
 
 // Info describes the snapshot. Read on with From(s.Info().Next).
@@ -213,6 +220,7 @@ func (s *Snapshot) Close() error {
 
 func (s *Snapshot) free() error {
 	s.err = ErrClosed
+	s.pin.stop()
 	if s.entries == nil {
 		return nil
 	}

@@ -23,6 +23,9 @@ import (
 //   - in the call after Log.OpenValue has failed with a *TrimmedError, for an entry that the last call returned;
 //   - again, if a newer snapshot has replaced the one that load was reading.
 //
+// A restore that is overtaken, or takes more than ten seconds, pins its snapshot until the reader has caught up.
+// Newer snapshots then neither replace it nor trim the entries after it. That needs feature level 7.
+//
 // load runs inside Log.Reader, Next or NextBatch, whose ctx bounds it. If load fails, that call returns the error,
 // and the state is of no use until a later load has succeeded. If entries are trimmed and no snapshot includes
 // them, the error is a *TrimmedError, also at Earliest. For tombstones it is a *MissedDeletionsError, also without
@@ -42,6 +45,11 @@ type restorer struct {
 	incarnation uint64             // of the cluster that this snapshot was read from; 0: unknown
 	deletions   readopts.Deletions // matters until a snapshot is loaded
 	gap         stateGap           // no entry is returned until a snapshot has filled it
+
+	// These are zero unless a load has begun, and the reader has not caught up since.
+	attempts int          // calls of load
+	pin      *snapshotPin // of the last snapshot
+	tail     LSN          // of the log, as far as the reader knows
 
 	mu           sync.Mutex // any goroutine may open values
 	returnedFrom LSN        // where the reader's last call began
@@ -65,6 +73,7 @@ func openRestoring(ctx context.Context, l *Log, p Position, o readopts.Options) 
 	x := &restorer{log: l, options: o}
 	r, err := x.open(ctx, LSN(p.value))
 	if err != nil {
+		x.pin.stop()
 		return nil, err
 	}
 	r.restorer = x
@@ -86,6 +95,10 @@ func (x *restorer) open(ctx context.Context, from LSN) (*Reader, error) {
 		o := x.options
 		o.Request.Level.Incarnation = x.incarnation // the cluster may have been restored during a long load
 		r, err := openReader(ctx, x.log, From(from), o)
+		if err == nil && x.attempts > 0 {
+			// A follower of an idle log gets no response that tells the tail. After an error the pin only lasts longer.
+			x.tail, _ = x.log.Tail(ctx)
+		}
 		if !errs.Has[*TrimmedError](err) {
 			return r, err
 		}
@@ -101,14 +114,23 @@ func (x *restorer) open(ctx context.Context, from LSN) (*Reader, error) {
 // the state as it is if there is none whose Next is at least lowest.
 func (x *restorer) loadNewest(ctx context.Context, lowest LSN) (LSN, error) {
 	var overtaken error
+	chosen := func(s SnapshotInfo) {
+		if x.attempts > 0 && s.Next >= lowest {
+			x.pinAtOnce(ctx, s.ID)
+		}
+	}
 	for {
-		s, err := x.log.openNewestSnapshot(ctx, x.options.Request.To)
+		s, err := x.log.openNewestSnapshot(ctx, x.options.Request.To, chosen)
 		if s == nil {
 			return 0, cmp.Or(err, overtaken)
 		}
 		if s.info.Next < lowest {
 			return 0, errors.Join(overtaken, s.Close())
 		}
+		x.attempts++
+		x.tail = 0
+		x.pin.stop()
+		x.pin, s.pin = s.pin, nil
 		s.lent = true
 		err = (*x.options.Restore)(s)
 		if err == nil {
@@ -129,6 +151,31 @@ func (x *restorer) loadNewest(ctx context.Context, lowest LSN) (LSN, error) {
 			x.incarnation = s.incarnation()
 			return s.info.Next, nil
 		}
+	}
+}
+
+// attemptsBeforeWarning includes one without a pin, and one whose pin has not helped.
+const attemptsBeforeWarning = 2
+
+// pinAtOnce is for a snapshot that follows a restore which was overtaken. The restore goes on even without the pin.
+func (x *restorer) pinAtOnce(ctx context.Context, id LogID) {
+	err := x.log.pinSnapshot(ctx, id)
+	if logger := x.log.client.logger; logger != nil && x.attempts == attemptsBeforeWarning {
+		logger.Warn("a restore was overtaken again: keep more snapshots, and trim the log only by saving them", "log", x.log.name, "pin_error", err)
+	}
+}
+
+// noteProgress ends the pin once the reader has caught up, or has ended.
+func (x *restorer) noteProgress(r *Reader) {
+	if x.attempts == 0 || x.gap.cause != nil {
+		return
+	}
+	x.tail = max(x.tail, r.tail)
+	if r.done != nil || x.tail != 0 && r.pos >= x.tail {
+		x.pin.stop()
+		x.pin = nil
+		x.attempts = 0
+		x.tail = 0
 	}
 }
 
@@ -188,6 +235,9 @@ func (r *Reader) restore(ctx context.Context, gap stateGap) error {
 		}
 		return x.open(ctx, next)
 	})
+	if err != nil {
+		x.pin.stop() // the next call begins with the newest snapshot
+	}
 	if errs.Has[*DataLossError](err) { // from Next, that type would say that the read goes on after the loss
 		return fmt.Errorf("%w, and the snapshot cannot be read: %v", gap.cause, err)
 	}

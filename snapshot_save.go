@@ -34,8 +34,8 @@ func Before(next LSN) Boundary { return Boundary{next: next} }
 
 // SnapshotOptions say how to save a snapshot. The zero value replaces the log's earlier snapshots, and trims nothing.
 type SnapshotOptions struct {
-	// Keep is how many snapshots the log keeps, with this one: at most 8. 0 means 1. With more, a slow
-	// restore is not overtaken by the next snapshot.
+	// Keep is how many snapshots the log keeps, with this one: at most 8. 0 means 1. A snapshot that
+	// a slow restore has pinned stays besides them.
 	Keep int
 	// Trim drops the entries that the oldest of those snapshots includes, in the same step that commits
 	// the new one. Like retention, it stops at the log's lowest hold.

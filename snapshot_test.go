@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/contract/pinning"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -265,6 +266,7 @@ func TestOvertakenRestoreStartsAgain(t *testing.T) {
 		_, err = io.ReadAll(s)
 		require.ErrorIs(t, err, wpd.ErrSnapshotGone)
 
+		time.Sleep(pinning.Lease) // the second load has pinned its snapshot
 		follower, err := d.log.Reader(d.ctx, wpd.From(6), wpd.Follow(), wpd.Restore(r.load))
 		require.NoError(t, err)
 		defer follower.Close()

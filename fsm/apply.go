@@ -134,6 +134,8 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.abortSnapshot(k.AbortSnapshot)
 	case *fsmpb.Command_DeleteSnapshot:
 		return s.deleteSnapshot(k.DeleteSnapshot)
+	case *fsmpb.Command_PinSnapshot:
+		return pinSnapshot(s, k.PinSnapshot)
 	case *fsmpb.Command_SetTopicDefaults:
 		return Result{}, s.setTopicDefaults(k.SetTopicDefaults)
 	case *fsmpb.Command_SetTrashWindow:

@@ -96,6 +96,9 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.AdoptLog.snapshots":      LevelSnapshots,
 	"wpd.fsm.v1.Trim.generation":         LevelSnapshots,
 
+	"wpd.fsm.v1.Command.pin_snapshot":            levelSnapshotPins,
+	"wpd.fsm.v1.LogSnapshot.pinned_until_micros": levelSnapshotPins,
+
 	"wpd.fsm.v1.Command.set_value_span": LevelValueSpans,
 
 	"wpd.fsm.v1.Command.record_backup":        LevelLastBackup,

@@ -43,6 +43,8 @@ type LogSnapshot struct {
 	Chunks   uint64
 	Checksum uint32 // CRC32C of the bytes
 	Time     fragment.Micros
+	// PinnedUntil is the time before which no new snapshot replaces this one; 0: it was never pinned.
+	PinnedUntil fragment.Micros
 }
 
 func snapshotsOf(id fragment.LogID) string { return fmt.Sprintf("%s%d/", SnapshotPrefix, id) }
@@ -119,7 +121,7 @@ func NewBeginSnapshot(id fragment.LogID, g fragment.Generation, next fragment.LS
 	}}}
 }
 
-// NewCommitSnapshot makes x the log's newest snapshot, and leaves the log at most keep of them. With trim,
+// NewCommitSnapshot makes x the log's newest snapshot, and leaves the log keep of them and the pinned ones. With trim,
 // it trims the entries that none of those needs, as far as holds allow. The proposer vouches that the data log
 // and the entries before x.Next are in the bucket. Result.Log is the log. Repeating it is no change.
 // Refused as NewBeginSnapshot is, and with *InvalidError.
@@ -207,17 +209,17 @@ func (s *State) commitSnapshot(c *fsmpb.CommitSnapshot) (Result, error) {
 		return Result{}, &InvalidError{Field: "snapshot", Reason: fmt.Sprintf("log %q has no unfinished snapshot %d: it was aborted, or has expired", old.Name, x.Data)}
 	}
 	x.Key = data.Config.Key
-	x.KeepFrom = min(max(x.KeepFrom, old.Start()), old.TrimPoint(x.Next))
+	x.KeepFrom = min(max(x.KeepFrom, old.Start()), old.allowedTrimPoint(x.Next))
 	all := append(old.snapshotsBetween(0, x.Next-1), x) // it replaces one at the same LSN
 	next := *old
-	next.Snapshots = slices.Clone(all[max(len(all)-keep, 0):])
+	next.Snapshots = old.withPinnedSnapshots(all[max(len(all)-keep, 0):])
 	if c.GetTrim() {
 		before := x.KeepFrom
 		for _, kept := range next.Snapshots {
 			before = min(before, kept.KeepFrom)
 		}
 		if h, held := old.LowestHold(); held {
-			before = min(before, old.TrimPoint(h.From))
+			before = min(before, old.allowedTrimPoint(h.From))
 		}
 		next = *next.trimmed(before)
 	}
@@ -324,8 +326,8 @@ func (l *Log) checkForkSnapshot(at fragment.LSN) error {
 
 // checkSnapshots does not demand that the data logs exist. A recovery may not find one, and readers then report the loss.
 func (l *Log) checkSnapshots() error {
-	if n := len(l.Snapshots); n > snapshotsMax {
-		return fmt.Errorf("it has %d snapshots, the limit is %d", n, snapshotsMax)
+	if n := len(l.Snapshots); n > snapshotsMax+pinnedSnapshotsMax {
+		return fmt.Errorf("it has %d snapshots, the limit is %d", n, snapshotsMax+pinnedSnapshotsMax)
 	}
 	lowest := l.Start()
 	for _, x := range l.Snapshots {
@@ -335,6 +337,9 @@ func (l *Log) checkSnapshots() error {
 			return errors.New("its snapshots are out of order, or below its trim point")
 		}
 		lowest = x.Next + 1
+		if x.PinnedUntil != 0 { // it may have outlasted its replacement at the same LSN
+			lowest = x.Next
+		}
 	}
 	return nil
 }
@@ -342,7 +347,7 @@ func (l *Log) checkSnapshots() error {
 func (x LogSnapshot) proto() *fsmpb.LogSnapshot {
 	return &fsmpb.LogSnapshot{
 		Data: uint64(x.Data), KeyId: keyProto(x.Key), Next: uint64(x.Next), KeepFrom: uint64(x.KeepFrom),
-		Bytes: x.Bytes, Chunks: x.Chunks, Checksum: x.Checksum, TimeMicros: int64(x.Time),
+		Bytes: x.Bytes, Chunks: x.Chunks, Checksum: x.Checksum, TimeMicros: int64(x.Time), PinnedUntilMicros: int64(x.PinnedUntil),
 	}
 }
 
@@ -350,6 +355,7 @@ func logSnapshotOf(p *fsmpb.LogSnapshot) LogSnapshot {
 	return LogSnapshot{
 		Data: fragment.LogID(p.GetData()), Key: keyOf(p.GetKeyId()), Next: fragment.LSN(p.GetNext()), KeepFrom: fragment.LSN(p.GetKeepFrom()),
 		Bytes: p.GetBytes(), Chunks: p.GetChunks(), Checksum: p.GetChecksum(), Time: fragment.Micros(p.GetTimeMicros()),
+		PinnedUntil: fragment.Micros(p.GetPinnedUntilMicros()),
 	}
 }
 

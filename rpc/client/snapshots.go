@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/pinning"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -12,6 +13,7 @@ import (
 var (
 	_ api.FencedTrimmer = (*Service)(nil)
 	_ api.Snapshots     = (*Service)(nil)
+	_ pinning.Pinner    = (*Service)(nil)
 )
 
 // TrimFenced implements api.FencedTrimmer. It is a call of its own, so that an older node cannot ignore the generation.
@@ -59,5 +61,12 @@ func (s *Service) ListSnapshots(ctx context.Context, log fragment.LogID) (all []
 func (s *Service) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	q := &logv1.DeleteSnapshotRequest{LogId: uint64(log), SnapshotId: uint64(data)}
 	_, err := ask(ctx, s.pool, nonIdempotent, q, snapshotsOf, logv1.SnapshotServiceClient.DeleteSnapshot)
+	return err
+}
+
+// PinSnapshot is for package wpd. It implements pinning.Pinner.
+func (s *Service) PinSnapshot(ctx context.Context, log, data fragment.LogID) error {
+	q := &logv1.PinSnapshotRequest{LogId: uint64(log), SnapshotId: uint64(data)}
+	_, err := ask(ctx, s.pool, idempotent, q, snapshotsOf, logv1.SnapshotServiceClient.PinSnapshot)
 	return err
 }

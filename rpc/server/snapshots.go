@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/pinning"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -57,6 +58,14 @@ func (s *snapshotService) ListSnapshots(ctx context.Context, r *logv1.ListSnapsh
 
 func (s *snapshotService) DeleteSnapshot(ctx context.Context, r *logv1.DeleteSnapshotRequest) (*logv1.DeleteSnapshotResponse, error) {
 	return &logv1.DeleteSnapshotResponse{}, s.logs.DeleteSnapshot(ctx, fragment.LogID(r.GetLogId()), fragment.LogID(r.GetSnapshotId()))
+}
+
+func (s *snapshotService) PinSnapshot(ctx context.Context, r *logv1.PinSnapshotRequest) (*logv1.PinSnapshotResponse, error) {
+	pinner, ok := s.logs.(pinning.Pinner)
+	if !ok {
+		return s.UnimplementedSnapshotServiceServer.PinSnapshot(ctx, r)
+	}
+	return &logv1.PinSnapshotResponse{}, pinner.PinSnapshot(ctx, fragment.LogID(r.GetLogId()), fragment.LogID(r.GetSnapshotId()))
 }
 
 // visibleForEntries is visible for the calls that append and read. They may also name the data log of a snapshot.

@@ -59,6 +59,7 @@ var rules = map[string]rule{
 	"wpd.log.v1.SnapshotService/AbortSnapshot":  onLog(Trim, "log_id"),
 	"wpd.log.v1.SnapshotService/DeleteSnapshot": onLog(Trim, "log_id"),
 	"wpd.log.v1.SnapshotService/ListSnapshots":  onLog(Any, "log_id"),
+	"wpd.log.v1.SnapshotService/PinSnapshot":    onLog(Read, "log_id"), // it only delays the trims of later snapshots
 
 	"wpd.log.v1.TrashService/GetTrashWindow": authenticated,
 	"wpd.log.v1.TrashService/SetTrashWindow": onCluster(Admin),

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/pinning"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -40,5 +41,15 @@ func (s *Router) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.S
 // DeleteSnapshot implements api.Snapshots.
 func (s *Router) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, l.Snapshots().DeleteSnapshot(ctx, log, data) })
+	return err
+}
+
+var _ pinning.Pinner = (*Router)(nil)
+
+// PinSnapshot implements pinning.Pinner.
+func (s *Router) PinSnapshot(ctx context.Context, log, data fragment.LogID) error {
+	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
+		return nothing{}, l.Snapshots().(pinning.Pinner).PinSnapshot(ctx, log, data)
+	})
 	return err
 }

@@ -48,7 +48,8 @@ func (r *restore) bringSnapshot(ctx context.Context, p int, x fsm.LogSnapshot) e
 		}
 		return e.Data, err
 	})
-	_, err = r.targets[p].SaveSnapshot(ctx, wpd.Before(x.Next), data, wpd.SnapshotOptions{Keep: len(r.logs[p].Snapshots)})
+	keep := min(len(r.logs[p].Snapshots), api.SnapshotsMax) // pins can make them more
+	_, err = r.targets[p].SaveSnapshot(ctx, wpd.Before(x.Next), data, wpd.SnapshotOptions{Keep: keep})
 	switch {
 	case errs.Has[*api.StaleError](err): // another restore is ahead
 		return nil

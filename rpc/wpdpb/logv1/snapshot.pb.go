@@ -524,6 +524,94 @@ func (*DeleteSnapshotResponse) Descriptor() ([]byte, []int) {
 	return file_wpd_log_v1_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
+type PinSnapshotRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	SnapshotId    uint64                 `protobuf:"varint,2,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinSnapshotRequest) Reset() {
+	*x = PinSnapshotRequest{}
+	mi := &file_wpd_log_v1_snapshot_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinSnapshotRequest) ProtoMessage() {}
+
+func (x *PinSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_snapshot_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*PinSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_snapshot_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *PinSnapshotRequest) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *PinSnapshotRequest) GetSnapshotId() uint64 {
+	if x != nil {
+		return x.SnapshotId
+	}
+	return 0
+}
+
+type PinSnapshotResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinSnapshotResponse) Reset() {
+	*x = PinSnapshotResponse{}
+	mi := &file_wpd_log_v1_snapshot_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinSnapshotResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinSnapshotResponse) ProtoMessage() {}
+
+func (x *PinSnapshotResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_snapshot_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinSnapshotResponse.ProtoReflect.Descriptor instead.
+func (*PinSnapshotResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_snapshot_proto_rawDescGZIP(), []int{11}
+}
+
 var File_wpd_log_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_wpd_log_v1_snapshot_proto_rawDesc = "" +
@@ -563,13 +651,19 @@ const file_wpd_log_v1_snapshot_proto_rawDesc = "" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1f\n" +
 	"\vsnapshot_id\x18\x02 \x01(\x04R\n" +
 	"snapshotId\"\x18\n" +
-	"\x16DeleteSnapshotResponse2\xc5\x03\n" +
+	"\x16DeleteSnapshotResponse\"L\n" +
+	"\x12PinSnapshotRequest\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1f\n" +
+	"\vsnapshot_id\x18\x02 \x01(\x04R\n" +
+	"snapshotId\"\x15\n" +
+	"\x13PinSnapshotResponse2\x95\x04\n" +
 	"\x0fSnapshotService\x12T\n" +
 	"\rBeginSnapshot\x12 .wpd.log.v1.BeginSnapshotRequest\x1a!.wpd.log.v1.BeginSnapshotResponse\x12W\n" +
 	"\x0eCommitSnapshot\x12!.wpd.log.v1.CommitSnapshotRequest\x1a\".wpd.log.v1.CommitSnapshotResponse\x12T\n" +
 	"\rAbortSnapshot\x12 .wpd.log.v1.AbortSnapshotRequest\x1a!.wpd.log.v1.AbortSnapshotResponse\x12T\n" +
 	"\rListSnapshots\x12 .wpd.log.v1.ListSnapshotsRequest\x1a!.wpd.log.v1.ListSnapshotsResponse\x12W\n" +
-	"\x0eDeleteSnapshot\x12!.wpd.log.v1.DeleteSnapshotRequest\x1a\".wpd.log.v1.DeleteSnapshotResponseB-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
+	"\x0eDeleteSnapshot\x12!.wpd.log.v1.DeleteSnapshotRequest\x1a\".wpd.log.v1.DeleteSnapshotResponse\x12N\n" +
+	"\vPinSnapshot\x12\x1e.wpd.log.v1.PinSnapshotRequest\x1a\x1f.wpd.log.v1.PinSnapshotResponseB-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 
 var (
 	file_wpd_log_v1_snapshot_proto_rawDescOnce sync.Once
@@ -583,7 +677,7 @@ func file_wpd_log_v1_snapshot_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_snapshot_proto_rawDescData
 }
 
-var file_wpd_log_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_wpd_log_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_wpd_log_v1_snapshot_proto_goTypes = []any{
 	(*BeginSnapshotRequest)(nil),   // 0: wpd.log.v1.BeginSnapshotRequest
 	(*BeginSnapshotResponse)(nil),  // 1: wpd.log.v1.BeginSnapshotResponse
@@ -595,24 +689,28 @@ var file_wpd_log_v1_snapshot_proto_goTypes = []any{
 	(*ListSnapshotsResponse)(nil),  // 7: wpd.log.v1.ListSnapshotsResponse
 	(*DeleteSnapshotRequest)(nil),  // 8: wpd.log.v1.DeleteSnapshotRequest
 	(*DeleteSnapshotResponse)(nil), // 9: wpd.log.v1.DeleteSnapshotResponse
-	(*Snapshot)(nil),               // 10: wpd.log.v1.Snapshot
+	(*PinSnapshotRequest)(nil),     // 10: wpd.log.v1.PinSnapshotRequest
+	(*PinSnapshotResponse)(nil),    // 11: wpd.log.v1.PinSnapshotResponse
+	(*Snapshot)(nil),               // 12: wpd.log.v1.Snapshot
 }
 var file_wpd_log_v1_snapshot_proto_depIdxs = []int32{
-	10, // 0: wpd.log.v1.CommitSnapshotRequest.snapshot:type_name -> wpd.log.v1.Snapshot
-	10, // 1: wpd.log.v1.CommitSnapshotResponse.snapshot:type_name -> wpd.log.v1.Snapshot
-	10, // 2: wpd.log.v1.ListSnapshotsResponse.snapshots:type_name -> wpd.log.v1.Snapshot
+	12, // 0: wpd.log.v1.CommitSnapshotRequest.snapshot:type_name -> wpd.log.v1.Snapshot
+	12, // 1: wpd.log.v1.CommitSnapshotResponse.snapshot:type_name -> wpd.log.v1.Snapshot
+	12, // 2: wpd.log.v1.ListSnapshotsResponse.snapshots:type_name -> wpd.log.v1.Snapshot
 	0,  // 3: wpd.log.v1.SnapshotService.BeginSnapshot:input_type -> wpd.log.v1.BeginSnapshotRequest
 	2,  // 4: wpd.log.v1.SnapshotService.CommitSnapshot:input_type -> wpd.log.v1.CommitSnapshotRequest
 	4,  // 5: wpd.log.v1.SnapshotService.AbortSnapshot:input_type -> wpd.log.v1.AbortSnapshotRequest
 	6,  // 6: wpd.log.v1.SnapshotService.ListSnapshots:input_type -> wpd.log.v1.ListSnapshotsRequest
 	8,  // 7: wpd.log.v1.SnapshotService.DeleteSnapshot:input_type -> wpd.log.v1.DeleteSnapshotRequest
-	1,  // 8: wpd.log.v1.SnapshotService.BeginSnapshot:output_type -> wpd.log.v1.BeginSnapshotResponse
-	3,  // 9: wpd.log.v1.SnapshotService.CommitSnapshot:output_type -> wpd.log.v1.CommitSnapshotResponse
-	5,  // 10: wpd.log.v1.SnapshotService.AbortSnapshot:output_type -> wpd.log.v1.AbortSnapshotResponse
-	7,  // 11: wpd.log.v1.SnapshotService.ListSnapshots:output_type -> wpd.log.v1.ListSnapshotsResponse
-	9,  // 12: wpd.log.v1.SnapshotService.DeleteSnapshot:output_type -> wpd.log.v1.DeleteSnapshotResponse
-	8,  // [8:13] is the sub-list for method output_type
-	3,  // [3:8] is the sub-list for method input_type
+	10, // 8: wpd.log.v1.SnapshotService.PinSnapshot:input_type -> wpd.log.v1.PinSnapshotRequest
+	1,  // 9: wpd.log.v1.SnapshotService.BeginSnapshot:output_type -> wpd.log.v1.BeginSnapshotResponse
+	3,  // 10: wpd.log.v1.SnapshotService.CommitSnapshot:output_type -> wpd.log.v1.CommitSnapshotResponse
+	5,  // 11: wpd.log.v1.SnapshotService.AbortSnapshot:output_type -> wpd.log.v1.AbortSnapshotResponse
+	7,  // 12: wpd.log.v1.SnapshotService.ListSnapshots:output_type -> wpd.log.v1.ListSnapshotsResponse
+	9,  // 13: wpd.log.v1.SnapshotService.DeleteSnapshot:output_type -> wpd.log.v1.DeleteSnapshotResponse
+	11, // 14: wpd.log.v1.SnapshotService.PinSnapshot:output_type -> wpd.log.v1.PinSnapshotResponse
+	9,  // [9:15] is the sub-list for method output_type
+	3,  // [3:9] is the sub-list for method input_type
 	3,  // [3:3] is the sub-list for extension type_name
 	3,  // [3:3] is the sub-list for extension extendee
 	0,  // [0:3] is the sub-list for field type_name
@@ -630,7 +728,7 @@ func file_wpd_log_v1_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_snapshot_proto_rawDesc), len(file_wpd_log_v1_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

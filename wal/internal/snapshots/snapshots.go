@@ -9,16 +9,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/pinning"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
 // idleMax is how long an unfinished snapshot may go without a new chunk.
 const idleMax = time.Hour
+
+// pinStep is the least by which a pin is extended, so that many readers cost no more commands than one.
+const pinStep = time.Minute
 
 // Service implements api.Snapshots. Safe for concurrent use.
 type Service struct {
@@ -31,7 +36,10 @@ type Service struct {
 	ValueStart func(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error)
 }
 
-var _ api.Snapshots = Service{}
+var (
+	_ api.Snapshots  = Service{}
+	_ pinning.Pinner = Service{}
+)
 
 // BeginSnapshot implements api.Snapshots.
 func (s Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fragment.LogID, error) {
@@ -152,6 +160,15 @@ func (s Service) AbortSnapshot(ctx context.Context, log, data fragment.LogID) er
 
 // ListSnapshots implements api.Snapshots.
 func (s Service) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
+	m, err := s.freshLog(ctx, log)
+	if err != nil {
+		return nil, err
+	}
+	return Describe(m), nil
+}
+
+// freshLog returns a log's metadata, as fresh as those of api.Service.Info.
+func (s Service) freshLog(ctx context.Context, log fragment.LogID) (*fsm.Log, error) {
 	if err := s.Meta.Refresh(ctx); err != nil {
 		return nil, err
 	}
@@ -162,17 +179,32 @@ func (s Service) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.S
 			return nil, err
 		}
 	}
-	m, err := s.Meta.Log(log)
-	if err != nil {
-		return nil, err
-	}
-	return Describe(m), nil
+	return s.Meta.Log(log)
 }
 
 // DeleteSnapshot implements api.Snapshots.
 func (s Service) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := s.Meta.ProposeAtLevel(ctx, fsm.NewDeleteSnapshot(log, data))
 	return metadata.Refusal(err)
+}
+
+// PinSnapshot implements pinning.Pinner.
+func (s Service) PinSnapshot(ctx context.Context, log, data fragment.LogID) error {
+	m, err := s.freshLog(ctx, log)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(m.Snapshots, func(x fsm.LogSnapshot) bool { return x.Data == data })
+	if i < 0 {
+		return fmt.Errorf("snapshot %d of log %q: %w", data, m.Name, api.ErrNotFound)
+	}
+	x := m.Snapshots[i]
+	until := min(now()+micros(pinning.Lease), x.Time+micros(pinning.AgeMax))
+	if until < max(now(), x.PinnedUntil+micros(pinStep)) {
+		return nil
+	}
+	_, err = s.Meta.ProposeAtLevel(ctx, fsm.NewPinSnapshot(log, data, until))
+	return metadata.Harmless(metadata.Refusal(err))
 }
 
 // Expire deletes the unfinished snapshots that have got no chunk for idleMax. It is safe at any time: a
@@ -235,3 +267,5 @@ func Refusal(err error) error {
 }
 
 func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
+
+func micros(d time.Duration) fragment.Micros { return fragment.Micros(d.Microseconds()) }

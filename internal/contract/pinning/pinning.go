@@ -1,0 +1,27 @@
+// Package pinning is how a client keeps a snapshot of a log from being replaced while it restores from it.
+//
+// A pin is a lease that all readers of the snapshot share. No call releases it, so a reader that dies leaves nothing behind.
+package pinning
+
+import (
+	"context"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+const (
+	// Interval is how often a reader repeats its call. A restore that ends sooner makes none.
+	Interval = 10 * time.Second
+	// Lease is how long a pin lasts after a call, at most.
+	Lease = 5 * time.Minute
+	// AgeMax is the age of a snapshot at which its pin ends, so that no reader holds back trims for ever.
+	AgeMax = 24 * time.Hour
+)
+
+// Pinner is an optional part of an api.Service.
+type Pinner interface {
+	// PinSnapshot pins a snapshot, or renews its pin. It is safe to repeat.
+	// Errors: api.ErrNotFound, api.ErrDeleted, *api.LevelError, api.ErrInvalid, api.ErrUnavailable.
+	PinSnapshot(ctx context.Context, log, data fragment.LogID) error
+}

@@ -1,0 +1,61 @@
+package wpd
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/contract/pinning"
+)
+
+// snapshotPin keeps a snapshot from being replaced, from one pinning.Interval after its start until stop. It
+// is an aid to a restore, whose result does not depend on it. Safe for concurrent use.
+type snapshotPin struct {
+	log *Log
+	id  LogID
+
+	mu    sync.Mutex
+	timer *time.Timer // nil: it is stopped
+}
+
+func startPin(l *Log, id LogID) *snapshotPin {
+	p := &snapshotPin{log: l, id: id}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.timer = time.AfterFunc(pinning.Interval, p.renew)
+	return p
+}
+
+// pinSnapshot makes one call.
+func (l *Log) pinSnapshot(ctx context.Context, id LogID) error {
+	pinner, err := serviceAs[pinning.Pinner](l.client)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, pinning.Interval)
+	defer cancel()
+	return pinner.PinSnapshot(ctx, l.id, id)
+}
+
+func (p *snapshotPin) renew() {
+	ctx := p.log.client.reads
+	_ = p.log.pinSnapshot(ctx, p.id) // the lease outlasts many failures, and the reader notices if its snapshot is gone
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.timer != nil && ctx.Err() == nil {
+		p.timer.Reset(pinning.Interval)
+	}
+}
+
+// stop lets the pin expire. p may be nil.
+func (p *snapshotPin) stop() {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.timer != nil {
+		p.timer.Stop()
+		p.timer = nil
+	}
+}
