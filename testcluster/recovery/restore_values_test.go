@@ -62,7 +62,7 @@ func TestRecoveredLogKeepsValuesWhole(t *testing.T) {
 		},
 	}
 	for name, trim := range trimmers {
-		for _, lost := range [][]string{nil} {
+		for _, lost := range [][]string{nil, {checkpoint.Prefix, checkpoint.PartsPrefix, checkpoint.InterimPrefix}} {
 			inWorld(t, 1, nil, func(w *world) {
 				log := w.create("log", wpd.LogConfig{EntryBytesMax: 263})
 				dropped, _ := appendMixed(w, log)
@@ -74,7 +74,8 @@ func TestRecoveredLogKeepsValuesWhole(t *testing.T) {
 						require.NoError(w, w.Store.Delete(w.Context(), key))
 					}
 				}
-				if saved, _, err := checkpoint.Newest(w.Context(), w.bucket()); lost == nil {
+				if lost == nil {
+					saved, _, err := checkpoint.Newest(w.Context(), w.bucket())
 					require.NoError(w, err)
 					l, _ := saved.Log(log.ID())
 					require.Len(w, l.ValueSpans, 1, "the checkpoint lacks the second value")
