@@ -36,6 +36,21 @@ func worldOfNode(t *testing.T, c node.Config) (*clitest.World, *node.Node) {
 	return &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}, n
 }
 
+func TestDryRunsFailAtAReadOnlyInstance(t *testing.T) {
+	t.Parallel()
+	bucket := connect.FileURL(t.TempDir())
+	copied := filepath.Join(t.TempDir(), "copy")
+	writer, _ := worldOfNode(t, node.Config{Bucket: bucket, Stateless: true})
+	writer.OK("log", "create", "a")
+	writer.OK("backup", "--to", copied)
+	reader, _ := worldOfNode(t, node.Config{Bucket: bucket, ReadOnly: true})
+	for _, args := range [][]string{{"restore", "a", "--from", copied, "--as", "b"}, {"trash", "window", "2d"}} {
+		require.Contains(t, reader.Fails(exit.Conflict, args...), "read-only")
+		require.Contains(t, reader.Fails(exit.Conflict, append(args, "--dry-run")...), "read-only")
+		writer.OK(append(args, "--dry-run")...)
+	}
+}
+
 func TestWarnsOfCompactionThatCleansSooner(t *testing.T) {
 	t.Parallel()
 	w, _ := worldOfNode(t, node.Config{Bucket: "mem://"})

@@ -32,6 +32,9 @@ type trimPreviewer interface {
 	TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error)
 }
 
+// writablePreviewer is another such part.
+type writablePreviewer interface{ CheckWritable() error }
+
 // previewService is wpd.log.v1.PreviewService.
 type previewService struct {
 	logv1.UnimplementedPreviewServiceServer
@@ -51,7 +54,7 @@ func (s *previewService) PreviewChange(ctx context.Context, r *logv1.PreviewChan
 	switch change := request.(type) {
 	case *logv1.NeededPermission:
 		answer = new(logv1.PreviewChangeResponse)
-		err = auth.From(ctx).WouldAllowNamed(change.GetPermission(), change.GetOn())
+		err = s.previewPermission(ctx, change)
 	case interface{ GetLogId() uint64 }:
 		log := fragment.LogID(change.GetLogId())
 		if err := auth.From(ctx).AllowID(ctx, auth.Any, log); err != nil {
@@ -74,6 +77,17 @@ func (s *previewService) PreviewChange(ctx context.Context, r *logv1.PreviewChan
 		return answer, err
 	}
 	return &logv1.PreviewChangeResponse{Refusal: rpc.ToError(err)}, nil
+}
+
+// previewPermission stands for a change that has no preview of its own.
+func (s *previewService) previewPermission(ctx context.Context, need *logv1.NeededPermission) error {
+	if err := auth.From(ctx).WouldAllowNamed(need.GetPermission(), need.GetOn()); err != nil {
+		return err
+	}
+	if own, ok := s.previews.(writablePreviewer); ok {
+		return own.CheckWritable()
+	}
+	return nil
 }
 
 // changeIn returns the request of the other call; nil if there is none.

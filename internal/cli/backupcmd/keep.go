@@ -112,7 +112,7 @@ func runDry(cmd *cobra.Command, c node.BackupConfig) error {
 	ctx, cancel := target.Context(cmd.Context())
 	defer cancel()
 	if target.NamesServer(cmd) { // the plan itself needs only the copy
-		if err := warn.CheckAdmin(ctx, cmd); errors.Is(err, wpd.ErrNotAllowed) {
+		if err := warn.CheckAdmin(ctx, cmd); errors.Is(err, wpd.ErrNotAllowed) || errors.Is(err, wpd.ErrReadOnly) {
 			return err
 		} else if err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: whether the server would allow the backup is unknown: %v\n", err)

@@ -47,8 +47,8 @@ every entry. -o json prints the log.`,
 		case err != nil:
 			return err
 		}
-		flags.EchoRetention(cmd, name, false)
-		logconfig.EchoCompaction(cmd, name, config, false)
+		flags.EchoRetention(cmd, name, true)
+		logconfig.EchoCompaction(cmd, name, config, true)
 		return tellLog(ctx, cmd, log, fmt.Sprintf("created log %s, id %d", log.Name(), log.ID()))
 	}
 	aboutOneLog(cmd, func(name string) error {

@@ -78,9 +78,9 @@ where flags say otherwise. -o json prints the new log.`,
 			case err != nil:
 				return err
 			}
-			flags.EchoRetention(cmd, args[1], false)
+			flags.EchoRetention(cmd, args[1], true)
 			if o.Config != nil {
-				logconfig.EchoCompaction(cmd, args[1], *o.Config, false)
+				logconfig.EchoCompaction(cmd, args[1], *o.Config, true)
 			}
 			if infoErr != nil { // Info reads the source's indexes, which a fork does not need
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning: cannot tell whether the source's retention is paused:", infoErr)

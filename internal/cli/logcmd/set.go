@@ -65,8 +65,8 @@ wpd trash restore LOG --as NEW.`,
 		if err != nil {
 			return err
 		}
-		flags.EchoRetention(cmd, name, preview.Undoable())
-		logconfig.EchoCompaction(cmd, name, changed, preview.Undoable())
+		flags.EchoRetention(cmd, name, preview.Final())
+		logconfig.EchoCompaction(cmd, name, changed, preview.Final())
 		if flags.WantsJournal() {
 			logconfig.WarnOfTooFewNodes(ctx, cmd, a)
 		}

@@ -1,6 +1,7 @@
 package logcmd_test
 
 import (
+	"context"
 	"net"
 	"testing"
 
@@ -9,8 +10,11 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/warn"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/service/preview"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/server"
+	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -99,6 +103,37 @@ func TestScriptGoesOnAtANodeWithoutPreviews(t *testing.T) {
 	w.OK("log", "trim", "a", "--before", "2", "--yes")
 	w.OK("log", "delete", "a", "--yes")
 	require.Empty(t, w.OK("log", "list"))
+}
+
+// withoutLogs makes every preview fail.
+type withoutLogs struct{ preview.Router }
+
+func (withoutLogs) AwaitLocal(context.Context) (*wal.Service, error) { return nil, api.ErrUnavailable }
+
+func TestFailedPreviewCallsNothingPermanent(t *testing.T) {
+	t.Parallel()
+	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://"})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	failing, err := server.New(server.Config{
+		Logs: n.Logs(), Topics: struct{ topics.Admin }{}, Previews: &preview.Service{Router: withoutLogs{}}, ClusterID: "00000000-0000-0000-0000-000000000001",
+	})
+	require.NoError(t, err)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	served := make(chan error)
+	go func() { served <- failing.Serve(listener) }()
+	defer func() {
+		require.NoError(t, failing.Close(t.Context()))
+		require.NoError(t, <-served)
+	}()
+
+	w := &clitest.World{T: t, Flags: []string{"--addr", listener.Addr().String()}}
+	w.OK("append", "a", clitest.InputFile(t, "1\n"), "--create")
+	said := w.Said("log", "set", "a", "--retention-age", "6m", "--compact")
+	require.Contains(t, said, "whether it can be undone is unknown")
+	require.Contains(t, said, "will be trimmed\n")
+	require.NotContains(t, said, "permanently")
 }
 
 func TestWarningsSayWhatCanBeUndone(t *testing.T) {

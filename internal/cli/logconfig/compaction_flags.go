@@ -15,12 +15,12 @@ func compactionGiven(cmd *cobra.Command) bool {
 	return slices.ContainsFunc([]string{"compact", "tombstone-age", "compact-min-lag", "compact-max-lag", "compact-dirty-ratio"}, cmd.Flags().Changed)
 }
 
-// EchoCompaction spells out on stderr what the flags for compaction have led to. For undoable, see EchoRetention.
-func EchoCompaction(cmd *cobra.Command, log string, c wpd.LogConfig, undoable bool) {
+// EchoCompaction spells out on stderr what the flags for compaction have led to. For final, see EchoRetention.
+func EchoCompaction(cmd *cobra.Command, log string, c wpd.LogConfig, final bool) {
 	switch w := cmd.ErrOrStderr(); {
 	case !compactionGiven(cmd):
 	case c.Compaction.Enabled:
-		fmt.Fprintf(w, "compaction: entries of %s that a later one with the same key replaces will be removed%s\n", log, permanently(undoable))
+		fmt.Fprintf(w, "compaction: entries of %s that a later one with the same key replaces will be removed%s\n", log, permanently(final))
 		if c.RetentionAge != 0 || c.RetentionBytes != 0 {
 			fmt.Fprintln(w, "warning: the retention limit applies too, and trims even the last value of a key")
 		}

@@ -124,26 +124,26 @@ func (f *Flags) Apply(cmd *cobra.Command, c *wpd.LogConfig) {
 }
 
 // EchoRetention spells out on stderr the limits that the flags have set. 10 is easily meant as gigabytes,
-// or 6m as months. undoable says that the trash has kept the log as it was.
-func (f *Flags) EchoRetention(cmd *cobra.Command, log string, undoable bool) {
+// or 6m as months. final says that the trash is known not to keep the entries.
+func (f *Flags) EchoRetention(cmd *cobra.Command, log string, final bool) {
 	if f.RetentionAge > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed%s\n", log, DurationInWords(f.RetentionAge), permanently(undoable))
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed%s\n", log, DurationInWords(f.RetentionAge), permanently(final))
 	}
 	if f.RetentionBytes > 0 {
 		kept := SizeInWords(f.RetentionBytes)
 		if f.RetentionBytes == newestBatchOnly {
 			kept = "batch"
 		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s beyond the newest %s will be trimmed%s\n", log, kept, permanently(undoable))
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s beyond the newest %s will be trimmed%s\n", log, kept, permanently(final))
 	}
 }
 
 // permanently ends a sentence about entries that will go.
-func permanently(undoable bool) string {
-	if undoable {
-		return ""
+func permanently(final bool) string {
+	if final {
+		return " permanently"
 	}
-	return " permanently"
+	return ""
 }
 
 // SizeInWords is, for example, "10 bytes" or "2.00 KiB (2,048 bytes)".

@@ -174,11 +174,11 @@ func hidesLackingJournals(t *logv1.Topic) bool {
 
 // tellTopic prints a topic that was made or changed, and spells out what that means for its records.
 func tellTopic(cmd *cobra.Command, before, t *logv1.Topic, said string) error {
-	return tellChangedTopic(cmd, before, t, said, false)
+	return tellChangedTopic(cmd, before, t, said, true)
 }
 
 // tellChangedTopic is tellTopic for a change of which the trash may have kept the earlier state.
-func tellChangedTopic(cmd *cobra.Command, before, t *logv1.Topic, said string, undoable bool) error {
+func tellChangedTopic(cmd *cobra.Command, before, t *logv1.Topic, said string, final bool) error {
 	was, is := rpc.ConfigFrom(before.GetConfig()), rpc.ConfigFrom(t.GetConfig())
 	var limits logconfig.Flags
 	if is.RetentionAge != was.RetentionAge {
@@ -187,9 +187,9 @@ func tellChangedTopic(cmd *cobra.Command, before, t *logv1.Topic, said string, u
 	if is.RetentionBytes != was.RetentionBytes {
 		limits.RetentionBytes = is.RetentionBytes
 	}
-	limits.EchoRetention(cmd, "each partition of "+t.GetKafkaName(), undoable)
+	limits.EchoRetention(cmd, "each partition of "+t.GetKafkaName(), final)
 	if before != t {
-		logconfig.EchoCompaction(cmd, t.GetKafkaName(), is, undoable)
+		logconfig.EchoCompaction(cmd, t.GetKafkaName(), is, final)
 	}
 	if v := logconfig.SettingsOf(t); strings.Contains(v[topics.CleanupPolicy], topics.Compact) && !maps.Equal(v, logconfig.SettingsOf(before)) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "cleanup policy:", logconfig.CleanupText(t.GetName(), v[topics.CleanupPolicy], is))
@@ -331,13 +331,13 @@ wpd trash restore TOPIC --as NEW.`,
 		if partitions > t.GetPartitions() {
 			grown, err := a.GrowTopic(ctx, name, partitions)
 			if err != nil && configures {
-				return errors.Join(exit.WithCode(exit.Unknown, fmt.Errorf("the settings were changed, but adding partitions failed: %w", err)), tellChangedTopic(cmd, before, t, "changed "+topicText(t), preview.Undoable()))
+				return errors.Join(exit.WithCode(exit.Unknown, fmt.Errorf("the settings were changed, but adding partitions failed: %w", err)), tellChangedTopic(cmd, before, t, "changed "+topicText(t), preview.Final()))
 			} else if err != nil {
 				return err
 			}
 			t = grown
 		}
-		return tellChangedTopic(cmd, before, t, "changed "+topicText(t), preview.Undoable())
+		return tellChangedTopic(cmd, before, t, "changed "+topicText(t), preview.Final())
 	})
 }
 

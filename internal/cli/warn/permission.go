@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-// CheckPermission makes a dry run fail as the real one would without a permission. on is a log or a group, or
-// empty for the cluster. A node of an earlier release cannot tell, and then the result is nil.
+// CheckPermission makes a dry run fail as the real one would without a permission, or at a read-only instance. on is
+// a log or a group, or empty for the cluster. A node of an earlier release cannot tell, and then the result is nil.
 func CheckPermission(ctx context.Context, a *client.Admin, need auth.Permission, on string) error {
 	needed := &logv1.NeededPermission{Permission: need.String(), On: on}
 	answer, err := a.PreviewChange(ctx, &logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_Permission{Permission: needed}})

@@ -158,6 +158,9 @@ func (p *Preview) SayUndo() {
 // Undoable reports whether the trash is known to keep the log or topic as it is.
 func (p *Preview) Undoable() bool { return p.undoWindow() > 0 }
 
+// Final reports whether the trash is known not to keep the log or topic. After a failed preview, that is not known.
+func (p *Preview) Final() bool { return p.olderNode() || p.Examined() && !p.Undoable() }
+
 // Examined reports whether the node has said what the change does.
 func (p *Preview) Examined() bool { return p.failure == nil && !p.refused() }
 

@@ -87,10 +87,15 @@ func (s *Service) find(ctx context.Context, need auth.Permission, ids ...fragmen
 	if err := auth.From(ctx).WouldAllow(need, t.logs[0].Name); err != nil {
 		return t, err
 	}
+	return t, s.CheckWritable()
+}
+
+// CheckWritable returns api.ErrReadOnly if the node refuses all changes.
+func (s *Service) CheckWritable() error {
 	if s.ReadOnly {
-		return t, api.ErrReadOnly
+		return api.ErrReadOnly
 	}
-	return t, nil
+	return nil
 }
 
 func (s *Service) findTopic(ctx context.Context, need auth.Permission, t *topics.Topic) (target, error) {
