@@ -92,7 +92,7 @@ func (c *Compactor) Allow(bytes int64) {
 func (c *Compactor) HeldBack() bool { return c.heldBack }
 
 // Chain runs the jobs that are due on a chain. With eager set, it waits for nothing to
-// accumulate or to expire, and frees smaller amounts too. It stops early if collection is paused.
+// accumulate or to expire, and frees every dead batch. It stops early if collection is paused.
 //
 // A cut whose index is lost is skipped, and reported after the others are done. A
 // *fsm.CompactionError means that another compactor came first; the call may be repeated.

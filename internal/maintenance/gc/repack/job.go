@@ -33,11 +33,8 @@ type job struct {
 //
 // The inputs are read before the job begins, so a run that gains nothing writes nothing.
 func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
-	j := &job{pass: p, run: r}
-	p.cfg.Meta.View(func(s *fsm.State) {
-		j.policy = newPolicy(s, r, p.eager)
-		j.split = s.Require(fsm.LevelSplitIndexes) == nil
-	})
+	j := &job{pass: p, run: r, policy: newPolicy(r, p.eager)}
+	p.cfg.Meta.View(func(s *fsm.State) { j.split = s.Require(fsm.LevelSplitIndexes) == nil })
 	dir, budget := p.scratchSpace()
 	dropped, left := j.choose(budget)
 	if j.scratch, err = newScratch(dir, j.layOut()); err != nil {

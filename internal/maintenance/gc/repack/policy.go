@@ -33,19 +33,14 @@ const (
 
 // policy decides about the objects of one run.
 type policy struct {
+	// eager copies every object with a dead batch, because an operator may need that destroyed, or it may be
+	// a value that cleaning has replaced. A compacted index no longer says whose the dead slices are.
 	eager      bool
 	smallPacks int
-	// purge copies every object with a dead batch, because that may be a value that cleaning has
-	// replaced. A compacted index no longer says whose the dead slices are.
-	purge bool
 }
 
-func newPolicy(s *fsm.State, r *run, eager bool) policy {
+func newPolicy(r *run, eager bool) policy {
 	p := policy{eager: eager}
-	for range s.Logs(fsm.BasePrefix) {
-		p.purge = eager
-		break
-	}
 	for _, o := range r.objects {
 		if o.slices > 0 && o.smallPack() {
 			p.smallPacks++
@@ -74,13 +69,10 @@ func (p policy) decide(o *object) action {
 }
 
 // sparse reports whether copying an object with so many live bytes frees enough: half of
-// it, or a tenth if an operator asked and retention will not free it anyway.
+// it, or anything if an operator asked.
 func (p policy) sparse(o *object, live uint64) bool {
-	if p.purge {
+	if p.eager {
 		return live < o.bytes
-	}
-	if p.eager && o.lasting {
-		return live*10 < o.bytes*9
 	}
 	return live*2 < o.bytes
 }

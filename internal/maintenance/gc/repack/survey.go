@@ -273,7 +273,7 @@ func (c *chainSurvey) flush() error {
 		return nil
 	}
 	c.run, c.indexes, c.rows = nil, nil, 0
-	p := newPolicy(c.State, r, true)
+	p := newPolicy(r, true)
 	joined := r.compacted && slices.ContainsFunc(c.fresh, func(f segment.Run) bool { return f.From == r.to }) && joins(r.rows, c.freshRows)
 	if joined && c.copied > 0 && c.copied < packBytesMin {
 		p.smallPacks++
