@@ -138,11 +138,14 @@ func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {
 			return Result{}, err
 		}
 	}
+	untrimmed := next
 	next = *next.trimmed(next.Start())
 	next.attach()
 	if err := s.checkAdopted(&next, adopted); err != nil {
 		return Result{}, &InvalidError{Field: old.of(), Reason: err.Error()}
 	}
+	untrimmed.attach()
+	s.updateTrashedLogs(old, &untrimmed) // the trash may need the extents that the log drops
 	s.putLog(&next)
 	return Result{Log: &next}, nil
 }

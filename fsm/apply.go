@@ -145,6 +145,9 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 	case *fsmpb.Command_FinishRestore:
 		s.finishRestore(k.FinishRestore)
 		return Result{}, nil
+	case *fsmpb.Command_CommitInTrash:
+		commitInTrash(s, k.CommitInTrash)
+		return Result{}, nil
 	case *fsmpb.Command_PurgeTrash:
 		return s.purgeTrash(k.PurgeTrash), nil
 	case *fsmpb.Command_SetHold:

@@ -88,7 +88,7 @@ func needsCheckpoint(c *fsmpb.Command) bool {
 		*fsmpb.Command_CreateTopic, *fsmpb.Command_ForkTopic, *fsmpb.Command_ConfigureTopic, *fsmpb.Command_DeleteTopic,
 		*fsmpb.Command_Trim, *fsmpb.Command_SetBase, *fsmpb.Command_Expire, *fsmpb.Command_SetHold, *fsmpb.Command_ReleaseHold,
 		*fsmpb.Command_BeginSnapshot, *fsmpb.Command_CommitSnapshot, *fsmpb.Command_AbortSnapshot, *fsmpb.Command_DeleteSnapshot,
-		*fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash, *fsmpb.Command_FinishRestore, *fsmpb.Command_PurgeTrash,
+		*fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash, *fsmpb.Command_FinishRestore, *fsmpb.Command_PurgeTrash, *fsmpb.Command_CommitInTrash,
 		*fsmpb.Command_CreateImport, *fsmpb.Command_PromoteImport, *fsmpb.Command_SetMirrorState, *fsmpb.Command_SetTopicDefaults,
 		*fsmpb.Command_CreateToken, *fsmpb.Command_SetToken, *fsmpb.Command_RevokeToken, *fsmpb.Command_ResumeToken,
 		*fsmpb.Command_Compact, *fsmpb.Command_ReplaceIndexes, *fsmpb.Command_RetireChains, *fsmpb.Command_PauseCollection:

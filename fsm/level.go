@@ -117,6 +117,8 @@ var levels = map[protoreflect.FullName]uint64{
 
 	"wpd.fsm.v1.RestoreTrash.groups": LevelRestoreGroups,
 
+	"wpd.fsm.v1.Command.commit_in_trash": LevelExactRestores,
+
 	"wpd.fsm.v1.Command.create_import":  LevelImports,
 	"wpd.fsm.v1.Command.open_import":    LevelImports,
 	"wpd.fsm.v1.Command.promote_import": LevelImports,

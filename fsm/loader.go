@@ -68,6 +68,8 @@ func (l *loader) load(rec *fsmpb.Record) error {
 		err = l.sharedExtent(k.SharedExtent)
 	case *fsmpb.Record_TrashItem:
 		err = l.beginTrashItem(k.TrashItem)
+	case *fsmpb.Record_TrashCommit:
+		err = l.trashCommit(k.TrashCommit)
 	case *fsmpb.Record_Token:
 		err = l.enter(stageToken)
 		l.s.tokens = append(l.s.tokens, tokenOf(k.Token))

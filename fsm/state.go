@@ -243,7 +243,7 @@ func (s *State) putLog(l *Log) {
 	if old, ok := s.logs.ReplaceOrInsert(l); ok {
 		s.release(old)
 		old.eachLink(s.forks.Delete)
-		s.endTrashedExtents(old, l)
+		s.updateTrashedLogs(old, l)
 	} else {
 		s.countCreated(l.Creator, 1)
 	}

@@ -40,6 +40,8 @@ type TrashItem struct {
 	Restored fragment.LogID
 	// RestoredGroups are the groups that get their offsets in those logs; nil: all.
 	RestoredGroups *GroupPatterns
+
+	commits []trashCommit // ascending
 }
 
 // TrashedLog is the copy of a log's record, without holds. The log itself may still exist.
@@ -47,6 +49,7 @@ type TrashedLog struct {
 	*Log
 	// Tail is the LSN at which the copy ends, unless its last extent ends earlier. 0 means that it ends with that
 	// extent, which is how a deleted log keeps the entries that were acknowledged during its deletion.
+	// From LevelExactRestores on, a copy without a Tail also gets the later extents of its log.
 	Tail fragment.LSN
 }
 
@@ -161,42 +164,6 @@ func (s *State) appendTrashUses(uses []Use, id fragment.LogID, a fragment.Attach
 		}
 	}
 	return uses
-}
-
-// endTrashedExtents gives the copies of a log the end of their last extent, once the log has left that. The
-// chain could not tell it later, because it keeps only the state of a log's last attachment.
-func (s *State) endTrashedExtents(old, next *Log) {
-	if old.Attachment == 0 || old.Attachment == next.Attachment {
-		return
-	}
-	var changed []*TrashItem
-	for item, p := range s.TrashSharing(old.ID) {
-		if l := item.Logs[p]; l.ID != old.ID || l.Attachment != old.Attachment {
-			continue
-		}
-		ended := *item.Logs[p].Log
-		ended.Attachment = 0
-		ended.Extents = slices.Clone(ended.Extents)
-		ended.Extents[len(ended.Extents)-1].End = next.endOf(old.Attachment)
-		copied := *item
-		copied.Logs = slices.Clone(item.Logs)
-		copied.Logs[p].Log = &ended
-		changed = append(changed, &copied)
-	}
-	for _, item := range changed {
-		s.trash.ReplaceOrInsert(item)
-	}
-}
-
-// endOf returns where an attachment ends that the log has left. A blank one was replaced by the next.
-func (l *Log) endOf(a fragment.Attachment) fragment.LSN {
-	for _, x := range l.AllExtents() {
-		if x.Attachment > a {
-			return x.First
-		}
-	}
-	last, _ := l.Last()
-	return last.End
 }
 
 // logsAndTrash yields all logs, and then the copies in the trash.

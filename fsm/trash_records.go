@@ -13,7 +13,7 @@ func (f *Frozen) putTrash(put func(*fsmpb.Record) bool) bool {
 	for t := range f.s.Trash() {
 		item := &fsmpb.TrashItem{Id: uint64(t.ID), Reason: uint32(t.Reason), TimeMicros: int64(t.Time), Owner: t.Owner, Restored: uint64(t.Restored)}
 		item.RestoredGroups = t.RestoredGroups.proto()
-		if !put(&fsmpb.Record{Record: &fsmpb.Record_TrashItem{TrashItem: item}}) {
+		if !put(&fsmpb.Record{Record: &fsmpb.Record_TrashItem{TrashItem: item}}) || !t.putCommits(put) {
 			return false
 		}
 		for _, l := range t.Logs {

@@ -68,6 +68,7 @@ func TestUndoOutlastsCollectionAndRecovery(t *testing.T) {
 				require.NoError(t, mistake(l))
 				if reason != api.TrashDeleted {
 					l.put("k", "later")
+					want = append(want, l.all[len(l.all)-1])
 				}
 				c.collectInBackground()
 				if reason != api.TrashDeleted {
@@ -84,9 +85,33 @@ func TestUndoOutlastsCollectionAndRecovery(t *testing.T) {
 				require.Equal(t, config, restored.info().Config)
 				require.Empty(t, c.recoverFrom(c.mem.Clone()), "the bucket knows of the restore at once")
 				restored.put("k", "next")
-				require.EqualValues(t, 11, restored.all[len(want)].LSN)
+				require.EqualValues(t, len(l.all)+1, restored.all[len(want)].LSN)
 				c.gc()
 				restored.has(restored.all)
+			})
+		})
+	}
+}
+
+func TestUndoHasWhatAWrongSettingReleasedLater(t *testing.T) {
+	for name, mistake := range map[string]func(*api.LogConfig){
+		"retention":  func(c *api.LogConfig) { c.RetentionAge = time.Second },
+		"compaction": func(c *api.LogConfig) { c.Compaction = api.Compaction{Enabled: true, MaxLag: trashCycle} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCleaning(t, trashCycle, func(c *cleaning) {
+				l := c.create("a", api.LogConfig{})
+				l.fill(1)
+				require.NoError(c, l.log().Configure(c.Context(), mistake))
+				for range 4 {
+					l.fill(1)
+					c.collectInBackground()
+				}
+				require.NotContains(c, l.read(api.ReadRequest{}), l.all[2], "the setting has released a later entry")
+				l.fill(1)
+				require.Empty(c, c.recoverFrom(c.mem.Clone()))
+				l.fill(1)
+				l.undo("b", l.all).stores(l.all)
 			})
 		})
 	}

@@ -116,4 +116,5 @@ const (
 	decidedEntering                 // retry: see log.entering
 	decidedMisplaced                // retry: the log is on a journal chain, but must be acknowledged from the bucket; or it was promoted
 	decidedKeyless                  // retry: the log is encrypted, and its key must be loaded first
+	decidedUnmarked                 // retry: see log.owesMarkers
 )

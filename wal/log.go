@@ -19,11 +19,12 @@ import (
 
 // log is one log as this node writes and reads it.
 type log struct {
-	id    fragment.LogID
-	name  string
-	deep  bool           // it was atDepthLimit when this node loaded it
-	keyID fragment.KeyID // zero unless it is encrypted
-	read  *reading.Log   // has the durable tail; while chain is set, that changes only under mu
+	id     fragment.LogID
+	name   string
+	deep   bool           // it was atDepthLimit when this node loaded it
+	keyID  fragment.KeyID // zero unless it is encrypted
+	forkAt fragment.LSN   // 1 unless it is a fork
+	read   *reading.Log   // has the durable tail; while chain is set, that changes only under mu
 
 	// gate is held for every change of the log's state other than an append: loading, attaching, detaching, and opening an
 	// exclusive writer. Appends wait for it only when they must; see blocked.
@@ -72,7 +73,7 @@ func newLog(s *Service, m *fsm.Log) *log {
 	l := &log{
 		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Journaled(),
 		producerExpiry: m.Config.ProducerExpiry, keyID: m.Config.Key, gate: make(gate, 1), deep: atDepthLimit(m),
-		codec: catalog.EntryCodec(m),
+		codec: catalog.EntryCodec(m), forkAt: m.Fork.Start(),
 	}
 	l.imports.apply(m)
 	l.read = reading.NewLog(m, logWriter{s, l})

@@ -84,6 +84,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted,
+		Inherited: func(ctx context.Context, m *fsm.Log) (fragment.LogState, error) { return s.undo.Inherited(ctx, m) },
 	})
 	s.scrub = newScrubber(s)
 	s.forks = &forkPlanner{meta: s.meta, logs: s.logs, reads: s.reads, entries: s, snapshots: s.snapshots()}

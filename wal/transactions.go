@@ -117,6 +117,7 @@ func markerWrite(l *log, e txn.End, began *fragment.Micros) *write {
 		v, w.change.Txns = verdictAnswer, nil
 		o, open := l.protocols.Txns().Find(e.Producer)
 		if ends, commit := e.Ends(o); open && ends {
+			commit = commit || o.First < l.forkAt // the coordinator may have forgotten that commit
 			v, w.change.Txns = verdictStore, l.protocols.Txns().End(o.First, l.assigned, commit)
 			info := txn.MarkerInfo{ID: txn.ID{Producer: o.Producer, Serial: o.Serial}, Began: o.Time}
 			info.Stable, info.StableTime = l.assigned+1, fragment.Micros(time.Now().UnixMicro())
@@ -129,6 +130,29 @@ func markerWrite(l *log, e txn.End, began *fragment.Micros) *write {
 		*began = o.Time
 		return v
 	}}
+}
+
+// owesMarkers reports whether a log from the trash has transactions that have committed while it was deleted. Their
+// markers must be its first entries, because readers look no further. l.mu is held.
+func (l *log) owesMarkers() bool { return l.protocols.Txns().Stable(l.forkAt) < l.forkAt }
+
+// writeOwedMarkers hands those markers to the chain. What follows them there fails with them.
+func (p participant) writeOwedMarkers(ctx context.Context, l *log) error {
+	l.mu.Lock()
+	open := l.protocols.Txns().AllOpen()
+	l.mu.Unlock()
+	for _, o := range open {
+		if o.First >= l.forkAt {
+			break
+		}
+		commit := txn.Decision{Producer: o.Producer, Serial: o.Serial, Commit: true}
+		marker := markerWrite(l, txn.End{Decision: commit}, new(fragment.Micros))
+		marker.done = func(api.Ack, error) {}
+		if err := p.s.submit(ctx, marker, func() error { return p.s.offer(ctx, marker) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // await submits a write, and waits for its answer.

@@ -25,7 +25,23 @@ func newUndo(s *Service) *undo.Service {
 		})
 		return state, err
 	}
-	return &undo.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, InfoOf: infoOf, Stateless: s.cfg.Stateless}
+	record := func(ctx context.Context, id fragment.LogID) error { return recordRestored(ctx, s, id) }
+	return &undo.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.Stateless}
+}
+
+// recordRestored implements undo.Service.Record. It gives the log up again, so that its first use places it.
+func recordRestored(ctx context.Context, s *Service, id fragment.LogID) error {
+	l, err := s.logs.find(ctx, id)
+	if err != nil {
+		return err
+	}
+	if _, err := s.attached(ctx, l, l.handoverCount()); err != nil {
+		return err
+	}
+	if err := (participant{s}).writeOwedMarkers(ctx, l); err != nil {
+		return err
+	}
+	return s.Release(ctx, id)
 }
 
 var _ trashcall.Logs = trashCalls{}

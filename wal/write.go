@@ -137,6 +137,10 @@ func (s *Service) offer(ctx context.Context, w *write) error {
 			if err := s.loadKey(ctx, l, true); err != nil {
 				return err
 			}
+		case decidedUnmarked:
+			if err := (participant{s}).writeOwedMarkers(ctx, l); err != nil {
+				return err
+			}
 		case decidedEntering, decidedMisplaced:
 			if err := s.prepare(ctx, l, c, d); err != nil {
 				return err
@@ -188,6 +192,9 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 	}
 	if len(w.batches) > 0 && l.lacksKeyLocked() {
 		return decidedKeyless, nil
+	}
+	if !w.endsTxn && l.owesMarkers() {
+		return decidedUnmarked, nil
 	}
 	w.ack, w.err = api.Ack{}, nil
 	v := w.admit()

@@ -69,7 +69,8 @@ func TestTrashRestoresTheChosenState(t *testing.T) {
 		require.NotNil(t, command, advice)
 		w.OK("log", "delete", "a", "--yes")
 		w.OK(strings.Fields(command[1])...)
-		w.RequireNumbers("a", 3)
+		w.RequireNumbers("a", 5)
+		require.Regexp(t, `(?m)^retention age +180d$`, w.OK("log", "show", "a"))
 	})
 }
 

@@ -90,6 +90,7 @@ type Command struct {
 	//	*Command_RestoreTrash
 	//	*Command_PurgeTrash
 	//	*Command_FinishRestore
+	//	*Command_CommitInTrash
 	//	*Command_RecordBackup
 	//	*Command_ForgetBackupTarget
 	//	*Command_SetTopicDefaults
@@ -650,6 +651,15 @@ func (x *Command) GetFinishRestore() *FinishRestore {
 	return nil
 }
 
+func (x *Command) GetCommitInTrash() *CommitInTrash {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CommitInTrash); ok {
+			return x.CommitInTrash
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRecordBackup() *RecordBackup {
 	if x != nil {
 		if x, ok := x.Command.(*Command_RecordBackup); ok {
@@ -940,6 +950,10 @@ type Command_FinishRestore struct {
 	FinishRestore *FinishRestore `protobuf:"bytes,153,opt,name=finish_restore,json=finishRestore,proto3,oneof"`
 }
 
+type Command_CommitInTrash struct {
+	CommitInTrash *CommitInTrash `protobuf:"bytes,171,opt,name=commit_in_trash,json=commitInTrash,proto3,oneof"` // feature level 7
+}
+
 type Command_RecordBackup struct {
 	// Feature level 6: the last good backup.
 	RecordBackup *RecordBackup `protobuf:"bytes,170,opt,name=record_backup,json=recordBackup,proto3,oneof"`
@@ -1078,6 +1092,8 @@ func (*Command_RestoreTrash) isCommand_Command() {}
 func (*Command_PurgeTrash) isCommand_Command() {}
 
 func (*Command_FinishRestore) isCommand_Command() {}
+
+func (*Command_CommitInTrash) isCommand_Command() {}
 
 func (*Command_RecordBackup) isCommand_Command() {}
 
@@ -4035,6 +4051,128 @@ func (x *PurgeTrash) GetItems() []uint64 {
 	return nil
 }
 
+// CommitInTrash tells the items of deleted logs that a transaction has committed since.
+type CommitInTrash struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []uint64               `protobuf:"varint,1,rep,packed,name=items,proto3" json:"items,omitempty"`
+	Producer      int64                  `protobuf:"varint,2,opt,name=producer,proto3" json:"producer,omitempty"`
+	Serial        uint64                 `protobuf:"varint,3,opt,name=serial,proto3" json:"serial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitInTrash) Reset() {
+	*x = CommitInTrash{}
+	mi := &file_fsm_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitInTrash) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitInTrash) ProtoMessage() {}
+
+func (x *CommitInTrash) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitInTrash.ProtoReflect.Descriptor instead.
+func (*CommitInTrash) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *CommitInTrash) GetItems() []uint64 {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *CommitInTrash) GetProducer() int64 {
+	if x != nil {
+		return x.Producer
+	}
+	return 0
+}
+
+func (x *CommitInTrash) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+// TrashCommit is what an item keeps of a CommitInTrash.
+type TrashCommit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Producer      int64                  `protobuf:"varint,1,opt,name=producer,proto3" json:"producer,omitempty"`
+	Serial        uint64                 `protobuf:"varint,2,opt,name=serial,proto3" json:"serial,omitempty"`
+	HighestLog    uint64                 `protobuf:"varint,3,opt,name=highest_log,json=highestLog,proto3" json:"highest_log,omitempty"` // at that command; the commit counts only for logs above it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashCommit) Reset() {
+	*x = TrashCommit{}
+	mi := &file_fsm_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashCommit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashCommit) ProtoMessage() {}
+
+func (x *TrashCommit) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashCommit.ProtoReflect.Descriptor instead.
+func (*TrashCommit) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *TrashCommit) GetProducer() int64 {
+	if x != nil {
+		return x.Producer
+	}
+	return 0
+}
+
+func (x *TrashCommit) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *TrashCommit) GetHighestLog() uint64 {
+	if x != nil {
+		return x.HighestLog
+	}
+	return 0
+}
+
 // See fsm.TrashItem.
 type TrashItem struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -4050,7 +4188,7 @@ type TrashItem struct {
 
 func (x *TrashItem) Reset() {
 	*x = TrashItem{}
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4062,7 +4200,7 @@ func (x *TrashItem) String() string {
 func (*TrashItem) ProtoMessage() {}
 
 func (x *TrashItem) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4075,7 +4213,7 @@ func (x *TrashItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashItem.ProtoReflect.Descriptor instead.
 func (*TrashItem) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{42}
+	return file_fsm_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TrashItem) GetId() uint64 {
@@ -4137,7 +4275,7 @@ type NextIncarnation struct {
 
 func (x *NextIncarnation) Reset() {
 	*x = NextIncarnation{}
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4149,7 +4287,7 @@ func (x *NextIncarnation) String() string {
 func (*NextIncarnation) ProtoMessage() {}
 
 func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4162,7 +4300,7 @@ func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextIncarnation.ProtoReflect.Descriptor instead.
 func (*NextIncarnation) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{43}
+	return file_fsm_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NextIncarnation) GetFrom() uint64 {
@@ -4225,7 +4363,7 @@ type AdoptChain struct {
 
 func (x *AdoptChain) Reset() {
 	*x = AdoptChain{}
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4237,7 +4375,7 @@ func (x *AdoptChain) String() string {
 func (*AdoptChain) ProtoMessage() {}
 
 func (x *AdoptChain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4250,7 +4388,7 @@ func (x *AdoptChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptChain.ProtoReflect.Descriptor instead.
 func (*AdoptChain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{44}
+	return file_fsm_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AdoptChain) GetEpoch() uint64 {
@@ -4327,7 +4465,7 @@ type ReplaceIndexes struct {
 
 func (x *ReplaceIndexes) Reset() {
 	*x = ReplaceIndexes{}
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4339,7 +4477,7 @@ func (x *ReplaceIndexes) String() string {
 func (*ReplaceIndexes) ProtoMessage() {}
 
 func (x *ReplaceIndexes) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4352,7 +4490,7 @@ func (x *ReplaceIndexes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceIndexes.ProtoReflect.Descriptor instead.
 func (*ReplaceIndexes) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{45}
+	return file_fsm_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReplaceIndexes) GetCut() *Cut {
@@ -4392,7 +4530,7 @@ type AdoptLog struct {
 
 func (x *AdoptLog) Reset() {
 	*x = AdoptLog{}
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4404,7 +4542,7 @@ func (x *AdoptLog) String() string {
 func (*AdoptLog) ProtoMessage() {}
 
 func (x *AdoptLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4417,7 +4555,7 @@ func (x *AdoptLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptLog.ProtoReflect.Descriptor instead.
 func (*AdoptLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{46}
+	return file_fsm_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AdoptLog) GetLog() uint64 {
@@ -4528,7 +4666,7 @@ type AdoptExtents struct {
 
 func (x *AdoptExtents) Reset() {
 	*x = AdoptExtents{}
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4540,7 +4678,7 @@ func (x *AdoptExtents) String() string {
 func (*AdoptExtents) ProtoMessage() {}
 
 func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4553,7 +4691,7 @@ func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptExtents.ProtoReflect.Descriptor instead.
 func (*AdoptExtents) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{47}
+	return file_fsm_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AdoptExtents) GetLog() uint64 {
@@ -4610,7 +4748,7 @@ type SetHold struct {
 
 func (x *SetHold) Reset() {
 	*x = SetHold{}
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4622,7 +4760,7 @@ func (x *SetHold) String() string {
 func (*SetHold) ProtoMessage() {}
 
 func (x *SetHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4635,7 +4773,7 @@ func (x *SetHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHold.ProtoReflect.Descriptor instead.
 func (*SetHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{48}
+	return file_fsm_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetHold) GetLog() uint64 {
@@ -4670,7 +4808,7 @@ type ReleaseHold struct {
 
 func (x *ReleaseHold) Reset() {
 	*x = ReleaseHold{}
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4682,7 +4820,7 @@ func (x *ReleaseHold) String() string {
 func (*ReleaseHold) ProtoMessage() {}
 
 func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4695,7 +4833,7 @@ func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
 func (*ReleaseHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{49}
+	return file_fsm_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReleaseHold) GetLog() uint64 {
@@ -4723,7 +4861,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4735,7 +4873,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4748,7 +4886,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{50}
+	return file_fsm_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Expire) GetLogs() []*Expiry {
@@ -4777,7 +4915,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4789,7 +4927,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4802,7 +4940,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{51}
+	return file_fsm_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Expiry) GetLog() uint64 {
@@ -4837,7 +4975,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4849,7 +4987,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4862,7 +5000,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{52}
+	return file_fsm_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Job) GetIncarnation() uint64 {
@@ -4892,7 +5030,7 @@ type BeginCompaction struct {
 
 func (x *BeginCompaction) Reset() {
 	*x = BeginCompaction{}
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4904,7 +5042,7 @@ func (x *BeginCompaction) String() string {
 func (*BeginCompaction) ProtoMessage() {}
 
 func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4917,7 +5055,7 @@ func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCompaction.ProtoReflect.Descriptor instead.
 func (*BeginCompaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{53}
+	return file_fsm_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BeginCompaction) GetEpoch() uint64 {
@@ -4960,7 +5098,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4972,7 +5110,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4985,7 +5123,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{54}
+	return file_fsm_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Compact) GetEpoch() uint64 {
@@ -5019,7 +5157,7 @@ type RetireChains struct {
 
 func (x *RetireChains) Reset() {
 	*x = RetireChains{}
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5031,7 +5169,7 @@ func (x *RetireChains) String() string {
 func (*RetireChains) ProtoMessage() {}
 
 func (x *RetireChains) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5044,7 +5182,7 @@ func (x *RetireChains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireChains.ProtoReflect.Descriptor instead.
 func (*RetireChains) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{55}
+	return file_fsm_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RetireChains) GetEpochs() []uint64 {
@@ -5063,7 +5201,7 @@ type RequestCuts struct {
 
 func (x *RequestCuts) Reset() {
 	*x = RequestCuts{}
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5075,7 +5213,7 @@ func (x *RequestCuts) String() string {
 func (*RequestCuts) ProtoMessage() {}
 
 func (x *RequestCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5088,7 +5226,7 @@ func (x *RequestCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCuts.ProtoReflect.Descriptor instead.
 func (*RequestCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{56}
+	return file_fsm_proto_rawDescGZIP(), []int{58}
 }
 
 // CutsDone is a writer's answer to RequestCuts.
@@ -5102,7 +5240,7 @@ type CutsDone struct {
 
 func (x *CutsDone) Reset() {
 	*x = CutsDone{}
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5114,7 +5252,7 @@ func (x *CutsDone) String() string {
 func (*CutsDone) ProtoMessage() {}
 
 func (x *CutsDone) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5127,7 +5265,7 @@ func (x *CutsDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutsDone.ProtoReflect.Descriptor instead.
 func (*CutsDone) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{57}
+	return file_fsm_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CutsDone) GetEpoch() uint64 {
@@ -5155,7 +5293,7 @@ type RecordBackup struct {
 
 func (x *RecordBackup) Reset() {
 	*x = RecordBackup{}
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5167,7 +5305,7 @@ func (x *RecordBackup) String() string {
 func (*RecordBackup) ProtoMessage() {}
 
 func (x *RecordBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5180,7 +5318,7 @@ func (x *RecordBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackup.ProtoReflect.Descriptor instead.
 func (*RecordBackup) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{58}
+	return file_fsm_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RecordBackup) GetBackup() *LastBackup {
@@ -5207,7 +5345,7 @@ type ForgetBackupTarget struct {
 
 func (x *ForgetBackupTarget) Reset() {
 	*x = ForgetBackupTarget{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5219,7 +5357,7 @@ func (x *ForgetBackupTarget) String() string {
 func (*ForgetBackupTarget) ProtoMessage() {}
 
 func (x *ForgetBackupTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5232,7 +5370,7 @@ func (x *ForgetBackupTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetBackupTarget.ProtoReflect.Descriptor instead.
 func (*ForgetBackupTarget) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ForgetBackupTarget) GetTarget() string {
@@ -5253,7 +5391,7 @@ type LastBackup struct {
 
 func (x *LastBackup) Reset() {
 	*x = LastBackup{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5403,7 @@ func (x *LastBackup) String() string {
 func (*LastBackup) ProtoMessage() {}
 
 func (x *LastBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5416,7 @@ func (x *LastBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastBackup.ProtoReflect.Descriptor instead.
 func (*LastBackup) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LastBackup) GetTimeMicros() int64 {
@@ -5312,7 +5450,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5324,7 +5462,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5337,7 +5475,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -5356,7 +5494,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5368,7 +5506,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5381,7 +5519,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{64}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -5397,7 +5535,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5409,7 +5547,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5422,7 +5560,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{63}
+	return file_fsm_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -5463,7 +5601,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5475,7 +5613,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5488,7 +5626,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{64}
+	return file_fsm_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -5508,7 +5646,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +5658,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +5671,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{65}
+	return file_fsm_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RevokeToken) GetName() string {
@@ -5553,7 +5691,7 @@ type ResumeToken struct {
 
 func (x *ResumeToken) Reset() {
 	*x = ResumeToken{}
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5565,7 +5703,7 @@ func (x *ResumeToken) String() string {
 func (*ResumeToken) ProtoMessage() {}
 
 func (x *ResumeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5578,7 +5716,7 @@ func (x *ResumeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
 func (*ResumeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{66}
+	return file_fsm_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ResumeToken) GetName() string {
@@ -5604,7 +5742,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5616,7 +5754,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5629,7 +5767,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{67}
+	return file_fsm_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetToken) GetName() string {
@@ -5704,7 +5842,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5716,7 +5854,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5729,7 +5867,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{68}
+	return file_fsm_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Token) GetName() string {
@@ -5855,6 +5993,7 @@ type Record struct {
 	//	*Record_LogSnapshot
 	//	*Record_ValueSpan
 	//	*Record_TrashItem
+	//	*Record_TrashCommit
 	//	*Record_MirrorState
 	Record        isRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
@@ -5863,7 +6002,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5875,7 +6014,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5888,7 +6027,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{69}
+	return file_fsm_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -6042,6 +6181,15 @@ func (x *Record) GetTrashItem() *TrashItem {
 	return nil
 }
 
+func (x *Record) GetTrashCommit() *TrashCommit {
+	if x != nil {
+		if x, ok := x.Record.(*Record_TrashCommit); ok {
+			return x.TrashCommit
+		}
+	}
+	return nil
+}
+
 func (x *Record) GetMirrorState() *MirrorState {
 	if x != nil {
 		if x, ok := x.Record.(*Record_MirrorState); ok {
@@ -6119,6 +6267,10 @@ type Record_TrashItem struct {
 	TrashItem *TrashItem `protobuf:"bytes,150,opt,name=trash_item,json=trashItem,proto3,oneof"` // feature level 6
 }
 
+type Record_TrashCommit struct {
+	TrashCommit *TrashCommit `protobuf:"bytes,171,opt,name=trash_commit,json=trashCommit,proto3,oneof"` // feature level 7; after its item, and before that item's logs
+}
+
 type Record_MirrorState struct {
 	MirrorState *MirrorState `protobuf:"bytes,160,opt,name=mirror_state,json=mirrorState,proto3,oneof"` // feature level 7
 }
@@ -6155,6 +6307,8 @@ func (*Record_ValueSpan) isRecord_Record() {}
 
 func (*Record_TrashItem) isRecord_Record() {}
 
+func (*Record_TrashCommit) isRecord_Record() {}
+
 func (*Record_MirrorState) isRecord_Record() {}
 
 // Run is 1 to 64 consecutive extents or cuts. docs/internals/format.md specifies the bytes.
@@ -6167,7 +6321,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6179,7 +6333,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6192,7 +6346,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{70}
+	return file_fsm_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Run) GetItems() []byte {
@@ -6223,7 +6377,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6389,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6402,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{71}
+	return file_fsm_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -6357,7 +6511,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6369,7 +6523,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6382,7 +6536,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{72}
+	return file_fsm_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -6457,7 +6611,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6469,7 +6623,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6482,7 +6636,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{73}
+	return file_fsm_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Node) GetIdentity() string {
@@ -6615,7 +6769,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6627,7 +6781,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6640,7 +6794,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{74}
+	return file_fsm_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -6774,7 +6928,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6786,7 +6940,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6799,7 +6953,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{75}
+	return file_fsm_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -6841,7 +6995,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6853,7 +7007,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6866,7 +7020,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{76}
+	return file_fsm_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -6916,7 +7070,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6928,7 +7082,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6941,7 +7095,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{77}
+	return file_fsm_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Log) GetId() uint64 {
@@ -7082,7 +7236,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7094,7 +7248,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7107,7 +7261,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{78}
+	return file_fsm_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -7141,7 +7295,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7153,7 +7307,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7166,7 +7320,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{79}
+	return file_fsm_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -7194,7 +7348,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7206,7 +7360,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7219,7 +7373,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{80}
+	return file_fsm_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -7251,7 +7405,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7263,7 +7417,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7276,7 +7430,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{81}
+	return file_fsm_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -7331,7 +7485,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7343,7 +7497,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7356,7 +7510,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{82}
+	return file_fsm_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Hold) GetName() string {
@@ -7386,7 +7540,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7398,7 +7552,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7411,7 +7565,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{83}
+	return file_fsm_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -7459,7 +7613,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7471,7 +7625,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7484,7 +7638,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{84}
+	return file_fsm_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -7508,7 +7662,7 @@ type CreateImport struct {
 
 func (x *CreateImport) Reset() {
 	*x = CreateImport{}
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7520,7 +7674,7 @@ func (x *CreateImport) String() string {
 func (*CreateImport) ProtoMessage() {}
 
 func (x *CreateImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7533,7 +7687,7 @@ func (x *CreateImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateImport.ProtoReflect.Descriptor instead.
 func (*CreateImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{85}
+	return file_fsm_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *CreateImport) GetCreate() *CreateLog {
@@ -7585,7 +7739,7 @@ type CleanedPart struct {
 
 func (x *CleanedPart) Reset() {
 	*x = CleanedPart{}
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7597,7 +7751,7 @@ func (x *CleanedPart) String() string {
 func (*CleanedPart) ProtoMessage() {}
 
 func (x *CleanedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7610,7 +7764,7 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{86}
+	return file_fsm_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *CleanedPart) GetTo() uint64 {
@@ -7661,7 +7815,7 @@ type OpenImport struct {
 
 func (x *OpenImport) Reset() {
 	*x = OpenImport{}
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7673,7 +7827,7 @@ func (x *OpenImport) String() string {
 func (*OpenImport) ProtoMessage() {}
 
 func (x *OpenImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7686,7 +7840,7 @@ func (x *OpenImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImport.ProtoReflect.Descriptor instead.
 func (*OpenImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{87}
+	return file_fsm_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *OpenImport) GetLog() uint64 {
@@ -7727,7 +7881,7 @@ type PromoteImport struct {
 
 func (x *PromoteImport) Reset() {
 	*x = PromoteImport{}
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7739,7 +7893,7 @@ func (x *PromoteImport) String() string {
 func (*PromoteImport) ProtoMessage() {}
 
 func (x *PromoteImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7752,7 +7906,7 @@ func (x *PromoteImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImport.ProtoReflect.Descriptor instead.
 func (*PromoteImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{88}
+	return file_fsm_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PromoteImport) GetLog() uint64 {
@@ -7775,7 +7929,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7787,7 +7941,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7800,7 +7954,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{89}
+	return file_fsm_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Import) GetSource() string {
@@ -7843,7 +7997,7 @@ type SetMirrorState struct {
 
 func (x *SetMirrorState) Reset() {
 	*x = SetMirrorState{}
-	mi := &file_fsm_proto_msgTypes[90]
+	mi := &file_fsm_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7855,7 +8009,7 @@ func (x *SetMirrorState) String() string {
 func (*SetMirrorState) ProtoMessage() {}
 
 func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[90]
+	mi := &file_fsm_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7868,7 +8022,7 @@ func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorState.ProtoReflect.Descriptor instead.
 func (*SetMirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{90}
+	return file_fsm_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SetMirrorState) GetLog() uint64 {
@@ -7905,7 +8059,7 @@ type MirrorState struct {
 
 func (x *MirrorState) Reset() {
 	*x = MirrorState{}
-	mi := &file_fsm_proto_msgTypes[91]
+	mi := &file_fsm_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7917,7 +8071,7 @@ func (x *MirrorState) String() string {
 func (*MirrorState) ProtoMessage() {}
 
 func (x *MirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[91]
+	mi := &file_fsm_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7930,7 +8084,7 @@ func (x *MirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorState.ProtoReflect.Descriptor instead.
 func (*MirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{91}
+	return file_fsm_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *MirrorState) GetOverrides() []string {
@@ -7966,7 +8120,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xa7\x1e\n" +
+	"wpd.fsm.v1\"\xed\x1e\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -8036,7 +8190,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\rrestore_trash\x18\x97\x01 \x01(\v2\x18.wpd.fsm.v1.RestoreTrashH\x00R\frestoreTrash\x12:\n" +
 	"\vpurge_trash\x18\x98\x01 \x01(\v2\x16.wpd.fsm.v1.PurgeTrashH\x00R\n" +
 	"purgeTrash\x12C\n" +
-	"\x0efinish_restore\x18\x99\x01 \x01(\v2\x19.wpd.fsm.v1.FinishRestoreH\x00R\rfinishRestore\x12@\n" +
+	"\x0efinish_restore\x18\x99\x01 \x01(\v2\x19.wpd.fsm.v1.FinishRestoreH\x00R\rfinishRestore\x12D\n" +
+	"\x0fcommit_in_trash\x18\xab\x01 \x01(\v2\x19.wpd.fsm.v1.CommitInTrashH\x00R\rcommitInTrash\x12@\n" +
 	"\rrecord_backup\x18\xaa\x01 \x01(\v2\x18.wpd.fsm.v1.RecordBackupH\x00R\frecordBackup\x12S\n" +
 	"\x14forget_backup_target\x18\xc8\x01 \x01(\v2\x1e.wpd.fsm.v1.ForgetBackupTargetH\x00R\x12forgetBackupTarget\x12M\n" +
 	"\x12set_topic_defaults\x18\xe6\x01 \x01(\v2\x1c.wpd.fsm.v1.SetTopicDefaultsH\x00R\x10setTopicDefaults\x12G\n" +
@@ -8298,7 +8453,16 @@ const file_fsm_proto_rawDesc = "" +
 	"\brestored\x18\x02 \x01(\x04R\brestored\"\"\n" +
 	"\n" +
 	"PurgeTrash\x12\x14\n" +
-	"\x05items\x18\x01 \x03(\x04R\x05items\"\xca\x01\n" +
+	"\x05items\x18\x01 \x03(\x04R\x05items\"Y\n" +
+	"\rCommitInTrash\x12\x14\n" +
+	"\x05items\x18\x01 \x03(\x04R\x05items\x12\x1a\n" +
+	"\bproducer\x18\x02 \x01(\x03R\bproducer\x12\x16\n" +
+	"\x06serial\x18\x03 \x01(\x04R\x06serial\"b\n" +
+	"\vTrashCommit\x12\x1a\n" +
+	"\bproducer\x18\x01 \x01(\x03R\bproducer\x12\x16\n" +
+	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12\x1f\n" +
+	"\vhighest_log\x18\x03 \x01(\x04R\n" +
+	"highestLog\"\xca\x01\n" +
 	"\tTrashItem\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\rR\x06reason\x12\x1f\n" +
@@ -8436,7 +8600,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04user\x18\xd4\x01 \x01(\tR\x04user\x12\x1b\n" +
 	"\bverifier\x18\xd5\x01 \x01(\fR\bverifier\x12\x1c\n" +
 	"\tdecoy_key\x18\xd6\x01 \x01(\fR\bdecoyKey\x12\x15\n" +
-	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\xc0\x06\n" +
+	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\xff\x06\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +
@@ -8457,6 +8621,7 @@ const file_fsm_proto_rawDesc = "" +
 	"value_span\x18\x91\x01 \x01(\v2\x15.wpd.fsm.v1.ValueSpanH\x00R\tvalueSpan\x127\n" +
 	"\n" +
 	"trash_item\x18\x96\x01 \x01(\v2\x15.wpd.fsm.v1.TrashItemH\x00R\ttrashItem\x12=\n" +
+	"\ftrash_commit\x18\xab\x01 \x01(\v2\x17.wpd.fsm.v1.TrashCommitH\x00R\vtrashCommit\x12=\n" +
 	"\fmirror_state\x18\xa0\x01 \x01(\v2\x17.wpd.fsm.v1.MirrorStateH\x00R\vmirrorStateB\b\n" +
 	"\x06record\"\x1b\n" +
 	"\x03Run\x12\x14\n" +
@@ -8647,7 +8812,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),            // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),        // 1: wpd.fsm.v1.InitCluster
@@ -8691,56 +8856,58 @@ var file_fsm_proto_goTypes = []any{
 	(*GroupPatterns)(nil),      // 39: wpd.fsm.v1.GroupPatterns
 	(*FinishRestore)(nil),      // 40: wpd.fsm.v1.FinishRestore
 	(*PurgeTrash)(nil),         // 41: wpd.fsm.v1.PurgeTrash
-	(*TrashItem)(nil),          // 42: wpd.fsm.v1.TrashItem
-	(*NextIncarnation)(nil),    // 43: wpd.fsm.v1.NextIncarnation
-	(*AdoptChain)(nil),         // 44: wpd.fsm.v1.AdoptChain
-	(*ReplaceIndexes)(nil),     // 45: wpd.fsm.v1.ReplaceIndexes
-	(*AdoptLog)(nil),           // 46: wpd.fsm.v1.AdoptLog
-	(*AdoptExtents)(nil),       // 47: wpd.fsm.v1.AdoptExtents
-	(*SetHold)(nil),            // 48: wpd.fsm.v1.SetHold
-	(*ReleaseHold)(nil),        // 49: wpd.fsm.v1.ReleaseHold
-	(*Expire)(nil),             // 50: wpd.fsm.v1.Expire
-	(*Expiry)(nil),             // 51: wpd.fsm.v1.Expiry
-	(*Job)(nil),                // 52: wpd.fsm.v1.Job
-	(*BeginCompaction)(nil),    // 53: wpd.fsm.v1.BeginCompaction
-	(*Compact)(nil),            // 54: wpd.fsm.v1.Compact
-	(*RetireChains)(nil),       // 55: wpd.fsm.v1.RetireChains
-	(*RequestCuts)(nil),        // 56: wpd.fsm.v1.RequestCuts
-	(*CutsDone)(nil),           // 57: wpd.fsm.v1.CutsDone
-	(*RecordBackup)(nil),       // 58: wpd.fsm.v1.RecordBackup
-	(*ForgetBackupTarget)(nil), // 59: wpd.fsm.v1.ForgetBackupTarget
-	(*LastBackup)(nil),         // 60: wpd.fsm.v1.LastBackup
-	(*PauseCollection)(nil),    // 61: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil),    // 62: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),          // 63: wpd.fsm.v1.Collected
-	(*CreateToken)(nil),        // 64: wpd.fsm.v1.CreateToken
-	(*RevokeToken)(nil),        // 65: wpd.fsm.v1.RevokeToken
-	(*ResumeToken)(nil),        // 66: wpd.fsm.v1.ResumeToken
-	(*SetToken)(nil),           // 67: wpd.fsm.v1.SetToken
-	(*Token)(nil),              // 68: wpd.fsm.v1.Token
-	(*Record)(nil),             // 69: wpd.fsm.v1.Record
-	(*Run)(nil),                // 70: wpd.fsm.v1.Run
-	(*Head)(nil),               // 71: wpd.fsm.v1.Head
-	(*Collection)(nil),         // 72: wpd.fsm.v1.Collection
-	(*Node)(nil),               // 73: wpd.fsm.v1.Node
-	(*Chain)(nil),              // 74: wpd.fsm.v1.Chain
-	(*Compaction)(nil),         // 75: wpd.fsm.v1.Compaction
-	(*Cut)(nil),                // 76: wpd.fsm.v1.Cut
-	(*Log)(nil),                // 77: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),       // 78: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),               // 79: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),           // 80: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),       // 81: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),               // 82: wpd.fsm.v1.Hold
-	(*Extent)(nil),             // 83: wpd.fsm.v1.Extent
-	(*End)(nil),                // 84: wpd.fsm.v1.End
-	(*CreateImport)(nil),       // 85: wpd.fsm.v1.CreateImport
-	(*CleanedPart)(nil),        // 86: wpd.fsm.v1.CleanedPart
-	(*OpenImport)(nil),         // 87: wpd.fsm.v1.OpenImport
-	(*PromoteImport)(nil),      // 88: wpd.fsm.v1.PromoteImport
-	(*Import)(nil),             // 89: wpd.fsm.v1.Import
-	(*SetMirrorState)(nil),     // 90: wpd.fsm.v1.SetMirrorState
-	(*MirrorState)(nil),        // 91: wpd.fsm.v1.MirrorState
+	(*CommitInTrash)(nil),      // 42: wpd.fsm.v1.CommitInTrash
+	(*TrashCommit)(nil),        // 43: wpd.fsm.v1.TrashCommit
+	(*TrashItem)(nil),          // 44: wpd.fsm.v1.TrashItem
+	(*NextIncarnation)(nil),    // 45: wpd.fsm.v1.NextIncarnation
+	(*AdoptChain)(nil),         // 46: wpd.fsm.v1.AdoptChain
+	(*ReplaceIndexes)(nil),     // 47: wpd.fsm.v1.ReplaceIndexes
+	(*AdoptLog)(nil),           // 48: wpd.fsm.v1.AdoptLog
+	(*AdoptExtents)(nil),       // 49: wpd.fsm.v1.AdoptExtents
+	(*SetHold)(nil),            // 50: wpd.fsm.v1.SetHold
+	(*ReleaseHold)(nil),        // 51: wpd.fsm.v1.ReleaseHold
+	(*Expire)(nil),             // 52: wpd.fsm.v1.Expire
+	(*Expiry)(nil),             // 53: wpd.fsm.v1.Expiry
+	(*Job)(nil),                // 54: wpd.fsm.v1.Job
+	(*BeginCompaction)(nil),    // 55: wpd.fsm.v1.BeginCompaction
+	(*Compact)(nil),            // 56: wpd.fsm.v1.Compact
+	(*RetireChains)(nil),       // 57: wpd.fsm.v1.RetireChains
+	(*RequestCuts)(nil),        // 58: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),           // 59: wpd.fsm.v1.CutsDone
+	(*RecordBackup)(nil),       // 60: wpd.fsm.v1.RecordBackup
+	(*ForgetBackupTarget)(nil), // 61: wpd.fsm.v1.ForgetBackupTarget
+	(*LastBackup)(nil),         // 62: wpd.fsm.v1.LastBackup
+	(*PauseCollection)(nil),    // 63: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),    // 64: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),          // 65: wpd.fsm.v1.Collected
+	(*CreateToken)(nil),        // 66: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),        // 67: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),        // 68: wpd.fsm.v1.ResumeToken
+	(*SetToken)(nil),           // 69: wpd.fsm.v1.SetToken
+	(*Token)(nil),              // 70: wpd.fsm.v1.Token
+	(*Record)(nil),             // 71: wpd.fsm.v1.Record
+	(*Run)(nil),                // 72: wpd.fsm.v1.Run
+	(*Head)(nil),               // 73: wpd.fsm.v1.Head
+	(*Collection)(nil),         // 74: wpd.fsm.v1.Collection
+	(*Node)(nil),               // 75: wpd.fsm.v1.Node
+	(*Chain)(nil),              // 76: wpd.fsm.v1.Chain
+	(*Compaction)(nil),         // 77: wpd.fsm.v1.Compaction
+	(*Cut)(nil),                // 78: wpd.fsm.v1.Cut
+	(*Log)(nil),                // 79: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),       // 80: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),               // 81: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),           // 82: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),       // 83: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),               // 84: wpd.fsm.v1.Hold
+	(*Extent)(nil),             // 85: wpd.fsm.v1.Extent
+	(*End)(nil),                // 86: wpd.fsm.v1.End
+	(*CreateImport)(nil),       // 87: wpd.fsm.v1.CreateImport
+	(*CleanedPart)(nil),        // 88: wpd.fsm.v1.CleanedPart
+	(*OpenImport)(nil),         // 89: wpd.fsm.v1.OpenImport
+	(*PromoteImport)(nil),      // 90: wpd.fsm.v1.PromoteImport
+	(*Import)(nil),             // 91: wpd.fsm.v1.Import
+	(*SetMirrorState)(nil),     // 92: wpd.fsm.v1.SetMirrorState
+	(*MirrorState)(nil),        // 93: wpd.fsm.v1.MirrorState
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,   // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -8759,26 +8926,26 @@ var file_fsm_proto_depIdxs = []int32{
 	2,   // 13: wpd.fsm.v1.Command.set_feature:type_name -> wpd.fsm.v1.SetFeature
 	4,   // 14: wpd.fsm.v1.Command.remove_node:type_name -> wpd.fsm.v1.RemoveNode
 	9,   // 15: wpd.fsm.v1.Command.merge_cuts:type_name -> wpd.fsm.v1.MergeCuts
-	43,  // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
-	44,  // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
-	46,  // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
-	47,  // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
-	48,  // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
-	49,  // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
-	50,  // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
-	53,  // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
-	54,  // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
-	55,  // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
-	56,  // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
-	57,  // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	61,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	62,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	63,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	45,  // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
+	46,  // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
+	48,  // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
+	49,  // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
+	50,  // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
+	51,  // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
+	52,  // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
+	55,  // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
+	56,  // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
+	57,  // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
+	58,  // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
+	59,  // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
+	63,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	64,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	65,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
 	6,   // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	64,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
-	65,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
-	66,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	67,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
+	66,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	67,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	68,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	69,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
 	33,  // 36: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
 	27,  // 37: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
 	26,  // 38: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
@@ -8787,9 +8954,9 @@ var file_fsm_proto_depIdxs = []int32{
 	25,  // 41: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
 	15,  // 42: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
 	28,  // 43: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
-	85,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
-	87,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
-	88,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
+	87,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
+	89,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
+	90,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
 	20,  // 47: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
 	21,  // 48: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
 	22,  // 49: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
@@ -8800,86 +8967,88 @@ var file_fsm_proto_depIdxs = []int32{
 	38,  // 54: wpd.fsm.v1.Command.restore_trash:type_name -> wpd.fsm.v1.RestoreTrash
 	41,  // 55: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
 	40,  // 56: wpd.fsm.v1.Command.finish_restore:type_name -> wpd.fsm.v1.FinishRestore
-	58,  // 57: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
-	59,  // 58: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
-	36,  // 59: wpd.fsm.v1.Command.set_topic_defaults:type_name -> wpd.fsm.v1.SetTopicDefaults
-	90,  // 60: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
-	45,  // 61: wpd.fsm.v1.Command.replace_indexes:type_name -> wpd.fsm.v1.ReplaceIndexes
-	11,  // 62: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 63: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 64: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	23,  // 65: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
-	13,  // 66: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
-	14,  // 67: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
-	18,  // 68: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	12,  // 69: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
-	35,  // 70: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 71: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	26,  // 72: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	26,  // 73: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
-	27,  // 74: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
-	35,  // 75: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 76: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	35,  // 77: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	35,  // 78: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	27,  // 79: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
-	39,  // 80: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
-	39,  // 81: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
-	76,  // 82: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	76,  // 83: wpd.fsm.v1.ReplaceIndexes.cut:type_name -> wpd.fsm.v1.Cut
-	10,  // 84: wpd.fsm.v1.ReplaceIndexes.seal:type_name -> wpd.fsm.v1.Seal
-	12,  // 85: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	83,  // 86: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	79,  // 87: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	80,  // 88: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	81,  // 89: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	89,  // 90: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
-	14,  // 91: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	18,  // 92: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
-	83,  // 93: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	51,  // 94: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	52,  // 95: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11,  // 96: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	60,  // 97: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
-	68,  // 98: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	71,  // 99: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	73,  // 100: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	74,  // 101: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	76,  // 102: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	77,  // 103: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	83,  // 104: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	84,  // 105: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	82,  // 106: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	68,  // 107: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	80,  // 108: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	81,  // 109: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	70,  // 110: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	70,  // 111: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
-	18,  // 112: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	17,  // 113: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
-	42,  // 114: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
-	91,  // 115: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
-	72,  // 116: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	60,  // 117: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
-	60,  // 118: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
-	11,  // 119: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	75,  // 120: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	52,  // 121: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11,  // 122: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12,  // 123: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	89,  // 124: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
-	79,  // 125: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14,  // 126: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	78,  // 127: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	26,  // 128: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
-	86,  // 129: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	86,  // 130: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	91,  // 131: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
-	132, // [132:132] is the sub-list for method output_type
-	132, // [132:132] is the sub-list for method input_type
-	132, // [132:132] is the sub-list for extension type_name
-	132, // [132:132] is the sub-list for extension extendee
-	0,   // [0:132] is the sub-list for field type_name
+	42,  // 57: wpd.fsm.v1.Command.commit_in_trash:type_name -> wpd.fsm.v1.CommitInTrash
+	60,  // 58: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
+	61,  // 59: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
+	36,  // 60: wpd.fsm.v1.Command.set_topic_defaults:type_name -> wpd.fsm.v1.SetTopicDefaults
+	92,  // 61: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
+	47,  // 62: wpd.fsm.v1.Command.replace_indexes:type_name -> wpd.fsm.v1.ReplaceIndexes
+	11,  // 63: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 64: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 65: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	23,  // 66: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	13,  // 67: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
+	14,  // 68: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
+	18,  // 69: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	12,  // 70: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	35,  // 71: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 72: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	26,  // 73: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	26,  // 74: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
+	27,  // 75: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
+	35,  // 76: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 77: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	35,  // 78: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	35,  // 79: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	27,  // 80: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
+	39,  // 81: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
+	39,  // 82: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
+	78,  // 83: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	78,  // 84: wpd.fsm.v1.ReplaceIndexes.cut:type_name -> wpd.fsm.v1.Cut
+	10,  // 85: wpd.fsm.v1.ReplaceIndexes.seal:type_name -> wpd.fsm.v1.Seal
+	12,  // 86: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	85,  // 87: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	81,  // 88: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	82,  // 89: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	83,  // 90: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	91,  // 91: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
+	14,  // 92: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
+	18,  // 93: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
+	85,  // 94: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	53,  // 95: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	54,  // 96: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11,  // 97: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	62,  // 98: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
+	70,  // 99: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	73,  // 100: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	75,  // 101: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	76,  // 102: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	78,  // 103: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	79,  // 104: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	85,  // 105: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	86,  // 106: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	84,  // 107: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	70,  // 108: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	82,  // 109: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	83,  // 110: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	72,  // 111: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	72,  // 112: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	18,  // 113: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	17,  // 114: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
+	44,  // 115: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
+	43,  // 116: wpd.fsm.v1.Record.trash_commit:type_name -> wpd.fsm.v1.TrashCommit
+	93,  // 117: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
+	74,  // 118: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	62,  // 119: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
+	62,  // 120: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
+	11,  // 121: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	77,  // 122: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	54,  // 123: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11,  // 124: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12,  // 125: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	91,  // 126: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	81,  // 127: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	14,  // 128: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	80,  // 129: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	26,  // 130: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
+	88,  // 131: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	88,  // 132: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	93,  // 133: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
+	134, // [134:134] is the sub-list for method output_type
+	134, // [134:134] is the sub-list for method input_type
+	134, // [134:134] is the sub-list for extension type_name
+	134, // [134:134] is the sub-list for extension extendee
+	0,   // [0:134] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -8945,6 +9114,7 @@ func file_fsm_proto_init() {
 		(*Command_RestoreTrash)(nil),
 		(*Command_PurgeTrash)(nil),
 		(*Command_FinishRestore)(nil),
+		(*Command_CommitInTrash)(nil),
 		(*Command_RecordBackup)(nil),
 		(*Command_ForgetBackupTarget)(nil),
 		(*Command_SetTopicDefaults)(nil),
@@ -8952,7 +9122,7 @@ func file_fsm_proto_init() {
 		(*Command_ReplaceIndexes)(nil),
 	}
 	file_fsm_proto_msgTypes[27].OneofWrappers = []any{}
-	file_fsm_proto_msgTypes[69].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[71].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -8969,6 +9139,7 @@ func file_fsm_proto_init() {
 		(*Record_LogSnapshot)(nil),
 		(*Record_ValueSpan)(nil),
 		(*Record_TrashItem)(nil),
+		(*Record_TrashCommit)(nil),
 		(*Record_MirrorState)(nil),
 	}
 	type x struct{}
@@ -8977,7 +9148,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   92,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

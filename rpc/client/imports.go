@@ -96,6 +96,13 @@ func (i imports) Append(ctx context.Context, r api.AppendRequest, done func(api.
 	return i.s.Append(ctx, r, done)
 }
 
+// ImportWriters implements importing.WriterImports.
+func (i imports) ImportWriters(ctx context.Context, log fragment.LogID, w importing.Writers) error {
+	q := &logv1.ImportWritersRequest{LogId: uint64(log), State: w.State, Term: w.Term, Exclusive: w.Exclusive}
+	_, err := ask(ctx, i.s.pool, idempotent, q, importsOf, logv1.ImportServiceClient.ImportWriters)
+	return err
+}
+
 // Promote implements importing.Service.
 func (i imports) Promote(ctx context.Context, log fragment.LogID) error {
 	_, err := ask(ctx, i.s.pool, idempotent, &logv1.PromoteImportRequest{LogId: uint64(log)}, importsOf, logv1.ImportServiceClient.PromoteImport)

@@ -72,6 +72,15 @@ func (s *importService) OpenImport(ctx context.Context, r *logv1.OpenImportReque
 	return &logv1.OpenImportResponse{Importer: o.Importer, TailLsn: uint64(o.Tail), TimeMicros: int64(o.Time), WriterAddr: s.s.writer(log)}, nil
 }
 
+func (s *importService) ImportWriters(ctx context.Context, r *logv1.ImportWritersRequest) (*logv1.ImportWritersResponse, error) {
+	log := fragment.LogID(r.GetLogId())
+	if err := auth.From(ctx).AllowID(ctx, auth.Append, log); err != nil {
+		return nil, err
+	}
+	writers := importing.Writers{State: r.GetState(), Term: r.GetTerm(), Exclusive: r.GetExclusive()}
+	return &logv1.ImportWritersResponse{}, importing.ImportWriters(ctx, s.imports, log, writers)
+}
+
 func (s *importService) PromoteImport(ctx context.Context, r *logv1.PromoteImportRequest) (*logv1.PromoteImportResponse, error) {
 	log := fragment.LogID(r.GetLogId())
 	if err := auth.From(ctx).AllowID(ctx, auth.Append, log); err != nil {

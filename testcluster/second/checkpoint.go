@@ -107,6 +107,7 @@ const (
 	recordValueSpan = 145
 	recordTrashItem = 150
 	recordMirror    = 160
+	recordCommit    = 171
 )
 
 type record struct {
@@ -150,6 +151,8 @@ func newCheckpoint(head message, records []record) *checkpoint {
 		case recordTrashItem:
 			must(head.number(4) >= 6, "an item of the trash below level 6")
 			inTrash = true
+		case recordCommit:
+			must(inTrash && head.number(4) >= 7, "a commit of no item of the trash, or below level 7")
 		case recordMirror:
 			must(log != nil && head.number(4) >= 7, "a mirror's state of no log, or below level 7")
 		case recordChain:

@@ -22,7 +22,8 @@ type Node struct {
 	// Checkpoint writes the metadata to the bucket.
 	Checkpoint func(context.Context) error
 	Positions  Positions // nil: the node has no groups and cursors
-	// AbortDeleted aborts a transaction that is open in a deleted log, unless it is decided. nil: the node has no transactions.
+	// AbortDeleted aborts a transaction that is open in a deleted log, unless it is decided. If it has committed, the
+	// log's item gets that. nil: the node has no transactions.
 	AbortDeleted func(context.Context, fragment.LogID, fragment.OpenTxn) (EndedTxn, error)
 }
 

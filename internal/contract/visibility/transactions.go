@@ -33,6 +33,8 @@ func OutcomeOf(b fragment.Batch, s *fragment.TxnState, fork *fragment.Fork) Outc
 		return Show
 	case b.Marker():
 		return Skip
+	case first < fork.Start() && s.IsOpen(first): // only a committed transaction stays open in a restored log
+		return Show
 	case first < fork.Start():
 		return Forgotten
 	case Undecided(s, first):
@@ -66,7 +68,11 @@ func Decide(b fragment.Batch, lsn fragment.LSN, s *fragment.TxnState, fork *frag
 // object that may have had the marker. Errors: those of scan.
 func ByMarker(first, lsn fragment.LSN, s *fragment.TxnState, fork *fragment.Fork, scan Scan) (_ Outcome, object string, _ error) {
 	horizon, shared := Horizon(lsn, s, fork)
-	seen, err := scan(horizon)
+	reach := horizon
+	if shared { // a log from the trash begins with the markers of the commits that its source has missed
+		reach = max(horizon, min(horizon+fragment.TxnsOpenMax, LastHorizon(lsn, s, fork)))
+	}
+	seen, err := scan(reach)
 	if err != nil {
 		return Forgotten, "", err
 	}
@@ -85,7 +91,7 @@ func Undecided(s *fragment.TxnState, first fragment.LSN) bool {
 }
 
 // Horizon returns the LSN before which a Forgotten entry has its marker. If the entry is shared, there
-// may be none: its transaction was open at the fork point, and is aborted in the fork.
+// may be none: its transaction was open at the fork point, and is aborted in the fork unless a marker follows that.
 func Horizon(lsn fragment.LSN, s *fragment.TxnState, fork *fragment.Fork) (end fragment.LSN, shared bool) {
 	if lsn >= fork.Start() {
 		if s == nil {

@@ -73,6 +73,7 @@ var rules = map[string]rule{
 
 	"wpd.log.v1.ImportService/CreateImport":  onLog(Create, "name"), // the handlers check Append too
 	"wpd.log.v1.ImportService/OpenImport":    onLog(Create, "log_id"),
+	"wpd.log.v1.ImportService/ImportWriters": onLog(Create, "log_id"),
 	"wpd.log.v1.ImportService/PromoteImport": onLog(Create, "log_id"),
 
 	"wpd.log.v1.MirrorService/SetMirrorState": onLog(Create, "log_id"), // the handler checks Append, and Admin for a change of settings

@@ -67,6 +67,13 @@ func (i imports) Append(ctx context.Context, r api.AppendRequest, done func(api.
 	return i.router.Append(ctx, r, done)
 }
 
+// ImportWriters implements importing.WriterImports.
+func (i imports) ImportWriters(ctx context.Context, log fragment.LogID, w importing.Writers) error {
+	return i.atWriter(ctx, log, func(ctx context.Context, writer importing.Local) error {
+		return importing.ImportWriters(ctx, writer, log, w)
+	})
+}
+
 // Promote implements importing.Service. The first writer commits the promotion of the whole topic, and each records it
 // for its own partition.
 func (i imports) Promote(ctx context.Context, log fragment.LogID) error {

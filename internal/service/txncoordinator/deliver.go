@@ -63,7 +63,7 @@ func (c *coordinator) deliver(t *transaction) {
 	}
 	d.busy = c.service.shards.Go(func() {
 		answers := c.service.endAll(c.ctx, d.logs, d.End)
-		c.service.recordDeletions(c.ctx, d.logs, answers)
+		c.service.recordDeletions(c.ctx, d.Decision, d.logs, answers)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.finishAttempt(t, d, answers)

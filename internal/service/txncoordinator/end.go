@@ -105,6 +105,9 @@ func (c *coordinator) decide(ctx context.Context, t *transaction, next row, comm
 			return err
 		}
 	}
+	if commit && t.open.inherited {
+		c.addDeletedParticipants(t)
+	}
 	next.last = decision{of: t.row.producer, serial: t.row.serial, commit: commit, cause: why}
 	if why != byProducer && why != byRecovery {
 		next.last.next = next.producer

@@ -50,7 +50,10 @@ func (s *Service) outcomeOf(ctx context.Context, log fragment.LogID, o fragment.
 		ended.ID = all[0].GetId()
 	}
 	d := decisionFrom(answer.GetDecision())
-	ended.Aborted = answer.GetSerial() == o.Serial && !d.Commit // resolve also answers with an abort if it does not know
+	if d.Commit { // its delivery may not have reached the trash yet
+		return ended, false, s.commitInTrash(ctx, d, []fragment.LogID{log})
+	}
+	ended.Aborted = answer.GetSerial() == o.Serial // resolve also answers with an abort if it does not know
 	return ended, d.Producer == 0, nil
 }
 

@@ -75,6 +75,8 @@ func Urgent(s *fsm.State, c *fsmpb.Command) bool {
 		return true
 	case *fsmpb.Command_CommitSnapshot, *fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash, *fsmpb.Command_CreateImport:
 		return true
+	case *fsmpb.Command_CommitInTrash: // without it, a restore aborts the transaction
+		return true
 	case *fsmpb.Command_SetTopicDefaults: // with the earlier ones, new topics may keep less
 		return true
 	case *fsmpb.Command_Trim: // attach records tell of the trim, but not of the trash

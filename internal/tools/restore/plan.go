@@ -127,12 +127,6 @@ func (r *restore) noteDifferences() {
 		note(func(l *source.Log) bool { return l.Import.Active() },
 			"the backup was made during an import into %s, so entries may be missing")
 	}
-	note(func(l *source.Log) bool { return l.Closed },
-		"the close of %s over HTTP is not restored: close again what must take no appends")
-	note(func(l *source.Log) bool { return l.NamedProducers > 0 },
-		"the named producers of %s are not restored: one that resumes begins at sequence 1, and may append its entries a second time")
-	note(func(l *source.Log) bool { return l.Generation != 0 && !l.Released },
-		"%s had an exclusive writer; the restored log takes any writer and any term until the next exclusive one opens it")
 	note(func(l *source.Log) bool { return l.Config.Attributes != first.Config.Attributes },
 		"%s had another content type than partition 0, whose type all partitions get")
 	if len(r.logs) > 1 && !isPartitionName(first.Name) {

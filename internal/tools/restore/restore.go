@@ -246,7 +246,7 @@ func (r *restore) awaitPromotion(ctx context.Context, wait time.Duration) (promo
 
 // complete does all that is left to do. Each step can be repeated.
 func (r *restore) complete(ctx context.Context) error {
-	steps := []func(context.Context) error{r.bringHolds, r.copyEntries, r.bringValueSpans, r.bringSnapshots, r.bringPositions, r.checkAgain, r.endPause}
+	steps := []func(context.Context) error{r.bringHolds, r.copyEntries, r.bringValueSpans, r.bringSnapshots, r.bringWriters, r.bringPositions, r.checkAgain, r.endPause}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err

@@ -415,6 +415,114 @@ func (x *OpenImportResponse) GetWriterAddr() string {
 	return ""
 }
 
+type ImportWritersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	LogId uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// Named producers, Kafka producers and the state of an HTTP stream, as an index object with one state and no rows:
+	// see docs/internals/format.md. Empty: none. The producers' ids and checksums do not count.
+	State []byte `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// The highest term that the log has seen.
+	Term uint32 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
+	// The log takes only exclusive writers.
+	Exclusive     bool `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportWritersRequest) Reset() {
+	*x = ImportWritersRequest{}
+	mi := &file_wpd_log_v1_import_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportWritersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportWritersRequest) ProtoMessage() {}
+
+func (x *ImportWritersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_import_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportWritersRequest.ProtoReflect.Descriptor instead.
+func (*ImportWritersRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ImportWritersRequest) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *ImportWritersRequest) GetState() []byte {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *ImportWritersRequest) GetTerm() uint32 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *ImportWritersRequest) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return false
+}
+
+type ImportWritersResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportWritersResponse) Reset() {
+	*x = ImportWritersResponse{}
+	mi := &file_wpd_log_v1_import_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportWritersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportWritersResponse) ProtoMessage() {}
+
+func (x *ImportWritersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_import_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportWritersResponse.ProtoReflect.Descriptor instead.
+func (*ImportWritersResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{6}
+}
+
 type PromoteImportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of the log, or of any partition.
@@ -425,7 +533,7 @@ type PromoteImportRequest struct {
 
 func (x *PromoteImportRequest) Reset() {
 	*x = PromoteImportRequest{}
-	mi := &file_wpd_log_v1_import_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -437,7 +545,7 @@ func (x *PromoteImportRequest) String() string {
 func (*PromoteImportRequest) ProtoMessage() {}
 
 func (x *PromoteImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_import_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -450,7 +558,7 @@ func (x *PromoteImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImportRequest.ProtoReflect.Descriptor instead.
 func (*PromoteImportRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{5}
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PromoteImportRequest) GetLogId() uint64 {
@@ -468,7 +576,7 @@ type PromoteImportResponse struct {
 
 func (x *PromoteImportResponse) Reset() {
 	*x = PromoteImportResponse{}
-	mi := &file_wpd_log_v1_import_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -480,7 +588,7 @@ func (x *PromoteImportResponse) String() string {
 func (*PromoteImportResponse) ProtoMessage() {}
 
 func (x *PromoteImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_import_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_import_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -493,7 +601,7 @@ func (x *PromoteImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImportResponse.ProtoReflect.Descriptor instead.
 func (*PromoteImportResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{6}
+	return file_wpd_log_v1_import_proto_rawDescGZIP(), []int{8}
 }
 
 var File_wpd_log_v1_import_proto protoreflect.FileDescriptor
@@ -540,14 +648,21 @@ const file_wpd_log_v1_import_proto_rawDesc = "" +
 	"\vtime_micros\x18\x03 \x01(\x03R\n" +
 	"timeMicros\x12\x1f\n" +
 	"\vwriter_addr\x18\x04 \x01(\tR\n" +
-	"writerAddr\"-\n" +
+	"writerAddr\"u\n" +
+	"\x14ImportWritersRequest\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\fR\x05state\x12\x12\n" +
+	"\x04term\x18\x03 \x01(\rR\x04term\x12\x1c\n" +
+	"\texclusive\x18\x04 \x01(\bR\texclusive\"\x17\n" +
+	"\x15ImportWritersResponse\"-\n" +
 	"\x14PromoteImportRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"\x17\n" +
-	"\x15PromoteImportResponse2\x85\x02\n" +
+	"\x15PromoteImportResponse2\xdb\x02\n" +
 	"\rImportService\x12Q\n" +
 	"\fCreateImport\x12\x1f.wpd.log.v1.CreateImportRequest\x1a .wpd.log.v1.CreateImportResponse\x12K\n" +
 	"\n" +
 	"OpenImport\x12\x1d.wpd.log.v1.OpenImportRequest\x1a\x1e.wpd.log.v1.OpenImportResponse\x12T\n" +
+	"\rImportWriters\x12 .wpd.log.v1.ImportWritersRequest\x1a!.wpd.log.v1.ImportWritersResponse\x12T\n" +
 	"\rPromoteImport\x12 .wpd.log.v1.PromoteImportRequest\x1a!.wpd.log.v1.PromoteImportResponseB-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 
 var (
@@ -562,33 +677,37 @@ func file_wpd_log_v1_import_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_import_proto_rawDescData
 }
 
-var file_wpd_log_v1_import_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_wpd_log_v1_import_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_wpd_log_v1_import_proto_goTypes = []any{
 	(*CreateImportRequest)(nil),   // 0: wpd.log.v1.CreateImportRequest
 	(*ImportedCleaning)(nil),      // 1: wpd.log.v1.ImportedCleaning
 	(*CreateImportResponse)(nil),  // 2: wpd.log.v1.CreateImportResponse
 	(*OpenImportRequest)(nil),     // 3: wpd.log.v1.OpenImportRequest
 	(*OpenImportResponse)(nil),    // 4: wpd.log.v1.OpenImportResponse
-	(*PromoteImportRequest)(nil),  // 5: wpd.log.v1.PromoteImportRequest
-	(*PromoteImportResponse)(nil), // 6: wpd.log.v1.PromoteImportResponse
-	nil,                           // 7: wpd.log.v1.CreateImportRequest.SettingsEntry
-	(*LogConfig)(nil),             // 8: wpd.log.v1.LogConfig
+	(*ImportWritersRequest)(nil),  // 5: wpd.log.v1.ImportWritersRequest
+	(*ImportWritersResponse)(nil), // 6: wpd.log.v1.ImportWritersResponse
+	(*PromoteImportRequest)(nil),  // 7: wpd.log.v1.PromoteImportRequest
+	(*PromoteImportResponse)(nil), // 8: wpd.log.v1.PromoteImportResponse
+	nil,                           // 9: wpd.log.v1.CreateImportRequest.SettingsEntry
+	(*LogConfig)(nil),             // 10: wpd.log.v1.LogConfig
 }
 var file_wpd_log_v1_import_proto_depIdxs = []int32{
-	8, // 0: wpd.log.v1.CreateImportRequest.config:type_name -> wpd.log.v1.LogConfig
-	7, // 1: wpd.log.v1.CreateImportRequest.settings:type_name -> wpd.log.v1.CreateImportRequest.SettingsEntry
-	1, // 2: wpd.log.v1.CreateImportRequest.cleaned:type_name -> wpd.log.v1.ImportedCleaning
-	0, // 3: wpd.log.v1.ImportService.CreateImport:input_type -> wpd.log.v1.CreateImportRequest
-	3, // 4: wpd.log.v1.ImportService.OpenImport:input_type -> wpd.log.v1.OpenImportRequest
-	5, // 5: wpd.log.v1.ImportService.PromoteImport:input_type -> wpd.log.v1.PromoteImportRequest
-	2, // 6: wpd.log.v1.ImportService.CreateImport:output_type -> wpd.log.v1.CreateImportResponse
-	4, // 7: wpd.log.v1.ImportService.OpenImport:output_type -> wpd.log.v1.OpenImportResponse
-	6, // 8: wpd.log.v1.ImportService.PromoteImport:output_type -> wpd.log.v1.PromoteImportResponse
-	6, // [6:9] is the sub-list for method output_type
-	3, // [3:6] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	10, // 0: wpd.log.v1.CreateImportRequest.config:type_name -> wpd.log.v1.LogConfig
+	9,  // 1: wpd.log.v1.CreateImportRequest.settings:type_name -> wpd.log.v1.CreateImportRequest.SettingsEntry
+	1,  // 2: wpd.log.v1.CreateImportRequest.cleaned:type_name -> wpd.log.v1.ImportedCleaning
+	0,  // 3: wpd.log.v1.ImportService.CreateImport:input_type -> wpd.log.v1.CreateImportRequest
+	3,  // 4: wpd.log.v1.ImportService.OpenImport:input_type -> wpd.log.v1.OpenImportRequest
+	5,  // 5: wpd.log.v1.ImportService.ImportWriters:input_type -> wpd.log.v1.ImportWritersRequest
+	7,  // 6: wpd.log.v1.ImportService.PromoteImport:input_type -> wpd.log.v1.PromoteImportRequest
+	2,  // 7: wpd.log.v1.ImportService.CreateImport:output_type -> wpd.log.v1.CreateImportResponse
+	4,  // 8: wpd.log.v1.ImportService.OpenImport:output_type -> wpd.log.v1.OpenImportResponse
+	6,  // 9: wpd.log.v1.ImportService.ImportWriters:output_type -> wpd.log.v1.ImportWritersResponse
+	8,  // 10: wpd.log.v1.ImportService.PromoteImport:output_type -> wpd.log.v1.PromoteImportResponse
+	7,  // [7:11] is the sub-list for method output_type
+	3,  // [3:7] is the sub-list for method input_type
+	3,  // [3:3] is the sub-list for extension type_name
+	3,  // [3:3] is the sub-list for extension extendee
+	0,  // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_import_proto_init() }
@@ -603,7 +722,7 @@ func file_wpd_log_v1_import_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_import_proto_rawDesc), len(file_wpd_log_v1_import_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	ImportService_CreateImport_FullMethodName  = "/wpd.log.v1.ImportService/CreateImport"
 	ImportService_OpenImport_FullMethodName    = "/wpd.log.v1.ImportService/OpenImport"
+	ImportService_ImportWriters_FullMethodName = "/wpd.log.v1.ImportService/ImportWriters"
 	ImportService_PromoteImport_FullMethodName = "/wpd.log.v1.ImportService/PromoteImport"
 )
 
@@ -44,6 +45,9 @@ type ImportServiceClient interface {
 	CreateImport(ctx context.Context, in *CreateImportRequest, opts ...grpc.CallOption) (*CreateImportResponse, error)
 	// OpenImport fences the log's importer, and says where the next one goes on.
 	OpenImport(ctx context.Context, in *OpenImportRequest, opts ...grpc.CallOption) (*OpenImportResponse, error)
+	// ImportWriters adds to what an importing log remembers of its writers. It follows the log's entries, and needs
+	// feature level 7.
+	ImportWriters(ctx context.Context, in *ImportWritersRequest, opts ...grpc.CallOption) (*ImportWritersResponse, error)
 	// PromoteImport makes a log ordinary for good, together with all other partitions of its topic.
 	PromoteImport(ctx context.Context, in *PromoteImportRequest, opts ...grpc.CallOption) (*PromoteImportResponse, error)
 }
@@ -70,6 +74,16 @@ func (c *importServiceClient) OpenImport(ctx context.Context, in *OpenImportRequ
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OpenImportResponse)
 	err := c.cc.Invoke(ctx, ImportService_OpenImport_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *importServiceClient) ImportWriters(ctx context.Context, in *ImportWritersRequest, opts ...grpc.CallOption) (*ImportWritersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImportWritersResponse)
+	err := c.cc.Invoke(ctx, ImportService_ImportWriters_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -106,6 +120,9 @@ type ImportServiceServer interface {
 	CreateImport(context.Context, *CreateImportRequest) (*CreateImportResponse, error)
 	// OpenImport fences the log's importer, and says where the next one goes on.
 	OpenImport(context.Context, *OpenImportRequest) (*OpenImportResponse, error)
+	// ImportWriters adds to what an importing log remembers of its writers. It follows the log's entries, and needs
+	// feature level 7.
+	ImportWriters(context.Context, *ImportWritersRequest) (*ImportWritersResponse, error)
 	// PromoteImport makes a log ordinary for good, together with all other partitions of its topic.
 	PromoteImport(context.Context, *PromoteImportRequest) (*PromoteImportResponse, error)
 	mustEmbedUnimplementedImportServiceServer()
@@ -123,6 +140,9 @@ func (UnimplementedImportServiceServer) CreateImport(context.Context, *CreateImp
 }
 func (UnimplementedImportServiceServer) OpenImport(context.Context, *OpenImportRequest) (*OpenImportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method OpenImport not implemented")
+}
+func (UnimplementedImportServiceServer) ImportWriters(context.Context, *ImportWritersRequest) (*ImportWritersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportWriters not implemented")
 }
 func (UnimplementedImportServiceServer) PromoteImport(context.Context, *PromoteImportRequest) (*PromoteImportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PromoteImport not implemented")
@@ -184,6 +204,24 @@ func _ImportService_OpenImport_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ImportService_ImportWriters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportWritersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ImportServiceServer).ImportWriters(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ImportService_ImportWriters_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ImportServiceServer).ImportWriters(ctx, req.(*ImportWritersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ImportService_PromoteImport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PromoteImportRequest)
 	if err := dec(in); err != nil {
@@ -216,6 +254,10 @@ var ImportService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "OpenImport",
 			Handler:    _ImportService_OpenImport_Handler,
+		},
+		{
+			MethodName: "ImportWriters",
+			Handler:    _ImportService_ImportWriters_Handler,
 		},
 		{
 			MethodName: "PromoteImport",

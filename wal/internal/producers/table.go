@@ -229,10 +229,21 @@ func (p *Table) Check(b fragment.Batch, sum uint32) (Verdict, api.Ack, error) {
 		return Refused, api.Ack{}, &api.FencedError{What: "producer epoch", Have: uint64(b.ProducerEpoch()), Want: uint64(s.Epoch)}
 	case first == s.Last+1:
 		return Next, api.Ack{}, nil
-	case last <= s.Last && (len(s.Batches) == 0 || last < s.Batches[0].First):
+	case last <= s.Last && last < firstComparable(s):
 		return Refused, api.Ack{}, api.ErrStored
 	}
 	return Refused, api.Ack{}, &api.SequenceError{Have: first, Last: s.Last, Conflict: first <= s.Last}
+}
+
+// firstComparable returns the first sequence from which on a producer's batches are remembered with their checksums.
+func firstComparable(s *fragment.ProducerState) uint64 {
+	switch {
+	case len(s.Batches) == 0:
+		return s.Last + 1
+	case s.Batches[0].Sum == 0: // see WithoutChecksums
+		return s.Batches[0].End()
+	}
+	return s.Batches[0].First
 }
 
 // Remember records a batch that was given its LSNs.

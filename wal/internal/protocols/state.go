@@ -7,7 +7,7 @@
 //  4. Record puts that change beside the write's batches, so that both are stored or neither is.
 //  5. Apply alters the state, once the chain has taken the record.
 //
-// Only Load and Apply alter the state. A write can therefore be checked and recorded again after a chain has refused it.
+// Only Load, Merge and Apply alter the state. A write can therefore be checked and recorded again after a chain has refused it.
 package protocols
 
 import (
@@ -50,6 +50,12 @@ func (s *State) Store(record *fragment.LogState) {
 	record.Stream = s.stream
 	record.Kafka = s.kafka.State()
 	record.Txns = s.txns
+}
+
+// Merge adds the stream and the Kafka producers of a record, which the chain has taken.
+func (s *State) Merge(record fragment.LogState) {
+	s.stream = s.stream.Merge(record.Stream)
+	s.kafka = producers.NewKafka(fragment.LogState{Kafka: s.kafka.State().Merge(record.Kafka)})
 }
 
 // CheckPost applies the rules of package streams to a post at the log's tail, and returns Change.Stream for it.

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/segment"
@@ -38,6 +39,8 @@ type Config struct {
 	// Read opens a stream of any log, and ForgetDeleted drops the node's state of one if it is deleted. They are for bases.
 	Read          func(context.Context, api.ReadRequest) (api.Stream, error)
 	ForgetDeleted func(fragment.LogID)
+	// Inherited returns the producers, stream and transactions with which a fork begins. May be nil.
+	Inherited func(context.Context, *fsm.Log) (fragment.LogState, error)
 }
 
 // Service serves the reads of one node. Safe for concurrent use.

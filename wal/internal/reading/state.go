@@ -55,7 +55,7 @@ func (s *Service) tryLoad(ctx context.Context, l *Log) error {
 // StateOf returns the durable state of a log that is detached, or attached at another node. If the chain
 // of its last extent holds nothing of the log, the log ends where that extent begins, and has the
 // producers of the extent before. empty reports that the last extent holds nothing, so that the next
-// extent of a detached log may replace it.
+// extent of a detached log may replace it. The state has no Attachment if no chain holds anything of the log.
 func (s *Service) StateOf(ctx context.Context, m *fsm.Log) (state fragment.LogState, empty bool, err error) {
 	end := m.OwnFirst()
 	m = m.Unpacked()
@@ -72,7 +72,13 @@ func (s *Service) StateOf(ctx context.Context, m *fsm.Log) (state fragment.LogSt
 		}
 		empty = empty || i == len(m.Extents)-1 && x.End == 0
 	}
-	return fragment.LogState{Log: m.ID, End: end}, empty, nil
+	if m.Fork != nil && s.cfg.Inherited != nil {
+		if state, err = s.cfg.Inherited(ctx, m); err != nil {
+			return fragment.LogState{}, false, err
+		}
+	}
+	state.Log, state.End = m.ID, end
+	return state, empty, nil
 }
 
 // stateOn returns a log's state at the end of its attachment on a chain that is sealed, or from which the

@@ -46,10 +46,10 @@ func (s *Service) keep(ctx context.Context, c *fsmpb.Command, o Options) *fsmpb.
 		return nil
 	}
 	var atLevel bool
-	var staying []*fsm.Log // a deleted log needs no tail, since it grows no more
+	var staying []*fsm.Log // a deleted log needs no tail, since it grows no more; nor does a copy that follows its log
 	s.Meta.View(func(m *fsm.State) {
 		atLevel = m.Require(fsm.LevelTrash) == nil
-		if m.TrashWindow() != 0 {
+		if m.TrashWindow() != 0 && m.Require(fsm.LevelExactRestores) != nil {
 			staying = m.Releases(c)
 		}
 	})

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -39,8 +38,9 @@ type restore struct {
 	item *fsm.TrashItem
 	// copies says that the item stays. A caller that may not purge it must not take it from its owner by a restore.
 	// It also stays if the restore leaves out groups.
-	copies bool
-	answer api.TrashRestored
+	copies     bool
+	answer     api.TrashRestored
+	remembered []logEnd // see Service.ends
 }
 
 // RestoreTrash implements api.Trash. The caller must have checked the permissions.
@@ -50,6 +50,7 @@ func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Tra
 		return api.TrashRestored{}, err
 	}
 	r := &restore{Service: s, item: items[len(items)-1], answer: api.TrashRestored{Name: cmp.Or(q.As, q.Name)}}
+	defer r.forgetEnds()
 	s.Meta.View(func(m *fsm.State) { r.answer.Item = s.describe(m, r.item, auth.From(ctx)) })
 	r.copies = r.answer.Name != q.Name && !r.answer.Item.MayPurge
 	if len(items) > 1 {
@@ -89,6 +90,10 @@ func (r *restore) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	tails, err := r.tailsBetweenCommits(ctx)
+	if err != nil {
+		return err
+	}
 	if err := r.awaitUploaded(ctx); err != nil {
 		return err
 	}
@@ -96,14 +101,13 @@ func (r *restore) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.endTransactions(ctx, states); err != nil {
+	ends := r.endsOf(states, tails)
+	if err := r.endTransactions(ctx, states, ends); err != nil {
 		return err
 	}
-	if r.item.Reason == fsm.TrashDeleted {
-		r.warnOfLostState(states)
-	}
+	r.rememberEnds(states, ends)
 	r.warnOfOtherTopic()
-	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, r.forkPoints(states))
+	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, r.forkPoints(states, ends))
 	command.GetRestoreTrash().Groups = groups
 	if command.GetRestoreTrash().KeyId, err = r.Keys.ForRestore(ctx, r.item, r.answer.Name, r.copies); err != nil {
 		return err
@@ -245,8 +249,8 @@ func (r *restore) lastStates(ctx context.Context) ([]fragment.LogState, error) {
 	return states, nil
 }
 
-// forkPoints returns where each log of the item ends.
-func (r *restore) forkPoints(states []fragment.LogState) []*fsmpb.ForkLog {
+// forkPoints returns the ends of the item's logs, with their times.
+func (r *restore) forkPoints(states []fragment.LogState, ends []fragment.LSN) []*fsmpb.ForkLog {
 	points := make([]*fsmpb.ForkLog, len(states))
 	for p, l := range r.item.Logs {
 		last := states[p].Time
@@ -256,7 +260,7 @@ func (r *restore) forkPoints(states []fragment.LogState) []*fsmpb.ForkLog {
 		if l.Fork != nil {
 			last = max(last, l.Fork.Time)
 		}
-		points[p] = &fsmpb.ForkLog{At: uint64(endOf(l, states[p])), TimeMicros: int64(last)}
+		points[p] = &fsmpb.ForkLog{At: uint64(ends[p]), TimeMicros: int64(last)}
 	}
 	return points
 }
@@ -276,24 +280,24 @@ func (r *restore) reload(ctx context.Context, failed error) error {
 	return failed
 }
 
-func endOf(l fsm.TrashedLog, state fragment.LogState) fragment.LSN {
-	last, _ := l.Last()
-	end := cmp.Or(last.End, state.End)
-	return min(end, cmp.Or(l.Tail, end))
+// endsOf returns where each log of the item ends. tails are those of tailsBetweenCommits.
+func (r *restore) endsOf(states []fragment.LogState, tails []fragment.LSN) []fragment.LSN {
+	ends := make([]fragment.LSN, len(states))
+	for p, l := range r.item.Logs {
+		state := states[p]
+		ends[p] = endOf(l, state)
+		// Without a later marker the log may end with its state, which then has all producers.
+		if tails != nil && state.Txns != nil && state.Txns.Version > tails[p] {
+			ends[p] = min(ends[p], tails[p])
+		}
+	}
+	return ends
 }
 
-// warnOfLostState names what a fork does not take from the last states of deleted logs.
-func (r *restore) warnOfLostState(states []fragment.LogState) {
-	closed := func(s fragment.LogState) bool { return s.Stream != nil && s.Stream.Closed != 0 }
-	if slices.ContainsFunc(states, closed) {
-		r.warn("%q was closed, and is open again.", r.answer.Name)
-	}
-	hasNamed := func(s fragment.LogState) bool {
-		return slices.ContainsFunc(s.Producers, func(p fragment.ProducerState) bool { return p.Name != "" })
-	}
-	if slices.ContainsFunc(states, hasNamed) {
-		r.warn("Named producers start anew in %q, so it does not recognize a batch that they send again.", r.answer.Name)
-	}
+// endOf never lies beyond the state, although the copy may have followed its log further since that was read.
+func endOf(l fsm.TrashedLog, state fragment.LogState) fragment.LSN {
+	last, _ := l.Last()
+	return min(state.End, cmp.Or(last.End, fsm.NoEnd), cmp.Or(l.Tail, fsm.NoEnd))
 }
 
 // warnOfOtherTopic warns if clients may have positions in other records under the new name.
@@ -324,9 +328,10 @@ func (r *restore) warnOfDepth(depth int) {
 	}
 }
 
-// finish writes a checkpoint, restores the positions and releases the item. It can be repeated.
+// finish writes a checkpoint, stores the states, restores the positions and releases the item. It can be repeated.
 func (r *restore) finish(ctx context.Context) error {
 	depth := 0
+	var logs []*fsm.Log
 	for p := range r.item.Logs {
 		l, err := r.Meta.Log(r.item.Restored + fragment.LogID(p))
 		if err != nil {
@@ -334,6 +339,7 @@ func (r *restore) finish(ctx context.Context) error {
 		}
 		r.answer.Tails = append(r.answer.Tails, l.Fork.Start())
 		depth = max(depth, metadata.Depth(l))
+		logs = append(logs, l)
 	}
 	r.warnOfDepth(depth)
 	if err := r.settleMirrored(ctx); err != nil {
@@ -344,6 +350,9 @@ func (r *restore) finish(ctx context.Context) error {
 		if err := r.Node.Checkpoint(ctx); err != nil {
 			return err
 		}
+	}
+	if err := r.recordStates(ctx, logs); err != nil {
+		return err
 	}
 	if r.Node.Positions != nil {
 		positions, err := r.Node.Positions.Restore(ctx, r.item)

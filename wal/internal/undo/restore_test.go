@@ -43,6 +43,7 @@ func TestEndOfATrashedLog(t *testing.T) {
 		{"only the chain knows it", 0, 0, stateEnd},
 		{"the log went on after the copy", 0, 25, 25},
 		{"the extent ends before the recorded tail", 20, 25, 20},
+		{"the copy has followed its log beyond the state", 40, 0, stateEnd},
 	} {
 		l := fsm.TrashedLog{Log: &fsm.Log{Extents: []fsm.Extent{{First: 1, End: c.extentEnd}}}, Tail: c.tail}
 		require.Equal(t, c.want, endOf(l, fragment.LogState{End: stateEnd}), c.name)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -29,9 +30,15 @@ type Service struct {
 	Node trash.Node // may be zero; set before the first call
 	// StateOf returns the state of a log at the end of what the bucket has of its extents.
 	StateOf func(context.Context, *fsm.Log) (fragment.LogState, error)
-	InfoOf  func(*fsm.Log) api.LogInfo
+	// Record attaches a log, which puts its state into the bucket. Errors: *api.ElsewhereError.
+	Record func(context.Context, fragment.LogID) error
+	InfoOf func(*fsm.Log) api.LogInfo
 	// Stateless says that the node cannot give durability journal.
 	Stateless bool
+
+	// ends has a fragment.LogState for each logEnd of a running restore. A living log may be further on by the
+	// time that the restored one is attached.
+	ends sync.Map
 }
 
 var _ api.Trash = (*Service)(nil)

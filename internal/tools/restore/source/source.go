@@ -145,9 +145,8 @@ type Log struct {
 	End fragment.LSN // the LSN after the last one that is known
 	// LostEnd is nil unless the log may have had entries from End on, in objects that are lost.
 	LostEnd *api.DataLossError
-	Closed  bool // over HTTP
-	// NamedProducers is how many producers with a name the log remembers.
-	NamedProducers int
+	// State has its producers and its stream as of End, or earlier with a LostEnd.
+	State fragment.LogState
 
 	txns      *fragment.TxnState
 	committed []fragment.LSN // the first LSNs of the open transactions that Commit has named
@@ -200,13 +199,8 @@ func (r *Run) describe(ctx context.Context, meta *fsm.Log) (*Log, error) {
 		}
 		if found && state.Attachment == x.Attachment {
 			l.End = max(l.End, state.End)
-			l.Closed = state.Stream != nil && state.Stream.Closed != 0
+			l.State = state
 			l.txns = state.Txns
-			for _, p := range state.Producers {
-				if p.Name != "" {
-					l.NamedProducers++
-				}
-			}
 			break
 		}
 	}
