@@ -109,7 +109,7 @@ func TestReadOnlyIdleCost(t *testing.T) {
 			time.Sleep(lasts)
 			perMonth := (dollars() - before) * 30 * 24 / lasts.Hours()
 			t.Logf("%d followers of %d logs, with tokens and encryption %v: $%.2f a month", 2*c.logs, c.logs, c.secure, perMonth)
-			require.Less(t, perMonth, 10.5)
+			require.Less(t, perMonth, 10.0)
 		})
 	}
 }

@@ -26,7 +26,7 @@ import (
 const (
 	// chainPollEvery is the time between the starts of two polls of an idle chain. Each is one read, so that costs
 	// about $6 a month. Right after a chain has grown, the time is chainPollEveryBusy.
-	chainPollEvery     = 175 * time.Millisecond
+	chainPollEvery     = 185 * time.Millisecond
 	chainPollEveryBusy = 50 * time.Millisecond
 	// walkEvery is how often a walk takes the place of a poll. It bounds the age that followers report, and finds a seal or
 	// damage. It is shorter than the time after which the metadata are confirmed anyway, so that one listing serves both.
