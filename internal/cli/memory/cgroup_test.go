@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/contract/memlimit"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -36,6 +37,20 @@ func TestGoStaysBelowTheNodesLimit(t *testing.T) {
 	PrepareWithin(&c, 512<<20)
 	c.OnJournalBuffer(256 << 20)
 	require.EqualValues(t, 512<<20-outsideHeap+len(ballast), debug.SetMemoryLimit(-1))
+}
+
+func TestFullCacheIsNoShortage(t *testing.T) {
+	require.EqualValues(t, 348, inUseMax(wal.Config{}, 512<<20-outsideHeap)>>20, "the figures of sizing.md")
+	require.EqualValues(t, 732, inUseMax(wal.Config{}, 1<<30-outsideHeap)>>20)
+
+	const total = 16 << 30
+	for _, cache := range []int64{8 << 30, 14 << 30, 16 << 30, 64 << 30} {
+		c := wal.Config{CacheBytes: cache}.WithDefaults()
+		plan := budget.Divide(budget.Wants{Memory: total, Buffer: c.BufferBytes, Cache: cache, Prefetch: c.PrefetchNodeBytes})
+		mark := inUseMax(c, total-outsideHeap)
+		require.Greater(t, mark, plan.Cache+c.BufferBytes, "a cache of %d GiB", cache>>30)
+		require.LessOrEqual(t, mark, int64(total-outsideHeap-garbageMin))
+	}
 }
 
 func TestWhatIsInUseCountsAgainstTheNodesLimit(t *testing.T) {

@@ -67,14 +67,21 @@ func PrepareWithin(c *wal.Config, total int64) {
 	ceiling := int64(math.MaxInt64)
 	if total != 0 {
 		ceiling = max(total-outsideHeap, total/2)
-		// The last quarter is for garbage, and for buffers that fill later.
-		memlimit.Set(&memlimit.Limit{Total: total, InUseMax: ceiling / 4 * 3, InUse: inUseWithoutBallast, Refused: measureAgain})
+		memlimit.Set(&memlimit.Limit{Total: total, InUseMax: inUseMax(*c, ceiling), InUse: inUseWithoutBallast, Refused: measureAgain})
 	}
 	hugePages.Do(func() { preferHugePages(min(Limit(*c), ceiling)) })
 	if os.Getenv("GOMEMLIMIT") == "" {
 		c.OnJournalBuffer = func(bytes int64) { setBounds(bounds{floor: Limit(*c) + bytes, ceiling: ceiling}) }
 		c.OnJournalBuffer(0)
 	}
+}
+
+// inUseMax leaves a quarter of the memory beside the cache for garbage, and for buffers that fill later.
+// A cache fills and stays full, so a large one must not count as a shortage.
+func inUseMax(c wal.Config, ceiling int64) int64 {
+	c = c.WithDefaults()
+	cacheThatFits := max(min(c.CacheBytes, ceiling-c.BufferBytes-Overhead), 0)
+	return ceiling - (ceiling-cacheThatFits)/4
 }
 
 // Limit derives the limit from those of buffer and cache.
