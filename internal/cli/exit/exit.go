@@ -222,7 +222,9 @@ func isBucketWithoutCluster(err error) bool {
 }
 
 // isLostEnd goes by the text, because a node's answer has no more than that.
-func isLostEnd(err error) bool { return strings.Contains(err.Error(), indexstore.ErrEndLost.Error()) }
+func isLostEnd(err error) bool {
+	return err != nil && strings.Contains(err.Error(), indexstore.ErrEndLost.Error())
+}
 
 func isOverWithoutDataDir(err error) bool {
 	e, ok := errors.AsType[*cluster.OverError](err)
