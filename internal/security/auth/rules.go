@@ -61,6 +61,11 @@ var rules = map[string]rule{
 	"wpd.log.v1.SnapshotService/ListSnapshots":  onLog(Any, "log_id"),
 	"wpd.log.v1.SnapshotService/PinSnapshot":    onLog(Read, "log_id"), // it only delays the trims of later snapshots
 
+	"wpd.log.v1.TransferService/WriteSnapshot": onLog(Trim, "log", "log_id"), // the handler checks Append too
+	"wpd.log.v1.TransferService/ReadSnapshot":  onLog(Read, "log", "log_id"),
+	"wpd.log.v1.TransferService/AppendValue":   onLog(Append, "log", "log_id"),
+	"wpd.log.v1.TransferService/ReadValue":     onLog(Read, "log", "log_id"),
+
 	"wpd.log.v1.TrashService/GetTrashWindow": authenticated,
 	"wpd.log.v1.TrashService/SetTrashWindow": onCluster(Admin),
 	"wpd.log.v1.TrashService/ListTrash":      inHandler,

@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Entry is one entry of a log. An append ignores lsn and time_micros.
+// Entry is one entry of a log. An append ignores lsn and time_micros, and refuses value_bytes.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
@@ -29,7 +29,10 @@ type Entry struct {
 	Headers []*Header `protobuf:"bytes,2,rep,name=headers,proto3" json:"headers,omitempty"`
 	Lsn     uint64    `protobuf:"varint,3,opt,name=lsn,proto3" json:"lsn,omitempty"`
 	// When it was appended.
-	TimeMicros    int64 `protobuf:"varint,4,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	TimeMicros int64 `protobuf:"varint,4,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	// If not 0, the entry stands for a large value of that size, and has no data. TransferService.ReadValue
+	// returns its bytes. Only a read with large_values sets it.
+	ValueBytes    uint64 `protobuf:"varint,5,opt,name=value_bytes,json=valueBytes,proto3" json:"value_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -88,6 +91,13 @@ func (x *Entry) GetLsn() uint64 {
 func (x *Entry) GetTimeMicros() int64 {
 	if x != nil {
 		return x.TimeMicros
+	}
+	return 0
+}
+
+func (x *Entry) GetValueBytes() uint64 {
+	if x != nil {
+		return x.ValueBytes
 	}
 	return 0
 }
@@ -391,8 +401,11 @@ type ReadEntriesRequest struct {
 	// End after so many entries; 0: no.
 	Limit uint64 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Wait at the tail for more.
-	Follow        bool   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
-	Level         *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
+	Follow bool   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
+	Level  *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
+	// Return each large value as one entry with value_bytes, and leave out its chunks, whose LSNs are then
+	// gaps. Otherwise the chunks come as entries, also those of values that were never finished.
+	LargeValues   bool `protobuf:"varint,11,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -497,6 +510,13 @@ func (x *ReadEntriesRequest) GetLevel() *Level {
 	return nil
 }
 
+func (x *ReadEntriesRequest) GetLargeValues() bool {
+	if x != nil {
+		return x.LargeValues
+	}
+	return false
+}
+
 // ReadEntriesResponse has about 64 KiB of entries at most, or a single larger one.
 type ReadEntriesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -583,13 +603,15 @@ var File_wpd_log_v1_entry_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
 	"\x16wpd/log/v1/entry.proto\x12\n" +
-	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"|\n" +
+	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\x9d\x01\n" +
 	"\x05Entry\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12,\n" +
 	"\aheaders\x18\x02 \x03(\v2\x12.wpd.log.v1.HeaderR\aheaders\x12\x10\n" +
 	"\x03lsn\x18\x03 \x01(\x04R\x03lsn\x12\x1f\n" +
 	"\vtime_micros\x18\x04 \x01(\x03R\n" +
-	"timeMicros\"O\n" +
+	"timeMicros\x12\x1f\n" +
+	"\vvalue_bytes\x18\x05 \x01(\x04R\n" +
+	"valueBytes\"O\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1d\n" +
@@ -616,7 +638,7 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"timeMicros\x126\n" +
 	"\n" +
 	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
-	"durability\"\xaf\x02\n" +
+	"durability\"\xd2\x02\n" +
 	"\x12ReadEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -629,7 +651,8 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x05limit\x18\b \x01(\x04R\x05limit\x12\x16\n" +
 	"\x06follow\x18\t \x01(\bR\x06follow\x12'\n" +
 	"\x05level\x18\n" +
-	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\"\xcd\x01\n" +
+	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\x12!\n" +
+	"\flarge_values\x18\v \x01(\bR\vlargeValues\"\xcd\x01\n" +
 	"\x13ReadEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
