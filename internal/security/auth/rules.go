@@ -33,6 +33,7 @@ var rules = map[string]rule{
 	"wpd.log.v1.FenceService/CheckFences": inHandler,
 
 	"wpd.log.v1.EntryService/AppendEntries": onLog(Append, "log", "log_id"),
+	"wpd.log.v1.EntryService/AppendStream":  inHandler,
 	"wpd.log.v1.EntryService/ReadEntries":   onLog(Read, "log", "log_id"),
 
 	"wpd.log.v1.RecordService/AppendRecords": onLog(Append, "log_id"),

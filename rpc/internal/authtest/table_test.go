@@ -80,6 +80,11 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 			&logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_DeleteLog{DeleteLog: &logv1.DeleteLogRequest{LogId: uint64(log.ID())}}},
 			&logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_DeleteTopic{DeleteTopic: &logv1.DeleteTopicRequest{Name: log.Name()}}},
 		}
+	case "AppendStream":
+		return []proto.Message{
+			&logv1.AppendStreamRequest{Kind: &logv1.AppendStreamRequest_Open{Open: &logv1.StreamOpen{Log: log.Name(), Producer: "p"}}},
+			&logv1.AppendStreamRequest{Kind: &logv1.AppendStreamRequest_Open{Open: &logv1.StreamOpen{LogId: uint64(log.ID()), Producer: "p"}}},
+		}
 	case "CheckFences":
 		return []proto.Message{&logv1.CheckFencesRequest{Claims: []*logv1.FenceClaim{{LogId: uint64(log.ID())}}}}
 	case "AppendAtomicStream":

@@ -385,6 +385,503 @@ func (x *AppendEntriesResponse) GetDurability() Durability {
 	return Durability_DURABILITY_UNSPECIFIED
 }
 
+// AppendStreamRequest has at most 1 MiB. The first one is open, and all others are batches.
+type AppendStreamRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Kind:
+	//
+	//	*AppendStreamRequest_Open
+	//	*AppendStreamRequest_Batch
+	Kind          isAppendStreamRequest_Kind `protobuf_oneof:"kind"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendStreamRequest) Reset() {
+	*x = AppendStreamRequest{}
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendStreamRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendStreamRequest) ProtoMessage() {}
+
+func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendStreamRequest.ProtoReflect.Descriptor instead.
+func (*AppendStreamRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AppendStreamRequest) GetKind() isAppendStreamRequest_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return nil
+}
+
+func (x *AppendStreamRequest) GetOpen() *StreamOpen {
+	if x != nil {
+		if x, ok := x.Kind.(*AppendStreamRequest_Open); ok {
+			return x.Open
+		}
+	}
+	return nil
+}
+
+func (x *AppendStreamRequest) GetBatch() *StreamBatch {
+	if x != nil {
+		if x, ok := x.Kind.(*AppendStreamRequest_Batch); ok {
+			return x.Batch
+		}
+	}
+	return nil
+}
+
+type isAppendStreamRequest_Kind interface {
+	isAppendStreamRequest_Kind()
+}
+
+type AppendStreamRequest_Open struct {
+	Open *StreamOpen `protobuf:"bytes,1,opt,name=open,proto3,oneof"`
+}
+
+type AppendStreamRequest_Batch struct {
+	Batch *StreamBatch `protobuf:"bytes,2,opt,name=batch,proto3,oneof"`
+}
+
+func (*AppendStreamRequest_Open) isAppendStreamRequest_Kind() {}
+
+func (*AppendStreamRequest_Batch) isAppendStreamRequest_Kind() {}
+
+// StreamOpen opens a producer or, with resume, continues one.
+//
+// Without resume it fences every earlier stream and writer of that producer. Repeat it if its answer
+// is lost. Rarely the lost one arrives later and fences the repeat, unless that has a higher term.
+type StreamOpen struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	LogId uint64                 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// The producer's name, of 1 to 255 bytes. The log remembers its last sequence under it.
+	Producer string `protobuf:"bytes,3,opt,name=producer,proto3" json:"producer,omitempty"`
+	// Fence all other writers of the log too.
+	Exclusive bool `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	// Unless 0: like exclusive, but refused as FENCED if the log has seen a higher term.
+	Term uint64 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
+	// The newest resume that you got, in StreamOpened or in an error. Leave the other fields as they
+	// were. The open then fences nobody. It fails with FENCED if another writer has taken over or the
+	// cluster was recovered, and with DELETED if the log was, even if a new one has its name.
+	Resume        string `protobuf:"bytes,6,opt,name=resume,proto3" json:"resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamOpen) Reset() {
+	*x = StreamOpen{}
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamOpen) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamOpen) ProtoMessage() {}
+
+func (x *StreamOpen) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamOpen.ProtoReflect.Descriptor instead.
+func (*StreamOpen) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *StreamOpen) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *StreamOpen) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *StreamOpen) GetProducer() string {
+	if x != nil {
+		return x.Producer
+	}
+	return ""
+}
+
+func (x *StreamOpen) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return false
+}
+
+func (x *StreamOpen) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *StreamOpen) GetResume() string {
+	if x != nil {
+		return x.Resume
+	}
+	return ""
+}
+
+// StreamBatch is stored whole or not at all. For throughput, put the entries that are ready into
+// one batch, up to about 256 KiB.
+type StreamBatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of the first entry. Sequences count entries: after an open without resume, begin at
+	// last_sequence + 1, and add the number of entries after each batch.
+	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// 1 to 1,000.
+	Entries []*Entry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	// Refuse the batch unless its first entry gets this LSN; 0: no condition.
+	IfTail        uint64 `protobuf:"varint,3,opt,name=if_tail,json=ifTail,proto3" json:"if_tail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamBatch) Reset() {
+	*x = StreamBatch{}
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamBatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamBatch) ProtoMessage() {}
+
+func (x *StreamBatch) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamBatch.ProtoReflect.Descriptor instead.
+func (*StreamBatch) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *StreamBatch) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *StreamBatch) GetEntries() []*Entry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *StreamBatch) GetIfTail() uint64 {
+	if x != nil {
+		return x.IfTail
+	}
+	return 0
+}
+
+// AppendStreamResponse is opened at first, and then one appended for each batch.
+type AppendStreamResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Kind:
+	//
+	//	*AppendStreamResponse_Opened
+	//	*AppendStreamResponse_Appended
+	Kind          isAppendStreamResponse_Kind `protobuf_oneof:"kind"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendStreamResponse) Reset() {
+	*x = AppendStreamResponse{}
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendStreamResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendStreamResponse) ProtoMessage() {}
+
+func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendStreamResponse.ProtoReflect.Descriptor instead.
+func (*AppendStreamResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *AppendStreamResponse) GetKind() isAppendStreamResponse_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return nil
+}
+
+func (x *AppendStreamResponse) GetOpened() *StreamOpened {
+	if x != nil {
+		if x, ok := x.Kind.(*AppendStreamResponse_Opened); ok {
+			return x.Opened
+		}
+	}
+	return nil
+}
+
+func (x *AppendStreamResponse) GetAppended() *StreamAppended {
+	if x != nil {
+		if x, ok := x.Kind.(*AppendStreamResponse_Appended); ok {
+			return x.Appended
+		}
+	}
+	return nil
+}
+
+type isAppendStreamResponse_Kind interface {
+	isAppendStreamResponse_Kind()
+}
+
+type AppendStreamResponse_Opened struct {
+	Opened *StreamOpened `protobuf:"bytes,1,opt,name=opened,proto3,oneof"`
+}
+
+type AppendStreamResponse_Appended struct {
+	Appended *StreamAppended `protobuf:"bytes,2,opt,name=appended,proto3,oneof"`
+}
+
+func (*AppendStreamResponse_Opened) isAppendStreamResponse_Kind() {}
+
+func (*AppendStreamResponse_Appended) isAppendStreamResponse_Kind() {}
+
+// StreamOpened says what is stored. After an open with resume, batches of the broken stream may
+// still be on their way, so keep your own count of sequences then.
+type StreamOpened struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	LogId uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// Of the producer's last stored entry; 0: there is none.
+	LastSequence uint64 `protobuf:"varint,2,opt,name=last_sequence,json=lastSequence,proto3" json:"last_sequence,omitempty"`
+	LastLsn      uint64 `protobuf:"varint,3,opt,name=last_lsn,json=lastLsn,proto3" json:"last_lsn,omitempty"`
+	// The LSN after the log's last durable entry. A new primary reads up to here before it appends.
+	TailLsn uint64 `protobuf:"varint,4,opt,name=tail_lsn,json=tailLsn,proto3" json:"tail_lsn,omitempty"`
+	// For the calls that only the present exclusive writer may make, such as TrimLogFenced.
+	Generation uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
+	// For StreamOpen. It is opaque, and no secret.
+	Resume        string `protobuf:"bytes,6,opt,name=resume,proto3" json:"resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamOpened) Reset() {
+	*x = StreamOpened{}
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamOpened) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamOpened) ProtoMessage() {}
+
+func (x *StreamOpened) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamOpened.ProtoReflect.Descriptor instead.
+func (*StreamOpened) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *StreamOpened) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *StreamOpened) GetLastSequence() uint64 {
+	if x != nil {
+		return x.LastSequence
+	}
+	return 0
+}
+
+func (x *StreamOpened) GetLastLsn() uint64 {
+	if x != nil {
+		return x.LastLsn
+	}
+	return 0
+}
+
+func (x *StreamOpened) GetTailLsn() uint64 {
+	if x != nil {
+		return x.TailLsn
+	}
+	return 0
+}
+
+func (x *StreamOpened) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *StreamOpened) GetResume() string {
+	if x != nil {
+		return x.Resume
+	}
+	return ""
+}
+
+// StreamAppended says that a batch is durable, and has the LSNs [from_lsn, to_lsn).
+type StreamAppended struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// That of the batch.
+	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// The log remembers the LSNs of a producer's last 64 batches. If you leave more unanswered, then
+	// after a broken stream or a take-over an older one is answered with its sequence alone.
+	FromLsn    uint64 `protobuf:"varint,2,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
+	ToLsn      uint64 `protobuf:"varint,3,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
+	TimeMicros int64  `protobuf:"varint,4,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	// What the acknowledgement rests on.
+	Durability    Durability `protobuf:"varint,5,opt,name=durability,proto3,enum=wpd.log.v1.Durability" json:"durability,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamAppended) Reset() {
+	*x = StreamAppended{}
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamAppended) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamAppended) ProtoMessage() {}
+
+func (x *StreamAppended) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamAppended.ProtoReflect.Descriptor instead.
+func (*StreamAppended) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *StreamAppended) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *StreamAppended) GetFromLsn() uint64 {
+	if x != nil {
+		return x.FromLsn
+	}
+	return 0
+}
+
+func (x *StreamAppended) GetToLsn() uint64 {
+	if x != nil {
+		return x.ToLsn
+	}
+	return 0
+}
+
+func (x *StreamAppended) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+func (x *StreamAppended) GetDurability() Durability {
+	if x != nil {
+		return x.Durability
+	}
+	return Durability_DURABILITY_UNSPECIFIED
+}
+
 type ReadEntriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -412,7 +909,7 @@ type ReadEntriesRequest struct {
 
 func (x *ReadEntriesRequest) Reset() {
 	*x = ReadEntriesRequest{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -424,7 +921,7 @@ func (x *ReadEntriesRequest) String() string {
 func (*ReadEntriesRequest) ProtoMessage() {}
 
 func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -437,7 +934,7 @@ func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesRequest.ProtoReflect.Descriptor instead.
 func (*ReadEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{5}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadEntriesRequest) GetLog() string {
@@ -535,7 +1032,7 @@ type ReadEntriesResponse struct {
 
 func (x *ReadEntriesResponse) Reset() {
 	*x = ReadEntriesResponse{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +1044,7 @@ func (x *ReadEntriesResponse) String() string {
 func (*ReadEntriesResponse) ProtoMessage() {}
 
 func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +1057,7 @@ func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesResponse.ProtoReflect.Descriptor instead.
 func (*ReadEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{6}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadEntriesResponse) GetEntries() []*Entry {
@@ -638,6 +1135,44 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"timeMicros\x126\n" +
 	"\n" +
 	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
+	"durability\"|\n" +
+	"\x13AppendStreamRequest\x12,\n" +
+	"\x04open\x18\x01 \x01(\v2\x16.wpd.log.v1.StreamOpenH\x00R\x04open\x12/\n" +
+	"\x05batch\x18\x02 \x01(\v2\x17.wpd.log.v1.StreamBatchH\x00R\x05batchB\x06\n" +
+	"\x04kind\"\x9b\x01\n" +
+	"\n" +
+	"StreamOpen\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
+	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12\x1a\n" +
+	"\bproducer\x18\x03 \x01(\tR\bproducer\x12\x1c\n" +
+	"\texclusive\x18\x04 \x01(\bR\texclusive\x12\x12\n" +
+	"\x04term\x18\x05 \x01(\x04R\x04term\x12\x16\n" +
+	"\x06resume\x18\x06 \x01(\tR\x06resume\"o\n" +
+	"\vStreamBatch\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12+\n" +
+	"\aentries\x18\x02 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x17\n" +
+	"\aif_tail\x18\x03 \x01(\x04R\x06ifTail\"\x8c\x01\n" +
+	"\x14AppendStreamResponse\x122\n" +
+	"\x06opened\x18\x01 \x01(\v2\x18.wpd.log.v1.StreamOpenedH\x00R\x06opened\x128\n" +
+	"\bappended\x18\x02 \x01(\v2\x1a.wpd.log.v1.StreamAppendedH\x00R\bappendedB\x06\n" +
+	"\x04kind\"\xb8\x01\n" +
+	"\fStreamOpened\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12#\n" +
+	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12\x19\n" +
+	"\blast_lsn\x18\x03 \x01(\x04R\alastLsn\x12\x19\n" +
+	"\btail_lsn\x18\x04 \x01(\x04R\atailLsn\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\x04R\n" +
+	"generation\x12\x16\n" +
+	"\x06resume\x18\x06 \x01(\tR\x06resume\"\xb7\x01\n" +
+	"\x0eStreamAppended\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
+	"\bfrom_lsn\x18\x02 \x01(\x04R\afromLsn\x12\x15\n" +
+	"\x06to_lsn\x18\x03 \x01(\x04R\x05toLsn\x12\x1f\n" +
+	"\vtime_micros\x18\x04 \x01(\x03R\n" +
+	"timeMicros\x126\n" +
+	"\n" +
+	"durability\x18\x05 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
 	"durability\"\xd2\x02\n" +
 	"\x12ReadEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
@@ -658,9 +1193,10 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
 	"\btail_lsn\x18\x03 \x01(\x04R\atailLsn\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x121\n" +
-	"\acleaned\x18\x05 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned2\xb6\x01\n" +
+	"\acleaned\x18\x05 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned2\x8d\x02\n" +
 	"\fEntryService\x12T\n" +
-	"\rAppendEntries\x12 .wpd.log.v1.AppendEntriesRequest\x1a!.wpd.log.v1.AppendEntriesResponse\x12P\n" +
+	"\rAppendEntries\x12 .wpd.log.v1.AppendEntriesRequest\x1a!.wpd.log.v1.AppendEntriesResponse\x12U\n" +
+	"\fAppendStream\x12\x1f.wpd.log.v1.AppendStreamRequest\x1a .wpd.log.v1.AppendStreamResponse(\x010\x01\x12P\n" +
 	"\vReadEntries\x12\x1e.wpd.log.v1.ReadEntriesRequest\x1a\x1f.wpd.log.v1.ReadEntriesResponse0\x01B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 
 var (
@@ -675,38 +1211,52 @@ func file_wpd_log_v1_entry_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_entry_proto_rawDescData
 }
 
-var file_wpd_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_wpd_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_wpd_log_v1_entry_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: wpd.log.v1.Entry
 	(*Header)(nil),                // 1: wpd.log.v1.Header
 	(*ProducerSequence)(nil),      // 2: wpd.log.v1.ProducerSequence
 	(*AppendEntriesRequest)(nil),  // 3: wpd.log.v1.AppendEntriesRequest
 	(*AppendEntriesResponse)(nil), // 4: wpd.log.v1.AppendEntriesResponse
-	(*ReadEntriesRequest)(nil),    // 5: wpd.log.v1.ReadEntriesRequest
-	(*ReadEntriesResponse)(nil),   // 6: wpd.log.v1.ReadEntriesResponse
-	(Durability)(0),               // 7: wpd.log.v1.Durability
-	(ReadFrom)(0),                 // 8: wpd.log.v1.ReadFrom
-	(*Level)(nil),                 // 9: wpd.log.v1.Level
-	(*CleanedPart)(nil),           // 10: wpd.log.v1.CleanedPart
+	(*AppendStreamRequest)(nil),   // 5: wpd.log.v1.AppendStreamRequest
+	(*StreamOpen)(nil),            // 6: wpd.log.v1.StreamOpen
+	(*StreamBatch)(nil),           // 7: wpd.log.v1.StreamBatch
+	(*AppendStreamResponse)(nil),  // 8: wpd.log.v1.AppendStreamResponse
+	(*StreamOpened)(nil),          // 9: wpd.log.v1.StreamOpened
+	(*StreamAppended)(nil),        // 10: wpd.log.v1.StreamAppended
+	(*ReadEntriesRequest)(nil),    // 11: wpd.log.v1.ReadEntriesRequest
+	(*ReadEntriesResponse)(nil),   // 12: wpd.log.v1.ReadEntriesResponse
+	(Durability)(0),               // 13: wpd.log.v1.Durability
+	(ReadFrom)(0),                 // 14: wpd.log.v1.ReadFrom
+	(*Level)(nil),                 // 15: wpd.log.v1.Level
+	(*CleanedPart)(nil),           // 16: wpd.log.v1.CleanedPart
 }
 var file_wpd_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: wpd.log.v1.Entry.headers:type_name -> wpd.log.v1.Header
 	0,  // 1: wpd.log.v1.AppendEntriesRequest.entries:type_name -> wpd.log.v1.Entry
 	2,  // 2: wpd.log.v1.AppendEntriesRequest.producer:type_name -> wpd.log.v1.ProducerSequence
-	7,  // 3: wpd.log.v1.AppendEntriesResponse.durability:type_name -> wpd.log.v1.Durability
-	8,  // 4: wpd.log.v1.ReadEntriesRequest.from:type_name -> wpd.log.v1.ReadFrom
-	9,  // 5: wpd.log.v1.ReadEntriesRequest.level:type_name -> wpd.log.v1.Level
-	0,  // 6: wpd.log.v1.ReadEntriesResponse.entries:type_name -> wpd.log.v1.Entry
-	10, // 7: wpd.log.v1.ReadEntriesResponse.cleaned:type_name -> wpd.log.v1.CleanedPart
-	3,  // 8: wpd.log.v1.EntryService.AppendEntries:input_type -> wpd.log.v1.AppendEntriesRequest
-	5,  // 9: wpd.log.v1.EntryService.ReadEntries:input_type -> wpd.log.v1.ReadEntriesRequest
-	4,  // 10: wpd.log.v1.EntryService.AppendEntries:output_type -> wpd.log.v1.AppendEntriesResponse
-	6,  // 11: wpd.log.v1.EntryService.ReadEntries:output_type -> wpd.log.v1.ReadEntriesResponse
-	10, // [10:12] is the sub-list for method output_type
-	8,  // [8:10] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	13, // 3: wpd.log.v1.AppendEntriesResponse.durability:type_name -> wpd.log.v1.Durability
+	6,  // 4: wpd.log.v1.AppendStreamRequest.open:type_name -> wpd.log.v1.StreamOpen
+	7,  // 5: wpd.log.v1.AppendStreamRequest.batch:type_name -> wpd.log.v1.StreamBatch
+	0,  // 6: wpd.log.v1.StreamBatch.entries:type_name -> wpd.log.v1.Entry
+	9,  // 7: wpd.log.v1.AppendStreamResponse.opened:type_name -> wpd.log.v1.StreamOpened
+	10, // 8: wpd.log.v1.AppendStreamResponse.appended:type_name -> wpd.log.v1.StreamAppended
+	13, // 9: wpd.log.v1.StreamAppended.durability:type_name -> wpd.log.v1.Durability
+	14, // 10: wpd.log.v1.ReadEntriesRequest.from:type_name -> wpd.log.v1.ReadFrom
+	15, // 11: wpd.log.v1.ReadEntriesRequest.level:type_name -> wpd.log.v1.Level
+	0,  // 12: wpd.log.v1.ReadEntriesResponse.entries:type_name -> wpd.log.v1.Entry
+	16, // 13: wpd.log.v1.ReadEntriesResponse.cleaned:type_name -> wpd.log.v1.CleanedPart
+	3,  // 14: wpd.log.v1.EntryService.AppendEntries:input_type -> wpd.log.v1.AppendEntriesRequest
+	5,  // 15: wpd.log.v1.EntryService.AppendStream:input_type -> wpd.log.v1.AppendStreamRequest
+	11, // 16: wpd.log.v1.EntryService.ReadEntries:input_type -> wpd.log.v1.ReadEntriesRequest
+	4,  // 17: wpd.log.v1.EntryService.AppendEntries:output_type -> wpd.log.v1.AppendEntriesResponse
+	8,  // 18: wpd.log.v1.EntryService.AppendStream:output_type -> wpd.log.v1.AppendStreamResponse
+	12, // 19: wpd.log.v1.EntryService.ReadEntries:output_type -> wpd.log.v1.ReadEntriesResponse
+	17, // [17:20] is the sub-list for method output_type
+	14, // [14:17] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_entry_proto_init() }
@@ -715,13 +1265,21 @@ func file_wpd_log_v1_entry_proto_init() {
 		return
 	}
 	file_wpd_log_v1_log_proto_init()
+	file_wpd_log_v1_entry_proto_msgTypes[5].OneofWrappers = []any{
+		(*AppendStreamRequest_Open)(nil),
+		(*AppendStreamRequest_Batch)(nil),
+	}
+	file_wpd_log_v1_entry_proto_msgTypes[8].OneofWrappers = []any{
+		(*AppendStreamResponse_Opened)(nil),
+		(*AppendStreamResponse_Appended)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_entry_proto_rawDesc), len(file_wpd_log_v1_entry_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	EntryService_AppendEntries_FullMethodName = "/wpd.log.v1.EntryService/AppendEntries"
+	EntryService_AppendStream_FullMethodName  = "/wpd.log.v1.EntryService/AppendStream"
 	EntryService_ReadEntries_FullMethodName   = "/wpd.log.v1.EntryService/ReadEntries"
 )
 
@@ -36,6 +37,28 @@ type EntryServiceClient interface {
 	// retries through a take-over of the log. After ERROR_REASON_UNCERTAIN, or an error without
 	// a reason, they may be stored or not: with a producer, send the same request again.
 	AppendEntries(ctx context.Context, in *AppendEntriesRequest, opts ...grpc.CallOption) (*AppendEntriesResponse, error)
+	// AppendStream appends pipelined batches of one producer to one log, each exactly once.
+	//
+	// Send open, and wait for opened. Then send batches without waiting, and receive meanwhile.
+	// Each batch gets one answer, in order, once it is durable. The node retries through a take-over
+	// of the log, and stops receiving while too much is in flight. Close your side to get the
+	// remaining answers and the status OK. Any other end is one of these:
+	//
+	// Broken: the code is UNAVAILABLE, UNKNOWN, INTERNAL, CANCELLED or DEADLINE_EXCEEDED. Unanswered
+	// batches may be stored or not. Pause, open a stream with resume at any node, and send all of
+	// them again, unchanged. The same works after UNAUTHENTICATED, with a new token.
+	//
+	// Refused: the reason is TAIL, LIMIT or INVALID. All earlier batches were answered. The first
+	// unanswered one and all after it are not stored, and never will be. To go on, open a stream with
+	// the error's resume, and send any entries from the refused sequence on. An error without resume
+	// is about the open or the stream, such as a message above 1 MiB, and leaves the outcome open.
+	//
+	// Over: any other reason, such as FENCED. An idle stream gets that too, within about a second.
+	// Do not resume. After FENCED nothing more is stored, but a batch that you also sent on an
+	// earlier stream may have been stored before.
+	//
+	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
+	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error)
 	// ReadEntries returns entries in order, without a gap except for those that compaction by key
 	// has removed, aborted entries and the markers of transactions. The first response has none, and
 	// tells where the read starts. Lost entries end the call with ERROR_REASON_DATA_LOSS; a
@@ -61,9 +84,22 @@ func (c *entryServiceClient) AppendEntries(ctx context.Context, in *AppendEntrie
 	return out, nil
 }
 
+func (c *entryServiceClient) AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &EntryService_ServiceDesc.Streams[0], EntryService_AppendStream_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AppendStreamRequest, AppendStreamResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type EntryService_AppendStreamClient = grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse]
+
 func (c *entryServiceClient) ReadEntries(ctx context.Context, in *ReadEntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEntriesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &EntryService_ServiceDesc.Streams[0], EntryService_ReadEntries_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &EntryService_ServiceDesc.Streams[1], EntryService_ReadEntries_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -93,6 +129,28 @@ type EntryServiceServer interface {
 	// retries through a take-over of the log. After ERROR_REASON_UNCERTAIN, or an error without
 	// a reason, they may be stored or not: with a producer, send the same request again.
 	AppendEntries(context.Context, *AppendEntriesRequest) (*AppendEntriesResponse, error)
+	// AppendStream appends pipelined batches of one producer to one log, each exactly once.
+	//
+	// Send open, and wait for opened. Then send batches without waiting, and receive meanwhile.
+	// Each batch gets one answer, in order, once it is durable. The node retries through a take-over
+	// of the log, and stops receiving while too much is in flight. Close your side to get the
+	// remaining answers and the status OK. Any other end is one of these:
+	//
+	// Broken: the code is UNAVAILABLE, UNKNOWN, INTERNAL, CANCELLED or DEADLINE_EXCEEDED. Unanswered
+	// batches may be stored or not. Pause, open a stream with resume at any node, and send all of
+	// them again, unchanged. The same works after UNAUTHENTICATED, with a new token.
+	//
+	// Refused: the reason is TAIL, LIMIT or INVALID. All earlier batches were answered. The first
+	// unanswered one and all after it are not stored, and never will be. To go on, open a stream with
+	// the error's resume, and send any entries from the refused sequence on. An error without resume
+	// is about the open or the stream, such as a message above 1 MiB, and leaves the outcome open.
+	//
+	// Over: any other reason, such as FENCED. An idle stream gets that too, within about a second.
+	// Do not resume. After FENCED nothing more is stored, but a batch that you also sent on an
+	// earlier stream may have been stored before.
+	//
+	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
+	AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error
 	// ReadEntries returns entries in order, without a gap except for those that compaction by key
 	// has removed, aborted entries and the markers of transactions. The first response has none, and
 	// tells where the read starts. Lost entries end the call with ERROR_REASON_DATA_LOSS; a
@@ -110,6 +168,9 @@ type UnimplementedEntryServiceServer struct{}
 
 func (UnimplementedEntryServiceServer) AppendEntries(context.Context, *AppendEntriesRequest) (*AppendEntriesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AppendEntries not implemented")
+}
+func (UnimplementedEntryServiceServer) AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error {
+	return status.Error(codes.Unimplemented, "method AppendStream not implemented")
 }
 func (UnimplementedEntryServiceServer) ReadEntries(*ReadEntriesRequest, grpc.ServerStreamingServer[ReadEntriesResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadEntries not implemented")
@@ -153,6 +214,13 @@ func _EntryService_AppendEntries_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _EntryService_AppendStream_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(EntryServiceServer).AppendStream(&grpc.GenericServerStream[AppendStreamRequest, AppendStreamResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type EntryService_AppendStreamServer = grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]
+
 func _EntryService_ReadEntries_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ReadEntriesRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -177,6 +245,12 @@ var EntryService_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "AppendStream",
+			Handler:       _EntryService_AppendStream_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
 		{
 			StreamName:    "ReadEntries",
 			Handler:       _EntryService_ReadEntries_Handler,

@@ -208,7 +208,9 @@ type Error struct {
 	AgeMicros    uint64 `protobuf:"varint,20,opt,name=age_micros,json=ageMicros,proto3" json:"age_micros,omitempty"`
 	MaxLagMicros uint64 `protobuf:"varint,21,opt,name=max_lag_micros,json=maxLagMicros,proto3" json:"max_lag_micros,omitempty"`
 	// Name of a hold.
-	Hold          string `protobuf:"bytes,22,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold string `protobuf:"bytes,22,opt,name=hold,proto3" json:"hold,omitempty"`
+	// Set if EntryService.AppendStream can go on with this value in the place of the earlier one.
+	Resume        string `protobuf:"bytes,23,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -397,12 +399,19 @@ func (x *Error) GetHold() string {
 	return ""
 }
 
+func (x *Error) GetResume() string {
+	if x != nil {
+		return x.Resume
+	}
+	return ""
+}
+
 var File_wpd_log_v1_error_proto protoreflect.FileDescriptor
 
 const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\n" +
 	"\x16wpd/log/v1/error.proto\x12\n" +
-	"wpd.log.v1\"\x9d\x04\n" +
+	"wpd.log.v1\"\xb5\x04\n" +
 	"\x05Error\x12/\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x17.wpd.log.v1.ErrorReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
@@ -427,7 +436,8 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\n" +
 	"age_micros\x18\x14 \x01(\x04R\tageMicros\x12$\n" +
 	"\x0emax_lag_micros\x18\x15 \x01(\x04R\fmaxLagMicros\x12\x12\n" +
-	"\x04hold\x18\x16 \x01(\tR\x04hold*\x84\x06\n" +
+	"\x04hold\x18\x16 \x01(\tR\x04hold\x12\x16\n" +
+	"\x06resume\x18\x17 \x01(\tR\x06resume*\x84\x06\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ERROR_REASON_NOT_FOUND\x10\x01\x12\x18\n" +
