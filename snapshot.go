@@ -35,6 +35,8 @@ import (
 //		// entries. For an empty snapshot, Chunks is 0 and that log has one empty entry.
 //		ID     LogID
 //		Chunks uint64
+//		// Metadata is what the program has saved with the snapshot. It may be any bytes.
+//		Metadata string
 //	}
 type SnapshotInfo = api.SnapshotInfo
 

@@ -42,6 +42,9 @@ type SnapshotOptions struct {
 	Trim bool
 	// Codec compresses the stored bytes.
 	Codec Codec
+	// Metadata is up to 1,024 bytes of any kind, such as a Raft term, which Log.Snapshots lists without
+	// reading the snapshot. It is not encrypted, even if the log is. It needs feature level 7.
+	Metadata string
 }
 
 // SaveSnapshot stores all of data as the log's newest snapshot, unless this exclusive writer is fenced
@@ -130,6 +133,7 @@ func (s *snapshotSave) save(ctx context.Context, at Boundary, data snapshotSourc
 	}
 	s.request.Log = s.log.id
 	s.request.Snapshot.Next = at.next
+	s.request.Snapshot.Metadata = o.Metadata
 	s.request.Keep = uint32(o.Keep)
 	s.request.Trim = o.Trim
 	info, err := s.run(ctx, data, o.Codec)

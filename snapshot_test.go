@@ -383,7 +383,7 @@ func TestRetentionAndCleaningStopAtTheNewestSnapshot(t *testing.T) {
 func TestBackupHasTheSnapshot(t *testing.T) {
 	onNode(t, node.Config{}, func(t *testing.T, n *node.Node, d *database) {
 		d.write("ab")
-		d.save(wpd.SnapshotOptions{Trim: true})
+		d.save(wpd.SnapshotOptions{Trim: true, Metadata: binaryMetadata})
 		d.write("c")
 		d.liveBytes()
 		copied := blobstore.New(blobtest.NewMem(), blobstore.Options{})
@@ -405,6 +405,7 @@ func TestBackupHasTheSnapshot(t *testing.T) {
 		log, err := recovered.Client().Log(d.ctx, "db")
 		require.NoError(t, err)
 		require.Equal(t, "[ab]c", restored(t, log))
+		require.Equal(t, []string{binaryMetadata}, metadataOf(t, log))
 	})
 }
 
@@ -419,7 +420,7 @@ func TestSnapshotOutlivesAStatelessInstance(t *testing.T) {
 		old := start()
 		d := newDatabase(t, old.Client(), wpd.LogConfig{})
 		d.write("ab")
-		d.save(wpd.SnapshotOptions{Trim: true})
+		d.save(wpd.SnapshotOptions{Trim: true, Metadata: binaryMetadata})
 		d.write("c")
 		var successor *node.Node
 		_, err := d.primary.SaveSnapshot(d.ctx, wpd.Through(3), midway(func() { successor = start() }), wpd.SnapshotOptions{Trim: true})
@@ -432,6 +433,7 @@ func TestSnapshotOutlivesAStatelessInstance(t *testing.T) {
 		d.log, err = d.client.Log(d.ctx, "db")
 		require.NoError(t, err)
 		require.Equal(t, "[ab]c", restored(t, d.log))
+		require.Equal(t, []string{binaryMetadata}, metadataOf(t, d.log))
 		d.promote()
 		require.Less(t, d.liveBytes(), 1000)
 	})

@@ -99,6 +99,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.pin_snapshot":            levelSnapshotPins,
 	"wpd.fsm.v1.LogSnapshot.pinned_until_micros": levelSnapshotPins,
 
+	"wpd.fsm.v1.LogSnapshot.metadata": LevelSnapshotMetadata,
+
 	"wpd.fsm.v1.Command.set_value_span": LevelValueSpans,
 
 	"wpd.fsm.v1.Command.record_backup":        LevelLastBackup,

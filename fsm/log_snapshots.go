@@ -45,6 +45,8 @@ type LogSnapshot struct {
 	Time     fragment.Micros
 	// PinnedUntil is the time before which no new snapshot replaces this one; 0: it was never pinned.
 	PinnedUntil fragment.Micros
+	// Metadata is the program's own, and may be any bytes. It is not encrypted.
+	Metadata string
 }
 
 func snapshotsOf(id fragment.LogID) string { return fmt.Sprintf("%s%d/", SnapshotPrefix, id) }
@@ -124,7 +126,7 @@ func NewBeginSnapshot(id fragment.LogID, g fragment.Generation, next fragment.LS
 // NewCommitSnapshot makes x the log's newest snapshot, and leaves the log keep of them and the pinned ones. With trim,
 // it trims the entries that none of those needs, as far as holds allow. The proposer vouches that the data log
 // and the entries before x.Next are in the bucket. Result.Log is the log. Repeating it is no change.
-// Refused as NewBeginSnapshot is, and with *InvalidError.
+// Refused as NewBeginSnapshot is, and with *InvalidError, *QuotaError.
 func NewCommitSnapshot(id fragment.LogID, g fragment.Generation, x LogSnapshot, keep uint32, trim bool) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_CommitSnapshot{CommitSnapshot: &fsmpb.CommitSnapshot{
 		Log: uint64(id), Generation: uint64(g), Snapshot: x.proto(), Keep: keep, Trim: trim,
@@ -200,6 +202,9 @@ func (s *State) commitSnapshot(c *fsmpb.CommitSnapshot) (Result, error) {
 	if err := old.checkNewSnapshot(c.GetGeneration(), x.Next); err != nil {
 		return Result{}, err
 	}
+	if err := x.checkMetadata(); err != nil {
+		return Result{}, err
+	}
 	keep := int(min(c.GetKeep(), snapshotsMax+1))
 	if keep < 1 || keep > snapshotsMax {
 		return Result{}, &InvalidError{Field: "snapshots to keep", Reason: fmt.Sprintf("%d is outside of [1, %d]", c.GetKeep(), snapshotsMax)}
@@ -213,6 +218,9 @@ func (s *State) commitSnapshot(c *fsmpb.CommitSnapshot) (Result, error) {
 	all := append(old.snapshotsBetween(0, x.Next-1), x) // it replaces one at the same LSN
 	next := *old
 	next.Snapshots = old.withPinnedSnapshots(all[max(len(all)-keep, 0):])
+	if err := checkSnapshotMetadata(s, old, &next); err != nil {
+		return Result{}, err
+	}
 	if c.GetTrim() {
 		before := x.KeepFrom
 		for _, kept := range next.Snapshots {
@@ -336,6 +344,9 @@ func (l *Log) checkSnapshots() error {
 		if x.Data == 0 || !inOrder || !readable {
 			return errors.New("its snapshots are out of order, or below its trim point")
 		}
+		if err := x.checkMetadata(); err != nil {
+			return err
+		}
 		lowest = x.Next + 1
 		if x.PinnedUntil != 0 { // it may have outlasted its replacement at the same LSN
 			lowest = x.Next
@@ -348,6 +359,7 @@ func (x LogSnapshot) proto() *fsmpb.LogSnapshot {
 	return &fsmpb.LogSnapshot{
 		Data: uint64(x.Data), KeyId: keyProto(x.Key), Next: uint64(x.Next), KeepFrom: uint64(x.KeepFrom),
 		Bytes: x.Bytes, Chunks: x.Chunks, Checksum: x.Checksum, TimeMicros: int64(x.Time), PinnedUntilMicros: int64(x.PinnedUntil),
+		Metadata: []byte(x.Metadata),
 	}
 }
 
@@ -355,7 +367,7 @@ func logSnapshotOf(p *fsmpb.LogSnapshot) LogSnapshot {
 	return LogSnapshot{
 		Data: fragment.LogID(p.GetData()), Key: keyOf(p.GetKeyId()), Next: fragment.LSN(p.GetNext()), KeepFrom: fragment.LSN(p.GetKeepFrom()),
 		Bytes: p.GetBytes(), Chunks: p.GetChunks(), Checksum: p.GetChecksum(), Time: fragment.Micros(p.GetTimeMicros()),
-		PinnedUntil: fragment.Micros(p.GetPinnedUntilMicros()),
+		PinnedUntil: fragment.Micros(p.GetPinnedUntilMicros()), Metadata: string(p.GetMetadata()),
 	}
 }
 

@@ -34,6 +34,8 @@ type State struct {
 	created tree[createdLogs] // derived from logs, for the tokens' quotas
 	forks   tree[forkLink]    // derived from logs
 
+	snapshotMetadataBytes int // derived from logs
+
 	trashWindow fragment.Micros
 	trashSince  fragment.Micros  // the window of older items begins then
 	trash       tree[*TrashItem] // by id
@@ -244,9 +246,11 @@ func (s *State) putLog(l *Log) {
 		s.release(old)
 		old.eachLink(s.forks.Delete)
 		s.updateTrashedLogs(old, l)
+		s.snapshotMetadataBytes -= old.snapshotMetadataBytes()
 	} else {
 		s.countCreated(l.Creator, 1)
 	}
+	s.snapshotMetadataBytes += l.snapshotMetadataBytes()
 	s.names.ReplaceOrInsert(l)
 	if l.FormerID != 0 {
 		s.formerIDs.ReplaceOrInsert(l)
@@ -256,7 +260,9 @@ func (s *State) putLog(l *Log) {
 }
 
 func (s *State) dropLog(l *Log) {
-	s.logs.Delete(l)
+	if stored, ok := s.logs.Delete(l); ok {
+		s.snapshotMetadataBytes -= stored.snapshotMetadataBytes()
+	}
 	s.names.Delete(l)
 	s.formerIDs.Delete(l)
 	s.countCreated(l.Creator, -1)

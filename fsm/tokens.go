@@ -64,7 +64,7 @@ type Token struct {
 	Claim string
 }
 
-// QuotaError refuses a log whose creator has as many as it may, or a token if the cluster has.
+// QuotaError refuses a log whose creator has as many as it may, or a token or a snapshot's metadata if the cluster has.
 type QuotaError struct {
 	What         string
 	Limit, Value uint64

@@ -52,6 +52,8 @@ type fake struct {
 	onWriter func(context.Context, *logv1.GetWriterRequest) (*logv1.GetWriterResponse, error)
 	onList   func(context.Context, *logv1.ListLogsRequest) (*logv1.ListLogsResponse, error)
 
+	snapshots logv1.SnapshotServiceServer // nil: Unimplemented
+
 	health *health.Server
 	server *grpc.Server
 	l      net.Listener
@@ -79,6 +81,9 @@ func (f *fake) on(t testing.TB, l net.Listener) *fake {
 	logv1.RegisterLogServiceServer(f.server, f)
 	if f.admin != nil {
 		adminv1.RegisterAdminServiceServer(f.server, f.admin)
+	}
+	if f.snapshots != nil {
+		logv1.RegisterSnapshotServiceServer(f.server, f.snapshots)
 	}
 	f.l = l
 	f.served.Go(func() { _ = f.server.Serve(l) })

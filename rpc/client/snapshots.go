@@ -29,9 +29,17 @@ func snapshotsOf(c *conn) logv1.SnapshotServiceClient {
 
 // BeginSnapshot implements api.Snapshots. A repeated call leaves an empty data log behind, which expires.
 func (s *Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fragment.LogID, error) {
-	q := &logv1.BeginSnapshotRequest{LogId: uint64(r.Log), Generation: uint64(r.Generation), NextLsn: uint64(r.Snapshot.Next), Keep: r.Keep}
+	q := &logv1.BeginSnapshotRequest{
+		LogId: uint64(r.Log), Generation: uint64(r.Generation), NextLsn: uint64(r.Snapshot.Next), Keep: r.Keep, Metadata: []byte(r.Snapshot.Metadata),
+	}
 	a, err := ask(ctx, s.pool, overwriting, q, snapshotsOf, logv1.SnapshotServiceClient.BeginSnapshot)
-	return fragment.LogID(a.GetSnapshotId()), err
+	data := fragment.LogID(a.GetSnapshotId())
+	// A node that accepts metadata has checked the feature level, so no older node can get the commit.
+	if err == nil && r.Snapshot.Metadata != "" && !a.GetKnowsMetadata() {
+		_ = s.AbortSnapshot(ctx, r.Log, data)       // if this fails, the snapshot expires
+		return 0, &api.LevelError{Need: 7, Have: 6} // that node's release has no other level with snapshots
+	}
+	return data, err
 }
 
 // CommitSnapshot implements api.Snapshots. The caller repeats it, because it must learn of an unknown outcome.

@@ -28,10 +28,10 @@ type snapshotService struct {
 func (s *snapshotService) BeginSnapshot(ctx context.Context, r *logv1.BeginSnapshotRequest) (*logv1.BeginSnapshotResponse, error) {
 	q := api.SnapshotRequest{
 		Log: fragment.LogID(r.GetLogId()), Generation: fragment.Generation(r.GetGeneration()),
-		Snapshot: api.SnapshotInfo{Next: fragment.LSN(r.GetNextLsn())}, Keep: r.GetKeep(),
+		Snapshot: api.SnapshotInfo{Next: fragment.LSN(r.GetNextLsn()), Metadata: string(r.GetMetadata())}, Keep: r.GetKeep(),
 	}
 	data, err := s.logs.BeginSnapshot(ctx, q)
-	return &logv1.BeginSnapshotResponse{SnapshotId: uint64(data)}, err
+	return &logv1.BeginSnapshotResponse{SnapshotId: uint64(data), KnowsMetadata: true}, err
 }
 
 func (s *snapshotService) CommitSnapshot(ctx context.Context, r *logv1.CommitSnapshotRequest) (*logv1.CommitSnapshotResponse, error) {

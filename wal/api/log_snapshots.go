@@ -54,6 +54,8 @@ type SnapshotInfo struct {
 	// entries. For an empty snapshot, Chunks is 0 and that log has one empty entry.
 	ID     fragment.LogID
 	Chunks uint64
+	// Metadata is what the program has saved with the snapshot. It may be any bytes.
+	Metadata string
 }
 
 // SnapshotRequest asks for a new snapshot.
@@ -61,7 +63,7 @@ type SnapshotRequest struct {
 	Log fragment.LogID
 	// Generation is that of the exclusive writer that saves the snapshot. With 0, nothing fences it.
 	Generation fragment.Generation
-	// Snapshot has only Next for BeginSnapshot, and all but Time for CommitSnapshot. A KeepFrom of 0 means Next.
+	// Snapshot has only Next and Metadata for BeginSnapshot, and all but Time for CommitSnapshot. A KeepFrom of 0 means Next.
 	Snapshot SnapshotInfo
 	// Keep is how many snapshots the log keeps, with this one. 0 means 1.
 	Keep uint32

@@ -74,13 +74,25 @@ next LSN. With -o json each snapshot is one line.`,
 			_, err := fmt.Fprintln(cmd.ErrOrStderr(), "no snapshots")
 			return err
 		}
+		columns := []output.Column{{Title: "id"}, {Title: "next LSN"}, {Title: "bytes"}, {Title: "saved", Left: true}}
+		if slices.ContainsFunc(all, func(x wpd.SnapshotInfo) bool { return x.Metadata != "" }) {
+			columns = append(columns, output.Column{Title: "metadata", Left: true})
+		}
 		var rows [][]string
 		for _, x := range all {
-			rows = append(rows, []string{strconv.FormatUint(uint64(x.ID), 10), lsnText(x.Next), output.Size(x.Size), output.Moment(x.Time)})
+			rows = append(rows, []string{strconv.FormatUint(uint64(x.ID), 10), lsnText(x.Next), output.Size(x.Size), output.Moment(x.Time), metadataText(x)})
 		}
 		out := cmd.OutOrStdout()
-		return output.Table(out, output.InkFor(cmd, out), []output.Column{{Title: "id"}, {Title: "next LSN"}, {Title: "bytes"}, {Title: "saved", Left: true}}, rows)
+		return output.Table(out, output.InkFor(cmd, out), columns, rows)
 	})
+}
+
+// metadataText quotes a snapshot's metadata, so that none of its bytes controls the terminal.
+func metadataText(x wpd.SnapshotInfo) string {
+	if x.Metadata == "" {
+		return ""
+	}
+	return strconv.Quote(x.Metadata)
 }
 
 func newSnapshotDeleteCommand() *cobra.Command {
@@ -149,7 +161,7 @@ func tellSnapshot(cmd *cobra.Command, x wpd.SnapshotInfo, said string) error {
 	return err
 }
 
-// snapshotFields is the line of wpd log show about the newest snapshot, if there is one.
+// snapshotFields are the lines of wpd log show about the newest snapshot, if there is one.
 func snapshotFields(info wpd.LogInfo) [][2]string {
 	n := len(info.Snapshots)
 	if n == 0 {
@@ -163,5 +175,9 @@ func snapshotFields(info wpd.LogInfo) [][2]string {
 	if c := info.Config; c.RetentionAge > 0 || c.RetentionBytes > 0 || c.Compaction.Enabled {
 		text += fmt.Sprintf("; it keeps all entries from LSN %d on", x.KeepFrom)
 	}
-	return [][2]string{{"snapshot", text}}
+	fields := [][2]string{{"snapshot", text}}
+	if x.Metadata != "" {
+		fields = append(fields, [2]string{"snapshot metadata", metadataText(x)})
+	}
+	return fields
 }

@@ -53,6 +53,17 @@ func TestLogSnapshot(t *testing.T) {
 	require.Contains(t, w.Fails(exit.Usage, "log", "snapshot", "delete", "a", "2"), "cannot be restored")
 }
 
+func TestLogSnapshotMetadata(t *testing.T) {
+	w := clitest.ServerWorld(t)
+	w.OK("log", "create", "a")
+	save := []string{"log", "snapshot", "save", "a", clitest.InputFile(t, "state"), "--through", "0", "--yes", "--metadata"}
+	w.Fails(exit.Usage, append(save, strings.Repeat("x", 1025))...)
+	require.Contains(t, w.OK(append(save, "term 7", "-o", "json")...), `"metadata":"term 7"`)
+	require.Contains(t, w.OK(append(save, "\x1b[2J\n\xff", "-o", "json")...), `"metadata_b64":"G1sySgr/"`)
+	require.Contains(t, w.OK("log", "snapshot", "list", "a"), `"\x1b[2J\n\xff"`)
+	require.Contains(t, w.OK("log", "show", "a"), `"\x1b[2J\n\xff"`)
+}
+
 func TestLogSnapshotSaveGivesUp(t *testing.T) {
 	testlevel.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()

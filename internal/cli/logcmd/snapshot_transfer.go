@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -57,6 +58,7 @@ A pipe does not tell whether the program that fills it has failed. Save a file i
 	cmd.Flags().IntVar(&f.options.Keep, "keep", 1, fmt.Sprintf("how many snapshots the log keeps, with this one; at most %d", api.SnapshotsMax))
 	cmd.Flags().BoolVar(&f.options.Trim, "trim", false, "drop the entries that the oldest kept snapshot includes, as far as holds allow")
 	cmd.Flags().StringVar(&f.compress, "compress", "none", "compress the stored bytes: none, s2 or zstd")
+	cmd.Flags().StringVar(&f.options.Metadata, "metadata", "", "your own `text`, which wpd log snapshot list shows; at most 1 KiB, and never encrypted")
 	cmd.Flags().DurationVar(&f.patience, "patience", patience.Default, "give up after this long without an acknowledgement (0: never)")
 	cmdline.AddYesFlag(cmd)
 	return cmd
@@ -69,6 +71,9 @@ func (f *snapshotSaveFlags) parse(cmd *cobra.Command) (next wpd.LSN, err error) 
 	}
 	if f.options.Keep < 1 || f.options.Keep > api.SnapshotsMax {
 		return 0, exit.Usagef(cmd, "--keep is %d; want 1 to %d", f.options.Keep, api.SnapshotsMax)
+	}
+	if n := len(f.options.Metadata); n > fsm.SnapshotMetadataBytesMax {
+		return 0, exit.Usagef(cmd, "--metadata has %d bytes; want at most %d", n, fsm.SnapshotMetadataBytesMax)
 	}
 	if cmd.Flags().Changed("through") == (f.before != 0) {
 		return 0, exit.Usagef(cmd, "want either --through or --before, to say which entries the snapshot includes")

@@ -74,11 +74,17 @@ type Snapshot struct {
 	Bytes       int64     `json:"bytes"`
 	CRC32C      uint32    `json:"crc32c"`
 	Time        time.Time `json:"time"`
+	Metadata    *string   `json:"metadata,omitempty"`     // if it is UTF-8
+	MetadataB64 *[]byte   `json:"metadata_b64,omitempty"` // otherwise
 }
 
 // SnapshotOf returns what to encode for a snapshot.
 func SnapshotOf(x wpd.SnapshotInfo) Snapshot {
-	return Snapshot{ID: x.ID, NextLSN: x.Next, KeepFromLSN: x.KeepFrom, Bytes: x.Size, CRC32C: x.Checksum, Time: x.Time.UTC()}
+	j := Snapshot{ID: x.ID, NextLSN: x.Next, KeepFromLSN: x.KeepFrom, Bytes: x.Size, CRC32C: x.Checksum, Time: x.Time.UTC()}
+	if x.Metadata != "" {
+		j.Metadata, j.MetadataB64 = textOrB64([]byte(x.Metadata))
+	}
+	return j
 }
 
 // Compaction has a log's settings of compaction by key, with the defaults filled in.

@@ -20,7 +20,10 @@ import (
 // bringSnapshots saves the snapshots that the logs lack, one at a time and the oldest first.
 func (r *restore) bringSnapshots(ctx context.Context) error {
 	for p, l := range r.logs {
-		for _, x := range l.Snapshots {
+		for i, x := range l.Snapshots {
+			if i+1 < len(l.Snapshots) && l.Snapshots[i+1].Next == x.Next {
+				continue // a pin has kept it beside its replacement, whose metadata may differ
+			}
 			err := importing.Retry(ctx, func() error { return r.bringSnapshot(ctx, p, x) })
 			lost, isLost := errors.AsType[*api.DataLossError](err)
 			switch {
@@ -49,7 +52,7 @@ func (r *restore) bringSnapshot(ctx context.Context, p int, x fsm.LogSnapshot) e
 		return e.Data, err
 	})
 	keep := min(len(r.logs[p].Snapshots), api.SnapshotsMax) // pins can make them more
-	_, err = r.targets[p].SaveSnapshot(ctx, wpd.Before(x.Next), data, wpd.SnapshotOptions{Keep: keep})
+	_, err = r.targets[p].SaveSnapshot(ctx, wpd.Before(x.Next), data, wpd.SnapshotOptions{Keep: keep, Metadata: x.Metadata})
 	switch {
 	case errs.Has[*api.StaleError](err): // another restore is ahead
 		return nil

@@ -1122,7 +1122,9 @@ type Snapshot struct {
 	TimeMicros int64 `protobuf:"varint,6,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
 	// The first LSN that the log keeps for it. That is next_lsn, unless a large value may begin before
 	// next_lsn and end after it. In a request, 0 means next_lsn.
-	KeepFromLsn   uint64 `protobuf:"varint,7,opt,name=keep_from_lsn,json=keepFromLsn,proto3" json:"keep_from_lsn,omitempty"`
+	KeepFromLsn uint64 `protobuf:"varint,7,opt,name=keep_from_lsn,json=keepFromLsn,proto3" json:"keep_from_lsn,omitempty"`
+	// The program's own, at most 1,024 bytes. It is not encrypted, even if the log is. It needs feature level 7.
+	Metadata      []byte `protobuf:"bytes,8,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1204,6 +1206,13 @@ func (x *Snapshot) GetKeepFromLsn() uint64 {
 		return x.KeepFromLsn
 	}
 	return 0
+}
+
+func (x *Snapshot) GetMetadata() []byte {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
 }
 
 // Fork says where a log was forked.
@@ -3963,7 +3972,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0ecleanup_policy\x18[ \x01(\tR\rcleanupPolicy\x12\x17\n" +
 	"\akey_ids\x18d \x03(\fR\x06keyIds\x120\n" +
 	"\bcleaning\x18e \x01(\v2\x14.wpd.log.v1.CleaningR\bcleaning\x123\n" +
-	"\tsnapshots\x18\x8c\x01 \x03(\v2\x14.wpd.log.v1.SnapshotR\tsnapshots\"\xc0\x01\n" +
+	"\tsnapshots\x18\x8c\x01 \x03(\v2\x14.wpd.log.v1.SnapshotR\tsnapshots\"\xdc\x01\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x14\n" +
@@ -3972,7 +3981,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x06crc32c\x18\x05 \x01(\rR\x06crc32c\x12\x1f\n" +
 	"\vtime_micros\x18\x06 \x01(\x03R\n" +
 	"timeMicros\x12\"\n" +
-	"\rkeep_from_lsn\x18\a \x01(\x04R\vkeepFromLsn\"u\n" +
+	"\rkeep_from_lsn\x18\a \x01(\x04R\vkeepFromLsn\x12\x1a\n" +
+	"\bmetadata\x18\b \x01(\fR\bmetadata\"u\n" +
 	"\x04Fork\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\x04R\bsourceId\x12\x15\n" +

@@ -29,7 +29,9 @@ type BeginSnapshotRequest struct {
 	// The first LSN that the snapshot does not include.
 	NextLsn uint64 `protobuf:"varint,3,opt,name=next_lsn,json=nextLsn,proto3" json:"next_lsn,omitempty"`
 	// As in CommitSnapshotRequest. Here it is only checked.
-	Keep          uint32 `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
+	Keep uint32 `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
+	// As in Snapshot. Here it is only checked, so the commit must have it too.
+	Metadata      []byte `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -92,9 +94,18 @@ func (x *BeginSnapshotRequest) GetKeep() uint32 {
 	return 0
 }
 
+func (x *BeginSnapshotRequest) GetMetadata() []byte {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
 type BeginSnapshotResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SnapshotId    uint64                 `protobuf:"varint,1,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	SnapshotId uint64                 `protobuf:"varint,1,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`
+	// False from a node of an earlier release, whose commit would ignore Snapshot.metadata.
+	KnowsMetadata bool `protobuf:"varint,2,opt,name=knows_metadata,json=knowsMetadata,proto3" json:"knows_metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +145,13 @@ func (x *BeginSnapshotResponse) GetSnapshotId() uint64 {
 		return x.SnapshotId
 	}
 	return 0
+}
+
+func (x *BeginSnapshotResponse) GetKnowsMetadata() bool {
+	if x != nil {
+		return x.KnowsMetadata
+	}
+	return false
 }
 
 type CommitSnapshotRequest struct {
@@ -617,17 +635,19 @@ var File_wpd_log_v1_snapshot_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"\x19wpd/log/v1/snapshot.proto\x12\n" +
-	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"|\n" +
+	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\x98\x01\n" +
 	"\x14BeginSnapshotRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x19\n" +
 	"\bnext_lsn\x18\x03 \x01(\x04R\anextLsn\x12\x12\n" +
-	"\x04keep\x18\x04 \x01(\rR\x04keep\"8\n" +
+	"\x04keep\x18\x04 \x01(\rR\x04keep\x12\x1a\n" +
+	"\bmetadata\x18\x05 \x01(\fR\bmetadata\"_\n" +
 	"\x15BeginSnapshotResponse\x12\x1f\n" +
 	"\vsnapshot_id\x18\x01 \x01(\x04R\n" +
-	"snapshotId\"\xa8\x01\n" +
+	"snapshotId\x12%\n" +
+	"\x0eknows_metadata\x18\x02 \x01(\bR\rknowsMetadata\"\xa8\x01\n" +
 	"\x15CommitSnapshotRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1e\n" +
 	"\n" +

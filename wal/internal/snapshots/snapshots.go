@@ -67,7 +67,7 @@ func (s Service) CommitSnapshot(ctx context.Context, r api.SnapshotRequest) (api
 	}
 	x := fsm.LogSnapshot{
 		Data: r.Snapshot.ID, Next: r.Snapshot.Next, KeepFrom: keepFrom, Time: now(),
-		Bytes: uint64(r.Snapshot.Size), Chunks: r.Snapshot.Chunks, Checksum: r.Snapshot.Checksum,
+		Bytes: uint64(r.Snapshot.Size), Chunks: r.Snapshot.Chunks, Checksum: r.Snapshot.Checksum, Metadata: r.Snapshot.Metadata,
 	}
 	done, err := s.Meta.ProposeAtLevel(ctx, fsm.NewCommitSnapshot(r.Log, r.Generation, x, max(r.Keep, 1), r.Trim))
 	if err != nil {
@@ -114,7 +114,27 @@ func (s Service) check(ctx context.Context, r api.SnapshotRequest) error {
 	case r.Keep > api.SnapshotsMax:
 		return &api.LimitError{What: "snapshots to keep", Limit: api.SnapshotsMax, Value: uint64(r.Keep)}
 	}
+	if err := s.checkMetadata(ctx, r.Snapshot.Metadata); err != nil {
+		return err
+	}
 	return s.AwaitUploaded(ctx, r.Log, r.Snapshot.Next)
+}
+
+// checkMetadata refuses a program's metadata that no commit could store, so that it does not upload in vain.
+func (s Service) checkMetadata(ctx context.Context, own string) error {
+	if len(own) > fsm.SnapshotMetadataBytesMax {
+		return &api.LimitError{What: "snapshot metadata bytes", Limit: fsm.SnapshotMetadataBytesMax, Value: uint64(len(own))}
+	}
+	if own == "" || s.requireLevel(fsm.LevelSnapshotMetadata) == nil {
+		return nil
+	}
+	s.Meta.CatchUp(ctx) // another node may have confirmed an upgrade
+	return s.requireLevel(fsm.LevelSnapshotMetadata)
+}
+
+func (s Service) requireLevel(level uint64) (err error) {
+	s.Meta.View(func(st *fsm.State) { err = st.Require(level) })
+	return metadata.Refusal(err)
 }
 
 // checkData refuses a snapshot whose data log lacks chunks.
@@ -245,7 +265,7 @@ func Describe(m *fsm.Log) (all []api.SnapshotInfo) {
 func infoOf(x fsm.LogSnapshot) api.SnapshotInfo {
 	return api.SnapshotInfo{
 		ID: x.Data, Next: x.Next, KeepFrom: x.KeepFrom, Time: time.UnixMicro(int64(x.Time)).UTC(),
-		Size: int64(x.Bytes), Chunks: x.Chunks, Checksum: x.Checksum,
+		Size: int64(x.Bytes), Chunks: x.Chunks, Checksum: x.Checksum, Metadata: x.Metadata,
 	}
 }
 

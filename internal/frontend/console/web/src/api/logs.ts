@@ -58,7 +58,7 @@ export interface Log {
   /** How far compaction by key has got. Entries and bytes are those that it has kept before toLsn. */
   cleaning?: { toLsn: string; entries: string; bytes: string; timeMicros: string; uncleanedBytes: string };
   /** The newest last. Each includes the entries before nextLsn. */
-  snapshots?: { nextLsn: string; bytes: string; timeMicros: string }[];
+  snapshots?: { nextLsn: string; bytes: string; timeMicros: string; metadata: string }[];
 }
 
 export interface Cursor {

@@ -5,6 +5,7 @@ import { Dialog, DialogButton } from "../../components/dialog";
 import { Card, Facts } from "../../components/layout";
 import { unlessInvalid, useSettingsQuestion } from "../../components/preview";
 import { useQuery } from "../../hooks/use-query";
+import { decode, isBinary, toText, visible } from "../../lib/bytes";
 import { moment, size } from "../../lib/format";
 import { href, logHref } from "../../lib/route";
 import { useCli } from "../../session";
@@ -58,6 +59,7 @@ export function SettingsTab(view: LogView) {
               Stored: size(log.bytes) + (log.trimmedBytes === "0" ? "" : `, ${size(log.trimmedBytes)} of them trimmed`),
               "Newest snapshot":
                 snapshot && `before LSN ${snapshot.nextLsn}, ${size(snapshot.bytes)}, saved ${moment(snapshot.timeMicros)}`,
+              "Snapshot metadata": snapshot?.metadata && metadataText(snapshot.metadata),
               "Last retention trim": moment(log.expiredMicros),
               "Exclusive writer": log.generation !== "0" && !log.released && `yes, generation ${log.generation}`,
               "Forked from": log.fork && !restored && <Source fork={log.fork} />,
@@ -70,6 +72,11 @@ export function SettingsTab(view: LogView) {
       <Holds {...view} />
     </>
   );
+}
+
+function metadataText(base64: string): string {
+  const bytes = decode(base64);
+  return isBinary(bytes) ? `${base64} (base64)` : visible(toText(bytes));
 }
 
 function Source({ fork }: { fork: NonNullable<Log["fork"]> }) {
