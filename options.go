@@ -87,9 +87,10 @@ func Compress(c Codec) WriterOption { return func(o *writerOptions) { o.codec = 
 type AppendOption func(*appendOptions)
 
 type appendOptions struct {
-	conditional bool
-	ifTail      LSN
-	endsValue   bool // the entry is the final one of a large value
+	conditional  bool
+	ifTail       LSN
+	endsValue    bool // the entry is the final one of a large value
+	awaitsChunks bool // and is not sent yet: see value_async.go
 }
 
 // IfTail stores the entries only if the first of them gets this LSN, and

@@ -93,7 +93,7 @@ func (p *pipeline) unsent() *batch {
 	return nil
 }
 
-// Pending is the future outcome of one AppendAsync or AppendBatchAsync. Safe for concurrent use.
+// Pending is the future outcome of one AppendAsync, AppendBatchAsync or AppendValueAsync. Safe for concurrent use.
 type Pending struct {
 	batch *batch
 	index int // of the append's first entry in the batch
@@ -138,8 +138,11 @@ type batch struct {
 	abandoned bool   // a caller has stopped waiting for it, so Flush reports its error too
 	round     uint64 // see failures
 
-	// turn is set in a batch without entries that keeps the place of an atomic append: see atomic.go.
+	// turn is set in a batch without entries that keeps the place of an atomic append: see atomic.go. It is
+	// also set while the final entry of a large value waits for its chunks: see value_async.go.
 	turn chan struct{}
+
+	firstChunk LSN // only in the result of an asynchronous large value
 
 	trace *batchTrace // nil: the writer does not trace
 

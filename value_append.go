@@ -28,6 +28,7 @@ const ValueBytesMax int64 = largevalue.BytesMax
 // stored as chunks, which take LSNs but which no Reader returns, and a final entry, which has the
 // headers and gives the value its LSN. Readers need the option LargeValues to get past it. The chunks
 // follow this writer's earlier appends. Later ones go on meanwhile, and come before the value if they end earlier.
+// AppendValueAsync keeps them behind the value, and also tells the LSN of its first chunk.
 // For Stored, a value counts as one entry. With IfTail, the value is stored only if the tail was
 // there at the start and nothing else is appended until its end.
 //
@@ -38,65 +39,120 @@ const ValueBytesMax int64 = largevalue.BytesMax
 // failed call stay in the log until they are trimmed. The end of ctx does not interrupt a call of r.Read.
 func (w *Writer) AppendValue(ctx context.Context, r io.Reader, headers []Header, opts ...AppendOption) (LSN, error) {
 	o := makeOptions(opts)
-	if err := w.checkValue(headers, o); err != nil {
+	small, large, err := w.readValue(r, headers, o)
+	if err != nil {
 		return 0, w.refuse(err)
+	}
+	if large != nil {
+		return w.appendLarge(ctx, large, headers, o)
+	}
+	ack, err := w.AppendBatch(ctx, []Entry{{Headers: headers, Data: small}}, opts...)
+	return ack.From, err
+}
+
+// readValue checks a value, and returns its bytes if they fit into an entry. Otherwise it returns a reader of them all.
+func (w *Writer) readValue(r io.Reader, headers []Header, o appendOptions) (small []byte, large io.Reader, _ error) {
+	if err := w.checkValue(headers, o); err != nil {
+		return nil, nil, err
 	}
 	r, err := largevalue.Limit(r, ValueBytesMax)
 	if err != nil {
-		return 0, w.refuse(err)
+		return nil, nil, err
 	}
 	dataMax := w.limits.EntryBytesMax - entryBytes(headers, nil)
 	head, err := io.ReadAll(io.LimitReader(r, int64(dataMax)+1))
 	if err != nil {
-		return 0, w.refuse(notStored(err))
+		return nil, nil, notStored(err)
 	}
 	if len(head) > dataMax {
-		return w.appendLarge(ctx, io.MultiReader(bytes.NewReader(head), r), headers, o)
+		return nil, io.MultiReader(bytes.NewReader(head), r), nil
 	}
-	ack, err := w.AppendBatch(ctx, []Entry{{Headers: headers, Data: head}}, opts...)
-	return ack.From, err
+	return head, nil, nil
 }
 
 // appendLarge is AppendValue for a value that needs chunks.
 func (w *Writer) appendLarge(ctx context.Context, r io.Reader, headers []Header, o appendOptions) (LSN, error) {
-	info, err := w.admitLarge(ctx, headers, o)
+	a, err := w.beginLarge(ctx, headers, o, false)
 	if err != nil {
 		return 0, w.refuse(notStored(err))
 	}
-	var span *valueSpan
-	if w.exclusive { // no other writer trims
-		span = w.values.begin(info)
-	}
-	id := largevalue.NewID()
-	recorded := newRecordedSpan(w, id, info.Tail)
-	value, err := w.storeChunks(ctx, id, r, recorded)
+	err = a.sendChunks(ctx, r)
 	if err == nil {
-		err = w.checkChunks(ctx, value, o)
+		err = a.awaitChunks(ctx)
 	}
 	if err != nil {
-		w.values.end(span, 0, 0)
-		recorded.close(ctx, value, 0)
+		a.end(ctx, 0, nil)
 		return 0, w.refuse(notStored(err))
 	}
-	o.endsValue = true
-	if o.conditional {
-		o.ifTail += LSN(value.Chunks)
-	}
-	final := w.queueBatch(ctx, []Entry{{Headers: append(slices.Clip(headers), value.Header())}}, o, false)
-	endSpan := func() {
-		lsn, err := final.Wait(context.WithoutCancel(ctx)) // after an error, lsn is 0
-		w.values.end(span, value.First, lsn)
-		if !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStored) { // else the span expires
-			recorded.close(ctx, value, lsn)
-		}
+	final := w.queueBatch(ctx, a.finalEntry(), a.finalOptions(), false)
+	end := func() {
+		lsn, err := final.Wait(context.WithoutCancel(ctx))
+		a.end(ctx, lsn, err)
 	}
 	lsn, err := w.await(ctx, final.batch, 0)
 	if errors.Is(err, ErrUncertain) { // the writer still sends the entry
-		go endSpan()
+		go end()
 	} else {
-		endSpan()
+		end()
 	}
 	return lsn, err
+}
+
+// largeAppend is the append of one large value. Not safe for concurrent use.
+type largeAppend struct {
+	writer   *Writer
+	headers  []Header
+	options  appendOptions
+	value    largevalue.Value
+	span     *valueSpan // nil unless the writer is exclusive
+	recorded *recordedSpan
+
+	chunkWriter *Writer // see openChunkWriter
+	split       *chunks.Splitter
+}
+
+// beginLarge admits a large value. The caller must end the append.
+func (w *Writer) beginLarge(ctx context.Context, headers []Header, o appendOptions, async bool) (*largeAppend, error) {
+	info, err := w.admitLarge(ctx, headers, o, async)
+	if err != nil {
+		return nil, err
+	}
+	chunkWriter, err := w.openChunkWriter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	a := &largeAppend{writer: w, headers: headers, options: o, chunkWriter: chunkWriter}
+	a.value.ID = largevalue.NewID()
+	a.recorded = newRecordedSpan(w, a.value.ID, info.Tail)
+	if w.exclusive { // no other writer trims
+		a.span = w.values.begin(info)
+	}
+	return a, nil
+}
+
+func (a *largeAppend) finalEntry() []Entry {
+	return []Entry{{Headers: append(slices.Clip(a.headers), a.value.Header())}}
+}
+
+func (a *largeAppend) finalOptions() appendOptions {
+	o := a.options
+	o.endsValue = true
+	if o.conditional {
+		o.ifTail += LSN(a.value.Chunks)
+	}
+	return o
+}
+
+// end takes the outcome of the final entry, whose lsn is 0 after an error. Without a final entry, err is nil too.
+func (a *largeAppend) end(ctx context.Context, lsn LSN, err error) {
+	if side := a.chunkWriter; side != a.writer {
+		side.cancel()    // a chunk that is still in flight belongs to a value that has failed
+		_ = side.Close() // it has no appends of AppendAsync to report on
+	}
+	a.writer.values.end(a.span, a.value.First, lsn)
+	if !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStored) { // else the span expires
+		a.recorded.close(ctx, a.value, lsn)
+	}
 }
 
 // notStored explains an error from before the final entry. The value is then certainly absent,
@@ -138,7 +194,7 @@ func checkNotCopied(entries ...Entry) error {
 }
 
 // admitLarge refuses a large value before any chunk is stored, if it can.
-func (w *Writer) admitLarge(ctx context.Context, headers []Header, o appendOptions) (LogInfo, error) {
+func (w *Writer) admitLarge(ctx context.Context, headers []Header, o appendOptions, async bool) (LogInfo, error) {
 	_, finalHeader := largevalue.LongestHeaders()
 	finalBytes := entryBytes(append(slices.Clip(headers), finalHeader), nil)
 	if limit := min(w.limits.EntryBytesMax, fragment.HeaderBytesMax); finalBytes > limit {
@@ -147,8 +203,10 @@ func (w *Writer) admitLarge(ctx context.Context, headers []Header, o appendOptio
 	if err := w.checkNodeKnowsValues(ctx); err != nil {
 		return LogInfo{}, err
 	}
-	if err := w.awaitEarlier(ctx); err != nil { // the chunks may go through another producer
-		return LogInfo{}, err
+	if !async || w.named() { // the chunks of a named writer go through another producer
+		if err := w.awaitEarlier(ctx); err != nil {
+			return LogInfo{}, err
+		}
 	}
 	if err := w.refusal(o); err != nil {
 		return LogInfo{}, err
@@ -191,7 +249,7 @@ func (w *Writer) checkChunks(ctx context.Context, value largevalue.Value, o appe
 // append, it waits for a service that is unavailable.
 func (w *Writer) infoForValue(ctx context.Context) (info LogInfo, _ error) {
 	err := w.whileUnavailable(ctx, func() (err error) {
-		info, err = w.handle.Info(ctx)
+		info, err = w.service.Info(ctx, w.log) // Log.Info would refuse while Client.Close waits for the value
 		return err
 	})
 	if err != nil {
@@ -215,55 +273,67 @@ func checkTakesLargeValues(info LogInfo) error {
 	return fmt.Errorf("%w: the value is larger than an entry, and log %s %s; store it in another log", ErrInvalid, info.Name, why)
 }
 
-// storeChunks returns once all chunks are durable.
-func (w *Writer) storeChunks(ctx context.Context, id largevalue.ID, r io.Reader, span *recordedSpan) (largevalue.Value, error) {
+// sendChunks returns once all chunks are in a writer's buffer.
+func (a *largeAppend) sendChunks(ctx context.Context, r io.Reader) error {
+	w := a.writer
 	// A chunk has room for data, because the final entry fits, and its header is the longer one.
 	chunkHeader, _ := largevalue.LongestHeaders()
 	chunkBytes := min(chunks.BytesDefault, w.limits.EntryBytesMax-entryBytes([]Header{chunkHeader}, nil))
-	value := largevalue.Value{ID: id}
-	chunkWriter, done, err := w.chunkWriter(ctx)
-	if err != nil {
-		return value, err
-	}
-	defer done()
-	next := largevalue.Chunk{ID: value.ID}
-	split := chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.Pending {
+	next := largevalue.Chunk{ID: a.value.ID}
+	a.split = chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.Pending {
 		if err := w.Err(); err != nil {
 			return failed(err)
 		}
-		if err := span.keepOpen(ctx); err != nil {
+		if err := a.recorded.keepOpen(ctx); err != nil {
 			return failed(err)
 		}
-		// Not AppendAsync: the caller gets the error of a chunk, so the next Flush must not.
-		b, i, err := chunkWriter.collect(ctx, []Header{next.Header()}, chunk, false)
+		// Not AppendAsync: the value gets the error of a chunk, so the next Flush must not.
+		b, i, err := a.chunkWriter.collect(ctx, []Header{next.Header()}, chunk, false)
 		if err != nil {
 			return failed(err)
 		}
 		next.Index++
 		return &Pending{batch: b, index: i, count: 1}
 	})
-	if _, err := split.ReadFrom(r); err != nil {
-		return value, err
+	if _, err := a.split.ReadFrom(r); err != nil {
+		return err
 	}
-	value.Sum, err = split.Finish()
-	value.First = split.First()
-	if err == nil && value.First == 0 {
-		err = ErrStored // the final entry must name that LSN
-	}
-	if err == nil {
-		err = span.keepOpen(ctx)
-	}
-	return value, err
+	err := a.split.Cut()
+	a.value.Sum = a.split.Sum()
+	return err
 }
 
-// chunkWriter returns the writer for the chunks of a value. A named producer counts its entries for
-// Stored, so its chunks go through an anonymous producer of the same generation.
-func (w *Writer) chunkWriter(ctx context.Context) (_ *Writer, done func(), _ error) {
+// awaitChunks returns nil once all chunks are durable, and a final entry would make them a readable value.
+func (a *largeAppend) awaitChunks(ctx context.Context) error {
+	a.split.SetContext(ctx)
+	if _, err := a.split.Finish(); err != nil {
+		return err
+	}
+	a.value.First = a.split.First()
+	if a.value.First == 0 {
+		return ErrStored // the final entry must name that LSN
+	}
+	if err := a.recorded.keepOpen(ctx); err != nil {
+		return err
+	}
+	return a.writer.checkChunks(ctx, a.value, a.options)
+}
+
+// named reports whether the writer has ProducerID.
+func (w *Writer) named() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.pipeline.name != ""
+}
+
+// openChunkWriter returns the writer for the chunks of a value: w, unless that is named. A named producer counts
+// its entries for Stored, so its chunks go through a new anonymous producer of the same generation.
+func (w *Writer) openChunkWriter(ctx context.Context) (*Writer, error) {
 	w.mu.Lock()
 	p := w.pipeline
 	w.mu.Unlock()
 	if p.name == "" {
-		return w, func() {}, nil
+		return w, nil
 	}
 	o := writerOptions{linger: w.linger, inFlight: w.batcher.inFlight, codec: p.codec}
 	if w.exclusive {
@@ -273,13 +343,7 @@ func (w *Writer) chunkWriter(ctx context.Context) (_ *Writer, done func(), _ err
 	for attempt := 0; errors.Is(err, ErrUnavailable) && retry.Sleep(ctx, backoff.Jittered(attempt)) == nil; attempt++ {
 		side, err = openWriter(ctx, w.handle, o)
 	}
-	if err != nil {
-		return nil, nil, err
-	}
-	return side, func() {
-		side.cancel()    // a chunk that is still in flight belongs to a value that has failed
-		_ = side.Close() // it has no appends of AppendAsync to report on
-	}, nil
+	return side, err
 }
 
 // spanCloseWait bounds one attempt to close a span, and how long AppendValue waits for that.
@@ -370,15 +434,17 @@ func (w *Writer) goCloseSpan(f func()) {
 	w.spanClosers.Go(f)
 }
 
-// whileUnavailable repeats a call until the service answers it, or ctx or the writer ends.
+// whileUnavailable repeats a call until the service answers it, ctx ends, or the writer has ended and sends nothing more.
 func (w *Writer) whileUnavailable(ctx context.Context, call func() error) error {
 	for attempt := 0; ; attempt++ {
 		err := call()
 		if !errors.Is(err, ErrUnavailable) {
 			return err
 		}
-		if err := w.Err(); err != nil {
-			return err
+		select {
+		case <-w.ended:
+			return w.Err()
+		default:
 		}
 		if ended := retry.Sleep(ctx, backoff.Jittered(attempt)); ended != nil {
 			return fmt.Errorf("%w: %w", err, ended)

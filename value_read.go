@@ -23,9 +23,19 @@ func (e Entry) LargeValue() (size int64, ok bool) {
 	return v.Bytes, ok
 }
 
+// FirstLSN returns the LSN of the first chunk if the entry stands for a large value, and otherwise e.LSN. A fork at
+// that LSN has no part of the value, and a trim before it keeps the value whole.
+func (e Entry) FirstLSN() LSN {
+	if v, ok := largevalue.Of(e.Headers); ok && v.First != 0 {
+		return min(v.First, e.LSN) // an entry that was copied from another log may name any LSN
+	}
+	return e.LSN
+}
+
 // ValueReader streams one value. Not safe for concurrent use.
 type ValueReader struct {
 	size    int64
+	first   LSN
 	headers []Header
 	content interface {
 		io.Reader
@@ -61,7 +71,7 @@ func (l *Log) openValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 	}
 	value, large := largevalue.Of(e.Headers)
 	if !large {
-		return &ValueReader{size: int64(len(e.Data)), headers: e.Headers, content: bytes.NewReader(e.Data)}, nil
+		return &ValueReader{size: int64(len(e.Data)), first: lsn, headers: e.Headers, content: bytes.NewReader(e.Data)}, nil
 	}
 	stored := largevalue.Stored{Value: value, Log: l.id, LSN: lsn}
 	if err := stored.Check(); err != nil {
@@ -76,7 +86,7 @@ func (l *Log) openValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 		l.reads.noteValueError(lsn, err)
 		return fragment.Entry{Headers: e.Headers, Data: e.Data}, err
 	})
-	return &ValueReader{size: value.Bytes, headers: largevalue.OwnHeaders(e.Headers), content: content, chunks: r}, nil
+	return &ValueReader{size: value.Bytes, first: value.First, headers: largevalue.OwnHeaders(e.Headers), content: content, chunks: r}, nil
 }
 
 // storedReader opens a reader that returns chunks too. It builds no table, so it needs no warnings.
@@ -86,6 +96,9 @@ func (l *Log) storedReader(ctx context.Context, p Position, opts ...ReadOption) 
 
 // Size is the value's size in bytes.
 func (v *ValueReader) Size() int64 { return v.size }
+
+// FirstLSN is Entry.FirstLSN of the value.
+func (v *ValueReader) FirstLSN() LSN { return v.first }
 
 // Headers are the headers that the value was appended with.
 func (v *ValueReader) Headers() []Header { return v.headers }

@@ -76,6 +76,8 @@ type Writer struct {
 	err      error         // why the writer takes no more appends
 	failures failures
 
+	asyncValues []*batch // the results that large values of AppendValueAsync still lack, the oldest first
+
 	failedCondition failedCondition // only set while failures has an error
 }
 
@@ -314,6 +316,9 @@ func (w *Writer) Close() error {
 	<-w.ended
 	timeout.Stop()
 	w.closeProducer()
+	for _, result := range w.unfinishedValues() {
+		<-result.done
+	}
 	w.spanClosers.Wait()
 	w.client.unregister(w)
 	w.mu.Lock()

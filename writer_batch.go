@@ -74,6 +74,9 @@ func (w *Writer) makeBatch(entries []Entry, o appendOptions) (*batch, error) {
 		return nil, err
 	}
 	b.ifTail = o.ifTail
+	if o.awaitsChunks {
+		b.turn = make(chan struct{}, 1)
+	}
 	return b, nil
 }
 

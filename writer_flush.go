@@ -70,7 +70,7 @@ func (w *Writer) awaitAppendsBefore(ctx context.Context, lsn LSN) error {
 // unsettledLocked closes the open batch, and returns the batches without an outcome, in order.
 func (w *Writer) unsettledLocked() []*batch {
 	w.batcher.closeBatch()
-	all := slices.Concat(w.pipeline.flight, w.batcher.queue)
+	all := slices.Concat(w.pipeline.flight, w.batcher.queue, w.asyncValues)
 	return slices.DeleteFunc(all, func(b *batch) bool { return b.settled })
 }
 

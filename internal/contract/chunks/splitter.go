@@ -37,6 +37,9 @@ func NewSplitter(ctx context.Context, chunkBytes int, appendChunk Append) *Split
 	return &Splitter{ctx: ctx, append: appendChunk, chunk: make([]byte, 0, chunkBytes)}
 }
 
+// SetContext replaces the context, so that the wait for the chunks can outlast the call that has made them.
+func (s *Splitter) SetContext(ctx context.Context) { s.ctx = ctx }
+
 // Write adds p to the stream.
 func (s *Splitter) Write(p []byte) (int, error) {
 	written := 0
