@@ -1,0 +1,193 @@
+package wpd_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+func TestGuideShowsTheTestedRecipesForASuffix(t *testing.T) {
+	page, err := os.ReadFile("docs/use/forks.md")
+	require.NoError(t, err)
+	source, err := os.ReadFile("example_suffix_test.go")
+	require.NoError(t, err)
+	_, section, _ := strings.Cut(string(page), "\n## Drop a suffix\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	blocks := strings.Split(section, "```go\n")[1:]
+	require.Len(t, blocks, 2)
+	for _, rest := range blocks {
+		block, _, _ := strings.Cut(rest, "```")
+		require.Contains(t, string(source), block)
+	}
+}
+
+// The program dies at each moment of the one append, and later trims before each LSN.
+func TestDropASuffixWithARecord(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := testcluster.New(t, 1, testcluster.WithLinks(testcluster.Link{}, testcluster.Link{Delay: bucketDelay}))
+		before := []record{{Index: 1, Data: "a"}, {Index: 2, Data: "b"}, {Index: 3, Data: "c"}}
+		after := []record{{Index: 1, Data: "a"}, {Index: 2, Data: "x"}}
+		var l valueLog
+		var outcomes [][]record
+		for _, lifetime := range []time.Duration{0, bucketDelay, time.Minute} {
+			l = newValueLog(t, c.Client(), "log-"+lifetime.String(), wpd.LogConfig{}, wpd.Exclusive())
+			require.NoError(t, appendRecords(ctx, l.w, before...))
+			alive, cancel := context.WithTimeout(ctx, lifetime)
+			err := appendRecords(alive, l.w, record{Index: 2, Drop: true}, after[1])
+			cancel()
+			require.Equal(t, lifetime == bucketDelay, errors.Is(err, wpd.ErrUncertain))
+			l = l.withWriter(wpd.Exclusive())
+			live, err := liveRecords(ctx, l.Log)
+			require.NoError(t, err)
+			outcomes = append(outcomes, live)
+		}
+		require.Equal(t, before, outcomes[0])
+		require.Contains(t, [][]record{before, after}, outcomes[1])
+		require.Equal(t, after, outcomes[2])
+
+		for lsn := wpd.LSN(2); lsn < l.tail(); lsn++ {
+			require.NoError(t, l.w.Trim(ctx, lsn))
+			live, err := liveRecords(ctx, l.Log)
+			require.NoError(t, err)
+			require.Equal(t, after[1:], live, "from LSN %d", lsn)
+		}
+	})
+}
+
+// stepped calls step before and after each call of a forkingStore that changes or decides something.
+// The append of the pointer lies between two of those.
+type stepped struct {
+	*client.Service
+	step func()
+}
+
+func (s stepped) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, error) {
+	s.step()
+	defer s.step()
+	return s.Service.Fork(ctx, r)
+}
+
+func (s stepped) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error) {
+	s.step()
+	defer s.step()
+	return s.Service.OpenProducer(ctx, r)
+}
+
+func (s stepped) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+	s.step()
+	return s.Service.List(ctx, prefix, after, limit)
+}
+
+func (s stepped) CheckFences(ctx context.Context, claims []fencing.Claim, confirm bool) (fencing.Result, error) {
+	s.step()
+	return s.Service.CheckFences(ctx, claims, confirm)
+}
+
+func (s stepped) Delete(ctx context.Context, log fragment.LogID) error {
+	s.step()
+	defer s.step()
+	return s.Service.Delete(ctx, log)
+}
+
+func (s *forkingStore) contents(t *testing.T) string {
+	return valueLog{Log: s.log, t: t}.seen(wpd.Earliest)
+}
+
+// A program starts on "a b c", and drops "b c". At each step it dies, or pauses while a successor drops and appends.
+func TestDropASuffixWithAFork(t *testing.T) {
+	for _, fault := range []string{"crash", "pause"} {
+		t.Run(fault, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := testcluster.New(t, 1)
+				found := map[string]bool{}
+				for at := 1; ; at++ {
+					state, struck := dropSuffixWithFault(t, c, fault, at)
+					if !struck {
+						break
+					}
+					found[state] = true
+				}
+				require.Equal(t, map[string]bool{"a b c": true, "a": true}, found)
+			})
+		})
+	}
+}
+
+// dropSuffixWithFault returns what the successor has found, and whether the program had so many steps.
+func dropSuffixWithFault(t *testing.T, c *testcluster.Cluster, fault string, at int) (found string, struck bool) {
+	ctx := t.Context()
+	name := fault + strings.Repeat("x", at)
+	start := func() *forkingStore {
+		s := &forkingStore{client: c.Client(), name: name}
+		require.NoError(t, s.open(ctx))
+		return s
+	}
+	_, err := start().writer.AppendBatch(ctx, []wpd.Entry{{Data: []byte("a")}, {Data: []byte("b")}, {Data: []byte("c")}})
+	require.NoError(t, err)
+
+	steps := 0
+	reached, resume, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	service, err := client.Dial(ctx, client.Config{Addrs: []string{c.Node(0).Addr()}, Dialer: c.Net.Host("program").Dial})
+	require.NoError(t, err)
+	program := &forkingStore{name: name, client: wpd.NewClient(stepped{service, func() {
+		if steps++; steps != at {
+			return
+		}
+		close(reached)
+		<-resume
+		if fault == "crash" {
+			runtime.Goexit()
+		}
+	}}, service.Close)}
+	defer program.client.Close()
+	var failure error
+	go func() {
+		defer close(ended)
+		if failure = program.open(ctx); failure == nil {
+			failure = program.dropFrom(ctx, 2)
+		}
+	}()
+	select {
+	case <-reached:
+	case <-ended:
+		require.NoError(t, failure)
+		require.Equal(t, "a", start().contents(t))
+		return "", false
+	}
+
+	successor := start()
+	found = successor.contents(t)
+	require.NoError(t, successor.dropFrom(ctx, 2))
+	_, err = successor.writer.Append(ctx, []byte("x"))
+	require.NoError(t, err)
+	close(resume)
+	<-ended
+
+	want := "a x"
+	if fault == "pause" && at == 1 { // it had not begun, so it is the successor's successor
+		want = "a"
+	}
+	require.Equal(t, want, start().contents(t), "step %d", at)
+	logs := 0
+	for _, err := range c.Client().Logs(ctx, name+"/") {
+		require.NoError(t, err)
+		logs++
+	}
+	require.Equal(t, 1, logs, "step %d", at)
+	return found, true
+}
