@@ -76,6 +76,9 @@ func ToError(err error) *logv1.Error {
 	if !setDetails(err, e) {
 		setReason(err, e)
 	}
+	if x, ok := errors.AsType[resumable](err); ok {
+		e.Resume = x.Resume()
+	}
 	text := err.Error()
 	if e.Reason == logv1.ErrorReason_ERROR_REASON_UNSPECIFIED {
 		text = "internal error; the node's log has the reason"
@@ -87,6 +90,12 @@ func ToError(err error) *logv1.Error {
 		*s = strings.ToValidUTF8(*s, "\uFFFD")
 	}
 	return e
+}
+
+// resumable is an error after which a streaming append can go on.
+type resumable interface {
+	error
+	Resume() string
 }
 
 // whatCompacted marks api.ErrCompacted among the errors with the reason INVALID.
@@ -299,9 +308,10 @@ type remote struct {
 func (e *remote) Error() string { return e.text }
 func (e *remote) Unwrap() error { return e.is }
 
-// Status converts err to a gRPC status with an Error in its details. A gRPC status is returned unchanged, and a
-// context's error gets the matching code. An error that only wraps a status is converted like any other: object store
-// clients return such errors, and their status belongs to a different call. It returns nil for nil.
+// Status converts err to a gRPC status whose details have an Error, and the same as a google.rpc.ErrorInfo and
+// RetryInfo. It shortens long texts. A gRPC status is returned unchanged, and a context's error gets the matching code.
+// An error that only wraps a status is converted like any other: object store clients return such errors, and their
+// status belongs to a different call. It returns nil for nil.
 func Status(err error) error {
 	if err == nil {
 		return nil
@@ -323,7 +333,7 @@ func Status(err error) error {
 	if e.Conflict || needsOperator || e.What == whatReadOnly {
 		code = codes.FailedPrecondition
 	}
-	s, derr := status.New(code, e.Message).WithDetails(e)
+	s, derr := statusOf(code, e)
 	if derr != nil {
 		return status.Errorf(codes.Internal, "an error that can't be encoded: %v", derr)
 	}

@@ -15,8 +15,11 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// appendMethod is the one stream that is not cut off when its token ends: see appending.run.
-const appendMethod = "wpd.log.v1.LogService/Append"
+// answersAccepted reports whether a stream is not cut off when its token ends. Its handler watches the token, and
+// still answers the batches that it has accepted.
+func (m *method) answersAccepted() bool {
+	return m.name == "wpd.log.v1.LogService/Append" || m.name == "wpd.log.v1.EntryService/AppendStream"
+}
 
 // authorize applies the call's rule, as far as that needs no request.
 func (c *call) authorize(ctx context.Context, md metadata.MD) (err error) {
@@ -39,7 +42,7 @@ func (c *call) authorize(ctx context.Context, md metadata.MD) (err error) {
 
 // maySend keeps a stream from sending after its token has ended, also before the watch notices.
 func (c *call) maySend() error {
-	if c.m.name == appendMethod {
+	if c.m.answersAccepted() {
 		return nil
 	}
 	return c.auth.Valid()

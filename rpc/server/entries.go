@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/appendstream"
 	"github.com/wpd-io/wpd/internal/contract/logcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -21,6 +22,7 @@ type entryService struct {
 	logv1.UnimplementedEntryServiceServer
 	s         *Server
 	appending *semaphore.Weighted // bytes of the requests that wait for their outcome
+	streams   *appendstream.Streams
 }
 
 var errTooManyEntries = &api.BusyError{What: "too many bytes of AppendEntries calls at a time", RetryAfter: 100 * time.Millisecond}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -24,11 +25,12 @@ func (c *call) awaitMessage() {
 	c.move(used, false)
 }
 
-// gotMessage records that the server has received a message. Its bytes are freed at once, except those of an
-// AppendFrame.
+// gotMessage records that the server has received a message. Its bytes are freed at once, except those of a
+// stream of batches, whose handler may wait with them.
 func (c *call) gotMessage(in received) {
 	used := in.bytes + messageHeadBytes
-	if _, keeps := in.message.(*rpc.AppendFrame); keeps {
+	switch in.message.(type) {
+	case *rpc.AppendFrame, *logv1.AppendStreamRequest:
 		c.kept, used = used, 0
 	}
 	c.move(used, true)

@@ -9,16 +9,19 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -54,7 +57,7 @@ func (s *Server) streaming(handle grpc.StreamHandler) grpc.StreamHandler {
 		if c.m.upload {
 			return handle(impl, &uploadStream{callStream: callStream{stream, c, auth.With(ctx, c.auth)}})
 		}
-		if c.m.name != appendMethod {
+		if !c.m.answersAccepted() {
 			defer c.auth.Watch(c.cancel)()
 		}
 		return handle(impl, &callStream{stream, c, auth.With(ctx, c.auth)})
@@ -202,12 +205,26 @@ func (c *call) end(ctx context.Context, err error, panicked any) error {
 	return answer
 }
 
-// repeatError puts the Error of a status into a trailer too. To find it in the status, a client
+// metadataReason is a trailer beside rpc.MetadataError. It has the reason as plain text, such as FENCED.
+const metadataReason = "wpd-reason"
+
+// repeatError puts the Error of a status, and its reason, into trailers too. To find them in the status, a client
 // needs google.rpc.Status, which is not among our proto files.
 func repeatError(ctx context.Context, answer error) {
-	for _, detail := range status.Convert(answer).Proto().GetDetails() {
-		_ = grpc.SetTrailer(ctx, metadata.Pairs(rpc.MetadataError, string(detail.GetValue()))) // fails only if the client has left
+	s := status.Convert(answer)
+	trailer := metadata.MD{}
+	for _, detail := range s.Details() {
+		switch d := detail.(type) {
+		case *logv1.Error:
+			d.Message = s.Message()                           // the shorter one
+			if encoded, err := proto.Marshal(d); err == nil { // it was just decoded
+				trailer.Set(rpc.MetadataError, string(encoded))
+			}
+		case *errdetails.ErrorInfo:
+			trailer.Set(metadataReason, d.GetReason())
+		}
 	}
+	_ = grpc.SetTrailer(ctx, trailer) // fails only if the client has left
 }
 
 // finish converts the call's outcome to the status for the client, and records it in metrics, log and audit log.

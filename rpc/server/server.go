@@ -149,7 +149,7 @@ func New(c Config) (*Server, error) {
 		logv1.RegisterTrashServiceServer(r, &trashService{trash: t})
 	}
 	appending := semaphore.NewWeighted(l.ReceiveBytes)
-	logv1.RegisterEntryServiceServer(r, &entryService{s: s, appending: appending})
+	logv1.RegisterEntryServiceServer(r, &entryService{s: s, streams: newAppendStreams(s), appending: appending})
 	if c.Records != nil {
 		logv1.RegisterRecordServiceServer(r, &recordService{limits: l, topics: c.Records, appending: appending})
 	}

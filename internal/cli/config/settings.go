@@ -182,7 +182,7 @@ func (s *Settings) clientGroup() group {
 		{key: "crowd_rate", value: count(&c.CrowdRate, 1, 1<<30), help: "Rate limit for suspicious calls, per second across all connections. It applies to calls that the server refuses, and to new calls on a connection where 4 calls (16 if it comes from a node) have not sent anything yet. Calls with a malformed message are limited to a tenth of this rate. Other calls are not delayed."},
 		{key: "resets_max", value: count(&c.Resets, 1, 1<<30), help: "Maximum number of calls that a connection may cancel within ten seconds before it is closed."},
 		{key: "batches_max", value: count(&c.Batches, 1, 1<<20), help: "Maximum number of unanswered batches per client; further ones wait."},
-		{key: "receive_buffer", value: size(&c.ReceiveBytes, 12<<20, 64*giB), help: "Maximum bytes of partly received batches from all clients; further ones wait. About as much again may have arrived without being processed yet."},
+		{key: "receive_buffer", value: size(&c.ReceiveBytes, 12<<20, 64*giB), help: "Maximum bytes of partly received batches from all clients; further ones wait. About as much again may have arrived without being processed yet. The unanswered batches of streaming appends may take four times as much."},
 		{key: "slow_reader_buffer", value: size(&c.SlowBytes, 1<<20, 64*giB), help: "Maximum bytes kept for stalled readers, to avoid fetching them again."},
 		{key: "handshake_timeout", value: duration(&c.HandshakeTimeout, 100*time.Millisecond, time.Hour), help: "Time limit for a new connection to start HTTP/2."},
 		{key: "stall_timeout", value: duration(&c.StallTimeout, 100*time.Millisecond, time.Hour), help: "How long a call or batch may stay partly received."},

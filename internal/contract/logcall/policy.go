@@ -84,6 +84,10 @@ var (
 	Cursor = Policy{retry: unavailable | busy, pause: cursorPause}
 	// RepeatableCursor is for the other cursor calls.
 	RepeatableCursor = Policy{retry: unavailable | busy | uncertain, pause: cursorPause}
+	// OpenStream is for opening the producer of a streaming append, or checking it.
+	OpenStream = Policy{retry: moved | unavailable | uncertain | canceled, never: busy, pause: appendPause}
+	// Resend is for the batches of a streaming append, whose client is slowed down by flow control.
+	Resend = resend
 
 	borrow = Policy{retry: moved | unavailable | uncertain | canceled | expired, never: busy, pause: appendPause} // Once
 	resend = Policy{retry: moved | unavailable | uncertain | canceled | busy, pause: appendPause}                 // Send

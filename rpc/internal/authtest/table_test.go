@@ -254,6 +254,7 @@ func TestOpenCallsEnd(t *testing.T) {
 			"ReadEntries":   &logv1.ReadEntriesRequest{Log: log.Name(), Follow: true},
 			"FilterEntries": &logv1.FilterEntriesRequest{Log: log.Name(), Follow: true, Where: "false"},
 			"Append":        nil,
+			"AppendStream":  nil,
 			"WatchStats":    nil,
 		}
 		for _, cause := range []string{"was revoked", "expired"} {

@@ -52,10 +52,12 @@ type EntryServiceClient interface {
 	// unanswered one and all after it are not stored, and never will be. To go on, open a stream with
 	// the error's resume, and send any entries from the refused sequence on. An error without resume
 	// is about the open or the stream, such as a message above 1 MiB, and leaves the outcome open.
+	// If a stream breaks just as a refusal is on its way, the resume may fail with FENCED.
 	//
 	// Over: any other reason, such as FENCED. An idle stream gets that too, within about a second.
 	// Do not resume. After FENCED nothing more is stored, but a batch that you also sent on an
-	// earlier stream may have been stored before.
+	// earlier stream may have been stored before. SEQUENCE means that you have miscounted or, if its
+	// last is below an answered sequence, that an operator has accepted the loss of entries.
 	//
 	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
 	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error)
@@ -144,10 +146,12 @@ type EntryServiceServer interface {
 	// unanswered one and all after it are not stored, and never will be. To go on, open a stream with
 	// the error's resume, and send any entries from the refused sequence on. An error without resume
 	// is about the open or the stream, such as a message above 1 MiB, and leaves the outcome open.
+	// If a stream breaks just as a refusal is on its way, the resume may fail with FENCED.
 	//
 	// Over: any other reason, such as FENCED. An idle stream gets that too, within about a second.
 	// Do not resume. After FENCED nothing more is stored, but a batch that you also sent on an
-	// earlier stream may have been stored before.
+	// earlier stream may have been stored before. SEQUENCE means that you have miscounted or, if its
+	// last is below an answered sequence, that an operator has accepted the loss of entries.
 	//
 	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
 	AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error

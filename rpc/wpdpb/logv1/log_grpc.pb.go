@@ -51,7 +51,11 @@ const (
 // repeat; and "wpd-forwarded": with the value 1, a node makes the call for a
 // client of its own, and the node called does not pass it on to a third. A
 // failed call has one Error in its status details, if the node said so itself,
-// and the same Error in the trailer "wpd-error-bin".
+// and the same Error in the trailer "wpd-error-bin". The details also have a
+// google.rpc.ErrorInfo, and a google.rpc.RetryInfo if retry_micros is set. The
+// ErrorInfo has the domain "wpd", a reason such as "FENCED", and as metadata the
+// other fields of the Error that are not 0, by name. The trailer "wpd-reason"
+// has that reason as text.
 // A read that an open transaction cuts short ends with the status OK and the
 // trailer "wpd-open-transaction".
 // An error without one leaves open whether the call was done.
@@ -309,7 +313,11 @@ type LogService_ReadClient = grpc.ServerStreamingClient[ReadResponse]
 // repeat; and "wpd-forwarded": with the value 1, a node makes the call for a
 // client of its own, and the node called does not pass it on to a third. A
 // failed call has one Error in its status details, if the node said so itself,
-// and the same Error in the trailer "wpd-error-bin".
+// and the same Error in the trailer "wpd-error-bin". The details also have a
+// google.rpc.ErrorInfo, and a google.rpc.RetryInfo if retry_micros is set. The
+// ErrorInfo has the domain "wpd", a reason such as "FENCED", and as metadata the
+// other fields of the Error that are not 0, by name. The trailer "wpd-reason"
+// has that reason as text.
 // A read that an open transaction cuts short ends with the status OK and the
 // trailer "wpd-open-transaction".
 // An error without one leaves open whether the call was done.

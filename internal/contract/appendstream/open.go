@@ -1,0 +1,156 @@
+// Package appendstream is a node's side of a streaming append. It does for a client in any language what a
+// wpd.Writer does for itself: it pipelines one producer's batches, and sends them again after a take-over.
+//
+// The node keeps nothing between streams. The client numbers its entries, and holds the producer's identity as an
+// opaque value, with which a later stream resumes under the same epoch and generation. The log's producer table
+// then makes it harmless that two streams send the same batch.
+//
+// That no longer holds once the client sends other entries under the sequences of refused ones. So if a copy of
+// those may still be on its way, the node raises the producer's epoch before it reports the refusal.
+package appendstream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/inflight"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// patience bounds an open, and the wait for the next answer of a stream. It outlasts a take-over by far.
+const patience = 30 * time.Second
+
+// Config is what the streams of a node share.
+type Config struct {
+	Logs        logcall.Logs
+	Fences      fencing.Checker // nil: a stream learns of a fence only from its next batch
+	Cluster     string          // its id
+	Incarnation func() uint64
+	// StreamBytes bounds the unanswered batches of one stream, and NodeBytes those of all that are not durable yet.
+	StreamBytes, NodeBytes int
+}
+
+// Streams opens the streams of one node. Safe for concurrent use.
+type Streams struct {
+	cfg     Config
+	budget  *inflight.Budget // of NodeBytes
+	watcher watcher
+}
+
+// New returns Streams that need no closing.
+func New(c Config) *Streams {
+	return &Streams{cfg: c, budget: inflight.NewBudget(c.NodeBytes), watcher: watcher{fences: c.Fences}}
+}
+
+// Opened says what is stored when a stream begins.
+type Opened struct {
+	Log        fragment.LogID
+	Last       uint64 // the producer's last stored sequence
+	LastLSN    fragment.LSN
+	Tail       fragment.LSN
+	Generation fragment.Generation
+	Resume     string
+}
+
+var errNoName = fmt.Errorf("%w: a stream needs the name of its producer", api.ErrInvalid)
+
+// Open opens a named producer, which fences its earlier streams. Errors: those of api.Service.OpenProducer.
+func (x *Streams) Open(ctx context.Context, r api.OpenRequest) (*Stream, error) {
+	if r.Name == "" {
+		return nil, errNoName
+	}
+	o, err := x.openProducer(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	s := Session{
+		Claim:       fencing.Claim{Log: r.Log, Generation: o.Generation, Producer: o.ID, Epoch: o.Epoch},
+		incarnation: x.cfg.Incarnation(),
+		first:       o.Last + 1,
+	}
+	return x.newStream(s, Opened{Last: o.Last, LastLSN: o.LastLSN, Tail: o.Tail}, false), nil
+}
+
+// Resume continues a session, and changes nothing in the log.
+// Errors: *api.FencedError, api.ErrUnknownProducer, api.ErrDeleted, api.ErrUnavailable.
+func (x *Streams) Resume(ctx context.Context, s Session, producer string) (*Stream, error) {
+	if producer == "" {
+		return nil, errNoName
+	}
+	var o Opened
+	err := persist(ctx, func(ctx context.Context) (err error) {
+		o, err = x.check(ctx, s, producer)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return x.newStream(s, o, true), nil
+}
+
+// check returns what is stored, if the session may still append.
+func (x *Streams) check(ctx context.Context, s Session, producer string) (Opened, error) {
+	p, lookup := x.cfg.Logs.Producer(ctx, s.Log, producer)
+	if lookup != nil && !errors.Is(lookup, api.ErrNotFound) {
+		return Opened{}, lookup
+	}
+	// The value does not tell which entries the client has had acknowledged since, and a recovery may have lost them.
+	if now := x.cfg.Incarnation(); now != s.incarnation {
+		fenced := &api.FencedError{What: "incarnation", Have: s.incarnation, Want: now}
+		return Opened{}, fmt.Errorf("the cluster was recovered; open without resume to learn what is stored: %w", fenced)
+	}
+	tail, err := x.cfg.Logs.Tail(ctx, s.Log, api.Level{Linearizable: true})
+	switch {
+	case err != nil:
+		return Opened{}, err
+	case lookup != nil || p.ID != s.Producer:
+		return Opened{}, fmt.Errorf("producer %.255q was deleted, has expired, or is not that of resume: %w", producer, api.ErrUnknownProducer)
+	}
+	if err := x.checkGeneration(ctx, s); err != nil {
+		return Opened{}, err
+	}
+	if p.Epoch != s.Epoch {
+		return Opened{}, &api.FencedError{What: "producer epoch", Have: uint64(s.Epoch), Want: uint64(p.Epoch)}
+	}
+	return Opened{Last: p.Last, LastLSN: p.LastLSN, Tail: tail}, nil
+}
+
+// checkGeneration needs no confirmation of its own, because it follows a linearizable call.
+func (x *Streams) checkGeneration(ctx context.Context, s Session) error {
+	if x.cfg.Fences == nil {
+		return nil
+	}
+	result, err := x.cfg.Fences.CheckFences(ctx, []fencing.Claim{{Log: s.Log, Generation: s.Generation}}, false)
+	if err != nil {
+		return err
+	}
+	return result.Errors[0]
+}
+
+func (x *Streams) openProducer(ctx context.Context, r api.OpenRequest) (o api.Opened, err error) {
+	err = persist(ctx, func(ctx context.Context) (err error) {
+		o, err = x.cfg.Logs.OpenProducer(ctx, r)
+		return err
+	})
+	return o, err
+}
+
+// persist repeats a call through a take-over.
+func persist(ctx context.Context, call func(context.Context) error) error {
+	limited, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return logcall.OpenStream.Do(func(int) error { return call(limited) }, func(n int, err error) error {
+		switch {
+		case logcall.OpenStream.Sleep(limited, n) == nil:
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		}
+		return fmt.Errorf("%w for %v: %v", api.ErrUnavailable, patience, err)
+	})
+}
