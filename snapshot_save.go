@@ -1,6 +1,7 @@
 package wpd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,6 +118,8 @@ type snapshotSave struct {
 	primary *Writer // nil for Log.SaveSnapshot
 	service api.Snapshots
 	request api.SnapshotRequest
+
+	inFlight int // 0: snapshotInFlight
 }
 
 func (s *snapshotSave) save(ctx context.Context, at Boundary, data snapshotSource, o SnapshotOptions) (_ SnapshotInfo, err error) {
@@ -186,7 +189,7 @@ func (s *snapshotSave) complete(ctx context.Context, data snapshotSource, codec 
 
 // store appends data to the data log, and completes the request with its length and checksum.
 func (s *snapshotSave) store(ctx context.Context, data snapshotSource, codec Codec) error {
-	w, err := s.log.dataLog(s.request.Snapshot.ID).Writer(ctx, InFlight(snapshotInFlight), Compress(codec), StopOnError())
+	w, err := s.log.dataLog(s.request.Snapshot.ID).Writer(ctx, InFlight(cmp.Or(s.inFlight, snapshotInFlight)), Compress(codec), StopOnError())
 	if err != nil {
 		return s.explain(ctx, err)
 	}

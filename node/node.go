@@ -18,7 +18,9 @@ import (
 	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/contract/membership/health"
 	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/contract/transfer"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/frontend/transfers"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
@@ -67,6 +69,7 @@ type Node struct {
 	positions *trashpositions.Service
 	txns      *txncoordinator.Service
 	router    *router.Router
+	transfers transfer.Service
 	peers     *peers      // nil: there are none
 	reach     *reachWatch // nil without peers
 	mover     *mover
@@ -137,6 +140,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		Superseded: func() error { return supersededBy(n.member) },
 		Verdicts:   func() map[string]health.Verdict { return cluster.Verdicts(n.member) },
 	})
+	n.transfers = transfers.New(clientService{Router: n.router, collector: &n.collector}, n.cfg.MemoryLimit)
 	defer func() {
 		if err == nil {
 			return

@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/contract/transfer"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/rpc"
@@ -74,6 +75,7 @@ type Config struct {
 
 	TopicForks topicForker      // nil: there is no TopicForkService
 	Records    topics.Forwarder // nil: there is no RecordService
+	Transfers  transfer.Service // nil: there is no TransferService
 	Previews   previewer        // nil: there is no PreviewService; needs Topics
 
 	Topics    topics.Admin     // nil: there is no TopicService

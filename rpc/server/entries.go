@@ -83,6 +83,9 @@ func entriesFrom(all []*logv1.Entry) ([]fragment.Entry, error) {
 	}
 	entries := make([]fragment.Entry, len(all))
 	for i, m := range all {
+		if m.GetValueBytes() != 0 {
+			return nil, fmt.Errorf("%w: entry %d stands for a large value, and lacks its data; copy it with ReadValue and AppendValue", api.ErrInvalid, i+1)
+		}
 		entries[i].Data = m.GetData()
 		for _, h := range m.GetHeaders() {
 			if h.GetKey() != "" && len(h.GetBinaryKey()) > 0 {

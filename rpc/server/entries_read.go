@@ -12,7 +12,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/filter"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
@@ -25,13 +27,18 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 	if err != nil {
 		return err
 	}
-	return x.s.scan(stream, api.FilterRequest{ReadRequest: r}, func(p api.FilterPage) proto.Message {
-		if first := p.Tail == 0; !first && len(p.Matches) == 0 {
+	open, convert := filter.Open, entriesTo
+	if m.GetLargeValues() {
+		open, convert = filter.OpenValues, valuesTo
+	}
+	return x.s.scan(stream, open, api.FilterRequest{ReadRequest: r}, func(p api.FilterPage) proto.Message {
+		// A reader that waits for the tail must learn that it has passed the chunks of an unfinished value.
+		if first := p.Tail == 0; !first && len(p.Matches) == 0 && !m.GetLargeValues() {
 			return nil
 		}
 		return &logv1.ReadEntriesResponse{
-			Entries: entriesTo(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.incarnation(),
-			Cleaned: rpc.CleanedTo(p.Cleaned),
+			Entries: convert(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.incarnation(),
+			Cleaned: rpc.CleanedTo(p.Cleaned), LargeValues: m.GetLargeValues(),
 		}
 	})
 }
@@ -48,7 +55,7 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 		return err
 	}
 	request := api.FilterRequest{ReadRequest: r, Where: m.GetWhere(), CountOnly: m.GetCountOnly()}
-	return x.s.scan(stream, request, func(p api.FilterPage) proto.Message {
+	return x.s.scan(stream, filter.Open, request, func(p api.FilterPage) proto.Message {
 		return &logv1.FilterEntriesResponse{
 			Entries: entriesTo(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), AgeMicros: uint64(max(p.Age, 0).Microseconds()),
 			Counts: &logv1.FilterCounts{
@@ -89,9 +96,11 @@ func (s *Server) readOf(ctx context.Context, m entriesRequest, timeAllowed bool)
 	return r, err
 }
 
+type openScan func(context.Context, filter.Logs, api.FilterRequest) (*filter.Scan, error)
+
 // scan sends one response per page of a scan, skipping nil responses. The first page has only the position. Like a Read
 // stream, it sends copies, and frees what it has fetched if the client stalls.
-func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response func(api.FilterPage) proto.Message) (err error) {
+func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterRequest, response func(api.FilterPage) proto.Message) (err error) {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })()
@@ -100,7 +109,7 @@ func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response fu
 	s.metrics.reads.Inc()
 	defer s.reads.Add(-1)
 	defer s.metrics.reads.Dec()
-	scan, err := filter.Open(ctx, s.logs, r)
+	scan, err := open(ctx, s.logs, r)
 	if err == nil {
 		defer scan.Release()
 		if r.Where != "" || r.CountOnly {
@@ -139,6 +148,19 @@ func entriesTo(matches []api.Match) []*logv1.Entry {
 			m.Headers = append(m.Headers, header)
 		}
 		entries[i] = m
+	}
+	return entries
+}
+
+// valuesTo is entriesTo, but the final entry of a large value has its size in the place of the header that describes it.
+func valuesTo(matches []api.Match) []*logv1.Entry {
+	entries := entriesTo(matches)
+	for i, m := range matches {
+		if value, large := largevalue.Of(m.Headers); large {
+			m.Entry = fragment.Entry{Headers: largevalue.OwnHeaders(m.Headers)}
+			entries[i] = entriesTo([]api.Match{m})[0]
+			entries[i].ValueBytes = uint64(value.Bytes)
+		}
 	}
 	return entries
 }

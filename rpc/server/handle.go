@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,6 +54,9 @@ func (s *Server) streaming(handle grpc.StreamHandler) grpc.StreamHandler {
 		}
 		if c.m.foreign {
 			defer context.AfterFunc(c.s.closing, func() { c.cancel(api.ErrClosed) })()
+		}
+		if slices.Contains(transferUploads, c.m.name) {
+			return handle(impl, &transferStream{callStream{stream, c, auth.With(ctx, c.auth)}})
 		}
 		if c.m.upload {
 			return handle(impl, &uploadStream{callStream: callStream{stream, c, auth.With(ctx, c.auth)}})

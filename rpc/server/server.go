@@ -153,6 +153,9 @@ func New(c Config) (*Server, error) {
 	if c.Records != nil {
 		logv1.RegisterRecordServiceServer(r, &recordService{limits: l, topics: c.Records, appending: appending})
 	}
+	if c.Transfers != nil {
+		logv1.RegisterTransferServiceServer(r, &transferService{s: s, entries: &entryService{s: s}, transfers: c.Transfers})
+	}
 	logv1.RegisterFilterServiceServer(r, &filterService{s: s})
 	if c.Cursors != nil {
 		logv1.RegisterCursorServiceServer(r, &cursorService{s: s, cursors: c.Cursors})

@@ -41,7 +41,7 @@ type Filter struct {
 	counts    api.FilterCounts
 	work      uint64
 
-	onlyCounts bool // see api.FilterRequest.CountOnly
+	skipsChunks bool // also without an expression
 }
 
 // Compile compiles an expression. The empty one matches every entry. A wrong one gives an *Error.
@@ -63,7 +63,7 @@ func (f *Filter) UsesClock() bool { return f.usesClock }
 // The chunks of large values neither match nor count, unless the filter only lists stored entries.
 func (f *Filter) Match(e api.Match) (bool, error) {
 	f.work += entryCost + uint64(len(e.Data))/bytesPerUnit
-	if (f.source != "" || f.onlyCounts) && largevalue.IsChunk(e.Headers) {
+	if (f.source != "" || f.skipsChunks) && largevalue.IsChunk(e.Headers) {
 		return false, nil
 	}
 	matched := true

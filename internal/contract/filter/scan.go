@@ -51,17 +51,21 @@ type Scan struct {
 
 // Open compiles the request's expression, and then opens the log. Errors: those of api.Filters.
 func Open(ctx context.Context, logs Logs, r api.FilterRequest) (*Scan, error) {
+	return open(ctx, logs, r, false)
+}
+
+func open(ctx context.Context, logs Logs, r api.FilterRequest, skipChunks bool) (*Scan, error) {
 	f, err := Compile(r.Where)
 	if err != nil {
 		return nil, err
 	}
-	f.onlyCounts = r.CountOnly
+	f.skipsChunks = skipChunks || r.CountOnly
 	s := &Scan{logs: logs, request: r.ReadRequest, filter: f, countOnly: r.CountOnly, since: r.Time, left: r.Limit}
 	s.request.KafkaBatches, s.request.Sparse = true, true
 	if r.Limit == 0 {
 		s.left = math.MaxUint64
 	}
-	if r.Where != "" || r.CountOnly || r.Time != 0 { // the source would count entries that do not match
+	if r.Where != "" || f.skipsChunks || r.Time != 0 { // the source would count entries that do not match
 		s.request.Limit = 0
 	}
 	if s.source, err = logs.Read(ctx, s.request); err != nil {

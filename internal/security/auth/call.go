@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -128,6 +129,9 @@ func (c *Call) Request(ctx context.Context, request any) error {
 		return fmt.Errorf("%w: the rule of %s does not fit its request", api.ErrNotAllowed, c.action)
 	}
 	m := message.ProtoReflect()
+	if c.continues(m) {
+		return nil
+	}
 	if c.a.audit != nil && c.rule.administrative() {
 		c.note(m)
 	}
@@ -147,6 +151,17 @@ func (c *Call) Request(ctx context.Context, request any) error {
 		return nil // the handler has the usual error
 	}
 	return fmt.Errorf("%w: the request names no log", api.ErrInvalid)
+}
+
+// continues reports whether a message names no log, and follows one whose log the rule has allowed.
+func (c *Call) continues(m protoreflect.Message) bool {
+	c.mu.Lock()
+	allowed := c.ruled != target{}
+	c.mu.Unlock()
+	return allowed && !slices.ContainsFunc(c.rule.fields, func(name string) bool {
+		f := m.Descriptor().Fields().ByName(protoreflect.Name(name))
+		return f != nil && m.Has(f)
+	})
 }
 
 // Allow returns an error unless the caller has one of the permissions on the log of that name.

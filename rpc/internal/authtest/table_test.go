@@ -94,6 +94,12 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 			heads = append(heads, &logv1.AppendAtomicStreamRequest{Head: &logv1.AtomicHead{Request: request}})
 		}
 		return heads
+	case "AppendValue": // the header is malformed, so that the handler waits for no further message
+		headers := []*logv1.Header{{Key: "k", BinaryKey: []byte("k")}}
+		return []proto.Message{
+			&logv1.AppendValueRequest{Log: log.Name(), Headers: headers},
+			&logv1.AppendValueRequest{LogId: uint64(log.ID()), Headers: headers},
+		}
 	case "ListTransactions":
 		return []proto.Message{&logv1.ListTransactionsRequest{}}
 	case "GetTransaction":

@@ -901,7 +901,8 @@ type ReadEntriesRequest struct {
 	Follow bool   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level  *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
 	// Return each large value as one entry with value_bytes, and leave out its chunks, whose LSNs are then
-	// gaps. Otherwise the chunks come as entries, also those of values that were never finished.
+	// gaps; a response may then have no entries. Otherwise the chunks come as entries, also those of values
+	// that were never finished.
 	LargeValues   bool `protobuf:"varint,11,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1025,7 +1026,9 @@ type ReadEntriesResponse struct {
 	// Of the cluster. Pass it in Level when you resume at next_lsn.
 	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Set if compaction by key has passed these entries.
-	Cleaned       *CleanedPart `protobuf:"bytes,5,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
+	Cleaned *CleanedPart `protobuf:"bytes,5,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
+	// As in the request. A node of an earlier release ignores that field, and leaves this one unset.
+	LargeValues   bool `protobuf:"varint,6,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1093,6 +1096,13 @@ func (x *ReadEntriesResponse) GetCleaned() *CleanedPart {
 		return x.Cleaned
 	}
 	return nil
+}
+
+func (x *ReadEntriesResponse) GetLargeValues() bool {
+	if x != nil {
+		return x.LargeValues
+	}
+	return false
 }
 
 var File_wpd_log_v1_entry_proto protoreflect.FileDescriptor
@@ -1187,13 +1197,14 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x06follow\x18\t \x01(\bR\x06follow\x12'\n" +
 	"\x05level\x18\n" +
 	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\x12!\n" +
-	"\flarge_values\x18\v \x01(\bR\vlargeValues\"\xcd\x01\n" +
+	"\flarge_values\x18\v \x01(\bR\vlargeValues\"\xf0\x01\n" +
 	"\x13ReadEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
 	"\btail_lsn\x18\x03 \x01(\x04R\atailLsn\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x121\n" +
-	"\acleaned\x18\x05 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned2\x8d\x02\n" +
+	"\acleaned\x18\x05 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\x12!\n" +
+	"\flarge_values\x18\x06 \x01(\bR\vlargeValues2\x8d\x02\n" +
 	"\fEntryService\x12T\n" +
 	"\rAppendEntries\x12 .wpd.log.v1.AppendEntriesRequest\x1a!.wpd.log.v1.AppendEntriesResponse\x12U\n" +
 	"\fAppendStream\x12\x1f.wpd.log.v1.AppendStreamRequest\x1a .wpd.log.v1.AppendStreamResponse(\x010\x01\x12P\n" +

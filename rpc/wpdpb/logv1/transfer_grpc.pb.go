@@ -41,8 +41,8 @@ const (
 // To download, join the data of all responses. The bytes are whole and verified only if the call ends
 // with the status OK. After any other end, discard them.
 //
-// A transfer ends with ERROR_REASON_UNAVAILABLE if the node has too many, or if its client takes more
-// than a minute for 64 KiB.
+// A transfer fails with ERROR_REASON_UNAVAILABLE if the node has no memory for it. It is also ended if
+// its client takes more than a minute for 64 KiB, or more than a second while others need its memory.
 type TransferServiceClient interface {
 	// WriteSnapshot stores the bytes as the log's newest snapshot. The snapshot appears whole, together
 	// with its trim, or not at all. The call is safe to repeat, because a snapshot replaces one with the
@@ -163,8 +163,8 @@ type TransferService_ReadValueClient = grpc.ServerStreamingClient[ReadValueRespo
 // To download, join the data of all responses. The bytes are whole and verified only if the call ends
 // with the status OK. After any other end, discard them.
 //
-// A transfer ends with ERROR_REASON_UNAVAILABLE if the node has too many, or if its client takes more
-// than a minute for 64 KiB.
+// A transfer fails with ERROR_REASON_UNAVAILABLE if the node has no memory for it. It is also ended if
+// its client takes more than a minute for 64 KiB, or more than a second while others need its memory.
 type TransferServiceServer interface {
 	// WriteSnapshot stores the bytes as the log's newest snapshot. The snapshot appears whole, together
 	// with its trim, or not at all. The call is safe to repeat, because a snapshot replaces one with the

@@ -1,0 +1,83 @@
+// Package transfer is how a node saves and reads snapshots and values for a client that only sends and
+// receives their bytes. Package wpd does the work, as it does for a Go program. Package transfers
+// adds the node's limits, and the front ends decode and encode.
+package transfer
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// A client is stalled if it takes more than StallTimeout for PieceBytes.
+const (
+	PieceBytes   = 64 << 10
+	StallTimeout = time.Minute
+)
+
+// Service makes transfers. An upload counts only if its data ends with io.EOF. A download verifies its
+// bytes before it returns the last of them, and must be closed. Errors are those of package api.
+type Service interface {
+	SaveSnapshot(ctx context.Context, c Call, u SnapshotUpload) (api.SnapshotInfo, error)
+	// OpenSnapshot opens and pins a snapshot; id 0 means the newest. It returns a nil reader if the log has none.
+	OpenSnapshot(ctx context.Context, c Call, id fragment.LogID) (api.SnapshotInfo, io.ReadCloser, error)
+	AppendValue(ctx context.Context, c Call, u ValueUpload) (Value, error)
+	OpenValue(ctx context.Context, c Call, lsn fragment.LSN) (Value, io.ReadCloser, error)
+}
+
+// Library returns the Service of package wpd, which sets this variable. All its uploads together have at most
+// inFlightBytes without an acknowledgement. It ignores Call.Incarnation and Call.Client.
+var Library func(logs api.Service, inFlightBytes int) Service
+
+// Call is what all transfers have.
+type Call struct {
+	Log  fragment.LogID
+	Name string // of the log, for errors; may be empty
+	// Incarnation is where the client got the snapshot's boundary or the value's LSN; see api.Level.
+	Incarnation uint64
+	Client      Client
+}
+
+// Client is the connection that a transfer waits for. Its methods must not block.
+type Client interface {
+	// BlockedSince returns when the wait for the current piece began; zero: there is none.
+	BlockedSince() time.Time
+	// Abort makes that wait fail.
+	Abort()
+}
+
+// SnapshotUpload is a snapshot to save.
+type SnapshotUpload struct {
+	Next       fragment.LSN
+	Generation fragment.Generation // 0: nothing fences it
+	Keep       int
+	Trim       bool
+	Metadata   string
+	Data       io.Reader
+}
+
+// ValueUpload is a value to append. The front end appends the entry that makes the value exist, so its own
+// producers and conditions apply to the value as to any entry.
+type ValueUpload struct {
+	Headers    []fragment.Header
+	Generation fragment.Generation // under which the chunks are appended
+	IfTail     fragment.LSN
+	Data       io.Reader
+
+	// Check is called before the first chunk of a large value, so that a refusal or a repeat stores no chunks.
+	Check func(context.Context) error
+	// Append appends the value's only or final entry. Unless its error is api.ErrUncertain or api.ErrStored,
+	// that entry is not stored.
+	Append func(ctx context.Context, e fragment.Entry, ifTail fragment.LSN) (fragment.LSN, error)
+}
+
+// Value describes a stored value.
+type Value struct {
+	LSN     fragment.LSN
+	First   fragment.LSN // of its first chunk; LSN if it is an ordinary entry
+	Bytes   int64
+	Headers []fragment.Header
+}

@@ -1,0 +1,205 @@
+// Package transfers has what gRPC and HTTP share to carry snapshots and values as streams of bytes. It puts
+// the node's memory limit and the caller's permissions and quota around the work of package wpd.
+package transfers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
+	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// The memory of all transfers is a sixteenth of the node's limit, within these bounds. Half of it is for the
+	// chunks that wait for their acknowledgement, and half for the transfers' buffers.
+	memoryMin = 32 << 20
+	memoryMax = 256 << 20
+	// bufferBytes is about what one transfer holds: a message and a chunk, or a batch and its copy.
+	bufferBytes = 4 << 20
+
+	// admitWait bounds the wait for memory. Stalled transfers are ended meanwhile.
+	admitWait = 10 * time.Second
+	// outageWait is how long a download waits for its next bytes. It outlasts a take-over by far.
+	outageWait = 30 * time.Second
+)
+
+var errFull = &api.BusyError{What: "too many snapshots and values are being transferred", RetryAfter: time.Second}
+
+// Logs is the router. It also needs the optional interfaces for snapshots, pins and spans.
+type Logs interface {
+	api.Service
+	Limits(log fragment.LogID) (fragment.Limits, error)
+}
+
+// service implements transfer.Service. The rule of the front end's call has allowed the log. Safe for concurrent use.
+type service struct {
+	logs    Logs
+	library transfer.Service
+	buffers *budget.Pool
+}
+
+// New returns the transfers of a node with a memory limit; 0: it has none. They need no closing.
+func New(logs Logs, memoryLimit int64) transfer.Service {
+	memory := int64(memoryMax)
+	if memoryLimit > 0 {
+		memory = min(max(memoryLimit/16, memoryMin), memoryMax)
+	}
+	return &service{logs: logs, library: transfer.Library(logs, int(memory/2)), buffers: budget.NewPool(memory/2, budget.Exact)}
+}
+
+func (s *service) SaveSnapshot(ctx context.Context, c transfer.Call, u transfer.SnapshotUpload) (api.SnapshotInfo, error) {
+	if err := auth.From(ctx).AllowID(ctx, auth.Append, c.Log); err != nil {
+		return api.SnapshotInfo{}, err
+	}
+	hold, err := s.admit(ctx, c, u.Next, bufferBytes)
+	if err != nil {
+		return api.SnapshotInfo{}, err
+	}
+	defer hold.Release()
+	u.Data = &upload{ctx: ctx, log: c.Log, data: u.Data}
+	info, err := s.library.SaveSnapshot(ctx, c, u)
+	return info, forClient(err)
+}
+
+func (s *service) AppendValue(ctx context.Context, c transfer.Call, u transfer.ValueUpload) (transfer.Value, error) {
+	limits, err := s.logs.Limits(c.Log)
+	if err != nil {
+		return transfer.Value{}, err
+	}
+	// A value is buffered until it is known to be larger than an entry.
+	hold, err := s.admit(ctx, c, 0, max(bufferBytes, 2*limits.EntryBytesMax))
+	if err != nil {
+		return transfer.Value{}, err
+	}
+	defer hold.Release()
+	u.Data = &upload{ctx: ctx, log: c.Log, data: u.Data}
+	value, err := s.library.AppendValue(ctx, c, u)
+	return value, forClient(err)
+}
+
+func (s *service) OpenSnapshot(ctx context.Context, c transfer.Call, id fragment.LogID) (api.SnapshotInfo, io.ReadCloser, error) {
+	hold, err := s.admit(ctx, c, 0, bufferBytes)
+	if err != nil {
+		return api.SnapshotInfo{}, nil, err
+	}
+	info, data, err := s.library.OpenSnapshot(ctx, c, id)
+	if data == nil {
+		hold.Release()
+		return info, nil, forClient(err)
+	}
+	return info, &download{ctx: ctx, data: data, hold: hold}, nil
+}
+
+func (s *service) OpenValue(ctx context.Context, c transfer.Call, lsn fragment.LSN) (transfer.Value, io.ReadCloser, error) {
+	hold, err := s.admit(ctx, c, lsn+1, bufferBytes)
+	if err != nil {
+		return transfer.Value{}, nil, err
+	}
+	value, data, err := s.library.OpenValue(ctx, c, lsn)
+	if err != nil {
+		hold.Release()
+		return value, nil, forClient(err)
+	}
+	return value, &download{ctx: ctx, data: data, hold: hold}, nil
+}
+
+// admit takes the memory of a transfer that relies on the entries before next.
+func (s *service) admit(ctx context.Context, c transfer.Call, next fragment.LSN, bytes int) (*budget.Hold, error) {
+	if err := s.checkPosition(ctx, c, next); err != nil {
+		return nil, forClient(err)
+	}
+	waiting, cancel := context.WithTimeoutCause(ctx, admitWait, errFull)
+	defer cancel()
+	hold := s.buffers.Hold(c.Client)
+	return hold, hold.Take(waiting, bytes)
+}
+
+// checkPosition fails if a restore has lost entries before next since the client read them. One check is enough,
+// because no node outlives its incarnation.
+func (s *service) checkPosition(ctx context.Context, c transfer.Call, next fragment.LSN) error {
+	if c.Incarnation == 0 || next == 0 {
+		return nil
+	}
+	stream, err := s.logs.Read(ctx, api.ReadRequest{
+		Log: c.Log, From: api.FromLSN, Value: uint64(next), To: next, Level: api.Level{Incarnation: c.Incarnation}, Sparse: true,
+	})
+	if errs.Has[*api.TrimmedError](err) { // the transfer has a better error
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return stream.Close()
+}
+
+// forClient converts the errors that only a Go program or a node would know what to do with.
+func forClient(err error) error {
+	switch {
+	case errors.Is(err, api.ErrUncertain):
+		return err
+	case errors.Is(err, wpd.ErrSnapshotGone), errors.Is(err, api.ErrMoved):
+		return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+	case errors.Is(err, wpd.ErrNoEntry):
+		return fmt.Errorf("%w: %v", api.ErrNotFound, err)
+	}
+	return err
+}
+
+// upload charges a client's bytes to its quota. It fails once the caller may no longer append, also in the place
+// of io.EOF. From there on the transfer runs to its end, so that its outcome is known.
+type upload struct {
+	ctx  context.Context
+	log  fragment.LogID
+	data io.Reader
+}
+
+func (u *upload) Read(p []byte) (int, error) {
+	n, err := u.data.Read(p)
+	if err != nil && err != io.EOF {
+		return 0, err
+	}
+	caller := auth.From(u.ctx)
+	if err := caller.ChargeFor(u.ctx, n, u.log); err != nil {
+		return 0, err
+	}
+	if err := caller.AllowID(u.ctx, auth.Append, u.log); err != nil {
+		return 0, err
+	}
+	return n, err
+}
+
+// download continues a read through a take-over, because its client could only begin again.
+type download struct {
+	ctx  context.Context
+	data io.ReadCloser
+	hold *budget.Hold
+}
+
+func (d *download) Read(p []byte) (n int, err error) {
+	began := time.Now()
+	err = logcall.Follow.Do(func(int) (err error) {
+		n, err = d.data.Read(p)
+		return err
+	}, func(attempt int, err error) error {
+		if time.Since(began) >= outageWait {
+			return err
+		}
+		return logcall.Follow.Sleep(d.ctx, attempt)
+	})
+	return n, forClient(err)
+}
+
+func (d *download) Close() error {
+	defer d.hold.Release()
+	return d.data.Close()
+}

@@ -1,0 +1,148 @@
+package wpd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/inflight"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+func init() {
+	transfer.Library = func(logs api.Service, inFlightBytes int) transfer.Service {
+		client := NewClient(logs)
+		client.budget = inflight.NewBudget(inFlightBytes)
+		return transfers{client: client, inFlight: inFlightBytes / 2}
+	}
+}
+
+// transfers implements transfer.Service. It differs from the methods of Writer and Log in that the producer
+// and the generation belong to a remote client. Each call closes what it opens, so the client needs no Close.
+type transfers struct {
+	client   *Client
+	inFlight int // of one upload, so that a log without a writer does not stop the others
+}
+
+func (t transfers) log(c transfer.Call) *Log {
+	return newLog(t.client, cmp.Or(c.Name, fmt.Sprintf("#%d", c.Log)), c.Log)
+}
+
+func (t transfers) SaveSnapshot(ctx context.Context, c transfer.Call, u transfer.SnapshotUpload) (SnapshotInfo, error) {
+	s := snapshotSave{log: t.log(c), inFlight: t.inFlight, request: api.SnapshotRequest{Generation: u.Generation}}
+	return s.save(ctx, Before(u.Next), readFrom(u.Data), SnapshotOptions{Keep: u.Keep, Trim: u.Trim})
+}
+
+// OpenSnapshot pins at once. The node cannot tell how long its client takes to load what it has received.
+func (t transfers) OpenSnapshot(ctx context.Context, c transfer.Call, id LogID) (SnapshotInfo, io.ReadCloser, error) {
+	l := t.log(c)
+	pin := func(x SnapshotInfo) {
+		_ = l.pinSnapshot(ctx, x.ID) // the read goes on without a pin, as it must at a read-only instance
+	}
+	var s *Snapshot
+	var err error
+	if id == 0 {
+		s, err = l.openNewestSnapshot(ctx, 0, pin)
+	} else {
+		s, err = l.openSnapshotByID(ctx, id, pin)
+	}
+	if s == nil {
+		return SnapshotInfo{}, nil, err
+	}
+	return s.info, s, nil
+}
+
+// openSnapshotByID is openNewestSnapshot for one snapshot. Errors: ErrNotFound.
+func (l *Log) openSnapshotByID(ctx context.Context, id LogID, chosen func(SnapshotInfo)) (*Snapshot, error) {
+	all, err := l.Snapshots(ctx)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(all, func(x SnapshotInfo) bool { return x.ID == id })
+	if i < 0 {
+		return nil, fmt.Errorf("snapshot %d of log %q: %w", id, l.name, ErrNotFound)
+	}
+	chosen(all[i])
+	s := &Snapshot{info: all[i], ctx: ctx, log: l}
+	if err := s.open(); err != nil {
+		return nil, err
+	}
+	s.pin = startPin(l, id)
+	return s, nil
+}
+
+func (t transfers) OpenValue(ctx context.Context, c transfer.Call, lsn LSN) (transfer.Value, io.ReadCloser, error) {
+	v, err := t.log(c).OpenValue(ctx, lsn)
+	if err != nil {
+		return transfer.Value{}, nil, err
+	}
+	return transfer.Value{LSN: lsn, First: lsn, Bytes: v.Size(), Headers: v.Headers()}, v, nil
+}
+
+func (t transfers) AppendValue(ctx context.Context, c transfer.Call, u transfer.ValueUpload) (transfer.Value, error) {
+	w, err := openWriter(ctx, t.log(c), writerOptions{linger: lingerAdaptive, inFlight: t.inFlight, generation: u.Generation})
+	if err != nil {
+		return transfer.Value{}, notStored(err)
+	}
+	defer func() {
+		w.cancel()    // a chunk that is still in flight belongs to a value that has failed
+		_ = w.Close() // it has no appends of AppendAsync to report on
+	}()
+	o := appendOptions{conditional: u.IfTail != 0, ifTail: u.IfTail}
+	if err := w.checkValue(u.Headers, o); err != nil {
+		return transfer.Value{}, err
+	}
+	r, err := largevalue.Limit(u.Data, ValueBytesMax)
+	if err != nil {
+		return transfer.Value{}, err
+	}
+	dataMax := w.limits.EntryBytesMax - entryBytes(u.Headers, nil)
+	head, err := io.ReadAll(io.LimitReader(r, int64(dataMax)+1))
+	if err != nil {
+		return transfer.Value{}, notStored(err)
+	}
+	if len(head) > dataMax {
+		return w.uploadLarge(ctx, io.MultiReader(bytes.NewReader(head), r), u, o)
+	}
+	lsn, err := u.Append(ctx, fragment.Entry{Headers: u.Headers, Data: head}, u.IfTail)
+	return transfer.Value{LSN: lsn, First: lsn, Bytes: int64(len(head)), Headers: u.Headers}, err
+}
+
+// uploadLarge is appendLarge for a writer that appends only the chunks.
+func (w *Writer) uploadLarge(ctx context.Context, r io.Reader, u transfer.ValueUpload, o appendOptions) (transfer.Value, error) {
+	if err := u.Check(ctx); err != nil {
+		return transfer.Value{}, err
+	}
+	info, err := w.admitLarge(ctx, u.Headers, o)
+	if err != nil {
+		return transfer.Value{}, notStored(err)
+	}
+	id := largevalue.NewID()
+	span := newRecordedSpan(w, id, info.Tail)
+	value, err := w.storeChunks(ctx, id, r, span)
+	if err == nil {
+		err = w.checkChunks(ctx, value, o)
+	}
+	if err != nil {
+		span.close(ctx, value, 0)
+		return transfer.Value{}, notStored(err)
+	}
+	if o.conditional {
+		o.ifTail += LSN(value.Chunks)
+	}
+	lsn, err := u.Append(ctx, fragment.Entry{Headers: append(slices.Clip(u.Headers), value.Header())}, o.ifTail)
+	switch {
+	case err == nil:
+		span.close(ctx, value, lsn)
+	case !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStored): // else the span expires
+		span.close(ctx, value, 0)
+	}
+	return transfer.Value{LSN: lsn, First: value.First, Bytes: value.Bytes, Headers: u.Headers}, err
+}
