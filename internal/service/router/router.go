@@ -6,6 +6,7 @@ package router
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -179,7 +180,7 @@ func (s *Router) writerOf(ctx context.Context, log fragment.LogID) (addr string,
 		ctx, cancel := withLeaderTimeout(ctx)
 		defer cancel()
 		if identity, err = s.meta.Place(ctx, log); err != nil {
-			return "", fmt.Errorf("%w: choose a node to write log %d: %w", api.ErrUnavailable, log, err)
+			return "", s.notPlaced(log, err)
 		}
 		addr = s.AddressOf(identity)
 	}
@@ -192,6 +193,14 @@ func (s *Router) writerOf(ctx context.Context, log fragment.LogID) (addr string,
 		return "", fmt.Errorf("%w: node %s, which writes log %d, has no address", api.ErrUnavailable, identity, log)
 	}
 	return addr, nil
+}
+
+// notPlaced explains why a log got no writer. A deleted log never gets one, so its callers must not try again.
+func (s *Router) notPlaced(log fragment.LogID, cause error) error {
+	if _, err := s.Limits(log); errors.Is(err, api.ErrDeleted) {
+		return err
+	}
+	return fmt.Errorf("%w: choose a node to write log %d: %w", api.ErrUnavailable, log, cause)
 }
 
 // leaderTimeout bounds a forwarded call's wait for the leader. Its sender may reach a
