@@ -66,6 +66,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) {
 		config.Tracer = sync.OnceValue(func() *tracing.Tracer { return tracing.New(c.TracerProvider, n.member.Name()) })
 	}
 	front := httpapi.New(n.draining, mux, config)
+	front.HandleTransfers(n.transfers, n.router)
 	front.HandleCursors(func() api.Cursors { return n.cursors })
 	front.HandleLogs(n.router)
 	n.closers = append(n.closers, func(context.Context) error {

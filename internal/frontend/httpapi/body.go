@@ -31,8 +31,8 @@ func (s *Server) readBody(_ http.ResponseWriter, r *http.Request) (body []byte, 
 	case r.ContentLength < 0:
 		most = bodyBytesMax
 	}
-	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
-		return nil, hold.Release, Errorf(http.StatusUnsupportedMediaType, "Content-Encoding %.40q is not supported: send the body as it is", encoding)
+	if err := checkEncoding(r); err != nil {
+		return nil, hold.Release, err
 	}
 	for err == nil {
 		if len(body) == cap(body) {
@@ -53,6 +53,13 @@ func (s *Server) readBody(_ http.ResponseWriter, r *http.Request) (body []byte, 
 		return nil, hold.Release, &api.BusyError{What: err.Error()}
 	}
 	return nil, hold.Release, badRequest("the body is incomplete, and nothing was stored: %v", err)
+}
+
+func checkEncoding(r *http.Request) error {
+	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+		return Errorf(http.StatusUnsupportedMediaType, "Content-Encoding %.40q is not supported: send the body as it is", encoding)
+	}
+	return nil
 }
 
 // grow enlarges a body's buffer. It grows with what has arrived, so a client that only

@@ -38,6 +38,7 @@ const (
 		"Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Traceparent, Tracestate, Wpd-Encrypt"
 	exposedHeaders = "ETag, Location, Retry-After, Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, " +
 		"Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Filter-Counts, Filter-Warnings, Log-Life, Topic-Partitions, Link, " +
+		"Snapshot-Id, Snapshot-Next-Lsn, Snapshot-Metadata, " +
 		"Log-Open-Transaction, Log-Missed-Deletions"
 )
 

@@ -45,23 +45,21 @@ type entriesRequest struct {
 	where  string
 	follow bool
 	warner warner
+
+	largeValues bool // chunks are left out
 }
 
+// selects reports whether the read may leave out entries, so that its limit says nothing about its end.
+func (q entriesRequest) selects() bool { return q.where != "" || q.largeValues }
+
 func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err error) {
-	query, err := parseParameters(rawQuery, "from", "life", "to", "limit", "where", "follow", "strict")
+	query, err := parseParameters(rawQuery, "from", "life", "to", "limit", "where", "follow", "strict", "large_values")
 	if err != nil {
 		return q, err
 	}
 	q.where = query.Get("where")
-	if query.Has("life") {
-		text := query.Get("life")
-		if text == "" {
-			return q, badRequest("life is empty; want the Log-Life of an earlier response, or leave it out")
-		}
-		var ok bool
-		if q.life, ok = parseLife(text); !ok {
-			return q, errOtherLife
-		}
+	if q.life, err = lifeIn(query); err != nil {
+		return q, err
 	}
 	from := query.Get("from")
 	if p, err := parsePosition(from); err == nil {
@@ -85,6 +83,9 @@ func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err 
 	if q.warner.strict, err = parseSwitch(query, "strict"); err != nil {
 		return q, err
 	}
+	if q.largeValues, err = parseSwitch(query, "large_values"); err != nil {
+		return q, err
+	}
 	q.warner.deletions.Start(q.start.From)
 	switch q.to = fragment.LSN(to); {
 	case query.Has("where") && q.where == "":
@@ -103,7 +104,7 @@ func (q entriesRequest) read(st stream, state streams.Result) api.FilterRequest 
 	switch {
 	case r.From == api.FromTail:
 		r.From, r.Value = api.FromLSN, uint64(tail)
-	case r.From == api.FromLast && state.Skips,
+	case r.From == api.FromLast && (state.Skips || q.largeValues),
 		r.From == api.FromLast && st.CleanedTo != 0 && r.Value > uint64(tail-min(tail, st.CleanedTo)): // only the log can count these
 	case r.From == api.FromLast && r.Value < uint64(tail-min(tail, st.First)): // the log may grow meanwhile
 		r.From, r.Value = api.FromLSN, uint64(tail)-r.Value
@@ -140,6 +141,7 @@ type entriesRead struct {
 	warner      warner
 	toStable    bool // the read was to go on where an open transaction ends it
 	headersSent bool
+	largeValues bool
 
 	hold  *budget.Hold
 	held  int
@@ -180,7 +182,7 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	}
 	h := w.Header()
 	e.st.setLife(h)
-	if !q.follow && (q.limit == 0 || q.where == "") { // else the end is not known yet
+	if !q.follow && (q.limit == 0 || !q.selects()) { // else the end is not known yet
 		e.st.setPosition(h, next, e.state.Closed && next >= e.state.Tail)
 		h.Set("Stream-Next-Offset", e.warner.offset(e.st, next))
 	}
@@ -208,7 +210,7 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 	}
 	read := q.read(st, e.state)
 	mayHaveGaps := st.Compacted || e.state.Skips
-	plainPage := q.limit != 0 && q.where == "" && !q.follow
+	plainPage := q.limit != 0 && !q.selects() && !q.follow
 	if mayHaveGaps && plainPage {
 		end := read.To
 		if read.To, err = e.s.endOfLimit(ctx, read.ReadRequest, e.state.Skips); err != nil {
@@ -221,10 +223,15 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 	wantsMore := q.to == 0 || q.to > e.to
 	e.toStable = wantsMore && heldAt(e.to, e.state) && !q.follow
 	read.Memory = &e.memory
-	e.scan, err = filter.Open(ctx, e.s.cfg.Logs, read)
+	open := filter.Open
+	if q.largeValues {
+		open = filter.OpenValues
+	}
+	e.largeValues = q.largeValues
+	e.scan, err = open(ctx, e.s.cfg.Logs, read)
 	if q.start.From == api.FromLast && errs.Has[*api.TrimmedError](err) { // since the log was found
 		read.From, read.Value = api.FromEarliest, 0
-		e.scan, err = filter.Open(ctx, e.s.cfg.Logs, read)
+		e.scan, err = open(ctx, e.s.cfg.Logs, read)
 	}
 	if beyond, ok := errors.AsType[*api.BeyondTailError](err); ok && beyond.LSN <= e.state.Tail {
 		return fmt.Errorf("%w: this node is behind: %v", api.ErrUnavailable, err)
@@ -377,7 +384,7 @@ func (e *entriesRead) fill(ctx context.Context, most int) error {
 				e.large, e.left = new(entry), e.left-1
 				return nil
 			}
-			if err := encoder.Encode(jsonlines.EntryOf(entry)); err != nil {
+			if err := encoder.Encode(lineOf(entry, e.largeValues)); err != nil {
 				return err
 			}
 			e.left--

@@ -171,6 +171,13 @@ var rules = map[string]rule{
 	"PUT /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"), // and Trim for a holding cursor
 	"DELETE /v1/cursor/{cursor}/{name...}": onLog(Read, "name"), // likewise
 
+	"PUT /v1/snapshot/{name...}":    onLog(Trim, "name"), // the handler checks Append too
+	"GET /v1/snapshot/{name...}":    onLog(Read, "name"),
+	"DELETE /v1/snapshot/{name...}": onLog(Trim, "name"),
+	"GET /v1/snapshots/{name...}":   onLog(Any, "name"),
+	"POST /v1/value/{name...}":      onLog(Append, "name"),
+	"GET /v1/value/{name...}":       onLog(Read, "name"),
+
 	// The console's own calls. Its other calls are RPCs, and have the rules above.
 	"console/TopicRecords":  inHandler,
 	"console/TopicSettings": authenticated,

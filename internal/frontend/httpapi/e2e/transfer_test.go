@@ -1,0 +1,136 @@
+package e2e
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/node"
+)
+
+// cutOff sends a request whose body ends early, and returns the status. The client still reads.
+func (a *linesAPI) cutOff(request, head, body string) int {
+	conn, err := net.Dial("tcp", a.HTTPAddr().String())
+	require.NoError(a.t, err)
+	defer conn.Close()
+	_, err = fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: localhost\r\n%s\r\n\r\n%s", request, head, body)
+	require.NoError(a.t, err)
+	require.NoError(a.t, conn.(*net.TCPConn).CloseWrite())
+	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	require.NoError(a.t, err)
+	require.NoError(a.t, response.Body.Close())
+	return response.StatusCode
+}
+
+var largeText = strings.Repeat("0123456789abcdef", 1300<<6)
+
+func TestSnapshotRoutes(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	a.says(404, "GET", "snapshot/a", "", "has no snapshot")
+	_, h := a.want(200, "POST", "entries/a", numbered(1, 2))
+	a.want(200, "POST", "entries/a", numbered(3, 4))
+	saved, _ := a.want(200, "PUT", "snapshot/a?trim&before="+h.Get("Stream-Next-Offset"), largeText)
+	require.Equal(t, "3", values(t, saved, "next_lsn"))
+	a.want(410, "GET", "entries/a?from=2", "")
+
+	text, h := a.want(200, "GET", "snapshot/a", "")
+	require.True(t, text == largeText)
+	require.Equal(t, "3", h.Get("Snapshot-Next-Lsn"))
+	id := h.Get("Snapshot-Id")
+	require.Equal(t, values(t, saved, "id"), id)
+
+	// The pin keeps that snapshot and the entries after it.
+	a.want(200, "PUT", "snapshot/a?trim&through=4&bytes=0&life="+h.Get("Log-Life"), "")
+	text, _ = a.want(200, "GET", "entries/a?from="+h.Get("Stream-Next-Offset"), "")
+	require.Equal(t, "3 4", values(t, text, "lsn"))
+	text, _ = a.want(200, "GET", "snapshots/a", "")
+	require.Equal(t, "3 5", values(t, text, "next_lsn"))
+	text, _ = a.want(200, "GET", "snapshot/a", "")
+	require.Empty(t, text)
+	_, h = a.want(200, "HEAD", "snapshot/a?id="+id, "")
+	require.Equal(t, fmt.Sprint(len(largeText)), h.Get("Content-Length"))
+	a.want(204, "DELETE", "snapshot/a?id="+id, "")
+	a.want(404, "GET", "snapshot/a?id="+id, "")
+	a.says(400, "DELETE", "snapshot/a", "", "id is missing")
+
+	before, _ := a.want(200, "GET", "snapshots/a", "")
+	for query, says := range map[string]string{
+		"": "one of before and through", "before=5&through=4": "one of", "before=0": "from 1 on", "before=9": "9",
+		"before=5&bytes=2": "has 1 bytes", "before=5&bytes=0": "more than", "before=5&trim=maybe": "true or false",
+	} {
+		a.says(400, "PUT", "snapshot/a?"+query, "x", says)
+	}
+	a.says(400, "PUT", "snapshot/a?before=5", "", "bytes=0")
+	a.want(400, "PUT", "snapshot/a?before=5", "x", "If-Match", "*")
+	a.want(409, "PUT", "snapshot/a?before=4", "x")
+	a.want(410, "PUT", "snapshot/a?before=5&life=abc", "x")
+	a.want(422, "PUT", "snapshot/a?before=5&keep=9", "x")
+	const chunked = "Transfer-Encoding: chunked"
+	require.Equal(t, 400, a.cutOff("PUT /v1/snapshot/a?before=5", "Content-Length: 10", "12345"))
+	require.Equal(t, 400, a.cutOff("PUT /v1/snapshot/a?before=5", chunked, "5\r\n12345\r\n"))
+	require.Equal(t, 400, a.cutOff("PUT /v1/snapshot/a?before=5&bytes=6", chunked, "5\r\n12345\r\n0\r\n\r\n"))
+	require.Equal(t, 400, a.cutOff("PUT /v1/snapshot/a?before=5", chunked, "0\r\n\r\n"))
+	after, _ := a.want(200, "GET", "snapshots/a", "")
+	require.Equal(t, before, after)
+}
+
+func TestValueRoutes(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	text, h := a.want(200, "POST", "value/a", "small")
+	require.JSONEq(t, `{"lsn":1,"first_lsn":1,"value_bytes":5}`, text)
+	a.want(412, "POST", "value/a", largeText[:1<<20+1], "If-Match", "-1")
+	producer := []string{"Producer-Id", "p", "Producer-Epoch", "0", "Producer-Seq", "0", "If-Match", h.Get("ETag")}
+	text, h = a.want(200, "POST", "value/a", largeText, producer...)
+	require.JSONEq(t, fmt.Sprintf(`{"lsn":8,"first_lsn":2,"value_bytes":%d}`, len(largeText)), text)
+	a.want(204, "POST", "value/a", largeText[:1<<20+1], producer...)
+	a.want(200, "POST", "entries/a", numbered(9, 9), "If-Match", h.Get("ETag"))
+
+	require.Equal(t, 400, a.cutOff("POST /v1/value/a", "Content-Length: 10", "12345"))
+	require.Equal(t, 400, a.cutOff("POST /v1/value/a", "Content-Length: 9999999", largeText))
+	require.Equal(t, 413, a.cutOff("POST /v1/value/a", "Content-Length: 2147483649", ""))
+	for query, want := range map[string]string{"": "1 8 9", "&limit=2": "1 8", "&from=-2": "8 9", "&from=4": "8 9"} {
+		text, _ = a.want(200, "GET", "entries/a?large_values"+query, "")
+		require.Equal(t, want, values(t, text, "lsn"), query)
+	}
+	text, h = a.want(200, "GET", "entries/a?large_values&from=8&limit=1", "")
+	require.Contains(t, text, fmt.Sprintf(`Z","value_bytes":%d}`, len(largeText)))
+	require.Empty(t, h.Get("Stream-Next-Offset"))
+	a.want(400, "POST", "entries/a", text)
+	a.says(200, "GET", "entries/a?from=2&limit=1", "", "wpd.chunk")
+
+	text, _ = a.want(200, "GET", "value/a?lsn=8&life="+h.Get("Log-Life"), "")
+	require.True(t, text == largeText)
+	a.says(200, "GET", "value/a?lsn=1", "", "small")
+	a.want(404, "GET", "value/a?lsn=3", "")
+	a.want(400, "GET", "value/a?lsn=99", "")
+	a.want(410, "GET", "value/a?lsn=8&life=abc", "")
+
+	a.want(201, "PUT", "stream/typed", "", "Content-Type", "application/json")
+	a.says(400, "POST", "value/typed", "text", "not valid JSON")
+	a.says(200, "POST", "value/typed", "[1]", `"lsn":1`)
+}
+
+func TestDamagedValueIsBrokenOff(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	id := strings.Repeat("ab", 16)
+	chunk := func(index int) string {
+		return fmt.Sprintf(`{"headers":{"wpd.chunk":"id=%s index=%d"},"data":"%s"}`+"\n", id, index, largeText[:100_000])
+	}
+	final := fmt.Sprintf(`{"headers":{"wpd.value":"id=%s first=1 chunks=2 bytes=200000 crc32c=00000000"},"data":""}`, id)
+	a.want(200, "POST", "entries/a", chunk(0)+chunk(1)+final)
+	v, err := a.log.OpenValue(t.Context(), 3)
+	require.NoError(t, err)
+	_, err = io.Copy(io.Discard, v)
+	require.ErrorAs(t, err, new(*wpd.DataLossError))
+	require.NoError(t, v.Close())
+
+	_, err = io.ReadAll(a.open(200, "GET", "value/a?lsn=3", "").Body)
+	require.Error(t, err)
+}
