@@ -1,17 +1,14 @@
 package wpd
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/inflight"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/transfer"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -37,7 +34,7 @@ func (t transfers) log(c transfer.Call) *Log {
 
 func (t transfers) SaveSnapshot(ctx context.Context, c transfer.Call, u transfer.SnapshotUpload) (SnapshotInfo, error) {
 	s := snapshotSave{log: t.log(c), inFlight: t.inFlight, request: api.SnapshotRequest{Generation: u.Generation}}
-	return s.save(ctx, Before(u.Next), readFrom(u.Data), SnapshotOptions{Keep: u.Keep, Trim: u.Trim})
+	return s.save(ctx, Before(u.Next), readFrom(u.Data), SnapshotOptions{Keep: u.Keep, Trim: u.Trim, Metadata: u.Metadata})
 }
 
 // OpenSnapshot pins at once. The node cannot tell how long its client takes to load what it has received.
@@ -83,7 +80,7 @@ func (t transfers) OpenValue(ctx context.Context, c transfer.Call, lsn LSN) (tra
 	if err != nil {
 		return transfer.Value{}, nil, err
 	}
-	return transfer.Value{LSN: lsn, First: lsn, Bytes: v.Size(), Headers: v.Headers()}, v, nil
+	return transfer.Value{LSN: lsn, First: v.FirstLSN(), Bytes: v.Size(), Headers: v.Headers()}, v, nil
 }
 
 func (t transfers) AppendValue(ctx context.Context, c transfer.Call, u transfer.ValueUpload) (transfer.Value, error) {
@@ -96,23 +93,15 @@ func (t transfers) AppendValue(ctx context.Context, c transfer.Call, u transfer.
 		_ = w.Close() // it has no appends of AppendAsync to report on
 	}()
 	o := appendOptions{conditional: u.IfTail != 0, ifTail: u.IfTail}
-	if err := w.checkValue(u.Headers, o); err != nil {
-		return transfer.Value{}, err
-	}
-	r, err := largevalue.Limit(u.Data, ValueBytesMax)
+	small, large, err := w.readValue(u.Data, u.Headers, o)
 	if err != nil {
 		return transfer.Value{}, err
 	}
-	dataMax := w.limits.EntryBytesMax - entryBytes(u.Headers, nil)
-	head, err := io.ReadAll(io.LimitReader(r, int64(dataMax)+1))
-	if err != nil {
-		return transfer.Value{}, notStored(err)
+	if large != nil {
+		return w.uploadLarge(ctx, large, u, o)
 	}
-	if len(head) > dataMax {
-		return w.uploadLarge(ctx, io.MultiReader(bytes.NewReader(head), r), u, o)
-	}
-	lsn, err := u.Append(ctx, fragment.Entry{Headers: u.Headers, Data: head}, u.IfTail)
-	return transfer.Value{LSN: lsn, First: lsn, Bytes: int64(len(head)), Headers: u.Headers}, err
+	lsn, err := u.Append(ctx, fragment.Entry{Headers: u.Headers, Data: small}, u.IfTail)
+	return transfer.Value{LSN: lsn, First: lsn, Bytes: int64(len(small)), Headers: u.Headers}, err
 }
 
 // uploadLarge is appendLarge for a writer that appends only the chunks.
@@ -120,29 +109,19 @@ func (w *Writer) uploadLarge(ctx context.Context, r io.Reader, u transfer.ValueU
 	if err := u.Check(ctx); err != nil {
 		return transfer.Value{}, err
 	}
-	info, err := w.admitLarge(ctx, u.Headers, o)
+	a, err := w.beginLarge(ctx, u.Headers, o, false)
 	if err != nil {
 		return transfer.Value{}, notStored(err)
 	}
-	id := largevalue.NewID()
-	span := newRecordedSpan(w, id, info.Tail)
-	value, err := w.storeChunks(ctx, id, r, span)
+	err = a.sendChunks(ctx, r)
 	if err == nil {
-		err = w.checkChunks(ctx, value, o)
+		err = a.awaitChunks(ctx)
 	}
 	if err != nil {
-		span.close(ctx, value, 0)
+		a.end(ctx, 0, nil)
 		return transfer.Value{}, notStored(err)
 	}
-	if o.conditional {
-		o.ifTail += LSN(value.Chunks)
-	}
-	lsn, err := u.Append(ctx, fragment.Entry{Headers: append(slices.Clip(u.Headers), value.Header())}, o.ifTail)
-	switch {
-	case err == nil:
-		span.close(ctx, value, lsn)
-	case !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrStored): // else the span expires
-		span.close(ctx, value, 0)
-	}
-	return transfer.Value{LSN: lsn, First: value.First, Bytes: value.Bytes, Headers: u.Headers}, err
+	lsn, err := u.Append(ctx, fragment.Entry{Headers: a.finalEntry()[0].Headers}, a.finalOptions().ifTail)
+	a.end(ctx, lsn, err)
+	return transfer.Value{LSN: lsn, First: a.value.First, Bytes: a.value.Bytes, Headers: u.Headers}, err
 }

@@ -135,7 +135,10 @@ type valueAppender struct {
 
 func (a *valueAppender) append(ctx context.Context, e fragment.Entry, ifTail fragment.LSN) (_ fragment.LSN, err error) {
 	a.ack, err = a.entries.append(ctx, logcall.Request{Log: a.log, Entries: []fragment.Entry{e}, IfTail: ifTail}, a.producer)
-	return a.ack.From, err
+	if err != nil {
+		return 0, err
+	}
+	return a.ack.From, nil
 }
 
 // check asks whether the value is its producer's next entry. It appends under a condition that no log meets,

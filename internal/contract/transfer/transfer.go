@@ -69,8 +69,8 @@ type ValueUpload struct {
 
 	// Check is called before the first chunk of a large value, so that a refusal or a repeat stores no chunks.
 	Check func(context.Context) error
-	// Append appends the value's only or final entry. Unless its error is api.ErrUncertain or api.ErrStored,
-	// that entry is not stored.
+	// Append appends the value's only or final entry. With an error it returns 0, and the entry is not stored
+	// unless that is api.ErrUncertain or api.ErrStored.
 	Append func(ctx context.Context, e fragment.Entry, ifTail fragment.LSN) (fragment.LSN, error)
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/transfer"
@@ -112,6 +113,9 @@ func (x transferRoutes) getSnapshot(w http.ResponseWriter, r *http.Request) erro
 	st.setPosition(h, info.Next, false)
 	h.Set("Snapshot-Id", strconv.FormatUint(uint64(info.ID), 10))
 	h.Set("Snapshot-Next-Lsn", strconv.FormatUint(uint64(info.Next), 10))
+	if info.Metadata != "" { // without a plus sign, every decoder of percent signs agrees
+		h.Set("Snapshot-Metadata", strings.ReplaceAll(url.QueryEscape(info.Metadata), "+", "%20"))
+	}
 	return x.server.sendDownload(w, r, h, info.Size, data)
 }
 

@@ -138,7 +138,7 @@ func TestTransferSnapshots(t *testing.T) {
 		state := randomBytes(1500 << 10)
 		var saved *logv1.WriteSnapshotResponse
 		for range 2 { // a repeat replaces it
-			saved, err = p.beginSnapshot(p.ctx, &snapshotPart{NextLsn: 3, Generation: generation, Keep: 2, Trim: true, Data: state[:5]}).data(state[5:]).finish()
+			saved, err = p.beginSnapshot(p.ctx, &snapshotPart{NextLsn: 3, Generation: generation, Keep: 2, Trim: true, Metadata: []byte{0xff}, Data: state[:5]}).data(state[5:]).finish()
 			require.NoError(t, err)
 		}
 		require.Len(t, p.info().Snapshots, 1)
@@ -150,6 +150,7 @@ func TestTransferSnapshots(t *testing.T) {
 		require.Equal(t, saved.GetSnapshot().GetId(), first.GetSnapshot().GetId())
 		require.EqualValues(t, p.log.ID(), first.GetLogId())
 		require.NotZero(t, first.GetIncarnation())
+		require.Equal(t, []byte{0xff}, first.GetSnapshot().GetMetadata())
 
 		// The pin keeps that snapshot and the entries after it.
 		_, err = p.beginSnapshot(p.ctx, &snapshotPart{NextLsn: 5, Trim: true, Incarnation: first.GetIncarnation(), Last: true}).close()
@@ -256,6 +257,7 @@ func TestTransferValues(t *testing.T) {
 		require.True(t, slices.Equal(value, data))
 		require.EqualValues(t, len(value), first.GetValueBytes())
 		require.Len(t, first.GetHeaders(), 1)
+		require.EqualValues(t, 2, first.GetFirstLsn())
 		_, data, err = p.readValue(1)
 		require.NoError(t, err)
 		require.Equal(t, "small", string(data))

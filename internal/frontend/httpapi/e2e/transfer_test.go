@@ -36,13 +36,14 @@ func TestSnapshotRoutes(t *testing.T) {
 	a.says(404, "GET", "snapshot/a", "", "has no snapshot")
 	_, h := a.want(200, "POST", "entries/a", numbered(1, 2))
 	a.want(200, "POST", "entries/a", numbered(3, 4))
-	saved, _ := a.want(200, "PUT", "snapshot/a?trim&before="+h.Get("Stream-Next-Offset"), largeText)
+	saved, _ := a.want(200, "PUT", "snapshot/a?trim&metadata=term+7%FF&before="+h.Get("Stream-Next-Offset"), largeText)
 	require.Equal(t, "3", values(t, saved, "next_lsn"))
 	a.want(410, "GET", "entries/a?from=2", "")
 
 	text, h := a.want(200, "GET", "snapshot/a", "")
 	require.True(t, text == largeText)
 	require.Equal(t, "3", h.Get("Snapshot-Next-Lsn"))
+	require.Equal(t, "term%207%FF", h.Get("Snapshot-Metadata"))
 	id := h.Get("Snapshot-Id")
 	require.Equal(t, values(t, saved, "id"), id)
 
