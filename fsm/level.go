@@ -76,6 +76,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.fork_log":   LevelForks,
 	"wpd.fsm.v1.CreateLog.internal": LevelCursors,
 
+	"wpd.fsm.v1.CreateLog.attach_to": levelCreateAttached,
+
 	"wpd.fsm.v1.Command.create_topic":    LevelTopics,
 	"wpd.fsm.v1.Command.configure_topic": LevelTopics,
 	"wpd.fsm.v1.Command.delete_topic":    LevelTopics,

@@ -34,3 +34,11 @@ func TestProposable(t *testing.T) {
 		require.NoError(t, s.Proposable(c))
 	}
 }
+
+func TestAttachedCreationNeedsItsLevel(t *testing.T) {
+	s := New()
+	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, 1))
+	create := NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1)
+	create.GetCreateLog().AttachTo = 1
+	require.Equal(t, &LevelError{Need: 7, Have: 1}, s.Proposable(create))
+}

@@ -8,6 +8,9 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
+// levelCreateAttached is the feature level at which one command creates a log and attaches it.
+const levelCreateAttached uint64 = 7
+
 func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
 	config, err := s.checkNewLog(c)
 	if err != nil {
@@ -24,7 +27,14 @@ func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
 		Creator:       c.GetCreator(),
 	}
 	s.putLog(l)
-	return Result{Log: l}, nil
+	if c.GetAttachTo() == 0 {
+		return Result{Log: l}, nil
+	}
+	attached, err := s.attach(&fsmpb.Attach{Log: uint64(l.ID), Epoch: c.GetAttachTo(), First: 1})
+	if err != nil { // for example, the chain has ended meanwhile; the first append attaches the log to another
+		return Result{Log: l}, nil
+	}
+	return attached, nil
 }
 
 // checkNewLog returns the configuration of a log that may be created.

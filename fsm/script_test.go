@@ -139,6 +139,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 		c := NewCreateLog(str("name"), config, fragment.Micros(num("created")))
 		c.GetCreateLog().Creator = str("by")
 		c.GetCreateLog().Internal = num("internal") != 0
+		c.GetCreateLog().AttachTo = uint64(epoch)
 		return c
 	case "token": // the hash is 32 times the byte given
 		x := Token{Name: str("name"), Allow: str("allow"), Created: fragment.Micros(num("created")), LogsMax: num("logs")}

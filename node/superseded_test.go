@@ -160,6 +160,13 @@ func (p *program) calls(ctx context.Context) map[string]func() error {
 		"Get":       func() error { return errOf(l.Get(ctx, 1, wpd.Linearizable())) },
 		"OpenValue": func() error { return errOf(l.OpenValue(ctx, p.value)) },
 
+		"AppendIf": func() error {
+			return errOf(c.AppendIf(ctx, "a", wpd.Conditional{Entries: oneEntry, IfTail: 1, ID: "late"}))
+		},
+		"AppendIf to a new log": func() error {
+			return errOf(c.AppendIf(ctx, "newest", wpd.Conditional{Entries: oneEntry, IfTail: 1, ID: "first", Create: &wpd.LogConfig{}}))
+		},
+
 		"AppendAtomic":             atomic(""),
 		"AppendAtomic with an id":  atomic("new"),
 		"AppendAtomic, a repeated": atomic("used"),

@@ -27,20 +27,8 @@ import (
 
 // Create implements api.Service.
 func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error) {
-	config, err := s.configOf(c)
+	create, err := createCommand(ctx, s, name, c)
 	if err != nil {
-		return api.LogInfo{}, err
-	}
-	if c.ContentType != "" {
-		if err := streams.CheckContentType(c.ContentType); err != nil {
-			return api.LogInfo{}, err
-		}
-		config.Attributes = streams.Attributes{ContentType: c.ContentType}.String()
-	}
-	created := fragment.Micros(time.Now().UnixMicro())
-	create := fsm.NewCreateLog(name, config, created)
-	create.GetCreateLog().Creator = auth.From(ctx).Creator()
-	if _, err := s.keys.Assign(ctx, create, c.Encrypt, false); err != nil {
 		return api.LogInfo{}, err
 	}
 	r, err := s.meta.ProposeAtLevel(ctx, create)
@@ -50,6 +38,27 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 	info := infoOf(r.Log)
 	info.Tail = info.First
 	return info, nil
+}
+
+// createCommand returns the command that creates a log. It stores the log's key, if the log is to have one.
+func createCommand(ctx context.Context, s *Service, name string, c api.LogConfig) (*fsmpb.Command, error) {
+	config, err := s.configOf(c)
+	if err != nil {
+		return nil, err
+	}
+	if c.ContentType != "" {
+		if err := streams.CheckContentType(c.ContentType); err != nil {
+			return nil, err
+		}
+		config.Attributes = streams.Attributes{ContentType: c.ContentType}.String()
+	}
+	created := fragment.Micros(time.Now().UnixMicro())
+	create := fsm.NewCreateLog(name, config, created)
+	create.GetCreateLog().Creator = auth.From(ctx).Creator()
+	if _, err := s.keys.Assign(ctx, create, c.Encrypt, false); err != nil {
+		return nil, err
+	}
+	return create, nil
 }
 
 // configOf checks settings, and returns them as the metadata keep them.

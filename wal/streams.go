@@ -178,6 +178,7 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 		result, w.change.Stream = l.protocols.CheckPost(p, l.assigned, level)
 		switch {
 		case result.Verdict != streams.Stored:
+			w.ack.To = l.assigned // so that the answer says how durable that is
 			return verdictAnswer
 		case l.exclusive():
 			w.err = &api.FencedError{What: "generation", Want: uint64(l.generation)}
@@ -204,6 +205,8 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 	}
 	switch {
 	case err == nil:
+		result.Time = w.ack.Time
+		result.Durability = w.ack.Durability
 		return result, nil
 	case result.Verdict == streams.Stored: // not ErrMoved, which would have it sent again
 		return streams.Result{}, fmt.Errorf("%w: the append was not acknowledged: %v", api.ErrUncertain, err)

@@ -3007,6 +3007,8 @@ type CreateLog struct {
 	CreatedMicros int64                  `protobuf:"varint,3,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
 	Creator       string                 `protobuf:"bytes,32,opt,name=creator,proto3" json:"creator,omitempty"`    // feature level 3; the token whose quota the log counts against
 	Internal      bool                   `protobuf:"varint,70,opt,name=internal,proto3" json:"internal,omitempty"` // feature level 3; the name may begin with "$"
+	// Feature level 7, and only in the command create_log. The new log is attached to the chain of this epoch, if that takes it.
+	AttachTo      uint64 `protobuf:"varint,250,opt,name=attach_to,json=attachTo,proto3" json:"attach_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3074,6 +3076,13 @@ func (x *CreateLog) GetInternal() bool {
 		return x.Internal
 	}
 	return false
+}
+
+func (x *CreateLog) GetAttachTo() uint64 {
+	if x != nil {
+		return x.AttachTo
+	}
+	return 0
 }
 
 // ForkLog creates a log that shares the entries of another before "at".
@@ -8371,13 +8380,14 @@ const file_fsm_proto_rawDesc = "" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x1d\n" +
-	"\tlisteners\x18\xc8\x01 \x01(\tR\tlisteners\"\xab\x01\n" +
+	"\tlisteners\x18\xc8\x01 \x01(\tR\tlisteners\"\xc9\x01\n" +
 	"\tCreateLog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
 	"\x0ecreated_micros\x18\x03 \x01(\x03R\rcreatedMicros\x12\x18\n" +
 	"\acreator\x18  \x01(\tR\acreator\x12\x1a\n" +
-	"\binternal\x18F \x01(\bR\binternal\"\xa3\x01\n" +
+	"\binternal\x18F \x01(\bR\binternal\x12\x1c\n" +
+	"\tattach_to\x18\xfa\x01 \x01(\x04R\battachTo\"\xa3\x01\n" +
 	"\aForkLog\x12-\n" +
 	"\x06create\x18\x01 \x01(\v2\x15.wpd.fsm.v1.CreateLogR\x06create\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\x04R\x06source\x12\x0e\n" +

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Writer answers requests. Errors are those of package api. Only ErrUncertain leaves it open
@@ -90,6 +91,10 @@ type Result struct {
 	Unstable fragment.LSN
 	// Skips says that some LSNs may be markers or aborted entries.
 	Skips bool
+	// Time is when a Post was stored, and Durability where the entries before Tail are. Only the answer to a Post
+	// has them, and only from a writer that knows feature level 7.
+	Time       fragment.Micros
+	Durability api.Durability
 }
 
 // Decide applies the protocol's rules to a post. state may be nil. For a post that is to be

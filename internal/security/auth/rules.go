@@ -36,6 +36,8 @@ var rules = map[string]rule{
 	"wpd.log.v1.EntryService/AppendStream":  inHandler,
 	"wpd.log.v1.EntryService/ReadEntries":   onLog(Read, "log", "log_id"),
 
+	"wpd.log.v1.EntryService/AppendIf": onLog(Append, "log"), // and Create if it creates the log
+
 	"wpd.log.v1.RecordService/AppendRecords": onLog(Append, "log_id"),
 
 	"wpd.log.v1.FilterService/FilterEntries": onLog(Read, "log", "log_id"),

@@ -108,6 +108,8 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 		return []proto.Message{&logv1.AbortTransactionRequest{Id: log.Name()}}
 	case "CreateLog":
 		return []proto.Message{&logv1.CreateLogRequest{Name: log.Name()}}
+	case "AppendIf":
+		return []proto.Message{&logv1.AppendIfRequest{Log: log.Name()}}
 	case "CreateImport":
 		return []proto.Message{&logv1.CreateImportRequest{Name: log.Name()}}
 	case "RestoreTrash":

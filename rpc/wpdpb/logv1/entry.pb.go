@@ -882,6 +882,171 @@ func (x *StreamAppended) GetDurability() Durability {
 	return Durability_DURABILITY_UNSPECIFIED
 }
 
+type AppendIfRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The log's name.
+	Log string `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	// 1 to 1,000, with at most 1,000,000 bytes. Each entry and header counts 12 bytes more.
+	Entries []*Entry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	// Required: the LSN that the first entry must get. It is 1 in a new log, and otherwise to_lsn of
+	// the last append, or next_lsn at the end of a read.
+	IfTail uint64 `protobuf:"varint,3,opt,name=if_tail,json=ifTail,proto3" json:"if_tail,omitempty"`
+	// Required: 1 to 128 bytes that no other append uses, such as a UUID. It tells a repeat from
+	// another append, even one with equal entries. The first entry gets it as the header "wpd.id".
+	Id string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	// If present, even if empty, a missing log counts as one without entries. It is created with
+	// these settings if if_tail is 1. An existing log keeps its own, but must be encrypted if these
+	// ask for that.
+	Create *LogConfig `protobuf:"bytes,5,opt,name=create,proto3" json:"create,omitempty"`
+	// Refuse with DELETED unless the log has this id; 0: no condition. Without it, a log that was
+	// created again under the name takes the entries if its tail fits.
+	IfLogId       uint64 `protobuf:"varint,6,opt,name=if_log_id,json=ifLogId,proto3" json:"if_log_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendIfRequest) Reset() {
+	*x = AppendIfRequest{}
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendIfRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendIfRequest) ProtoMessage() {}
+
+func (x *AppendIfRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendIfRequest.ProtoReflect.Descriptor instead.
+func (*AppendIfRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *AppendIfRequest) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *AppendIfRequest) GetEntries() []*Entry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *AppendIfRequest) GetIfTail() uint64 {
+	if x != nil {
+		return x.IfTail
+	}
+	return 0
+}
+
+func (x *AppendIfRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *AppendIfRequest) GetCreate() *LogConfig {
+	if x != nil {
+		return x.Create
+	}
+	return nil
+}
+
+func (x *AppendIfRequest) GetIfLogId() uint64 {
+	if x != nil {
+		return x.IfLogId
+	}
+	return 0
+}
+
+// AppendIfResponse says that the entries have the LSNs [from_lsn, to_lsn).
+type AppendIfResponse struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	FromLsn    uint64                 `protobuf:"varint,1,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
+	ToLsn      uint64                 `protobuf:"varint,2,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
+	TimeMicros int64                  `protobuf:"varint,3,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	// What the acknowledgement rests on.
+	Durability    Durability `protobuf:"varint,4,opt,name=durability,proto3,enum=wpd.log.v1.Durability" json:"durability,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendIfResponse) Reset() {
+	*x = AppendIfResponse{}
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendIfResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendIfResponse) ProtoMessage() {}
+
+func (x *AppendIfResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendIfResponse.ProtoReflect.Descriptor instead.
+func (*AppendIfResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *AppendIfResponse) GetFromLsn() uint64 {
+	if x != nil {
+		return x.FromLsn
+	}
+	return 0
+}
+
+func (x *AppendIfResponse) GetToLsn() uint64 {
+	if x != nil {
+		return x.ToLsn
+	}
+	return 0
+}
+
+func (x *AppendIfResponse) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+func (x *AppendIfResponse) GetDurability() Durability {
+	if x != nil {
+		return x.Durability
+	}
+	return Durability_DURABILITY_UNSPECIFIED
+}
+
 type ReadEntriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -910,7 +1075,7 @@ type ReadEntriesRequest struct {
 
 func (x *ReadEntriesRequest) Reset() {
 	*x = ReadEntriesRequest{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +1087,7 @@ func (x *ReadEntriesRequest) String() string {
 func (*ReadEntriesRequest) ProtoMessage() {}
 
 func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +1100,7 @@ func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesRequest.ProtoReflect.Descriptor instead.
 func (*ReadEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{11}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReadEntriesRequest) GetLog() string {
@@ -1035,7 +1200,7 @@ type ReadEntriesResponse struct {
 
 func (x *ReadEntriesResponse) Reset() {
 	*x = ReadEntriesResponse{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1212,7 @@ func (x *ReadEntriesResponse) String() string {
 func (*ReadEntriesResponse) ProtoMessage() {}
 
 func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1225,7 @@ func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesResponse.ProtoReflect.Descriptor instead.
 func (*ReadEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{12}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadEntriesResponse) GetEntries() []*Entry {
@@ -1183,6 +1348,21 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"timeMicros\x126\n" +
 	"\n" +
 	"durability\x18\x05 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
+	"durability\"\xc4\x01\n" +
+	"\x0fAppendIfRequest\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12+\n" +
+	"\aentries\x18\x02 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x17\n" +
+	"\aif_tail\x18\x03 \x01(\x04R\x06ifTail\x12\x0e\n" +
+	"\x02id\x18\x04 \x01(\tR\x02id\x12-\n" +
+	"\x06create\x18\x05 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06create\x12\x1a\n" +
+	"\tif_log_id\x18\x06 \x01(\x04R\aifLogId\"\x9d\x01\n" +
+	"\x10AppendIfResponse\x12\x19\n" +
+	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
+	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x12\x1f\n" +
+	"\vtime_micros\x18\x03 \x01(\x03R\n" +
+	"timeMicros\x126\n" +
+	"\n" +
+	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
 	"durability\"\xd2\x02\n" +
 	"\x12ReadEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
@@ -1204,10 +1384,11 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\btail_lsn\x18\x03 \x01(\x04R\atailLsn\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x121\n" +
 	"\acleaned\x18\x05 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\x12!\n" +
-	"\flarge_values\x18\x06 \x01(\bR\vlargeValues2\x8d\x02\n" +
+	"\flarge_values\x18\x06 \x01(\bR\vlargeValues2\xd4\x02\n" +
 	"\fEntryService\x12T\n" +
 	"\rAppendEntries\x12 .wpd.log.v1.AppendEntriesRequest\x1a!.wpd.log.v1.AppendEntriesResponse\x12U\n" +
-	"\fAppendStream\x12\x1f.wpd.log.v1.AppendStreamRequest\x1a .wpd.log.v1.AppendStreamResponse(\x010\x01\x12P\n" +
+	"\fAppendStream\x12\x1f.wpd.log.v1.AppendStreamRequest\x1a .wpd.log.v1.AppendStreamResponse(\x010\x01\x12E\n" +
+	"\bAppendIf\x12\x1b.wpd.log.v1.AppendIfRequest\x1a\x1c.wpd.log.v1.AppendIfResponse\x12P\n" +
 	"\vReadEntries\x12\x1e.wpd.log.v1.ReadEntriesRequest\x1a\x1f.wpd.log.v1.ReadEntriesResponse0\x01B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 
 var (
@@ -1222,7 +1403,7 @@ func file_wpd_log_v1_entry_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_entry_proto_rawDescData
 }
 
-var file_wpd_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_wpd_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_wpd_log_v1_entry_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: wpd.log.v1.Entry
 	(*Header)(nil),                // 1: wpd.log.v1.Header
@@ -1235,39 +1416,47 @@ var file_wpd_log_v1_entry_proto_goTypes = []any{
 	(*AppendStreamResponse)(nil),  // 8: wpd.log.v1.AppendStreamResponse
 	(*StreamOpened)(nil),          // 9: wpd.log.v1.StreamOpened
 	(*StreamAppended)(nil),        // 10: wpd.log.v1.StreamAppended
-	(*ReadEntriesRequest)(nil),    // 11: wpd.log.v1.ReadEntriesRequest
-	(*ReadEntriesResponse)(nil),   // 12: wpd.log.v1.ReadEntriesResponse
-	(Durability)(0),               // 13: wpd.log.v1.Durability
-	(ReadFrom)(0),                 // 14: wpd.log.v1.ReadFrom
-	(*Level)(nil),                 // 15: wpd.log.v1.Level
-	(*CleanedPart)(nil),           // 16: wpd.log.v1.CleanedPart
+	(*AppendIfRequest)(nil),       // 11: wpd.log.v1.AppendIfRequest
+	(*AppendIfResponse)(nil),      // 12: wpd.log.v1.AppendIfResponse
+	(*ReadEntriesRequest)(nil),    // 13: wpd.log.v1.ReadEntriesRequest
+	(*ReadEntriesResponse)(nil),   // 14: wpd.log.v1.ReadEntriesResponse
+	(Durability)(0),               // 15: wpd.log.v1.Durability
+	(*LogConfig)(nil),             // 16: wpd.log.v1.LogConfig
+	(ReadFrom)(0),                 // 17: wpd.log.v1.ReadFrom
+	(*Level)(nil),                 // 18: wpd.log.v1.Level
+	(*CleanedPart)(nil),           // 19: wpd.log.v1.CleanedPart
 }
 var file_wpd_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: wpd.log.v1.Entry.headers:type_name -> wpd.log.v1.Header
 	0,  // 1: wpd.log.v1.AppendEntriesRequest.entries:type_name -> wpd.log.v1.Entry
 	2,  // 2: wpd.log.v1.AppendEntriesRequest.producer:type_name -> wpd.log.v1.ProducerSequence
-	13, // 3: wpd.log.v1.AppendEntriesResponse.durability:type_name -> wpd.log.v1.Durability
+	15, // 3: wpd.log.v1.AppendEntriesResponse.durability:type_name -> wpd.log.v1.Durability
 	6,  // 4: wpd.log.v1.AppendStreamRequest.open:type_name -> wpd.log.v1.StreamOpen
 	7,  // 5: wpd.log.v1.AppendStreamRequest.batch:type_name -> wpd.log.v1.StreamBatch
 	0,  // 6: wpd.log.v1.StreamBatch.entries:type_name -> wpd.log.v1.Entry
 	9,  // 7: wpd.log.v1.AppendStreamResponse.opened:type_name -> wpd.log.v1.StreamOpened
 	10, // 8: wpd.log.v1.AppendStreamResponse.appended:type_name -> wpd.log.v1.StreamAppended
-	13, // 9: wpd.log.v1.StreamAppended.durability:type_name -> wpd.log.v1.Durability
-	14, // 10: wpd.log.v1.ReadEntriesRequest.from:type_name -> wpd.log.v1.ReadFrom
-	15, // 11: wpd.log.v1.ReadEntriesRequest.level:type_name -> wpd.log.v1.Level
-	0,  // 12: wpd.log.v1.ReadEntriesResponse.entries:type_name -> wpd.log.v1.Entry
-	16, // 13: wpd.log.v1.ReadEntriesResponse.cleaned:type_name -> wpd.log.v1.CleanedPart
-	3,  // 14: wpd.log.v1.EntryService.AppendEntries:input_type -> wpd.log.v1.AppendEntriesRequest
-	5,  // 15: wpd.log.v1.EntryService.AppendStream:input_type -> wpd.log.v1.AppendStreamRequest
-	11, // 16: wpd.log.v1.EntryService.ReadEntries:input_type -> wpd.log.v1.ReadEntriesRequest
-	4,  // 17: wpd.log.v1.EntryService.AppendEntries:output_type -> wpd.log.v1.AppendEntriesResponse
-	8,  // 18: wpd.log.v1.EntryService.AppendStream:output_type -> wpd.log.v1.AppendStreamResponse
-	12, // 19: wpd.log.v1.EntryService.ReadEntries:output_type -> wpd.log.v1.ReadEntriesResponse
-	17, // [17:20] is the sub-list for method output_type
-	14, // [14:17] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	15, // 9: wpd.log.v1.StreamAppended.durability:type_name -> wpd.log.v1.Durability
+	0,  // 10: wpd.log.v1.AppendIfRequest.entries:type_name -> wpd.log.v1.Entry
+	16, // 11: wpd.log.v1.AppendIfRequest.create:type_name -> wpd.log.v1.LogConfig
+	15, // 12: wpd.log.v1.AppendIfResponse.durability:type_name -> wpd.log.v1.Durability
+	17, // 13: wpd.log.v1.ReadEntriesRequest.from:type_name -> wpd.log.v1.ReadFrom
+	18, // 14: wpd.log.v1.ReadEntriesRequest.level:type_name -> wpd.log.v1.Level
+	0,  // 15: wpd.log.v1.ReadEntriesResponse.entries:type_name -> wpd.log.v1.Entry
+	19, // 16: wpd.log.v1.ReadEntriesResponse.cleaned:type_name -> wpd.log.v1.CleanedPart
+	3,  // 17: wpd.log.v1.EntryService.AppendEntries:input_type -> wpd.log.v1.AppendEntriesRequest
+	5,  // 18: wpd.log.v1.EntryService.AppendStream:input_type -> wpd.log.v1.AppendStreamRequest
+	11, // 19: wpd.log.v1.EntryService.AppendIf:input_type -> wpd.log.v1.AppendIfRequest
+	13, // 20: wpd.log.v1.EntryService.ReadEntries:input_type -> wpd.log.v1.ReadEntriesRequest
+	4,  // 21: wpd.log.v1.EntryService.AppendEntries:output_type -> wpd.log.v1.AppendEntriesResponse
+	8,  // 22: wpd.log.v1.EntryService.AppendStream:output_type -> wpd.log.v1.AppendStreamResponse
+	12, // 23: wpd.log.v1.EntryService.AppendIf:output_type -> wpd.log.v1.AppendIfResponse
+	14, // 24: wpd.log.v1.EntryService.ReadEntries:output_type -> wpd.log.v1.ReadEntriesResponse
+	21, // [21:25] is the sub-list for method output_type
+	17, // [17:21] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_entry_proto_init() }
@@ -1290,7 +1479,7 @@ func file_wpd_log_v1_entry_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_entry_proto_rawDesc), len(file_wpd_log_v1_entry_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	EntryService_AppendEntries_FullMethodName = "/wpd.log.v1.EntryService/AppendEntries"
 	EntryService_AppendStream_FullMethodName  = "/wpd.log.v1.EntryService/AppendStream"
+	EntryService_AppendIf_FullMethodName      = "/wpd.log.v1.EntryService/AppendIf"
 	EntryService_ReadEntries_FullMethodName   = "/wpd.log.v1.EntryService/ReadEntries"
 )
 
@@ -61,6 +62,20 @@ type EntryServiceClient interface {
 	//
 	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
 	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error)
+	// AppendIf appends entries to a log by name, all or none, if its tail is if_tail. It can create
+	// the log, needs no producer, and needs feature level 7.
+	//
+	// The same request may be sent again at any time, to any node. The log stores it once, and every
+	// repeat gets the original LSNs. Repeat it after UNCERTAIN, UNAVAILABLE or an error without a
+	// reason. The other reasons are final:
+	//
+	// TAIL: the tail is elsewhere. Neither this call nor an earlier one has stored the entries.
+	//
+	// TRIMMED: the tail has passed if_tail, and a trim or compaction has removed the entry there.
+	// Nothing tells any more whether it was this one. No repeat stores it.
+	//
+	// FENCED: the log is exclusive. INVALID: among others, id is at if_tail with other entries.
+	AppendIf(ctx context.Context, in *AppendIfRequest, opts ...grpc.CallOption) (*AppendIfResponse, error)
 	// ReadEntries returns entries in order, without a gap except for those that compaction by key
 	// has removed, aborted entries and the markers of transactions. The first response has none, and
 	// tells where the read starts. Lost entries end the call with ERROR_REASON_DATA_LOSS; a
@@ -98,6 +113,16 @@ func (c *entryServiceClient) AppendStream(ctx context.Context, opts ...grpc.Call
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type EntryService_AppendStreamClient = grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse]
+
+func (c *entryServiceClient) AppendIf(ctx context.Context, in *AppendIfRequest, opts ...grpc.CallOption) (*AppendIfResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AppendIfResponse)
+	err := c.cc.Invoke(ctx, EntryService_AppendIf_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *entryServiceClient) ReadEntries(ctx context.Context, in *ReadEntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEntriesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -155,6 +180,20 @@ type EntryServiceServer interface {
 	//
 	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
 	AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error
+	// AppendIf appends entries to a log by name, all or none, if its tail is if_tail. It can create
+	// the log, needs no producer, and needs feature level 7.
+	//
+	// The same request may be sent again at any time, to any node. The log stores it once, and every
+	// repeat gets the original LSNs. Repeat it after UNCERTAIN, UNAVAILABLE or an error without a
+	// reason. The other reasons are final:
+	//
+	// TAIL: the tail is elsewhere. Neither this call nor an earlier one has stored the entries.
+	//
+	// TRIMMED: the tail has passed if_tail, and a trim or compaction has removed the entry there.
+	// Nothing tells any more whether it was this one. No repeat stores it.
+	//
+	// FENCED: the log is exclusive. INVALID: among others, id is at if_tail with other entries.
+	AppendIf(context.Context, *AppendIfRequest) (*AppendIfResponse, error)
 	// ReadEntries returns entries in order, without a gap except for those that compaction by key
 	// has removed, aborted entries and the markers of transactions. The first response has none, and
 	// tells where the read starts. Lost entries end the call with ERROR_REASON_DATA_LOSS; a
@@ -175,6 +214,9 @@ func (UnimplementedEntryServiceServer) AppendEntries(context.Context, *AppendEnt
 }
 func (UnimplementedEntryServiceServer) AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error {
 	return status.Error(codes.Unimplemented, "method AppendStream not implemented")
+}
+func (UnimplementedEntryServiceServer) AppendIf(context.Context, *AppendIfRequest) (*AppendIfResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AppendIf not implemented")
 }
 func (UnimplementedEntryServiceServer) ReadEntries(*ReadEntriesRequest, grpc.ServerStreamingServer[ReadEntriesResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadEntries not implemented")
@@ -225,6 +267,24 @@ func _EntryService_AppendStream_Handler(srv interface{}, stream grpc.ServerStrea
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type EntryService_AppendStreamServer = grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]
 
+func _EntryService_AppendIf_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AppendIfRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(EntryServiceServer).AppendIf(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: EntryService_AppendIf_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(EntryServiceServer).AppendIf(ctx, req.(*AppendIfRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _EntryService_ReadEntries_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ReadEntriesRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -246,6 +306,10 @@ var EntryService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AppendEntries",
 			Handler:    _EntryService_AppendEntries_Handler,
+		},
+		{
+			MethodName: "AppendIf",
+			Handler:    _EntryService_AppendIf_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

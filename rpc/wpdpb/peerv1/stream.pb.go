@@ -328,6 +328,8 @@ type DoResponse struct {
 	ExpiresMicros int64                  `protobuf:"varint,6,opt,name=expires_micros,json=expiresMicros,proto3" json:"expires_micros,omitempty"`
 	Unstable      uint64                 `protobuf:"varint,7,opt,name=unstable,proto3" json:"unstable,omitempty"`
 	Skips         bool                   `protobuf:"varint,8,opt,name=skips,proto3" json:"skips,omitempty"`
+	TimeMicros    int64                  `protobuf:"varint,250,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	Durability    uint32                 `protobuf:"varint,251,opt,name=durability,proto3" json:"durability,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -418,6 +420,20 @@ func (x *DoResponse) GetSkips() bool {
 	return false
 }
 
+func (x *DoResponse) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+func (x *DoResponse) GetDurability() uint32 {
+	if x != nil {
+		return x.Durability
+	}
+	return 0
+}
+
 var File_wpd_peer_v1_stream_proto protoreflect.FileDescriptor
 
 const file_wpd_peer_v1_stream_proto_rawDesc = "" +
@@ -446,7 +462,7 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\fStreamHeader\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\rR\amessage\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\"\xdc\x01\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\"\x9f\x02\n" +
 	"\n" +
 	"DoResponse\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\rR\averdict\x12\x19\n" +
@@ -456,7 +472,12 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\x04next\x18\x05 \x01(\x04R\x04next\x12%\n" +
 	"\x0eexpires_micros\x18\x06 \x01(\x03R\rexpiresMicros\x12\x1a\n" +
 	"\bunstable\x18\a \x01(\x04R\bunstable\x12\x14\n" +
-	"\x05skips\x18\b \x01(\bR\x05skips2H\n" +
+	"\x05skips\x18\b \x01(\bR\x05skips\x12 \n" +
+	"\vtime_micros\x18\xfa\x01 \x01(\x03R\n" +
+	"timeMicros\x12\x1f\n" +
+	"\n" +
+	"durability\x18\xfb\x01 \x01(\rR\n" +
+	"durability2H\n" +
 	"\rStreamService\x127\n" +
 	"\x02Do\x12\x16.wpd.peer.v1.DoRequest\x1a\x17.wpd.peer.v1.DoResponse(\x01B/Z-github.com/wpd-io/wpd/rpc/wpdpb/peerv1;peerv1b\x06proto3"
 

@@ -1,0 +1,64 @@
+package wpd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/conditional"
+)
+
+// Conditional is an append that expects a tail: see Client.AppendIf.
+type Conditional struct {
+	// Entries are 1 to 1,000, whose LSN and Time are ignored. Together they have at most 1,000,000 bytes, in which each
+	// entry and header counts 12 bytes more.
+	Entries []Entry
+	// IfTail is the LSN that the first entry must get: 1 in a new log, and otherwise Ack.To of the last append, or
+	// Reader.Position at the end of a read. It is required.
+	IfTail LSN
+	// ID tells a repeat of this append from another append, even one with equal entries. It is required: 1 to 128 bytes
+	// of UTF-8 that no other append uses, such as a UUID or rand.Text(). The first entry gets it as the header "wpd.id".
+	ID string
+	// Create, unless nil, lets a missing log count as empty. It is created with this configuration if IfTail is 1.
+	// An existing log keeps its own, as with CreateOrOpen.
+	Create *LogConfig
+	// IfLog, unless 0, refuses the append with ErrDeleted unless the log has this ID. Without it, a log that was created
+	// again under the name takes the append if its tail fits, even if the deleted log had stored it.
+	IfLog LogID
+}
+
+// AppendIf appends entries to the log that has the name, all or none, if its tail is a.IfTail. It needs no Writer, and
+// feature level 7. The call goes on through the failure of a node.
+//
+// It may be repeated with the same a at any time, also by another process. The log stores the entries once, and every
+// repeat gets the original LSNs. The call may have created the log even if it fails. Errors:
+//
+//   - *TailError: the tail is elsewhere. Neither this call nor an earlier one has stored the entries.
+//   - ErrUncertain: they may be stored. Repeat the call to learn the outcome.
+//   - *TrimmedError: the tail has passed IfTail, and a trim or compaction has removed the entry there. Nothing tells any
+//     more whether it was this one. No repeat stores it.
+//   - ErrDeleted: the log is gone, with whatever it had stored.
+//   - Otherwise this call has stored no entry: ErrNotFound; ErrInvalid, also if the ID is at IfTail with other entries;
+//     ErrLogClosed; *FencedError (the log is exclusive); *LimitError; *LevelError; ErrUnavailable.
+func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack, error) {
+	service, err := serviceAs[conditional.Appender](c)
+	if err != nil {
+		return Ack{}, err
+	}
+	if err := checkNotCopied(a.Entries...); err != nil {
+		return Ack{}, err
+	}
+	r := conditional.Request{Name: name, IfTail: a.IfTail, ID: a.ID, Create: a.Create, IfLog: a.IfLog}
+	for _, e := range a.Entries {
+		r.Entries = append(r.Entries, fragment.Entry{Headers: e.Headers, Data: e.Data})
+	}
+	ack, err := service.AppendIf(ctx, r)
+	if isTransient(err) && ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
+		err = fmt.Errorf("%w: %w", err, ctx.Err())
+	}
+	if err != nil {
+		return Ack{}, limitError(err)
+	}
+	return Ack{From: ack.From, To: ack.To, Time: timeOf(ack.Time), Durability: ack.Durability}, nil
+}

@@ -1,0 +1,72 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/conditional"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+var _ conditional.Appender = (*Service)(nil)
+
+// AppendIf is for package wpd. It implements conditional.Appender. Like a broken read, it goes on at any node for up to
+// two minutes.
+func (s *Service) AppendIf(ctx context.Context, r conditional.Request) (api.Ack, error) {
+	if err := r.Check(); err != nil {
+		return api.Ack{}, err
+	}
+	q := appendIfTo(r)
+	if size := proto.Size(q); size > rpc.MessageBytesMax { // gRPC's own refusal would look like an unknown outcome
+		return api.Ack{}, &api.LimitError{What: "request bytes", Limit: rpc.MessageBytesMax, Value: uint64(size)}
+	}
+	var a *logv1.AppendIfResponse
+	doubt := false
+	err := s.pool.resume(ctx, &pauses{}, time.Now().Add(resumeWait), func(ctx context.Context, n *node) error {
+		err := n.call(ctx, deduplicated, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+			a, err = logv1.NewEntryServiceClient(c.ClientConn).AppendIf(ctx, q, opts...)
+			return err
+		})
+		if errors.Is(err, api.ErrUncertain) {
+			doubt = true
+			return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+		}
+		return err
+	})
+	if doubt {
+		err = conditional.AfterDoubt(err)
+	}
+	if err != nil {
+		return api.Ack{}, err
+	}
+	return api.Ack{
+		From: fragment.LSN(a.GetFromLsn()), To: fragment.LSN(a.GetToLsn()),
+		Time: fragment.Micros(a.GetTimeMicros()), Durability: api.Durability(a.GetDurability()),
+	}, nil
+}
+
+// appendIfTo returns the message of a request. They share the entries' bytes.
+func appendIfTo(r conditional.Request) *logv1.AppendIfRequest {
+	q := &logv1.AppendIfRequest{Log: sendable(r.Name), IfTail: uint64(r.IfTail), Id: r.ID, IfLogId: uint64(r.IfLog)}
+	if r.Create != nil {
+		config := *r.Create
+		config.Zone = sendable(config.Zone)
+		q.Create = rpc.ConfigTo(config)
+	}
+	for _, e := range r.Entries {
+		entry := &logv1.Entry{Data: e.Data}
+		for _, h := range e.Headers {
+			entry.Headers = append(entry.Headers, &logv1.Header{BinaryKey: []byte(h.Key), Value: h.Value})
+		}
+		q.Entries = append(q.Entries, entry)
+	}
+	return q
+}

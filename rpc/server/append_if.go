@@ -1,0 +1,47 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/conditional"
+	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (_ *logv1.AppendIfResponse, err error) {
+	var ack api.Ack
+	span := x.s.traceCall(ctx, "EntryService")
+	defer func() { span.Answer(ack, err) }()
+	appender, ok := x.s.logs.Logs.(conditional.Appender)
+	if !ok {
+		return nil, fmt.Errorf("%w: this service does not have AppendIf", api.ErrInvalid)
+	}
+	r := conditional.Request{Name: m.GetLog(), IfTail: fragment.LSN(m.GetIfTail()), ID: m.GetId(), IfLog: fragment.LogID(m.GetIfLogId())}
+	if r.Entries, err = entriesFrom(m.GetEntries()); err != nil {
+		return nil, err
+	}
+	if m.GetCreate() != nil {
+		r.Create = new(rpc.ConfigFrom(m.GetCreate()))
+	}
+	if err := r.Check(); err != nil { // before the quota makes it wait
+		return nil, err
+	}
+	size := proto.Size(m)
+	if err := auth.From(ctx).Charge(ctx, size); err != nil {
+		return nil, err
+	}
+	if !x.appending.TryAcquire(int64(size)) {
+		return nil, errTooManyEntries
+	}
+	defer x.appending.Release(int64(size))
+	ack, err = appender.AppendIf(span.Into(ctx), r)
+	return &logv1.AppendIfResponse{
+		FromLsn: uint64(ack.From), ToLsn: uint64(ack.To), TimeMicros: int64(ack.Time), Durability: logv1.Durability(ack.Durability),
+	}, err
+}
