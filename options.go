@@ -33,7 +33,7 @@ type WriterOption func(*writerOptions)
 
 type writerOptions struct {
 	exclusive bool
-	term      uint32
+	term      uint64
 	name      string
 	linger    time.Duration
 	inFlight  int
@@ -53,7 +53,11 @@ func Exclusive() WriterOption { return func(o *writerOptions) { o.exclusive = tr
 // If the log has seen a higher term, the open gets a *FencedError and fences no writer. Of equal
 // terms the last to open wins. A log's term never falls, also not by ReleaseExclusive or a
 // recovery, and Exclusive counts as term 0. A higher term needs feature level 4 (*LevelError).
-func ExclusiveAt(term uint32) WriterOption {
+func ExclusiveAt(term uint32) WriterOption { return ExclusiveAt64(uint64(term)) }
+
+// ExclusiveAt64 is ExclusiveAt for a term of 64 bits, such as Raft's. Both give the same term of the log, which
+// is LogInfo.Term. A term above math.MaxUint32 needs feature level 7 (*LevelError).
+func ExclusiveAt64(term uint64) WriterOption {
 	return func(o *writerOptions) { o.exclusive, o.term = true, term }
 }
 

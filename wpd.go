@@ -28,6 +28,7 @@ type (
 	//	type Generation uint64
 	//
 	//	// Term is the upper 32 bits: the highest term that an exclusive writer has given, or 0.
+	//	// It is math.MaxUint32 for every higher term too. LogInfo.Term has all 64 bits.
 	//	func (g Generation) Term() uint32
 	Generation = fragment.Generation
 	// ProducerEpoch rises each time a producer is opened.
@@ -145,6 +146,8 @@ type (
 	//		Cleaning CleaningInfo
 	//		// Snapshots are the log's snapshots, the newest last. Bytes does not include them.
 	//		Snapshots []SnapshotInfo
+	//		// Term is the highest term that an exclusive Writer has given, or 0.
+	//		Term uint64
 	//	}
 	LogInfo = api.LogInfo
 	// Hold keeps a log's entries from an LSN on; see Log.Hold.

@@ -90,14 +90,9 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 	}
 	service := l.client.service
 	reuse := l.client.producers != nil && o.name == ""
-	// A term is sent without Exclusive. An older node ignores the term, and must not fence other
-	// writers.
-	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive && o.term == 0, Term: o.term, Reuse: reuse, Generation: o.generation})
+	opened, err := openProducer(ctx, service, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive, Reuse: reuse, Generation: o.generation}, o.term)
 	if err != nil {
 		return nil, err
-	}
-	if o.term != 0 && opened.Generation.Term() != o.term {
-		return nil, fmt.Errorf("%w: the server does not know terms; ExclusiveAt needs a newer one, at feature level 4", ErrInvalid)
 	}
 	if o.inFlight <= 0 {
 		o.inFlight = inFlightBytesDefault

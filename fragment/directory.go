@@ -108,6 +108,7 @@ type Attached struct {
 	Key           KeyID     // zero unless the log is encrypted
 	Cleaning      *Cleaning // nil unless the log has settings for compaction by key, or is a fork with a base
 	Import        *Import   // nil unless the log was created as importing, or is a fork of such a log
+	Term64        uint64    // 0 unless the log's term is too high for Generation
 }
 
 // Tags of the directory's sections. A reader skips an unknown section, unless
@@ -134,6 +135,7 @@ const (
 	sectionRoot      = 0x93
 	sectionDeleted   = 0x94
 	sectionImports   = 0x95
+	sectionTerms     = 0x96
 	sectionLevel     = 0x3e
 )
 
@@ -166,6 +168,7 @@ func (d *Directory) encode() []byte {
 	section(sectionRoot, d.Root != nil, func(b []byte) []byte { return append(b, d.Root...) })
 	section(sectionDeleted, d.hasDeleted(), d.appendDeleted)
 	section(sectionImports, d.hasImports(), d.appendImports)
+	section(sectionTerms, slices.ContainsFunc(d.Attached, hasTerm64), d.appendTerms)
 	section(sectionLevel, d.Level > 0, func(b []byte) []byte { return appendUvarint(b, d.Level) })
 	return out
 }
@@ -187,11 +190,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
 		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns, tag == sectionJournals,
-			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports, tag == sectionLevel:
+			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports, tag == sectionTerms, tag == sectionLevel:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionImports, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionTerms, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -262,6 +265,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.decodeDeleted(c)
 	case sectionImports:
 		d.decodeImports(c)
+	case sectionTerms:
+		d.decodeTerms(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

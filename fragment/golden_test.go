@@ -181,6 +181,12 @@ func goldens(t testing.TB) map[string]Frozen {
 		"journals": {Object: Encode(goldenHead(KindOpening, 0), &Directory{
 			Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8, Type: OpeningJournal}, Journals: 1,
 		})},
+		"terms": {Object: Encode(goldenHead(KindFragment, 6), &Directory{Attached: []Attached{
+			attached[0],
+			{Log: 2, Attachment: 12, Name: "lowest", Generation: 0xffffffff_00000000, First: 1, Trim: 1, Term64: 1 << 32},
+			{Log: 3, Attachment: 13, Name: "fits", Generation: 0xffffffff_00000001, First: 1, Trim: 1},
+			{Log: 4, Attachment: 14, Name: "highest", Generation: 0xffffffff_00000007, First: 1, Trim: 1, Term64: 1<<64 - 1},
+		}})},
 		"level":   {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}, Level: 7})},
 		"opening": {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}})},
 		"seal":    {Object: Encode(goldenHead(KindSeal, 70), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
@@ -291,7 +297,7 @@ func dump(t testing.TB, f Frozen) []byte {
 	for _, a := range d.Attached {
 		fork, cleaning, imported := a.Fork, a.Cleaning, a.Import
 		a.Fork, a.Cleaning, a.Import = nil, nil, nil
-		fmt.Fprintln(&out, strings.NewReplacer(" Import:<nil>", "", " Fork:<nil>", "", " Attributes: Topic:<nil>", "", " Topic:<nil>", "", " Key: Cleaning:<nil>", "", " Cleaning:<nil>", "",
+		fmt.Fprintln(&out, strings.NewReplacer(" Term64:0", "", " Import:<nil>", "", " Fork:<nil>", "", " Attributes: Topic:<nil>", "", " Topic:<nil>", "", " Key: Cleaning:<nil>", "", " Cleaning:<nil>", "",
 			fmt.Sprintf("%p", a.Topic), fmt.Sprintf("%+v", a.Topic)[1:]).Replace(fmt.Sprintf("attached %+v", a)))
 		if imported != nil {
 			fmt.Fprintf(&out, "  import %+v\n", *imported)

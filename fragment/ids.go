@@ -27,6 +27,7 @@ type Attachment uint64
 type Generation uint64
 
 // Term is the upper 32 bits: the highest term that an exclusive writer has given, or 0.
+// It is math.MaxUint32 for every higher term too. LogInfo.Term has all 64 bits.
 func (g Generation) Term() uint32 { return uint32(g >> 32) }
 
 // ProducerID identifies a producer within a log. Its upper 32 bits are the

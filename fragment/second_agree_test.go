@@ -53,6 +53,7 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 			Attributes: a.Attributes, Key: a.Key,
 		})
 		last := &o.Attached[len(o.Attached)-1]
+		last.Term = a.Term64
 		if c := a.Cleaning; c != nil {
 			s := c.Settings
 			last.Cleaning = second.Cleaning{

@@ -53,6 +53,7 @@ func (s *State) adoptLog(c *fsmpb.AdoptLog) (Result, error) {
 		Config:        configOf(c.GetConfig()),
 		ConfigVersion: 1,
 		Generation:    fragment.Generation(c.GetGeneration()),
+		Term64:        c.GetTerm64(),
 		First:         fragment.LSN(c.GetFirst()),
 		Created:       fragment.Micros(c.GetCreatedMicros()),
 		Extents:       extentsOf(c.GetExtents()),
@@ -96,7 +97,7 @@ func (s *State) taken(l *Log) (*Log, bool) {
 
 func (l *Log) equal(o *Log) bool {
 	return l.ID == o.ID && l.Name == o.Name && l.Config == o.Config && l.ConfigVersion == o.ConfigVersion &&
-		l.Generation == o.Generation && l.First == o.First && l.Created == o.Created && slices.Equal(l.AllExtents(), o.AllExtents()) &&
+		l.Generation == o.Generation && l.Term64 == o.Term64 && l.First == o.First && l.Created == o.Created && slices.Equal(l.AllExtents(), o.AllExtents()) &&
 		l.Fork.Equal(o.Fork) && sameImport(l.Import, o.Import) && sameBase(l.Base, o.Base) && slices.Equal(l.Snapshots, o.Snapshots)
 }
 
@@ -116,9 +117,10 @@ func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {
 	next.First = max(old.First, fragment.LSN(c.GetFirst()))
 	next.Base = old.Base.Trimmed(fragment.LSN(c.GetFirst()))
 	next.Generation = max(old.Generation, fragment.Generation(c.GetGeneration()))
+	next.Term64 = max(old.Term64, c.GetTerm64())
 	// A later generation may be an exclusive writer's: the bucket does not tell.
 	next.Released = old.Released && next.Generation == old.Generation
-	if len(adopted) == 0 && next.Start() == old.Start() && next.Generation == old.Generation {
+	if len(adopted) == 0 && next.Start() == old.Start() && next.Generation == old.Generation && next.Term64 == old.Term64 {
 		return Result{Log: old}, nil
 	}
 	if at, ok := s.Owner(old.ID); ok {

@@ -42,7 +42,7 @@ func NewAdoptChain(c Chain) *fsmpb.Command {
 
 // NewAdoptLog puts a log that the bucket holds into metadata that lack it. Of l
 // it takes ID, which must have been given out, Name, Config, First, Created,
-// Generation, Fork, Import, Base, Snapshots and Extents; Result.Log is what it becomes. The extents' chains
+// Generation, Term64, Fork, Import, Base, Snapshots and Extents; Result.Log is what it becomes. The extents' chains
 // must be there, and the last one's not be open if that extent has no End. An
 // equal one that is there is left as it is. Refused with *ExistsError if another
 // has the id or the name, *NameError, *InvalidError.
@@ -52,14 +52,14 @@ func NewAdoptLog(l Log) *fsmpb.Command {
 		Log: uint64(l.ID), Name: l.Name, Config: l.Config.proto(),
 		First: uint64(l.First), CreatedMicros: int64(l.Created), Generation: uint64(l.Generation), Extents: extentsProto(l.AllExtents()),
 		Fork: forkProto(l.Fork), Ancestors: ancestors, Shared: shared, Base: baseProto(l.Base), Snapshots: logSnapshotsProto(l.Snapshots),
-		Import: importProto(l.Import),
+		Import: importProto(l.Import), Term64: l.Term64,
 	}}}
 }
 
 // NewAdoptExtents says how a log went on, as the bucket has it, after the stay
 // that the metadata know as its last one, which has the attachment previous (0
 // for none). Of l it takes ID, Extents, of which the chains must be there and
-// hold something of the log, and First and Generation, which rise to these. The
+// hold something of the log, and First, Generation and Term64, which rise to these. The
 // stay before must not be on an open chain; blank says of it what it says in
 // NewAttach, and otherwise it ends where the first of the extents begins. If
 // the last of the extents is there already, the others are taken to be. Nothing
@@ -69,6 +69,6 @@ func NewAdoptLog(l Log) *fsmpb.Command {
 func NewAdoptExtents(l Log, previous fragment.Attachment, blank bool) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_AdoptExtents{AdoptExtents: &fsmpb.AdoptExtents{
 		Log: uint64(l.ID), Previous: uint64(previous), Blank: blank,
-		First: uint64(l.First), Generation: uint64(l.Generation), Extents: extentsProto(l.AllExtents()),
+		First: uint64(l.First), Generation: uint64(l.Generation), Term64: l.Term64, Extents: extentsProto(l.AllExtents()),
 	}}}
 }

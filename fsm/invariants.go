@@ -188,7 +188,7 @@ func (s *State) checkFacts(l *Log, chainOf func(fragment.Epoch) *Chain) error {
 	case l.First == 0 || l.First > lsnMax:
 		return fmt.Errorf("its trim point is %d", l.First)
 	}
-	if err := cmp.Or(checkStoredName(l.Name), checkConfig(l.Config), l.checkHolds(), l.checkBase(), l.checkSnapshots(), l.checkValueSpans(), l.checkRecoveredEnds(), l.checkImport(), l.checkMirror(), s.checkFork(l)); err != nil {
+	if err := cmp.Or(checkStoredName(l.Name), checkConfig(l.Config), l.checkHolds(), l.checkBase(), l.checkSnapshots(), l.checkValueSpans(), l.checkRecoveredEnds(), l.checkImport(), l.checkMirror(), l.checkTerm(), s.checkFork(l)); err != nil {
 		return err
 	}
 	for i, x := range l.Extents {

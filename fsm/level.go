@@ -71,6 +71,10 @@ var levels = map[protoreflect.FullName]uint64{
 
 	"wpd.fsm.v1.OpenExclusive.term": LevelTerms,
 
+	"wpd.fsm.v1.OpenExclusive.term64": LevelTerms64,
+	"wpd.fsm.v1.AdoptLog.term64":      LevelTerms64,
+	"wpd.fsm.v1.AdoptExtents.term64":  LevelTerms64,
+
 	"wpd.fsm.v1.ConfigureLog.replace_attributes": LevelRetype,
 
 	"wpd.fsm.v1.Command.fork_log":   LevelForks,

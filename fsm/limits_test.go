@@ -55,7 +55,7 @@ func TestLargestRecordsCanBeRead(t *testing.T) {
 		Journals:   []string{name, name, name}, LossAccepted: true,
 	}
 	log := &Log{
-		ID: anyNumber, Name: name, Config: largestConfig(), ConfigVersion: anyNumber, Generation: anyNumber, Released: true,
+		ID: anyNumber, Name: name, Config: largestConfig(), ConfigVersion: anyNumber, Generation: anyNumber, Term64: anyNumber, Released: true,
 		Attachment: anyNumber, First: anyNumber, Created: -1, Expired: -1, Creator: name, Fork: &fragment.Fork{At: anyNumber, Time: -1},
 		Base: &fragment.Base{
 			Log: anyNumber, Key: fragment.KeyID{1}, Directory: anyNumber, Tail: anyNumber, From: anyNumber, Start: anyNumber, To: anyNumber,

@@ -207,6 +207,7 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		Config:        configOf(p.GetConfig()),
 		ConfigVersion: p.GetConfigVersion(),
 		Generation:    fragment.Generation(p.GetGeneration()),
+		Term64:        p.GetTerm64(),
 		Released:      p.GetReleased(),
 		Import:        importOf(p.GetImport()),
 		Importer:      p.GetImporter(),

@@ -128,13 +128,18 @@ func (s *State) openExclusive(c *fsmpb.OpenExclusive, released bool) (Result, er
 	if g := fragment.Generation(c.GetGeneration()); s.SkipsGenerations() && g.Term() == next.Generation.Term() {
 		next.Generation = max(next.Generation, g)
 	}
+	next.Term64 = max(old.Term64, c.GetTerm64())
+	term := max(uint64(c.GetTerm()), c.GetTerm64())
 	switch g := c.GetGeneration(); {
 	case g == 0:
 		return Result{}, &InvalidError{Field: "generation", Reason: "is zero"}
-	case !released && c.GetTerm() < old.Generation.Term():
-		return Result{}, &StaleError{What: "term", Of: old.of(), Have: uint64(old.Generation.Term()), Want: uint64(c.GetTerm())}
+	case !released && term < old.Term():
+		return Result{}, &StaleError{What: "term", Of: old.of(), Have: old.Term(), Want: term}
 	case g != uint64(next.Generation):
 		return Result{}, &StaleError{What: "generation", Of: old.of(), Have: uint64(old.Generation), Want: g - 1}
+	}
+	if err := next.checkTerm(); err != nil {
+		return Result{}, &InvalidError{Field: old.of(), Reason: err.Error()}
 	}
 	next.Released = released
 	s.putLog(&next)

@@ -79,6 +79,7 @@ func (l *Log) proto() *fsmpb.Log {
 		Config:        l.Config.proto(),
 		ConfigVersion: l.ConfigVersion,
 		Generation:    uint64(l.Generation),
+		Term64:        l.Term64,
 		Released:      l.Released,
 		Import:        importProto(l.Import),
 		Importer:      l.Importer,

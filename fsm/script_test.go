@@ -174,7 +174,9 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	case "release-exclusive":
 		return NewReleaseExclusive(log, fragment.Attachment(num("a")), fragment.Generation(num("g")))
 	case "exclusive":
-		return NewOpenExclusive(log, fragment.Attachment(num("a")), fragment.Generation(num("g")))
+		c := NewOpenExclusive(log, fragment.Attachment(num("a")), fragment.Generation(num("g")))
+		c.GetOpenExclusive().Term64 = num("term64")
+		return c
 	case "trim":
 		return NewTrim(log, fragment.LSN(num("before")), fragment.LSN(num("tail")))
 	case "hold":
@@ -296,6 +298,9 @@ func dump(s *State) string {
 	for l := range s.Logs("") {
 		fmt.Fprintf(&b, "log %d %s max=%d version=%d generation=%d attachment=%d first=%d",
 			l.ID, l.Name, l.Config.EntryBytesMax, l.ConfigVersion, l.Generation, l.Attachment, l.First)
+		if l.Term64 != 0 {
+			fmt.Fprintf(&b, " term=%d", l.Term64)
+		}
 		if l.Released {
 			b.WriteString(" released")
 		}

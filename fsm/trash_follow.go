@@ -97,6 +97,7 @@ func (l *Log) followed(s *State, next *Log) *Log {
 	followed.attach()
 	followed.dropTrimmed()
 	followed.Generation = next.Generation
+	followed.Term64 = next.Term64
 	followed.Released = next.Released
 	followed.Import = next.Import
 	followed.Importer = next.Importer

@@ -126,7 +126,8 @@ type Log struct {
 	Config        LogConfig
 	ConfigVersion uint64 // counts changes of Config; the first is 1
 	Generation    fragment.Generation
-	Released      bool // Generation is no exclusive writer's: ordinary writers share it
+	Term64        uint64 // 0 unless its term is too high for Generation; see Term
+	Released      bool   // Generation is no exclusive writer's: ordinary writers share it
 	// Attachment is that of the last extent, until that is detached: then 0.
 	// A seal of the extent's chain does not clear it: ask State.Attached.
 	Attachment fragment.Attachment

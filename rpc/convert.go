@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strings"
@@ -33,7 +34,7 @@ func HoldFrom(m *logv1.Hold) api.Hold {
 func LogTo(l api.LogInfo) *logv1.Log {
 	m := &logv1.Log{
 		Name: l.Name, Id: uint64(l.ID), Config: ConfigTo(l.Config), ConfigVersion: l.ConfigVersion,
-		Generation: uint64(l.Generation), CreatedMicros: microsTo(l.Created),
+		Generation: uint64(l.Generation), Term: l.Term, CreatedMicros: microsTo(l.Created),
 		FirstLsn: uint64(l.First), TailLsn: uint64(l.Tail), Bytes: l.Bytes, TrimmedBytes: l.TrimmedBytes,
 		Writer: l.Writer, ChainEpoch: uint64(l.Epoch), ExpiredMicros: microsTo(l.Expired),
 		Released:    l.Generation != 0 && !l.Exclusive,
@@ -78,6 +79,7 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		LastAppend: microsFrom(m.GetLastAppendMicros()), Closed: m.GetClosed(), ExpiresAt: microsFrom(m.GetExpiresAtMicros()), TTL: DurationFrom(m.GetTtlMicros()),
 		Importing: m.GetImporting(), ImportSource: m.GetImportSource(), MirrorStopped: m.GetMirrorStopped(), MirrorOverrides: m.GetMirrorOverrides(),
 	}
+	l.Term = termFrom(m.GetTerm(), m.GetGeneration())
 	f, c := m.GetFork(), m.GetCleaning()
 	l.Cleaning = api.CleaningInfo{
 		To: fragment.LSN(c.GetToLsn()), Entries: c.GetEntries(), Bytes: c.GetBytes(), Time: microsFrom(c.GetTimeMicros()), UncleanedBytes: c.GetUncleanedBytes(),
@@ -131,10 +133,19 @@ func LevelFrom(m *logv1.Level) api.Level {
 	}
 }
 
+// termFrom returns the term of an answer. A node of an earlier release sends it only within the generation.
+func termFrom(term, generation uint64) uint64 {
+	return cmp.Or(term, uint64(fragment.Generation(generation).Term()))
+}
+
 func OpenTo(r api.OpenRequest) *logv1.OpenProducerRequest {
+	if r.Term == 0 && r.Term64 <= math.MaxUint32 { // a node of an earlier release knows only that field
+		r.Term = uint32(r.Term64)
+		r.Term64 = 0
+	}
 	return &logv1.OpenProducerRequest{
 		LogId: uint64(r.Log), Name: r.Name, ProducerId: uint64(r.ID), Epoch: uint64(r.Epoch), Exclusive: r.Exclusive, Generation: uint64(r.Generation),
-		Reuse: r.Reuse, Term: r.Term,
+		Reuse: r.Reuse, Term: r.Term, Term64: r.Term64,
 	}
 }
 
@@ -142,7 +153,7 @@ func OpenFrom(m *logv1.OpenProducerRequest) api.OpenRequest {
 	return api.OpenRequest{
 		Log: fragment.LogID(m.GetLogId()), Name: m.GetName(), ID: fragment.ProducerID(m.GetProducerId()),
 		Epoch: fragment.ProducerEpoch(m.GetEpoch()), Exclusive: m.GetExclusive(), Generation: fragment.Generation(m.GetGeneration()),
-		Reuse: m.GetReuse(), Term: m.GetTerm(),
+		Reuse: m.GetReuse(), Term: m.GetTerm(), Term64: m.GetTerm64(),
 	}
 }
 
@@ -150,6 +161,7 @@ func OpenedTo(o api.Opened) *logv1.OpenProducerResponse {
 	return &logv1.OpenProducerResponse{
 		ProducerId: uint64(o.ID), Epoch: uint64(o.Epoch), LastSequence: o.Last, LastLsn: uint64(o.LastLSN),
 		Generation: uint64(o.Generation), TailLsn: uint64(o.Tail), EntryBytesMax: o.EntryBytesMax, Closable: o.Closable, Codec: uint32(o.Codec),
+		Term64: o.Term64,
 	}
 }
 
@@ -157,7 +169,7 @@ func OpenedFrom(m *logv1.OpenProducerResponse) api.Opened {
 	return api.Opened{
 		ID: fragment.ProducerID(m.GetProducerId()), Epoch: fragment.ProducerEpoch(m.GetEpoch()), Last: m.GetLastSequence(),
 		LastLSN: fragment.LSN(m.GetLastLsn()), Generation: fragment.Generation(m.GetGeneration()),
-		Tail: fragment.LSN(m.GetTailLsn()), EntryBytesMax: m.GetEntryBytesMax(), Closable: m.GetClosable(),
+		Tail: fragment.LSN(m.GetTailLsn()), EntryBytesMax: m.GetEntryBytesMax(), Closable: m.GetClosable(), Term64: termFrom(m.GetTerm64(), m.GetGeneration()),
 		Codec: fragment.Codec(min(m.GetCodec(), uint32(fragment.CodecZstd))), // a later version may name one that this cannot write
 	}
 }

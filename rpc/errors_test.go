@@ -215,6 +215,16 @@ func TestBroken(t *testing.T) {
 	}
 }
 
+func TestTermsOf32BitsReachEarlierReleases(t *testing.T) {
+	small := OpenTo(api.OpenRequest{Term64: 1<<32 - 1})
+	require.EqualValues(t, 1<<32-1, small.GetTerm())
+	require.Zero(t, small.GetTerm64())
+	require.Zero(t, OpenTo(api.OpenRequest{Term64: 1<<32 + 5}).GetTerm(), "such a node must not take a part of the term")
+
+	require.EqualValues(t, 7, OpenedFrom(OpenedTo(api.Opened{Generation: 7<<32 | 2})).Term64)
+	require.EqualValues(t, 7, LogFrom(LogTo(api.LogInfo{Generation: 7<<32 | 2})).Term)
+}
+
 // TestConvert: every field of every value comes back.
 func TestConvert(t *testing.T) {
 	when := time.UnixMicro(1_700_000_000_123_456).UTC()
@@ -229,6 +239,7 @@ func TestConvert(t *testing.T) {
 	log.Snapshots = []api.SnapshotInfo{{Next: 28, KeepFrom: 27, Size: 29, Checksum: 30, Time: when, ID: 31, Chunks: 32}}
 	filled(t, log.Snapshots[0])
 	log.Config.Compaction = api.Compaction{Enabled: true, TombstoneAge: time.Hour, MinLag: time.Second, MaxLag: time.Minute, DirtyRatio: 0.25}
+	log.Term = 1<<64 - 1
 	log.Config.ProducerExpiry = 27 * time.Hour
 	log.Cleaning = api.CleaningInfo{To: 22, Entries: 23, Bytes: 24, Time: when, UncleanedBytes: 25, DroppedTombstone: 26}
 	filled(t, log.Config.Compaction)
@@ -241,10 +252,10 @@ func TestConvert(t *testing.T) {
 	producer := api.ProducerInfo{Name: "p", ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Time: when}
 	filled(t, producer)
 	require.Equal(t, producer, ProducerFrom(ProducerTo(producer)))
-	open := api.OpenRequest{Log: 1, Name: "p", ID: 2, Epoch: 3, Exclusive: true, Generation: 4, Reuse: true, Term: 5}
+	open := api.OpenRequest{Log: 1, Name: "p", ID: 2, Epoch: 3, Exclusive: true, Generation: 4, Reuse: true, Term: 5, Term64: 1<<64 - 1}
 	filled(t, open)
 	require.Equal(t, open, OpenFrom(OpenTo(open)))
-	opened := api.Opened{ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true, Codec: 1}
+	opened := api.Opened{ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true, Codec: 1, Term64: 1<<64 - 1}
 	filled(t, opened)
 	require.Equal(t, opened, OpenedFrom(OpenedTo(opened)))
 	level := api.Level{AtLeast: 1, Linearizable: true, MaxLag: time.Second, Uploaded: true, Incarnation: 2, Stable: true}

@@ -216,6 +216,9 @@ func (w *Writer) Note(a *fragment.Attached, s fragment.LogState) (uint64, error)
 		if a.Topic != nil {
 			f.extra += len(a.Topic.Settings)
 		}
+		if a.Term64 != 0 {
+			f.extra += 24 // with its position, and the head of its section
+		}
 	}
 	f.note(s)
 	if a != nil && !w.opts.SplitIndexes() {

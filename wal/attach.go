@@ -196,7 +196,8 @@ func (l *log) enter(c *chains.Chain, r fsm.Result, withDeleted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.configureLocked(r.Log)
-	l.generation, l.released, l.recorded = r.Log.Generation, r.Log.Released, r.Log.Generation.Term()
+	l.generation, l.released, l.recorded = r.Log.Generation, r.Log.Released, r.Log.Term()
+	l.term64 = r.Log.Term64
 	l.imports.recorded = r.Log.Import.Active()
 	tail := l.read.Durable()
 	var topic *fragment.Topic
@@ -214,7 +215,7 @@ func (l *log) enter(c *chains.Chain, r fsm.Result, withDeleted bool) {
 	l.protocols.Store(&state)
 	n, err := c.Writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
-		Generation: l.generation, First: tail, Trim: r.Log.Start(), Fork: attachedFork(r.Log),
+		Generation: l.generation, Term64: l.term64, First: tail, Trim: r.Log.Start(), Fork: attachedFork(r.Log),
 		Attributes: r.Log.Config.Attributes, Topic: topic, Key: l.keyID, Cleaning: attachedCleaning(r.Log), Import: r.Log.Import,
 	}, state)
 	if err != nil {

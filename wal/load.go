@@ -49,6 +49,7 @@ func (s *Service) loadGated(ctx context.Context, l *log, m *fsm.Log) error {
 	defer l.mu.Unlock()
 	l.loaded, l.seen, l.empty = true, last.Attachment, empty
 	l.generation, l.released = m.Generation, m.Released
+	l.term64 = m.Term64
 	l.assigned, l.time = state.End, max(l.time, state.Time)
 	l.producers = producers.New(state, s.cfg.AnonymousProducersMax)
 	l.protocols.Load(state)

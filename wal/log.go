@@ -43,7 +43,8 @@ type log struct {
 	chain      *chains.Chain
 	attachment fragment.Attachment
 	generation fragment.Generation // 0: it never was exclusive
-	recorded   uint32              // the term in the attach record of the current attachment
+	term64     uint64              // as in fsm.Log
+	recorded   uint64              // the term in the attach record of the current attachment
 	released   bool                // ordinary writers share the generation
 	assigned   fragment.LSN        // the next LSN to give out; durable <= assigned
 	time       fragment.Micros     // of the last batch

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -23,6 +24,10 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	if r.Name != "" && r.ID != 0 {
 		return api.Opened{}, fmt.Errorf("%w: a producer is opened by name or by id, not by both", api.ErrInvalid)
 	}
+	if r.Term != 0 && r.Term64 != 0 {
+		return api.Opened{}, fmt.Errorf("%w: a term is given as term or as term64, not as both", api.ErrInvalid)
+	}
+	r.Term64 = max(r.Term64, uint64(r.Term)) // only this one counts from here on
 	l, err := s.logs.find(ctx, r.Log)
 	if err != nil {
 		return api.Opened{}, err
@@ -43,7 +48,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r api.OpenRequest) (api.Opened, error) {
 	var generation fragment.Generation
 	var fencedValues []fsm.ValueSpan
-	if r.Exclusive = r.Exclusive || r.Term != 0; r.Exclusive {
+	if r.Exclusive = r.Exclusive || r.Term64 != 0; r.Exclusive {
 		// Check the request first: one that is refused must not fence the current writer.
 		c, err := s.confirmWriter(ctx, l, handovers)
 		if err != nil {
@@ -59,7 +64,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 			return api.Opened{}, err
 		}
 		fencedValues = s.Values().OpenSpans(l.id)
-		if generation, err = s.exclude(ctx, l, handovers, r.Term, false); err != nil {
+		if generation, err = s.exclude(ctx, l, handovers, r.Term64, false); err != nil {
 			return api.Opened{}, err
 		}
 	}
@@ -71,6 +76,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 	// writer.
 	if r.Exclusive {
 		o.Generation = generation
+		o.Term64 = r.Term64
 	}
 	o.Closable = r.Reuse && r.Name == ""
 	l.mu.Lock()
@@ -122,8 +128,8 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 		return nil, fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
 	case l.imports.refusal != nil:
 		return nil, l.imports.refusal
-	case r.Exclusive && r.Term < l.generation.Term():
-		return nil, termError(r.Term, l.generation)
+	case r.Exclusive && r.Term64 < l.term():
+		return nil, termError(r.Term64, l.term())
 	case l.generation != r.Generation && !r.Exclusive && r.ID == 0 && (!l.released || r.Generation != 0):
 		return nil, &api.FencedError{What: "generation", Have: uint64(r.Generation), Want: uint64(l.generation)}
 	case old != nil:
@@ -145,8 +151,11 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 	return &fragment.ProducerState{ID: r.ID, Epoch: 1}, p.Admit(r.ID)
 }
 
-func termError(term uint32, present fragment.Generation) error {
-	return &api.FencedError{What: "term", Have: uint64(term), Want: uint64(present.Term())}
+// term returns the highest term that the log has seen. l.mu is held.
+func (l *log) term() uint64 { return max(uint64(l.generation.Term()), l.term64) }
+
+func termError(term, present uint64) error {
+	return &api.FencedError{What: "term", Have: term, Want: present}
 }
 
 // raise is the part of Service.raise that runs under the log's lock. The result is valid once fragment n is durable.
@@ -160,6 +169,7 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 	o.Codec = l.codec
 	if l.released {
 		o.Generation = l.generation // writers from before the release stay fenced
+		o.Term64 = l.term()
 	}
 	old, err := l.find(r, namedMax)
 	if err == nil && old == nil && r.Reuse && r.Epoch == 0 {
@@ -217,7 +227,7 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 // unblocks appends only when the outcome of the proposal is known. If ctx ends earlier, the caller gets an error although
 // the generation may still be committed. That is safe: a generation that no writer holds only fences, and the next open
 // gets a higher one. With release, all ordinary writers share the new generation.
-func (s *Service) exclude(ctx context.Context, l *log, handovers uint64, term uint32, release bool) (fragment.Generation, error) {
+func (s *Service) exclude(ctx context.Context, l *log, handovers uint64, term uint64, release bool) (fragment.Generation, error) {
 	if err := l.gate.lock(ctx); err != nil {
 		return 0, err
 	}
@@ -244,7 +254,7 @@ func (s *Service) exclude(ctx context.Context, l *log, handovers uint64, term ui
 
 // recordTerm puts a term into the bucket, so that a recovery finds it even if its writer never appends. Only an attach
 // record can carry it, so a new term begins a new attachment. The caller holds the gate and has blocked appends.
-func (s *Service) recordTerm(ctx context.Context, l *log, term uint32) error {
+func (s *Service) recordTerm(ctx context.Context, l *log, term uint64) error {
 	l.mu.Lock()
 	c, recorded := l.chain, l.recorded
 	l.mu.Unlock()
@@ -268,8 +278,8 @@ const clockGenerationMax = 0xf000_0000
 // nextGeneration chooses the generation of a new exclusive writer. A restored backup does not know which ones were
 // given out after it, and their writers may still run. So after a recovery, the count within a term is at least the
 // Unix time in seconds. That is above all that counted from 1, and above those of an earlier restore.
-func (s *Service) nextGeneration(present fragment.Generation, term uint32) fragment.Generation {
-	next := fsm.NextGeneration(present, term)
+func (s *Service) nextGeneration(present fragment.Generation, term uint64) fragment.Generation {
+	next := fsm.NextGeneration(present, uint32(min(term, math.MaxUint32)))
 	skips := false
 	s.meta.View(func(m *fsm.State) { skips = m.SkipsGenerations() })
 	if !skips {
@@ -280,15 +290,19 @@ func (s *Service) nextGeneration(present fragment.Generation, term uint32) fragm
 }
 
 // newGeneration commits the log's next generation. The caller holds the gate and has blocked appends.
-func (s *Service) newGeneration(l *log, what string, term uint32, release bool) (fragment.Generation, error) {
+func (s *Service) newGeneration(l *log, what string, term uint64, release bool) (fragment.Generation, error) {
 	l.mu.Lock()
 	attachment, present, exclusive := l.attachment, l.generation, l.exclusive()
+	presentTerm := l.term()
 	l.mu.Unlock()
-	if !release && term < present.Term() {
-		return 0, termError(term, present)
+	if !release && term < presentTerm {
+		return 0, termError(term, presentTerm)
 	}
 	next := s.nextGeneration(present, term)
 	command := fsm.NewOpenExclusive(l.id, attachment, next)
+	if term > math.MaxUint32 {
+		command.GetOpenExclusive().Term64 = term
+	}
 	if release {
 		if !exclusive {
 			return present, nil // another call was faster
@@ -306,6 +320,9 @@ func (s *Service) newGeneration(l *log, what string, term uint32, release bool) 
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.generation, l.released = next, release
+		if term > math.MaxUint32 {
+			l.term64 = term
+		}
 		return next, nil
 	case errors.Is(err, fsm.ErrNotFound):
 		s.logs.forget(l) // waiting calls must learn that the log is deleted

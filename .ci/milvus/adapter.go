@@ -11,7 +11,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"strconv"
 
 	"github.com/milvus-io/milvus/pkg/v2/proto/streamingpb"
@@ -43,8 +42,8 @@ func (o opener) Open(ctx context.Context, opt *walimpls.OpenOption) (walimpls.WA
 	if err := opt.Validate(); err != nil {
 		return nil, err
 	}
-	if opt.Channel.Term > math.MaxUint32 {
-		return nil, fmt.Errorf("term %d is above wpd's limit, %d", opt.Channel.Term, uint32(math.MaxUint32))
+	if opt.Channel.Term < 0 {
+		return nil, fmt.Errorf("term %d is negative", opt.Channel.Term)
 	}
 	name := "milvus/" + opt.Channel.Name
 	log, err := o.client.Create(ctx, name, wpd.LogConfig{EntryBytesMax: 8 << 20, Durability: wpd.DurabilityJournal})
@@ -56,7 +55,7 @@ func (o opener) Open(ctx context.Context, opt *walimpls.OpenOption) (walimpls.WA
 	}
 	w := &wal{WALHelper: helper.NewWALHelper(opt), log: log}
 	if opt.Channel.AccessMode == types.AccessModeRW {
-		if w.writer, err = log.Writer(ctx, wpd.ExclusiveAt(uint32(opt.Channel.Term))); err != nil {
+		if w.writer, err = log.Writer(ctx, wpd.ExclusiveAt64(uint64(opt.Channel.Term))); err != nil {
 			return nil, fenced(err)
 		}
 	}

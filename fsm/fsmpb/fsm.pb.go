@@ -3508,7 +3508,8 @@ type OpenExclusive struct {
 	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
 	Attachment    uint64                 `protobuf:"varint,2,opt,name=attachment,proto3" json:"attachment,omitempty"`
 	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	Term          uint32                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"` // the writer's own; a higher one than the log's starts at generation term << 32
+	Term          uint32                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`       // the writer's own; a higher one than the log's starts at generation term << 32
+	Term64        uint64                 `protobuf:"varint,240,opt,name=term64,proto3" json:"term64,omitempty"` // feature level 7; 0 unless the writer's term is above 32 bits, and then term is 2^32 - 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3567,6 +3568,13 @@ func (x *OpenExclusive) GetGeneration() uint64 {
 func (x *OpenExclusive) GetTerm() uint32 {
 	if x != nil {
 		return x.Term
+	}
+	return 0
+}
+
+func (x *OpenExclusive) GetTerm64() uint64 {
+	if x != nil {
+		return x.Term64
 	}
 	return 0
 }
@@ -4541,6 +4549,7 @@ type AdoptLog struct {
 	Import        *Import         `protobuf:"bytes,160,opt,name=import,proto3" json:"import,omitempty"`       // feature level 6
 	Base          *Base           `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"`           // feature level 5
 	Snapshots     []*LogSnapshot  `protobuf:"bytes,140,rep,name=snapshots,proto3" json:"snapshots,omitempty"` // feature level 6
+	Term64        uint64          `protobuf:"varint,240,opt,name=term64,proto3" json:"term64,omitempty"`      // feature level 7; as in Log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4666,6 +4675,13 @@ func (x *AdoptLog) GetSnapshots() []*LogSnapshot {
 	return nil
 }
 
+func (x *AdoptLog) GetTerm64() uint64 {
+	if x != nil {
+		return x.Term64
+	}
+	return 0
+}
+
 // AdoptExtents puts where the bucket says that a log went on into metadata
 // that know it only up to the attachment "previous".
 type AdoptExtents struct {
@@ -4676,6 +4692,7 @@ type AdoptExtents struct {
 	// At least, from here on.
 	First         uint64    `protobuf:"varint,4,opt,name=first,proto3" json:"first,omitempty"` // LSN
 	Generation    uint64    `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
+	Term64        uint64    `protobuf:"varint,240,opt,name=term64,proto3" json:"term64,omitempty"` // feature level 7; as in Log
 	Extents       []*Extent `protobuf:"bytes,6,rep,name=extents,proto3" json:"extents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4742,6 +4759,13 @@ func (x *AdoptExtents) GetFirst() uint64 {
 func (x *AdoptExtents) GetGeneration() uint64 {
 	if x != nil {
 		return x.Generation
+	}
+	return 0
+}
+
+func (x *AdoptExtents) GetTerm64() uint64 {
+	if x != nil {
+		return x.Term64
 	}
 	return 0
 }
@@ -7081,6 +7105,7 @@ type Log struct {
 	RecoveredEnds []*RecoveredEnd        `protobuf:"bytes,130,rep,name=recovered_ends,json=recoveredEnds,proto3" json:"recovered_ends,omitempty"` // oldest first; feature level 6
 	TrashTail     uint64                 `protobuf:"varint,150,opt,name=trash_tail,json=trashTail,proto3" json:"trash_tail,omitempty"`            // of a log in the trash; see fsm.TrashedLog
 	FormerId      uint64                 `protobuf:"varint,190,opt,name=former_id,json=formerId,proto3" json:"former_id,omitempty"`               // feature level 6; see fsm.Log
+	Term64        uint64                 `protobuf:"varint,240,opt,name=term64,proto3" json:"term64,omitempty"`                                   // feature level 7; 0 unless its term is above 32 bits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7237,6 +7262,13 @@ func (x *Log) GetTrashTail() uint64 {
 func (x *Log) GetFormerId() uint64 {
 	if x != nil {
 		return x.FormerId
+	}
+	return 0
+}
+
+func (x *Log) GetTerm64() uint64 {
+	if x != nil {
+		return x.Term64
 	}
 	return 0
 }
@@ -8423,7 +8455,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\x04R\x03end\"u\n" +
+	"\x03end\x18\x03 \x01(\x04R\x03end\"\x8e\x01\n" +
 	"\rOpenExclusive\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1e\n" +
 	"\n" +
@@ -8432,7 +8464,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\rR\x04term\"\x92\x01\n" +
+	"\x04term\x18\x04 \x01(\rR\x04term\x12\x17\n" +
+	"\x06term64\x18\xf0\x01 \x01(\x04R\x06term64\"\x92\x01\n" +
 	"\x04Trim\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\x12\x12\n" +
@@ -8511,7 +8544,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04cuts\x18\t \x03(\v2\x0f.wpd.fsm.v1.CutR\x04cuts\"Y\n" +
 	"\x0eReplaceIndexes\x12!\n" +
 	"\x03cut\x18\x01 \x01(\v2\x0f.wpd.fsm.v1.CutR\x03cut\x12$\n" +
-	"\x04seal\x18\x02 \x01(\v2\x10.wpd.fsm.v1.SealR\x04seal\"\x81\x04\n" +
+	"\x04seal\x18\x02 \x01(\v2\x10.wpd.fsm.v1.SealR\x04seal\"\x9a\x04\n" +
 	"\bAdoptLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -8527,7 +8560,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x06shared\x18C \x03(\v2\x18.wpd.fsm.v1.SharedExtentR\x06shared\x12+\n" +
 	"\x06import\x18\xa0\x01 \x01(\v2\x12.wpd.fsm.v1.ImportR\x06import\x12$\n" +
 	"\x04base\x18n \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\x126\n" +
-	"\tsnapshots\x18\x8c\x01 \x03(\v2\x17.wpd.fsm.v1.LogSnapshotR\tsnapshots\"\xb6\x01\n" +
+	"\tsnapshots\x18\x8c\x01 \x03(\v2\x17.wpd.fsm.v1.LogSnapshotR\tsnapshots\x12\x17\n" +
+	"\x06term64\x18\xf0\x01 \x01(\x04R\x06term64\"\xcf\x01\n" +
 	"\fAdoptExtents\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\x04R\bprevious\x12\x14\n" +
@@ -8535,7 +8569,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x05first\x18\x04 \x01(\x04R\x05first\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
-	"generation\x12,\n" +
+	"generation\x12\x17\n" +
+	"\x06term64\x18\xf0\x01 \x01(\x04R\x06term64\x12,\n" +
 	"\aextents\x18\x06 \x03(\v2\x12.wpd.fsm.v1.ExtentR\aextents\"C\n" +
 	"\aSetHold\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
@@ -8721,7 +8756,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Cut\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
-	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xef\x04\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\x88\x05\n" +
 	"\x03Log\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -8745,7 +8780,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0erecovered_ends\x18\x82\x01 \x03(\v2\x18.wpd.fsm.v1.RecoveredEndR\rrecoveredEnds\x12\x1e\n" +
 	"\n" +
 	"trash_tail\x18\x96\x01 \x01(\x04R\ttrashTail\x12\x1c\n" +
-	"\tformer_id\x18\xbe\x01 \x01(\x04R\bformerId\"D\n" +
+	"\tformer_id\x18\xbe\x01 \x01(\x04R\bformerId\x12\x17\n" +
+	"\x06term64\x18\xf0\x01 \x01(\x04R\x06term64\"D\n" +
 	"\fRecoveredEnd\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x10\n" +

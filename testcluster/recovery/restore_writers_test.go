@@ -81,6 +81,18 @@ func TestRestoredLogKeepsProducersAndTerm(t *testing.T) {
 	})
 }
 
+func TestRestoredLogKeepsTermOf64Bits(t *testing.T) {
+	const term uint64 = 1<<60 + 3
+	afterEachRestore(t, func(w *restoreWorld, bringBack func(name, as string)) {
+		w.appendAs(w.create("a", wpd.LogConfig{}), "p", 2, wpd.ExclusiveAt64(term))
+		bringBack("a", "b")
+		l := w.log("b")
+		require.Equal(w, term, value(l.Info(w.Context())).Term)
+		require.ErrorAs(w, errorOf(l.Writer(w.Context(), wpd.ExclusiveAt64(term-1))), new(*wpd.FencedError))
+		require.EqualValues(w, 2, w.appendAs(l, "p", 1, wpd.ExclusiveAt64(term)))
+	})
+}
+
 func TestRestoredStreamStaysClosed(t *testing.T) {
 	afterEachRestore(t, func(w *restoreWorld, bringBack func(name, as string)) {
 		post := func(p streams.Post) streams.Result {

@@ -1,5 +1,7 @@
 package second
 
+import "slices"
+
 type (
 	// ChainOpening says who writes a chain, and how.
 	ChainOpening struct {
@@ -42,6 +44,7 @@ type (
 		Key                         [16]byte // its id; zero: the log is not encrypted
 		Cleaning                    Cleaning
 		Import                      Import
+		Term                        uint64 // 0: the upper half of Generation is the term
 	}
 )
 
@@ -100,6 +103,12 @@ func (o *Object) directory(b []byte) {
 			o.deleted(s)
 		case 0x95:
 			o.imports(s)
+		case 0x96:
+			sparse(s, o.Attached, func(a *Attached) {
+				a.Term = s.uvarint()
+				must(a.Term>>32 > 0 && a.Generation>>32 == 1<<32-1, "the term %d with the generation %d", a.Term, a.Generation)
+			})
+			must(slices.ContainsFunc(o.Attached, func(a Attached) bool { return a.Term > 0 }), "no term")
 		case 0x3e:
 			o.Level = s.uvarint()
 			must(o.Opening != nil && o.Level > 0, "a feature level in an opening")

@@ -149,6 +149,8 @@ type LogInfo struct {
 	Cleaning CleaningInfo
 	// Snapshots are the log's snapshots, the newest last. Bytes does not include them.
 	Snapshots []SnapshotInfo
+	// Term is the highest term that an exclusive Writer has given, or 0.
+	Term uint64
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
@@ -189,6 +191,8 @@ type OpenRequest struct {
 	// Term, unless 0, implies Exclusive. An exclusive open with a lower term than the log's is a *FencedError, and fences
 	// no writer.
 	Term uint32
+	// Term64 is Term with 64 bits, and takes its place. A term above 32 bits needs feature level 7.
+	Term64 uint64
 }
 
 // Opened says how far the producer got. All the state that it reports is durable.
@@ -204,6 +208,8 @@ type Opened struct {
 
 	// Codec is for the batches of a producer that has chosen none. It follows from the compression.type of the log's topic.
 	Codec fragment.Codec
+	// Term64 is the term of Generation, with all its bits.
+	Term64 uint64
 }
 
 // ProducerInfo describes a named producer.

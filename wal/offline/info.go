@@ -35,6 +35,7 @@ func (l *Log) newestMetadata() *fsm.Log {
 	m.Name = l.Name
 	m.Released = m.Released && m.Generation == l.Generation
 	m.Generation = l.Generation
+	m.Term64 = l.Term64
 	m.First = max(m.First, l.First)
 	m.Fork = l.Fork
 	m.Base = l.Base

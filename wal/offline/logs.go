@@ -32,6 +32,7 @@ type Log struct {
 	Base       *fragment.Base
 	Compaction fragment.Compaction
 	Import     *fragment.Import // nil unless an import created the log, or the source of this fork
+	Term64     uint64           // 0 unless the log's term is too high for Generation
 	places     []*place         // of the extents
 	shared     []sharedPlace
 	txns       *fragment.TxnState
@@ -101,6 +102,7 @@ func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
 		l.Name = m.Name
 		l.EntryBytesMax = m.Config.EntryBytesMax
 		l.Generation = m.Generation
+		l.Term64 = m.Term64
 		l.First = m.Start()
 		l.Key = m.Config.Key
 		l.Compaction = m.Config.Compaction
@@ -113,6 +115,7 @@ func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
 			l.Name = a.Name
 			l.EntryBytesMax = a.EntryBytesMax
 			l.Generation = a.Generation
+			l.Term64 = a.Term64
 			l.First = max(l.First, a.Trim)
 			l.Key = cmp.Or(l.Key, a.Key)
 			l.Import = a.Import

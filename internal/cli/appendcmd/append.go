@@ -36,7 +36,7 @@ type appendCommand struct {
 	producer  string
 	resume    bool
 	exclusive bool
-	term      uint32
+	term      uint64
 	atomic    bool
 	compress  string
 	linger    time.Duration
@@ -118,7 +118,7 @@ func NewCommand() *cobra.Command {
 	f.StringVar(&c.producer, "producer", "", "name under which the log counts the stored entries, for --resume; a rerun without --resume appends the input again")
 	f.BoolVar(&c.resume, "resume", false, "skip the part of the input that the producer has already stored")
 	f.BoolVar(&c.exclusive, "exclusive", false, "take over the log: fence all earlier writers, and refuse ordinary ones until wpd log release LOG --exclusive")
-	f.Uint32Var(&c.term, "term", 0, "like --exclusive, but refused if the log has seen a higher term")
+	f.Uint64Var(&c.term, "term", 0, "like --exclusive, but refused if the log has seen a higher term")
 	f.BoolVar(&c.atomic, "atomic", false, "store the whole input as one batch, or nothing (at most 1,000 entries and 4 MiB)")
 	f.StringVar(&c.compress, "compress", "none", "compress batches: none, s2 (fast) or zstd (small)")
 	f.DurationVar(&c.linger, "linger", 0, "how long an entry may wait to join a batch while others are in flight (default: a fraction of the acknowledgement time, 1ms to 100ms)")
@@ -169,7 +169,7 @@ func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (appen
 	}
 	opts := []wpd.WriterOption{wpd.ProducerID(c.producer), wpd.Compress(codec), wpd.StopOnError()}
 	if c.exclusive || cmd.Flags().Changed("term") {
-		opts = append(opts, wpd.ExclusiveAt(c.term))
+		opts = append(opts, wpd.ExclusiveAt64(c.term))
 	}
 	if cmd.Flags().Changed("linger") {
 		opts = append(opts, wpd.Linger(c.linger))

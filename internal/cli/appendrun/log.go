@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -83,7 +84,9 @@ func (a *appending) writerOf(ctx context.Context, log *wpd.Log) (*wpd.Writer, er
 	w, err := log.Writer(ctx, a.WriterOptions...)
 	if fenced, ok := errors.AsType[*wpd.FencedError](err); ok && fenced.What == "generation" {
 		take := "--exclusive"
-		if term := wpd.Generation(fenced.Want).Term(); term != 0 {
+		if term := wpd.Generation(fenced.Want).Term(); term == math.MaxUint32 { // it may be any higher one
+			take = "--term with the term of wpd log show " + a.Name
+		} else if term != 0 {
 			take = fmt.Sprint("--term ", term)
 		}
 		err = exit.Advise(err, "add "+take+" to take over, or let all writers in: wpd log release "+a.Name+" --exclusive")

@@ -95,7 +95,7 @@ func (p *inspectPrinter) metadata(s *fsm.State) {
 		for _, x := range l.Shared() {
 			shared = append(shared, []string{num(l.ID), num(x.Log), num(x.Attachment), num(x.Epoch), num(x.First), num(x.End)})
 		}
-		logs = append(logs, []string{num(l.ID), l.Name, num(l.First), num(l.Generation), num(uint64(len(l.Holds))), timestamp(l.Created)})
+		logs = append(logs, []string{num(l.ID), l.Name, num(l.First), generation(l.Generation, l.Term64), num(uint64(len(l.Holds))), timestamp(l.Created)})
 		for _, x := range l.AllExtents() {
 			end := "-"
 			if x.End != 0 {

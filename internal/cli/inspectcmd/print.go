@@ -189,7 +189,7 @@ func (p *inspectPrinter) directory(d *fragment.Directory) {
 	p.table("Slices", []string{"log", "attachment", "from", "to", "entries", "at byte", "bytes", "points", "<first appended", "last"}, rows)
 	rows = nil
 	for _, a := range d.Attached {
-		rows = append(rows, []string{num(a.Log), a.Name, num(a.Attachment), num(a.First), num(a.Trim), num(a.Generation), num(a.EntryBytesMax)})
+		rows = append(rows, []string{num(a.Log), a.Name, num(a.Attachment), num(a.First), num(a.Trim), generation(a.Generation, a.Term64), num(a.EntryBytesMax)})
 	}
 	p.table("Attached logs", []string{"log", "<name", "attachment", "first", "first left", "generation", "entry limit"}, rows)
 	rows = nil
@@ -201,6 +201,14 @@ func (p *inspectPrinter) directory(d *fragment.Directory) {
 	if d.Index != nil {
 		p.index(d.Index)
 	}
+}
+
+// generation adds a term that the generation cannot hold.
+func generation(g fragment.Generation, term64 uint64) string {
+	if term64 == 0 {
+		return num(g)
+	}
+	return fmt.Sprintf("%d (term %d)", g, term64)
 }
 
 func after(from, to fragment.Micros) string {

@@ -175,7 +175,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, source sourceState)
 		{"writer", writer},
 		{"chain", chain},
 		{"zone", cmp.Or(info.Config.Zone, "any")},
-		{"generation", generationText(info.Generation)},
+		{"generation", generationText(info.Generation, info.Term)},
 		{"exclusive", map[bool]string{false: "no", true: "yes"}[info.Exclusive]},
 		{"created", output.Moment(info.Created)},
 		{"last append", output.Moment(info.LastAppend)},
@@ -307,9 +307,9 @@ func lsnText(lsn wpd.LSN) string {
 	return strconv.FormatUint(uint64(lsn), 10)
 }
 
-func generationText(g wpd.Generation) string {
-	if g.Term() == 0 {
+func generationText(g wpd.Generation, term uint64) string {
+	if term == 0 {
 		return strconv.FormatUint(uint64(g), 10)
 	}
-	return fmt.Sprintf("%d (term %d)", g, g.Term())
+	return fmt.Sprintf("%d (term %d)", g, term)
 }

@@ -17,7 +17,7 @@ const producersAtOnce = 2000
 type Writers struct {
 	// State is empty, or a result of EncodeState. Its named producers, Kafka producers and stream count.
 	State     []byte
-	Term      uint32 // the highest that the log has seen
+	Term      uint64 // the highest that the log has seen
 	Exclusive bool   // the log takes only exclusive writers
 }
 

@@ -20,7 +20,7 @@ type Log struct {
 	EntryBytesMax uint32              `json:"entry_bytes_max"`
 	ConfigVersion uint64              `json:"config_version"`
 	Generation    fragment.Generation `json:"generation"` // counts the exclusive writers and releases
-	Term          uint32              `json:"term"`       // the highest of an exclusive writer
+	Term          uint64              `json:"term"`       // the highest of an exclusive writer
 	Exclusive     bool                `json:"exclusive"`  // ordinary writers are refused
 	Created       time.Time           `json:"created"`
 	Dedicated     bool                `json:"dedicated"` // has a chain of its own
@@ -175,7 +175,7 @@ func LogOf(info wpd.LogInfo) Log {
 	j := Log{
 		Name: info.Name, ID: info.ID, FirstLSN: info.First, TailLSN: info.Tail, Bytes: info.Bytes, TrimmedBytes: info.TrimmedBytes,
 		EntryBytesMax: cmp.Or(info.Config.EntryBytesMax, fragment.EntryBytesDefault), ConfigVersion: info.ConfigVersion, Generation: info.Generation, Created: info.Created.UTC(),
-		Term: info.Generation.Term(), Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []Extent{},
+		Term: info.Term, Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []Extent{},
 		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []Hold{}, Expired: info.Expired.UTC(),
 		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
 		LastAppend: info.LastAppend.UTC(), ContentType: info.Config.ContentType, Closed: info.Closed, TTLSeconds: info.TTL.Seconds(), ExpiresAt: info.ExpiresAt.UTC(),

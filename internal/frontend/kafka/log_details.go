@@ -38,7 +38,7 @@ type logState struct {
 
 	mu    sync.Mutex
 	items map[string]bool
-	term  uint32
+	term  uint64
 	err   error
 }
 
@@ -110,7 +110,7 @@ func (h *adminHandler) examineLog(ctx context.Context, log fragment.LogID, s *lo
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.term = max(s.term, info.Generation.Term())
+	s.term = max(s.term, info.Term)
 	s.note(topics.StateExclusive, info.Exclusive)
 	s.note(topics.StateClosed, info.Closed)
 	s.note(topics.StateExpiry, info.TTL > 0 || !info.ExpiresAt.IsZero())

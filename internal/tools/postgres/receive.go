@@ -276,7 +276,7 @@ func (r *receiver) nextWAL(ctx context.Context, s *server, c *catalog, slot slot
 func (r *receiver) addTimeline(ctx context.Context, c *catalog, t *timeline, start Position) error {
 	id := t.ID
 	if len(c.timelines) > 0 {
-		if err := fence(ctx, r.client, walLog(r.Name, c.newest().ID), id); err != nil {
+		if err := fence(ctx, r.client, walLog(r.Name, c.newest().ID), uint64(id)); err != nil {
 			return err
 		}
 	}
@@ -295,7 +295,7 @@ func (r *receiver) addTimeline(ctx context.Context, c *catalog, t *timeline, sta
 		return refuse(ErrConflict, "use another name, or delete all logs below "+r.Name+"/", "log %s has entries that %s does not know of", name, controlLog(r.Name))
 	}
 	// Opening a writer also records the empty log in the bucket, where a restore may look for it.
-	if err := fence(ctx, r.client, name, id); err != nil {
+	if err := fence(ctx, r.client, name, uint64(id)); err != nil {
 		return err
 	}
 	t.Log, t.Start = log.id, start
@@ -303,14 +303,14 @@ func (r *receiver) addTimeline(ctx context.Context, c *catalog, t *timeline, sta
 }
 
 // fence ends the log's writer, and makes the log refuse all terms below this one.
-func fence(ctx context.Context, client *wpd.Client, name string, term uint32) error {
+func fence(ctx context.Context, client *wpd.Client, name string, term uint64) error {
 	log, err := client.Log(ctx, name)
 	if err != nil {
 		return err
 	}
-	w, err := log.Writer(ctx, wpd.ExclusiveAt(term))
+	w, err := log.Writer(ctx, wpd.ExclusiveAt64(term))
 	if fenced, ok := errors.AsType[*wpd.FencedError](err); ok && fenced.What == "term" {
-		return fence(ctx, client, name, uint32(fenced.Want))
+		return fence(ctx, client, name, fenced.Want)
 	}
 	if err != nil {
 		return err

@@ -191,7 +191,7 @@ func (c *catalog) fenceFor(ctx context.Context, cfg RestoreConfig, id string, pl
 		return err
 	}
 	// The record stops receivers that connect, and the term stops the one that streams.
-	if err := fence(ctx, cfg.Failover, walLog(cfg.Name, newest), newest+1); err != nil {
+	if err := fence(ctx, cfg.Failover, walLog(cfg.Name, newest), uint64(newest)+1); err != nil {
 		return fmt.Errorf("fence the old primary: %w", err)
 	}
 	if why := whyNotSynchronous(last.Standby, last.StandbyNames, last.Commit); last.Standby != "" && why != "" {

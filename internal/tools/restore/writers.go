@@ -60,7 +60,7 @@ func (r *restore) writersOf(p int) (calls []importing.Writers) {
 		calls = append(calls, importing.Writers{State: part})
 	}
 	exclusive := l.Generation != 0 && !l.Released
-	if term := l.Generation.Term(); exclusive || term != 0 {
+	if term := l.Term(); exclusive || term != 0 {
 		calls = append(calls, importing.Writers{Term: term, Exclusive: exclusive})
 	}
 	return calls

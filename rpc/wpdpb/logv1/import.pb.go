@@ -422,7 +422,7 @@ type ImportWritersRequest struct {
 	// see docs/internals/format.md. Empty: none. The producers' ids and checksums do not count.
 	State []byte `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// The highest term that the log has seen.
-	Term uint32 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
+	Term uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	// The log takes only exclusive writers.
 	Exclusive     bool `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -473,7 +473,7 @@ func (x *ImportWritersRequest) GetState() []byte {
 	return nil
 }
 
-func (x *ImportWritersRequest) GetTerm() uint32 {
+func (x *ImportWritersRequest) GetTerm() uint64 {
 	if x != nil {
 		return x.Term
 	}
@@ -652,7 +652,7 @@ const file_wpd_log_v1_import_proto_rawDesc = "" +
 	"\x14ImportWritersRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\fR\x05state\x12\x12\n" +
-	"\x04term\x18\x03 \x01(\rR\x04term\x12\x1c\n" +
+	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1c\n" +
 	"\texclusive\x18\x04 \x01(\bR\texclusive\"\x17\n" +
 	"\x15ImportWritersResponse\"-\n" +
 	"\x14PromoteImportRequest\x12\x15\n" +

@@ -786,7 +786,9 @@ type Log struct {
 	// For ConfigureLog.
 	ConfigVersion uint64 `protobuf:"varint,4,opt,name=config_version,json=configVersion,proto3" json:"config_version,omitempty"`
 	// Counts the exclusive writers so far.
-	Generation    uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The highest term that an exclusive writer has given. A node of an earlier release leaves it out.
+	Term          uint64 `protobuf:"varint,17,opt,name=term,proto3" json:"term,omitempty"`
 	CreatedMicros int64  `protobuf:"varint,6,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
 	// The first LSN left.
 	FirstLsn uint64 `protobuf:"varint,7,opt,name=first_lsn,json=firstLsn,proto3" json:"first_lsn,omitempty"`
@@ -906,6 +908,13 @@ func (x *Log) GetConfigVersion() uint64 {
 func (x *Log) GetGeneration() uint64 {
 	if x != nil {
 		return x.Generation
+	}
+	return 0
+}
+
+func (x *Log) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
 	}
 	return 0
 }
@@ -2235,7 +2244,11 @@ type OpenProducerRequest struct {
 	// exclusive alone counts as term 0. Needs feature level 4. Leave exclusive
 	// unset, so that a node that does not know terms fences nobody, and check
 	// that the upper 32 bits of the response's generation are the term.
-	Term          uint32 `protobuf:"varint,8,opt,name=term,proto3" json:"term,omitempty"`
+	Term uint32 `protobuf:"varint,8,opt,name=term,proto3" json:"term,omitempty"`
+	// In place of term, for any term of 64 bits. One above 32 bits needs feature
+	// level 7. Leave exclusive unset here too, and check that the response's
+	// term64 is the term.
+	Term64        uint64 `protobuf:"varint,9,opt,name=term64,proto3" json:"term64,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2326,6 +2339,13 @@ func (x *OpenProducerRequest) GetTerm() uint32 {
 	return 0
 }
 
+func (x *OpenProducerRequest) GetTerm64() uint64 {
+	if x != nil {
+		return x.Term64
+	}
+	return 0
+}
+
 type OpenProducerResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ProducerId uint64                 `protobuf:"varint,1,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
@@ -2344,7 +2364,9 @@ type OpenProducerResponse struct {
 	Closable bool `protobuf:"varint,9,opt,name=closable,proto3" json:"closable,omitempty"`
 	// The codec for the batches of a producer that has chosen none, by its number in a batch's header. It
 	// follows from the compression.type of the log's topic.
-	Codec         uint32 `protobuf:"varint,230,opt,name=codec,proto3" json:"codec,omitempty"`
+	Codec uint32 `protobuf:"varint,230,opt,name=codec,proto3" json:"codec,omitempty"`
+	// The term of generation, with all its bits.
+	Term64        uint64 `protobuf:"varint,10,opt,name=term64,proto3" json:"term64,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2445,6 +2467,13 @@ func (x *OpenProducerResponse) GetClosable() bool {
 func (x *OpenProducerResponse) GetCodec() uint32 {
 	if x != nil {
 		return x.Codec
+	}
+	return 0
+}
+
+func (x *OpenProducerResponse) GetTerm64() uint64 {
+	if x != nil {
+		return x.Term64
 	}
 	return 0
 }
@@ -3930,7 +3959,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\x82\t\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\x96\t\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -3938,7 +3967,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0econfig_version\x18\x04 \x01(\x04R\rconfigVersion\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
-	"generation\x12%\n" +
+	"generation\x12\x12\n" +
+	"\x04term\x18\x11 \x01(\x04R\x04term\x12%\n" +
 	"\x0ecreated_micros\x18\x06 \x01(\x03R\rcreatedMicros\x12\x1b\n" +
 	"\tfirst_lsn\x18\a \x01(\x04R\bfirstLsn\x12\x19\n" +
 	"\btail_lsn\x18\b \x01(\x04R\atailLsn\x12\x14\n" +
@@ -4042,7 +4072,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0fGetTailResponse\x12\x19\n" +
 	"\btail_lsn\x18\x01 \x01(\x04R\atailLsn\x12\x1d\n" +
 	"\n" +
-	"age_micros\x18\x02 \x01(\x04R\tageMicros\"\xdf\x01\n" +
+	"age_micros\x18\x02 \x01(\x04R\tageMicros\"\xf7\x01\n" +
 	"\x13OpenProducerRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -4054,7 +4084,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"generation\x18\x06 \x01(\x04R\n" +
 	"generation\x12\x14\n" +
 	"\x05reuse\x18\a \x01(\bR\x05reuse\x12\x12\n" +
-	"\x04term\x18\b \x01(\rR\x04term\"\xc4\x02\n" +
+	"\x04term\x18\b \x01(\rR\x04term\x12\x16\n" +
+	"\x06term64\x18\t \x01(\x04R\x06term64\"\xdc\x02\n" +
 	"\x14OpenProducerResponse\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x04R\n" +
 	"producerId\x12\x14\n" +
@@ -4069,7 +4100,9 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\vwriter_addr\x18\b \x01(\tR\n" +
 	"writerAddr\x12\x1a\n" +
 	"\bclosable\x18\t \x01(\bR\bclosable\x12\x15\n" +
-	"\x05codec\x18\xe6\x01 \x01(\rR\x05codec\"d\n" +
+	"\x05codec\x18\xe6\x01 \x01(\rR\x05codec\x12\x16\n" +
+	"\x06term64\x18\n" +
+	" \x01(\x04R\x06term64\"d\n" +
 	"\x14CloseProducerRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x04R\n" +

@@ -20,7 +20,7 @@ func Of(m *fsm.Log) api.LogInfo {
 	info := api.LogInfo{
 		Name: m.Name, ID: m.ID, Config: stored.Settings(m.Config), ConfigVersion: m.ConfigVersion,
 		Generation: m.Generation, Exclusive: m.Generation != 0 && !m.Released, Created: time.UnixMicro(int64(m.Created)), First: m.Start(),
-		Keys: m.Keys(), Snapshots: snapshots.Describe(m),
+		Term: m.Term(), Keys: m.Keys(), Snapshots: snapshots.Describe(m),
 	}
 	if m.Import != nil {
 		info.Importing, info.ImportSource = m.Import.Active(), m.Import.Source

@@ -271,6 +271,9 @@ func (a *adoption) begin() error {
 		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Generation.Term() != 0 }) {
 			level = max(level, fsm.LevelTerms)
 		}
+		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && s.Attached.Term64 != 0 }) {
+			level = max(level, fsm.LevelTerms64)
+		}
 	}
 	if have := a.Cluster().Feature; have < level {
 		if err := a.do(fsm.NewSetFeature(have, level)); err != nil {

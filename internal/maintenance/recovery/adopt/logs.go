@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -76,6 +77,7 @@ func (a *adoption) log(id fragment.LogID, stays []offline.FoundStay) error {
 	last, _ := known.Last()
 	since := slices.DeleteFunc(slices.Clone(stays), func(s offline.FoundStay) bool { return s.Attachment <= last.Attachment })
 	next := fsm.Log{ID: id, First: found.First, Generation: fencedGeneration(max(found.Generation, known.Generation)), Extents: extentsOf(since, cmp.Or(last, fsm.Extent{First: known.Origin()}))}
+	next.Term64 = found.Term64
 	if err := a.do(fsm.NewAdoptExtents(next, last.Attachment, a.wasEmpty(last, since))); err != nil {
 		return a.rebuild(known, found, stays)
 	}
@@ -116,6 +118,7 @@ func (a *adoption) dropUncommitted(l *fsm.Log) error {
 	next := *l
 	if next.Extents = l.Extents[:i]; i == 0 {
 		next.First, next.Generation = min(l.First, l.Origin()), 0 // as for a log that was never attached
+		next.Term64 = 0
 		if next.First < l.First {
 			next.Base = nil
 		}
@@ -191,6 +194,7 @@ func describeLog(id fragment.LogID, stays []offline.FoundStay) foundLog {
 				f.Base = cleaning.Base
 			}
 			f.Import = at.Import
+			f.Term64 = max(f.Term64, at.Term64)
 			f.Config.Attributes = at.Attributes
 			f.Config.Topic = *cmp.Or(at.Topic, &fragment.Topic{})
 			if at.EntryBytesMax > 0 {
@@ -286,6 +290,7 @@ func (a *adoption) rebuild(known *fsm.Log, f foundLog, stays []offline.FoundStay
 	again.Config.Key = cmp.Or(f.Config.Key, known.Config.Key)
 	again.First, again.Base = max(f.First, known.First), known.Base.Trimmed(f.First)
 	again.Generation = fencedGeneration(max(f.Generation, known.Generation))
+	again.Term64 = max(f.Term64, known.Term64)
 	again.Extents = keptExtents(extentsOf(all, fsm.Extent{}), again.OwnFirst())
 	if err := a.remove(known); err != nil {
 		return err
@@ -299,9 +304,27 @@ func (a *adoption) rebuild(known *fsm.Log, f foundLog, stays []offline.FoundStay
 	return nil
 }
 
+// mayHaveLostTerm reports whether only batches tell of a log's newest stay, and its term may be too high for them.
+func (a *adoption) mayHaveLostTerm(id fragment.LogID) bool {
+	stays := a.stays[id]
+	newest := stays[len(stays)-1]
+	if newest.Attached != nil || newest.Generation.Term() != math.MaxUint32 {
+		return false
+	}
+	saved, ok := a.in.Base.Log(id)
+	if !ok {
+		return true
+	}
+	last, _ := saved.Last()
+	return last.Attachment < newest.Attachment // each new term begins a stay
+}
+
 // reportLog adds a log, in its current state, to the report.
 func (a *adoption) reportLog(f foundLog, state string) {
 	l, _ := a.Log(f.ID)
+	if a.mayHaveLostTerm(f.ID) {
+		a.report.conflict("log %s (%d): the record of its newest term is lost, so it accepts any term from %d on; open its primary before older ones can reach it", l.Name, l.ID, l.Term())
+	}
 	if l.Generation > 0 {
 		a.report.Fenced++
 	}

@@ -73,6 +73,41 @@ func TestFencesExclusiveWriters(t *testing.T) {
 	})
 }
 
+func TestKeepsTermsOf64Bits(t *testing.T) {
+	const saved, newest uint64 = 1 << 40, 1<<60 + 3
+	inWorld(t, func(t *testing.T, w *world) {
+		e := w.openChain("n1")
+		take := func(id fragment.LogID, term uint64) {
+			l, _ := w.live.Log(id)
+			open := fsm.NewOpenExclusive(id, l.Attachment, fsm.NextGeneration(l.Generation, 1<<32-1))
+			open.GetOpenExclusive().Term64 = term
+			w.must(open)
+			w.detach(id)
+		}
+		idle, known, damaged := w.logOn(e, "idle", 1), w.logOn(e, "known", 1), w.logOn(e, "damaged", 1)
+		for _, id := range []fragment.LogID{idle, known, damaged} {
+			take(id, saved)
+			w.attach(id, e, 1)
+		}
+		w.save()
+		adopted := w.logOn(e, "adopted", 1)
+		for _, id := range []fragment.LogID{known, adopted} {
+			take(id, newest)
+			w.attach(id, e, 0)
+		}
+		take(damaged, newest)
+		w.must(fsm.NewAttach(damaged, e, w.written[damaged]+1, w.lastExtent(damaged).Attachment, false)) // without its record
+		w.append(damaged, 1)
+
+		r := w.recover()
+		for name, term := range map[string]uint64{"idle": saved, "known": newest, "adopted": newest, "damaged": saved} {
+			require.Equal(t, term, r.log(name).Term(), name)
+		}
+		require.Len(t, r.Conflicts, 1)
+		require.Contains(t, r.Conflicts[0], "log damaged (3): the record of its newest term is lost")
+	})
+}
+
 func TestAdoptsATrimOnlyUpToAHold(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		e := w.openChain("n1")

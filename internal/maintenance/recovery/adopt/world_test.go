@@ -140,7 +140,7 @@ func (w *world) attach(id fragment.LogID, e fragment.Epoch, entries int) {
 	l = w.must(fsm.NewAttach(id, e, first, previous.Attachment, false)).Log
 	record := &fragment.Attached{
 		Log: id, Attachment: l.Attachment, Name: l.Name, EntryBytesMax: l.Config.EntryBytesMax, Attributes: l.Config.Attributes,
-		Generation: l.Generation, First: first, Trim: l.Start(),
+		Generation: l.Generation, Term64: l.Term64, First: first, Trim: l.Start(),
 	}
 	if previous.Attachment == 0 {
 		record.Fork = visibility.ListedFork(l.Fork)
@@ -177,12 +177,13 @@ func (w *world) lastExtent(id fragment.LogID) fsm.Extent {
 func (w *world) append(id fragment.LogID, entries int) {
 	x := w.lastExtent(id)
 	writer := w.writers[x.Epoch]
+	l, _ := w.live.Log(id)
 	for range entries {
 		w.written[id]++
 		lsn := w.written[id]
 		var b fragment.BatchBuilder
 		require.NoError(w.t, b.Add(nil, fmt.Appendf(nil, "%d/%d", id, lsn)))
-		batch := b.Finish(fragment.BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: uint64(lsn), LowestSeq: uint64(lsn)})
+		batch := b.Finish(fragment.BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: uint64(lsn), LowestSeq: uint64(lsn), Generation: l.Generation})
 		batch.Stamp(fragment.Stamp{Log: id, Attachment: x.Attachment, Epoch: x.Epoch, From: lsn, Time: now()})
 		require.NoError(w.t, writer.Reserve(w.t.Context(), batch.Len()))
 		_, err := writer.Append(id, batch, 0, unwatched{})

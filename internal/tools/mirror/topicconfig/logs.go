@@ -115,7 +115,7 @@ func warningsOf(r resource) (warnings []string) {
 	for item := range strings.FieldsFuncSeq(state, func(r rune) bool { return r == ',' }) {
 		switch name, value, _ := strings.Cut(item, "="); {
 		case name == topics.StateTerm:
-			warnings = append(warnings, fmt.Sprintf("the term %.10s does not carry over: the promoted copy accepts a lower one until a writer opens it with that term", value))
+			warnings = append(warnings, fmt.Sprintf("the term %.20s does not carry over: the promoted copy accepts a lower one until a writer opens it with that term", value))
 		case stateWarnings[name] != "":
 			warnings = append(warnings, stateWarnings[name])
 		default:

@@ -1,0 +1,41 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// logAtTerm refuses the first open as fenced, and ends the test's call at the second.
+type logAtTerm struct {
+	api.Service
+	term  uint64
+	given []uint64
+}
+
+var errSecondOpen = errors.New("the second open")
+
+func (l *logAtTerm) Lookup(context.Context, string) (fragment.LogID, error) { return 1, nil }
+
+func (l *logAtTerm) OpenProducer(_ context.Context, r api.OpenRequest) (api.Opened, error) {
+	given := max(uint64(r.Term), r.Term64)
+	l.given = append(l.given, given)
+	if len(l.given) > 1 {
+		return api.Opened{}, errSecondOpen
+	}
+	return api.Opened{}, &api.FencedError{What: "term", Have: given, Want: l.term}
+}
+
+func TestFenceMeetsATermOf64Bits(t *testing.T) {
+	log := &logAtTerm{term: 1<<60 + 3}
+	client := wpd.NewClient(log, func() error { return nil })
+	require.ErrorIs(t, fence(t.Context(), client, "wal", 2), errSecondOpen)
+	require.Equal(t, []uint64{2, log.term}, log.given)
+	require.NoError(t, client.Close())
+}
