@@ -48,3 +48,21 @@ func TestReadmeCurl(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, string(out), "event: data\ndata:[{\"id\":1}]\n")
 }
+
+// TestPrimaryWithCurl runs the recipe of the manual.
+func TestPrimaryWithCurl(t *testing.T) {
+	url := serveHTTP(t)
+	page, err := os.ReadFile("../docs/use/http.md")
+	require.NoError(t, err)
+	_, section, _ := strings.Cut(string(page), "\n## A primary\n")
+	_, script, _ := strings.Cut(section, "```sh\n")
+	script, _, found := strings.Cut(script, "```")
+	require.True(t, found)
+	script = strings.ReplaceAll(script, "http://127.0.0.1:7073", url) + `
+		curl -fsS $v1/stream/wal
+		curl -fsS -X POST "$v1/writer/wal?term=8"
+		curl -sS -o /dev/null -w ' %{http_code} %header{wpd-fenced}' -H "Wpd-Writer: $writer" $v1/writer/wal`
+	out, err := exec.CommandContext(t.Context(), "sh", "-e", "-c", script).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Equal(t, `[][{"set":"b"}] 409 true`, string(out))
+}

@@ -175,12 +175,17 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 		return streams.Result{}, err
 	}
 	w.check = func(w *write) verdict {
+		// This comes first, because a successor may use the same producer. Its requests would make this one look like a repeat.
+		if p.Generation != 0 && (p.Generation != l.generation || l.released) {
+			w.err = &api.FencedError{What: "generation", Have: uint64(p.Generation), Want: uint64(l.generation)}
+			return verdictRefuse
+		}
 		result, w.change.Stream = l.protocols.CheckPost(p, l.assigned, level)
 		switch {
 		case result.Verdict != streams.Stored:
 			w.ack.To = l.assigned // so that the answer says how durable that is
 			return verdictAnswer
-		case l.exclusive():
+		case l.exclusive() && p.Generation == 0:
 			w.err = &api.FencedError{What: "generation", Want: uint64(l.generation)}
 		case p.Close && len(l.protocols.Txns().AllOpen()) > 0:
 			w.err = errTxnsOpen

@@ -32,7 +32,7 @@ func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (_ 
 	if p := r.Post; p != nil {
 		q.Post = &peerv1.StreamPost{
 			Messages: p.Messages, Close: p.Close, Seq: []byte(p.Seq), Producer: []byte(p.Producer),
-			Epoch: p.Epoch, Sequence: p.Sequence, IfTailLsn: uint64(p.IfTail),
+			Epoch: p.Epoch, Sequence: p.Sequence, IfTailLsn: uint64(p.IfTail), Generation: uint64(p.Generation),
 		}
 		for i, headers := range p.Headers {
 			for _, h := range headers {
@@ -123,7 +123,7 @@ func (s *streamService) Do(call grpc.ClientStreamingServer[peerv1.DoRequest, pee
 	if p := q.GetPost(); p != nil {
 		r.Post = &streams.Post{
 			Messages: p.GetMessages(), Close: p.GetClose(), Seq: string(p.GetSeq()), Producer: string(p.GetProducer()),
-			Epoch: p.GetEpoch(), Sequence: p.GetSequence(), IfTail: fragment.LSN(p.GetIfTailLsn()),
+			Epoch: p.GetEpoch(), Sequence: p.GetSequence(), IfTail: fragment.LSN(p.GetIfTailLsn()), Generation: fragment.Generation(p.GetGeneration()),
 		}
 		for _, h := range p.GetHeaders() {
 			i := uint(h.GetMessage())

@@ -51,7 +51,8 @@ type Post struct {
 	Seq             string // must be above the last one; empty: none
 	Producer        string // empty: none
 	Epoch, Sequence uint64
-	IfTail          fragment.LSN // 0: any
+	IfTail          fragment.LSN        // 0: any
+	Generation      fragment.Generation // of the exclusive writer that sends it; 0: none does
 }
 
 // HeadersOf returns the headers of message i.

@@ -27,6 +27,9 @@ func (s *Server) append(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	err = s.post(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) (refused error) {
+		if post.Generation, refused = st.writerGeneration(r.Header); refused != nil {
+			return refused
+		}
 		if post.Messages, refused = postedMessages(r.Header, st, body, post.Close); refused != nil {
 			return s.refuse(ctx, w, st, refused)
 		}

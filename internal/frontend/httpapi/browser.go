@@ -35,11 +35,11 @@ func ParseOrigins(list string) (origins []string, err error) {
 const (
 	allowedMethods = "GET, HEAD, POST, PUT, DELETE, OPTIONS"
 	allowedHeaders = "Authorization, Content-Type, If-Match, If-None-Match, Last-Event-ID, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Closed, " +
-		"Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Traceparent, Tracestate, Wpd-Encrypt"
+		"Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Traceparent, Tracestate, Wpd-Encrypt, Wpd-Writer"
 	exposedHeaders = "ETag, Location, Retry-After, Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, " +
 		"Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Filter-Counts, Filter-Warnings, Log-Life, Topic-Partitions, Link, " +
 		"Snapshot-Id, Snapshot-Next-Lsn, Snapshot-Metadata, " +
-		"Log-Open-Transaction, Log-Missed-Deletions"
+		"Log-Open-Transaction, Log-Missed-Deletions, Wpd-Writer, Wpd-Fenced"
 )
 
 // safeHeaders keep a browser from running a response, or embedding it in another site's page.

@@ -19,7 +19,7 @@ var (
 
 	// sequenceConditions are those of the protocol.
 	sequenceConditions = []Condition{{Header: "Stream-Seq"}, {Header: "Producer-Id"}, {Header: "Producer-Epoch"}, {Header: "Producer-Seq"}}
-	appendConditions   = append([]Condition{{Header: "If-Match"}}, sequenceConditions...)
+	appendConditions   = append([]Condition{{Header: "If-Match"}, ifWriter}, sequenceConditions...)
 	// A create changes no stream that exists, and a new one has no sequence that it could violate.
 	createConditions = append([]Condition{ifAbsent}, sequenceConditions...)
 )
@@ -31,15 +31,18 @@ func isCondition(header string) bool {
 	return header == "If" || strings.HasPrefix(header, "If-") || slices.Contains(sequenceConditions, Condition{Header: header})
 }
 
-// checkConditions refuses a change with a condition that is not honoured. The status is not 412,
-// after which a client would read again and repeat the request for ever.
+// isOwn reports whether a header is one of wpd's, or is meant to be. Wpd-Encrypt is left out, because the
+// protocol's clients send one set of headers with all their requests.
+func isOwn(header string) bool { return strings.HasPrefix(header, "Wpd-") && header != "Wpd-Encrypt" }
+
+// checkConditions refuses a change with a condition that is not honoured, and any request with such a header of
+// wpd's own. The status is not 412, after which a client would read again and repeat the request for ever.
 func checkConditions(r *http.Request, honoured []Condition) error {
-	if r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
-		return nil
-	}
+	changes := r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions
 	refused := make(map[string]string)
 	for header, values := range r.Header {
-		if !isCondition(header) || slices.Contains(honoured, Condition{Header: header}) {
+		mustBeHonoured := isOwn(header) || changes && isCondition(header)
+		if !mustBeHonoured || slices.Contains(honoured, Condition{Header: header}) {
 			continue
 		}
 		if value := strings.Join(values, ", "); !slices.Contains(honoured, Condition{header, value}) {

@@ -41,7 +41,10 @@ func (s *Server) postEntries(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.post(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) error {
+	return s.post(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) (err error) {
+		if post.Generation, err = st.writerGeneration(r.Header); err != nil {
+			return err
+		}
 		if post.Headers != nil && st.Level < streams.LevelPostHeaders {
 			return fmt.Errorf("entries with headers: %w", &api.LevelError{Need: streams.LevelPostHeaders, Have: st.Level})
 		}

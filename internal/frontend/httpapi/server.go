@@ -233,7 +233,9 @@ func (s *Server) find(finding, calling context.Context, name string, f func(cont
 			return err
 		}
 		st := stream{log, name}
-		if err := f(calling, st); fresh || !errors.Is(err, api.ErrDeleted) && !errors.Is(err, errOtherLife) {
+		err = f(calling, st)
+		mayBeReplaced := errors.Is(err, api.ErrDeleted) || errors.Is(err, errOtherLife) || errors.Is(err, errOtherWriter)
+		if fresh || !mayBeReplaced {
 			return st.explain(err)
 		}
 	}

@@ -26,7 +26,7 @@ func (s *Server) HandleTransfers(transfers transfer.Service, snapshots api.Snaps
 	s.Handle("GET /v1/snapshot/{name...}", x.getSnapshot)
 	s.Handle("DELETE /v1/snapshot/{name...}", x.deleteSnapshot)
 	s.Handle("GET /v1/snapshots/{name...}", x.listSnapshots)
-	s.Handle("POST /v1/value/{name...}", s.traced(x.postValue), appendConditions...)
+	s.Handle("POST /v1/value/{name...}", s.traced(x.postValue), append([]Condition{{Header: "If-Match"}}, sequenceConditions...)...)
 	s.Handle("GET /v1/value/{name...}", x.getValue)
 }
 

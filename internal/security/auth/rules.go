@@ -167,6 +167,10 @@ var rules = map[string]rule{
 	"POST /v1/entries/{name...}": onLog(Append, "name"),
 	"GET /v1/logs":               inHandler,
 
+	"POST /v1/writer/{name...}": onLog(Append, "name"),
+	"GET /v1/writer/{name...}":  onLog(Append, "name"),
+	"POST /v1/trim/{name...}":   onLog(Trim, "name"),
+
 	"GET /v1/cursors/{name...}":            onLog(Read, "name"),
 	"GET /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"),
 	"POST /v1/cursor/{cursor}/{name...}":   onLog(Read, "name"),

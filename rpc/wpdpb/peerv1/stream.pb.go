@@ -164,7 +164,9 @@ type StreamPost struct {
 	Sequence  uint64                 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	IfTailLsn uint64                 `protobuf:"varint,7,opt,name=if_tail_lsn,json=ifTailLsn,proto3" json:"if_tail_lsn,omitempty"`
 	// In the order of their messages. They need feature level 4.
-	Headers       []*StreamHeader `protobuf:"bytes,8,rep,name=headers,proto3" json:"headers,omitempty"`
+	Headers []*StreamHeader `protobuf:"bytes,8,rep,name=headers,proto3" json:"headers,omitempty"`
+	// Of the exclusive writer that sends it; 0: none does. It needs feature level 7.
+	Generation    uint64 `protobuf:"varint,9,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +255,13 @@ func (x *StreamPost) GetHeaders() []*StreamHeader {
 		return x.Headers
 	}
 	return nil
+}
+
+func (x *StreamPost) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // StreamHeader is a header of one message of a StreamPost.
@@ -448,7 +457,7 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\x05renew\x18\x03 \x01(\bR\x05renew\x12\x1f\n" +
 	"\vwait_micros\x18\x04 \x01(\x03R\n" +
 	"waitMicros\x12\x19\n" +
-	"\btail_lsn\x18\x05 \x01(\x04R\atailLsn\"\xf3\x01\n" +
+	"\btail_lsn\x18\x05 \x01(\x04R\atailLsn\"\x93\x02\n" +
 	"\n" +
 	"StreamPost\x12\x1a\n" +
 	"\bmessages\x18\x01 \x03(\fR\bmessages\x12\x14\n" +
@@ -458,7 +467,10 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x06 \x01(\x04R\bsequence\x12\x1e\n" +
 	"\vif_tail_lsn\x18\a \x01(\x04R\tifTailLsn\x123\n" +
-	"\aheaders\x18\b \x03(\v2\x19.wpd.peer.v1.StreamHeaderR\aheaders\"P\n" +
+	"\aheaders\x18\b \x03(\v2\x19.wpd.peer.v1.StreamHeaderR\aheaders\x12\x1e\n" +
+	"\n" +
+	"generation\x18\t \x01(\x04R\n" +
+	"generation\"P\n" +
 	"\fStreamHeader\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\rR\amessage\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
