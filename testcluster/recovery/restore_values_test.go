@@ -9,9 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // pausedRead calls a function in the middle of a value.
@@ -93,4 +96,56 @@ func TestRecoveredLogKeepsValuesWhole(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The checkpoint shows no sign of a large value in the log.
+func TestRecoveredLogKeepsItsFirstValueWhole(t *testing.T) {
+	inWorld(t, 1, nil, func(w *world) {
+		ctx := w.Context()
+		log := w.create("log", wpd.LogConfig{EntryBytesMax: 263})
+		plain := value(value(log.Writer(ctx)).AppendBatch(ctx, make([]wpd.Entry, 5)))
+		idle := w.create("idle", wpd.LogConfig{})
+		value(value(idle.Writer(ctx)).Append(ctx, nil))
+		w.gc()
+		lsn, inside := appendMixed(w, log)
+		w.loseAll()
+		saved := func(log *wpd.Log) *fsm.Log {
+			state, _, err := checkpoint.Newest(ctx, w.bucket())
+			require.NoError(w, err)
+			l, _ := state.Log(log.ID())
+			return l
+		}
+		require.Empty(w, saved(log).ValueSpans)
+		_, _, err := w.recover(node.RecoverConfig{})
+		require.NoError(w, err)
+		require.Equal(w, plain.To, saved(log).UnknownValuesFrom(), "only the later entries are searched")
+		require.Empty(w, saved(idle).ValueSpans)
+		w.Start(0)
+
+		log = value(w.Node(0).Client().Log(ctx, "log"))
+		require.NoError(w, log.Trim(ctx, inside))
+		require.Equal(w, plain.To, value(log.Info(ctx)).First)
+		kept := value(log.OpenValue(ctx, lsn))
+		defer kept.Close()
+		require.Len(w, value(io.ReadAll(kept)), 800)
+	})
+}
+
+// The checkpoint is older than the log's entry and than its erasure, so nothing can search that entry for values.
+func TestErasedLogDoesNotFailCollectionAfterARecovery(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		w := &world{T: t, Cluster: testcluster.New(t, 1, testcluster.WithEncryption()), counts: make(map[string]int)}
+		log := w.create("erased", wpd.LogConfig{Encrypt: true})
+		w.gc()
+		w.append(log)
+		require.NoError(w, w.Client().Erase(ctx, "erased"))
+		w.loseAll()
+		_, _, err := w.recover(node.RecoverConfig{})
+		require.NoError(w, err)
+		w.Start(0)
+
+		w.gc()
+		require.ErrorContains(w, value(w.Node(0).Client().Log(ctx, "erased")).Trim(ctx, 2), "for the large values")
+	})
 }

@@ -22,11 +22,11 @@ const (
 
 // SearchAll goes on with the search of each log that has the span of fsm.UnknownValues.
 func (s Service) SearchAll(ctx context.Context) error {
-	var logs []fragment.LogID
+	var logs []*fsm.Log
 	s.Meta.View(func(st *fsm.State) {
 		for l := range st.Logs("") {
 			if l.UnknownValuesFrom() != 0 {
-				logs = append(logs, l.ID)
+				logs = append(logs, l)
 			}
 		}
 	})
@@ -34,8 +34,13 @@ func (s Service) SearchAll(ctx context.Context) error {
 	rand.Shuffle(len(logs), func(i, j int) { logs[i], logs[j] = logs[j], logs[i] })
 	until := time.Now().Add(searchAllTime)
 	var failures []error
-	for _, log := range logs {
-		if err := s.search(ctx, log, until); err != nil && !errors.Is(err, api.ErrDeleted) {
+	for _, l := range logs {
+		err := s.search(ctx, l.ID, until)
+		hasRetention := l.Config.RetentionAge > 0 || l.Config.RetentionBytes > 0
+		if errors.Is(err, api.ErrKey) && !hasRetention { // only a trim needs the search, and that gets the error
+			continue
+		}
+		if err != nil && !errors.Is(err, api.ErrDeleted) {
 			failures = append(failures, err)
 		}
 	}

@@ -136,7 +136,7 @@ func (a *adoption) steps(ctx context.Context) []func() error {
 		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.replaceIndexes, a.findSnapshotLogs, a.logs, a.topics, a.imports,
 		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.dropJournalDefault, a.pause, a.Check, losses, setBack,
 		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow, a.defaultTrashWindow,
-		func() error { return a.listStatesLost(ctx) }, a.markUnknownValues,
+		func() error { return a.listStatesLost(ctx) }, func() error { return a.markUnknownValues(ctx) },
 	}
 }
 

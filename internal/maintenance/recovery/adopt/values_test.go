@@ -18,7 +18,7 @@ func TestMarksTheLogsThatMayLackSpans(t *testing.T) {
 		w.attach(id, e, 1)
 		w.save()
 		r := w.run(w.preview())
-		require.Zero(t, r.log("plain").UnknownValuesFrom())
+		require.EqualValues(t, 1, r.log("plain").UnknownValuesFrom(), "the base has no cut of the chain")
 		require.EqualValues(t, 4, r.log("values").UnknownValuesFrom())
 
 		w.base = newState(t, fsm.LevelValueSpans)
