@@ -69,7 +69,9 @@ func TestRecoveredLogKeepsValuesWhole(t *testing.T) {
 			inWorld(t, 1, nil, func(w *world) {
 				log := w.create("log", wpd.LogConfig{EntryBytesMax: 263})
 				dropped, _ := appendMixed(w, log)
-				w.gc()
+				if lost == nil { // a recovery refuses a bucket that was collected and has no checkpoint
+					w.gc()
+				}
 				lsn, inside := appendMixed(w, log)
 				w.loseAll()
 				for _, prefix := range lost {
