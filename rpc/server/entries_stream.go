@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -72,10 +71,7 @@ func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*ap
 	if err := x.s.mayAppendEntries(ctx, log); err != nil {
 		return nil, err
 	}
-	if m.GetTerm() > math.MaxUint32 {
-		return nil, &api.LimitError{What: "term", Limit: math.MaxUint32, Value: m.GetTerm()}
-	}
-	return x.streams.Open(ctx, api.OpenRequest{Log: log, Name: m.GetProducer(), Exclusive: m.GetExclusive(), Term: uint32(m.GetTerm())})
+	return x.streams.Open(ctx, api.OpenRequest{Log: log, Name: m.GetProducer(), Exclusive: m.GetExclusive(), Term64: m.GetTerm()})
 }
 
 // resumeStream looks at the session's log first, so that a deleted one is reported as that, whatever has its name now.

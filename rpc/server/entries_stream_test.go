@@ -208,6 +208,14 @@ func TestAppendStreamAnswersInOrder(t *testing.T) {
 	})
 }
 
+func TestAppendStreamTakesTermsOf64Bits(t *testing.T) {
+	inStreamWorld(t, func(t *testing.T, w *streamWorld) {
+		w.open(&logv1.StreamOpen{Log: "a", Producer: "p", Term: 1<<60 + 3})
+		w.refusesOpen("FENCED", &logv1.StreamOpen{Log: "a", Producer: "p", Term: 1<<60 + 2})
+		w.refusesOpen("FENCED", &logv1.StreamOpen{Log: "a", Producer: "p", Term: 4})
+	})
+}
+
 func TestAppendStreamResumesAThousandBatches(t *testing.T) {
 	inStreamWorld(t, func(t *testing.T, w *streamWorld) {
 		const stored, all = 1000, 1010
