@@ -36,6 +36,7 @@ export interface Log {
   config?: LogConfig;
   configVersion: string;
   generation: string;
+  term: string;
   released: boolean;
   createdMicros: string;
   expiredMicros: string;

@@ -62,6 +62,7 @@ export function SettingsTab(view: LogView) {
               "Snapshot metadata": snapshot?.metadata && metadataText(snapshot.metadata),
               "Last retention trim": moment(log.expiredMicros),
               "Exclusive writer": log.generation !== "0" && !log.released && `yes, generation ${log.generation}`,
+              Term: log.term !== "0" && log.term,
               "Forked from": log.fork && !restored && <Source fork={log.fork} />,
               Restored: restored && `from the trash, at LSN ${log.fork?.atLsn}`,
             }}
