@@ -188,7 +188,7 @@ func textsOf(t *testing.T, log *wpd.Log) (texts []string) {
 
 func TestAppendStreamAnswersInOrder(t *testing.T) {
 	inStreamWorld(t, func(t *testing.T, w *streamWorld) {
-		s := w.open(&logv1.StreamOpen{Log: "a", Producer: "p", Term: 7})
+		s := w.open(&logv1.StreamOpen{Log: "a", Producer: "p", Term: 1<<40 + 7})
 		require.EqualValues(t, w.log.ID(), s.opened.GetLogId())
 		require.NotZero(t, s.opened.GetGeneration())
 		s.send(1, 1, "a", "b")
@@ -202,8 +202,8 @@ func TestAppendStreamAnswersInOrder(t *testing.T) {
 		require.Equal(t, io.EOF, err)
 		require.Equal(t, []string{"a", "b", "c", "d"}, textsOf(t, w.log))
 
-		w.refusesOpen("FENCED", &logv1.StreamOpen{Log: "a", Producer: "p", Term: 6})
-		o := w.open(&logv1.StreamOpen{LogId: uint64(w.log.ID()), Producer: "p", Term: 7}).opened
+		w.refusesOpen("FENCED", &logv1.StreamOpen{Log: "a", Producer: "p", Term: 1<<40 + 6})
+		o := w.open(&logv1.StreamOpen{LogId: uint64(w.log.ID()), Producer: "p", Term: 1<<40 + 7}).opened
 		require.Equal(t, []uint64{4, 4, 5}, []uint64{o.GetLastSequence(), o.GetLastLsn(), o.GetTailLsn()})
 	})
 }
