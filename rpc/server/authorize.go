@@ -15,10 +15,15 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// answersAccepted reports whether a stream is not cut off when its token ends. Its handler watches the token, and
-// still answers the batches that it has accepted.
+// answersAccepted reports whether a stream is not cut off when its token ends. Its handler checks the token, and
+// still answers the batches or the upload that it has accepted.
 func (m *method) answersAccepted() bool {
-	return m.name == "wpd.log.v1.LogService/Append" || m.name == "wpd.log.v1.EntryService/AppendStream"
+	switch m.name {
+	case "wpd.log.v1.LogService/Append", "wpd.log.v1.EntryService/AppendStream",
+		"wpd.log.v1.TransferService/WriteSnapshot", "wpd.log.v1.TransferService/AppendValue":
+		return true
+	}
+	return false
 }
 
 // authorize applies the call's rule, as far as that needs no request.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"time"
 
@@ -54,9 +53,6 @@ func (s *Server) streaming(handle grpc.StreamHandler) grpc.StreamHandler {
 		}
 		if c.m.foreign {
 			defer context.AfterFunc(c.s.closing, func() { c.cancel(api.ErrClosed) })()
-		}
-		if slices.Contains(transferUploads, c.m.name) {
-			return handle(impl, &transferStream{callStream{stream, c, auth.With(ctx, c.auth)}})
 		}
 		if c.m.upload {
 			return handle(impl, &uploadStream{callStream: callStream{stream, c, auth.With(ctx, c.auth)}})

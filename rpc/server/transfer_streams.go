@@ -19,20 +19,10 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// transferUploads lists the methods that are served with a transferStream.
-var transferUploads = []string{"wpd.log.v1.TransferService/WriteSnapshot", "wpd.log.v1.TransferService/AppendValue"}
-
 var (
 	errTransferStalled = &api.BusyError{What: "the client's transfer has stalled"}
 	errTransferDrained = fmt.Errorf("this node is about to stop: %w", api.ErrClosed)
 )
-
-// transferStream is the stream of an upload of TransferService. It does not end with its token: the caller would
-// take that error for a refusal, although the upload may have taken effect. The transfer checks the token as it reads.
-type transferStream struct{ callStream }
-
-// SendMsg implements grpc.ServerStream.
-func (x *transferStream) SendMsg(v any) error { return x.ServerStream.SendMsg(v) }
 
 // clientWait is the time that a transfer waits for its client. Safe for concurrent use.
 type clientWait struct{ since atomic.Pointer[time.Time] }

@@ -285,7 +285,11 @@ func TestTransferValues(t *testing.T) {
 		p.refuses(logv1.ErrorReason_ERROR_REASON_INVALID, &logv1.AppendEntriesRequest{Entries: all[1:2]})
 
 		// A snapshot whose boundary lies in a value that is still being appended keeps that value whole.
-		producer.Sequence++
+		second, err := logv1.NewLogServiceClient(p.cc).OpenProducer(p.ctx, &logv1.OpenProducerRequest{
+			LogId: uint64(p.log.ID()), Name: "values", Generation: producer.GetGeneration(),
+		})
+		require.NoError(t, err)
+		producer = &logv1.ProducerSequence{ProducerId: second.GetProducerId(), Epoch: second.GetEpoch(), Generation: producer.GetGeneration(), Sequence: 1}
 		upload := p.beginValue(p.ctx, &valuePart{Producer: producer}).data(value)
 		time.Sleep(time.Second)
 		saved, err := p.beginSnapshot(p.ctx, &snapshotPart{NextLsn: uint64(p.info().Tail), Generation: producer.GetGeneration(), Trim: true}).finish()

@@ -343,7 +343,8 @@ type AppendValueRequest struct {
 	// end; 0: no condition. The chunks of a failed call stay in the log, so they move the tail too.
 	IfTail uint64 `protobuf:"varint,4,opt,name=if_tail,json=ifTail,proto3" json:"if_tail,omitempty"`
 	// A value counts as one entry of its producer. Send that producer's next entries after the answer.
-	// An exclusive writer needs it, for its generation. If absent, each call that succeeds stores the value anew.
+	// If absent, each call that succeeds stores the value anew. An exclusive writer needs it. One that uses
+	// AppendStream calls OpenProducer with another name and its generation, and gives that generation here too.
 	Producer *ProducerSequence `protobuf:"bytes,5,opt,name=producer,proto3" json:"producer,omitempty"`
 	// The next bytes.
 	Data []byte `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`
