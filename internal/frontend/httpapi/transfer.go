@@ -22,11 +22,11 @@ type transferRoutes struct {
 // HandleTransfers adds the routes of snapshots and values.
 func (s *Server) HandleTransfers(transfers transfer.Service, snapshots api.Snapshots) {
 	x := transferRoutes{s, transfers, snapshots}
-	s.Handle("PUT /v1/snapshot/{name...}", x.putSnapshot)
+	s.Handle("PUT /v1/snapshot/{name...}", x.putSnapshot, ifWriter)
 	s.Handle("GET /v1/snapshot/{name...}", x.getSnapshot)
 	s.Handle("DELETE /v1/snapshot/{name...}", x.deleteSnapshot)
 	s.Handle("GET /v1/snapshots/{name...}", x.listSnapshots)
-	s.Handle("POST /v1/value/{name...}", s.traced(x.postValue), append([]Condition{{Header: "If-Match"}}, sequenceConditions...)...)
+	s.Handle("POST /v1/value/{name...}", s.traced(x.postValue), appendConditions...)
 	s.Handle("GET /v1/value/{name...}", x.getValue)
 }
 

@@ -42,6 +42,9 @@ func (x transferRoutes) putSnapshot(w http.ResponseWriter, r *http.Request) erro
 	}
 	upload := transfer.SnapshotUpload{Keep: int(min(keep, math.MaxInt32)), Trim: trim, Metadata: query.Get("metadata"), Data: body}
 	st, err := x.find(r, func(ctx context.Context, st stream) (err error) {
+		if upload.Generation, err = st.writerGeneration(r.Header); err != nil {
+			return err
+		}
 		upload.Next, err = x.server.locate(ctx, st, boundary)
 		return err
 	})

@@ -36,6 +36,9 @@ func (x transferRoutes) postValue(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	st, err := x.find(r, func(ctx context.Context, st stream) (err error) {
+		if post.Generation, err = st.writerGeneration(r.Header); err != nil {
+			return err
+		}
 		post.IfTail, err = x.server.expectedTail(ctx, st, ifMatch)
 		return err
 	})
@@ -44,7 +47,7 @@ func (x transferRoutes) postValue(w http.ResponseWriter, r *http.Request) error 
 	}
 	v := &valuePost{server: x.server, stream: st, post: post}
 	value, err := x.transfers.AppendValue(r.Context(), st.transferCall(r), transfer.ValueUpload{
-		IfTail: post.IfTail, Data: body, Check: v.check, Append: v.append,
+		Generation: post.Generation, IfTail: post.IfTail, Data: body, Check: v.check, Append: v.append,
 	})
 	return v.answer(w, value, body.explain(err))
 }

@@ -118,6 +118,25 @@ func TestValueRoutes(t *testing.T) {
 	a.says(200, "POST", "value/typed", "[1]", `"lsn":1`)
 }
 
+func TestTransfersOfAPrimary(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	_, h := a.want(204, "POST", "writer/a?term=1", "")
+	old := []string{"Wpd-Writer", h.Get("Wpd-Writer")}
+	a.want(200, "POST", "value/a", largeText, old...)
+	a.want(200, "PUT", "snapshot/a?through=0", "old", old...)
+	a.want(409, "POST", "value/a", "x")
+
+	a.want(204, "POST", "writer/a?term=2", "")
+	for path, method := range map[string]string{"value/a": "POST", "snapshot/a?through=7&trim": "PUT"} {
+		_, h = a.want(409, method, path, "late", old...)
+		require.Equal(t, "true", h.Get("Wpd-Fenced"), path)
+		a.want(410, method, path, "late", "Wpd-Writer", "1_abc")
+	}
+	a.says(200, "GET", "snapshot/a", "", "old")
+	text, _ := a.want(200, "GET", "entries/a?large_values", "")
+	require.Equal(t, "7", values(t, text, "lsn"))
+}
+
 func TestDamagedValueIsBrokenOff(t *testing.T) {
 	a := newLinesAPI(t, node.Config{})
 	id := strings.Repeat("ab", 16)
