@@ -142,6 +142,7 @@ func TestCallContext(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		_, err := s.Create(ctx, "a", api.LogConfig{})
+		<-ctx.Done() // the node's copy of the deadline may have passed first
 		cancel()
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorIs(t, err, api.ErrUncertain)
