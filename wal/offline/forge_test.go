@@ -66,6 +66,25 @@ func TestVerifyForged(t *testing.T) {
 	}
 }
 
+func TestVerifyImportedProducer(t *testing.T) {
+	const imported = 1<<32 | 1 // given out under attachment 1
+	for firstSeq, problems := range map[uint64]int{1: 1, 3: 0, 4: 1} {
+		w := newWorld(t)
+		cw := w.chain(1)
+		m := &model{id: 1, name: "a", attachment: 1, where: make(map[fragment.LSN]string)}
+		attached := &fragment.Attached{Log: 1, Attachment: 1, Name: "a", First: 1, Trim: 1, Import: &fragment.Import{Source: "a backup", First: 1}}
+		_, err := cw.Note(attached, fragment.LogState{Log: 1, Attachment: 1, End: 1})
+		require.NoError(t, err)
+		w.fragment(cw, 2, m)
+		producer := fragment.ProducerState{ID: imported, Name: "p", Epoch: 1, Last: 2}
+		_, err = cw.Note(nil, fragment.LogState{Log: 1, Attachment: 1, End: 3, Time: m.time, Producers: []fragment.ProducerState{producer}})
+		require.NoError(t, err)
+		w.flush(cw)
+		w.forge(cw, m, 2, func(_ *fragment.Stamp, meta *fragment.BatchMeta) { meta.Producer, meta.FirstSeq = imported, firstSeq })
+		require.Len(t, w.verify(), problems, "sequence %d", firstSeq)
+	}
+}
+
 // TestVerifyTwice: an older chain holds batches past the LSN where the log went
 // on in a newer one. They are reported, and never read.
 func TestVerifyTwice(t *testing.T) {

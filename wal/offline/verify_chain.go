@@ -238,6 +238,9 @@ func (cc *chainCheck) checkStates(x *segment.Scanned) {
 		if st := cc.g.stays[s.Attachment]; st != nil && st.log == s.Log && s.End != st.next {
 			cc.mismatch(x.Key, fmt.Sprintf("says that log %d ends at LSN %d, its entries end at %d", s.Log, s.End, st.next))
 		}
+		if l := cc.logs[s.Log]; l != nil {
+			l.noteImported(s)
+		}
 	}
 }
 

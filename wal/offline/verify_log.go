@@ -64,7 +64,7 @@ func (c *logCheck) next(b fragment.Batch) (wrong []string) {
 	}
 	p := c.producers[id]
 	switch first := b.FirstSeq(); {
-	case p == nil && c.losses == 0 && first != 1:
+	case p == nil && c.losses == 0 && first != 1 && !c.mayBeImported(id):
 		wrong = append(wrong, fmt.Sprintf("is the first of producer %#x, with sequence %d", id, first))
 	case p != nil && (first <= p.last || p.at == c.losses && first != p.last+1):
 		wrong = append(wrong, fmt.Sprintf("has sequence %d of producer %#x, %d comes next", first, id, p.last+1))
@@ -79,6 +79,33 @@ func (c *logCheck) next(b fragment.Batch) (wrong []string) {
 	}
 	*p = producerCheck{epoch: max(p.epoch, b.ProducerEpoch()), last: max(p.last, b.LastSeq()), at: c.losses, time: b.Time()}
 	return wrong
+}
+
+// mayBeImported reports whether a producer got its id while the log was importing. It may then go on with the
+// sequence that it had in the source.
+func (c *logCheck) mayBeImported(id fragment.ProducerID) bool {
+	if c.log.Import == nil {
+		return false
+	}
+	for _, p := range c.log.places {
+		if p.attachment == fragment.Attachment(id>>32) && p.attached != nil {
+			return p.attached.Import.Active()
+		}
+	}
+	return true
+}
+
+// noteImported takes the sequences of imported producers from a state, unless that is of another point in the log.
+func (c *logCheck) noteImported(s fragment.LogState) {
+	if c.log.Import == nil || s.End != c.end {
+		return
+	}
+	for _, p := range s.Producers {
+		if c.producers[p.ID] == nil && c.mayBeImported(p.ID) {
+			c.evictProducers()
+			c.producers[p.ID] = &producerCheck{epoch: p.Epoch, last: p.Last, at: c.losses, time: p.Time}
+		}
+	}
 }
 
 // enter begins an extent. Extents are visited in the order of their chains, which differs from the order of LSNs if the
