@@ -67,10 +67,14 @@ func (l *Log) DeleteSnapshot(ctx context.Context, id LogID) error {
 }
 
 // OpenSnapshot opens the log's newest snapshot; Close it when done. ctx also bounds the reads of the
-// snapshot. Once it has been open for ten seconds, newer snapshots do not replace it before Close.
+// snapshot. It is pinned, so newer snapshots do not replace it until Close, and for up to a minute after that.
 // To restore it and read on, use Restore instead. Errors: ErrNotFound (the log has none), ErrDeleted, ErrKey.
 func (l *Log) OpenSnapshot(ctx context.Context) (*Snapshot, error) {
-	s, err := l.openNewestSnapshot(ctx, 0, nil)
+	// Unlike Restore, the caller may be unable to start again, so the pin cannot wait.
+	pin := func(x SnapshotInfo) {
+		_ = l.pinSnapshot(ctx, x.ID) // a read-only instance stores no pin, and the reader notices if its snapshot is gone
+	}
+	s, err := l.openNewestSnapshot(ctx, 0, pin)
 	if s == nil && err == nil {
 		return nil, fmt.Errorf("log %q has no snapshot: %w", l.name, ErrNotFound)
 	}
@@ -78,7 +82,7 @@ func (l *Log) OpenSnapshot(ctx context.Context) (*Snapshot, error) {
 }
 
 // openNewestSnapshot opens the newest snapshot whose Next is at most to, unless that is 0. It returns nil if there is none.
-// chosen, unless it is nil, is called before each attempt.
+// chosen is called before each attempt.
 func (l *Log) openNewestSnapshot(ctx context.Context, to LSN, chosen func(SnapshotInfo)) (*Snapshot, error) {
 	for {
 		all, err := l.Snapshots(ctx)
@@ -90,9 +94,7 @@ func (l *Log) openNewestSnapshot(ctx context.Context, to LSN, chosen func(Snapsh
 			return nil, nil
 		}
 		s := &Snapshot{info: all[len(all)-1], ctx: ctx, log: l}
-		if chosen != nil {
-			chosen(s.info)
-		}
+		chosen(s.info)
 		err = s.open()
 		if err == nil {
 			s.pin = startPin(l, s.info.ID)

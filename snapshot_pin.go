@@ -39,7 +39,7 @@ func (l *Log) pinSnapshot(ctx context.Context, id LogID) error {
 
 func (p *snapshotPin) renew() {
 	ctx := p.log.client.reads
-	_ = p.log.pinSnapshot(ctx, p.id) // the lease outlasts many failures, and the reader notices if its snapshot is gone
+	_ = p.log.pinSnapshot(ctx, p.id) // the lease outlasts several failures, and the reader notices if its snapshot is gone
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.timer != nil && ctx.Err() == nil {

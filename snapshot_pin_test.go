@@ -77,13 +77,14 @@ func TestOpenSnapshotIsPinnedUntilClose(t *testing.T) {
 		d.saveAfter(0, "a")
 		s, err := d.log.OpenSnapshot(d.ctx)
 		require.NoError(t, err)
-		d.saveAfter(pinning.Interval+time.Second, "b")
+		d.saveAfter(time.Second, "b")
+		d.saveAfter(2*pinning.Lease, "b")
 		var data strings.Builder
 		_, err = s.WriteTo(&data)
 		require.NoError(t, err)
 		require.Equal(t, "a", data.String())
 		require.NoError(t, s.Close())
-		d.saveAfter(pinning.Lease, "c")
+		d.saveAfter(time.Minute, "c")
 		require.Len(t, d.info().Snapshots, 1)
 	})
 }

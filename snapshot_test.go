@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/contract/pinning"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -257,16 +256,16 @@ func TestOvertakenRestoreStartsAgain(t *testing.T) {
 		}
 		d.write("ab")
 		d.save(wpd.SnapshotOptions{Trim: true})
-		s, err := d.log.OpenSnapshot(d.ctx)
-		require.NoError(t, err)
-		defer s.Close()
 		r := replica{whenLoad: overtake}
 		require.NoError(t, r.read(d.ctx, d.log, wpd.Earliest))
 		require.Equal(t, replica{state: "[abxy]z", loads: 2}, r)
+		s, err := d.log.OpenSnapshot(d.ctx)
+		require.NoError(t, err)
+		defer s.Close()
+		require.NoError(t, d.log.DeleteSnapshot(d.ctx, s.Info().ID)) // a newer one would not replace it
 		_, err = io.ReadAll(s)
 		require.ErrorIs(t, err, wpd.ErrSnapshotGone)
 
-		time.Sleep(pinning.Lease) // the second load has pinned its snapshot
 		follower, err := d.log.Reader(d.ctx, wpd.From(6), wpd.Follow(), wpd.Restore(r.load))
 		require.NoError(t, err)
 		defer follower.Close()

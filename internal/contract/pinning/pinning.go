@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// Interval is how often a reader repeats its call. A restore that ends sooner makes none.
+	// Interval is how often a reader repeats its call.
 	Interval = 10 * time.Second
-	// Lease is how long a pin lasts after a call, at most.
-	Lease = 5 * time.Minute
+	// Lease is how long a pin lasts after a call, at most. It is short, because a quick read holds back trims for that long.
+	Lease = time.Minute
 	// AgeMax is the age of a snapshot at which its pin ends, so that no reader holds back trims for ever.
 	AgeMax = 24 * time.Hour
 )

@@ -50,7 +50,7 @@ type SnapshotServiceClient interface {
 	// DeleteSnapshot removes a committed snapshot.
 	DeleteSnapshot(ctx context.Context, in *DeleteSnapshotRequest, opts ...grpc.CallOption) (*DeleteSnapshotResponse, error)
 	// PinSnapshot keeps later commits from replacing a snapshot, and from trimming the entries after it, for four to
-	// five minutes. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
+	// a minute. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
 	// feature level 7.
 	PinSnapshot(ctx context.Context, in *PinSnapshotRequest, opts ...grpc.CallOption) (*PinSnapshotResponse, error)
 }
@@ -146,7 +146,7 @@ type SnapshotServiceServer interface {
 	// DeleteSnapshot removes a committed snapshot.
 	DeleteSnapshot(context.Context, *DeleteSnapshotRequest) (*DeleteSnapshotResponse, error)
 	// PinSnapshot keeps later commits from replacing a snapshot, and from trimming the entries after it, for four to
-	// five minutes. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
+	// a minute. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
 	// feature level 7.
 	PinSnapshot(context.Context, *PinSnapshotRequest) (*PinSnapshotResponse, error)
 	mustEmbedUnimplementedSnapshotServiceServer()

@@ -23,7 +23,7 @@ import (
 const idleMax = time.Hour
 
 // pinStep is the least by which a pin is extended, so that many readers cost no more commands than one.
-const pinStep = time.Minute
+const pinStep = pinning.Lease / 4
 
 // Service implements api.Snapshots. Safe for concurrent use.
 type Service struct {
