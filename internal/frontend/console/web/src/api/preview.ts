@@ -40,6 +40,16 @@ export interface PurgedItem {
   needsKey: boolean;
 }
 
+/** A key that an erasure does not destroy, and that may read some of the entries too. */
+export interface OtherKey {
+  id: string;
+  createdFor: string;
+  /** This cluster's key store does not have it. */
+  foreign: boolean;
+  inUse: boolean;
+  usedBy: string;
+}
+
 export interface Preview {
   refusal?: ErrorDetail;
   /** Both are absent if they are unknown. */
@@ -58,6 +68,11 @@ export interface Preview {
   /** The items that the trash would lose. */
   purged: PurgedItem[];
   morePurged: number;
+  /** The entries before this LSN came from a fork's source, and an erasure leaves them readable. 0: there are none. */
+  unerasedBeforeLsn: string;
+  otherKeys: OtherKey[];
+  /** Why the entries may also be readable without any of those keys. */
+  otherKeysUnknown: string;
 }
 
 export const previewChange = (change: Change, signal: AbortSignal) =>

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { compactionCauses, trashLines } from "./preview-text";
+import { compactionCauses, spaceText, trashLines, unerasedLines } from "./preview-text";
 
 test("the causes name the lower settings of compaction", () => {
   const begins = { retentionAgeMicros: "0", retentionBytes: "0", compaction: true, holdLog: "" };
@@ -19,4 +19,21 @@ test("the items that the trash loses are named or counted", () => {
   expect(lines[0]).toBe("The trash loses item 0 of a for ever: it needs the key.");
   expect(lines[1]).toContain("share of the trash is full");
   expect(lines.slice(10)).toEqual(["Further items that the trash loses for ever: 5."]);
+});
+
+test("an item keeps the space of its log", () => {
+  expect(spaceText({ undoMicros: "0" })).toBe("");
+  expect(spaceText({ undoMicros: "60000000" })).toMatch(/^For 1 minute, .* free no space/);
+});
+
+test("an erasure names what stays readable", () => {
+  expect(unerasedLines("log", { unerasedBeforeLsn: "0", otherKeys: [], otherKeysUnknown: "" })).toEqual([]);
+  const key = { id: "ab", createdFor: "old", foreign: false, inUse: false, usedBy: "" };
+  const otherKeys = [key, { ...key, inUse: true, usedBy: "copy" }];
+  expect(unerasedLines("log", { unerasedBeforeLsn: "7", otherKeys, otherKeysUnknown: "why" })).toEqual([
+    expect.stringContaining("before LSN 7"),
+    expect.stringContaining("it was made for old, and wpd key erase ab destroys it"),
+    expect.stringContaining("copy uses it"),
+    expect.stringContaining("why"),
+  ]);
 });

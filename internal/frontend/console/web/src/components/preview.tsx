@@ -6,7 +6,7 @@ import { usePreview, type PreviewState } from "../hooks/use-preview";
 import { visible } from "../lib/bytes";
 import { count, durationInWords, plural, size } from "../lib/format";
 import { Field } from "./field";
-import { compactionCauses, namedMax, trashLines } from "./preview-text";
+import { compactionCauses, namedMax, spaceText, trashLines, unerasedLines } from "./preview-text";
 import { Notice } from "./states";
 
 /** The log or topic that a dialog changes. */
@@ -49,6 +49,7 @@ function details(subject: Subject, preview: Preview): string[] {
     preview.unknown && `How much goes is unknown: ${preview.unknown}`,
     preview.tightening?.compaction && `Compaction removes only ${units(subject)} whose key occurs again, and old tombstones.`,
     preview.tightening && holdText(preview.tightening),
+    ...unerasedLines(subject.noun, preview),
     ...preview.unread.slice(0, namedMax).map((unread) => unreadText(subject, unread)),
     more > 0 && `Further groups and cursors that have not read them all: ${count(more)}.`,
     hidden > 0 && `Groups and cursors that have not read them all, and that your token may not see: ${count(hidden)}.`,
@@ -84,6 +85,7 @@ export function PreviewNotice({ subject, state: { pending, preview, error }, del
         {error && <div>How much goes, who has not read it, and whether it can be undone is unknown. {error.message}</div>}
         {preview?.refusal && <div>The node would refuse this. {new ApiError(409, preview.refusal).message}</div>}
         {examined && details(subject, examined).map((line) => <div key={line}>{line}</div>)}
+        {examined && !deletes && <div>{spaceText(examined)}</div>}
       </div>
     </Notice>
   );
