@@ -24,6 +24,9 @@ func (r *restore) revisit(ctx context.Context) error {
 	if err := r.eachPartition(ctx, r.findRange); err != nil {
 		return err
 	}
+	if err := r.compareWriters(ctx); err != nil {
+		return err
+	}
 	if err := r.bringPositions(ctx); err != nil {
 		return err
 	}

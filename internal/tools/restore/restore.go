@@ -51,6 +51,8 @@ type Config struct {
 	// Allowed returns an error unless the caller has a permission on a log or group. A dry run asks it in place of
 	// the calls that it leaves out. nil: all is allowed.
 	Allowed func(ctx context.Context, need auth.Permission, name string) error
+	// Level returns the cluster's feature level, for a dry run. nil: it is high enough.
+	Level func(ctx context.Context) (uint64, error)
 
 	Chosen   func(backup.RunInfo) // is called once the run is known; may be nil
 	Progress func(Progress)       // is called ten times a second while entries are copied; may be nil
@@ -137,6 +139,9 @@ func (r *restore) preview(ctx context.Context, existing *wpd.LogInfo) error {
 	if r.report.Existed {
 		r.report.RetentionPaused = isPaused(*existing)
 		return r.revisit(ctx)
+	}
+	if err := r.previewWriters(ctx); err != nil {
+		return err
 	}
 	return r.bringPositions(ctx)
 }

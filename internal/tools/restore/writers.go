@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/importing"
@@ -38,15 +39,91 @@ func (r *restore) bringWriters(ctx context.Context) error {
 	if !info.Importing { // another restore has completed the log
 		return refusals[first]
 	}
+	why := refusals[first].Error()
+	if errs.Has[*api.LevelError](refusals[first]) {
+		why = fmt.Sprintf("that needs feature level %d; %s", fsm.LevelExactRestores, restoreAgain)
+	}
+	r.noteNoWriters(func(p int) bool { return refusals[p] != nil }, "are not restored", why)
+	return nil
+}
+
+// restoreAgain is the advice for a complete log, which takes no writers any more.
+const restoreAgain = "to get them, run wpd cluster upgrade, and then restore again under another name with --as NEW"
+
+// noteNoWriters names the partitions that lack their writers, if there are any.
+func (r *restore) noteNoWriters(lacks func(p int) bool, verb, why string) {
 	var names []string
-	for p, refusal := range refusals {
-		if refusal != nil {
+	for p := range r.logs {
+		if lacks(p) {
 			names = append(names, r.targetName(p))
 		}
 	}
-	r.note("the producers, the exclusive term and the close over HTTP of %s are not restored, so a producer that resumes may append its entries a second time: %v",
-		someOf(names), refusals[first])
+	if len(names) > 0 {
+		r.note("the producers, the exclusive term and the close over HTTP of %s %s, so a producer that resumes may append its entries a second time: %s",
+			someOf(names), verb, why)
+	}
+}
+
+// previewWriters is bringWriters for a dry run.
+func (r *restore) previewWriters(ctx context.Context) error {
+	if r.Level == nil {
+		return nil
+	}
+	hasWriters := func(p int) bool { return len(r.writersOf(p)) > 0 }
+	need := fmt.Sprintf("that needs feature level %d", fsm.LevelExactRestores)
+	switch level, err := r.Level(ctx); {
+	case errors.Is(err, api.ErrNotAllowed):
+		r.noteNoWriters(hasWriters, "may not be restored", need+", and this token may not ask for the cluster's")
+	case err != nil:
+		return fmt.Errorf("ask for the cluster's feature level: %w", err)
+	case level < fsm.LevelExactRestores:
+		r.noteNoWriters(hasWriters, "would not be restored", need+"; to get them, run wpd cluster upgrade before the restore")
+	}
 	return nil
+}
+
+// compareWriters is bringWriters for complete logs. Nothing records that a restore has left their writers out.
+func (r *restore) compareWriters(ctx context.Context) error {
+	lacking := make([]bool, len(r.logs))
+	err := r.eachPartition(ctx, func(ctx context.Context, p int) error {
+		return importing.Retry(ctx, func() (err error) {
+			lacking[p], err = r.lacksWriters(ctx, p)
+			return err
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("compare the producers of %s with those of the backup: %w", r.As, err)
+	}
+	r.noteNoWriters(func(p int) bool { return lacking[p] }, "are not restored", "the earlier restore has left them out, or they were deleted since; "+restoreAgain)
+	return nil
+}
+
+// lacksWriters reports whether a partition lacks a named producer, the term or the close that it has in the backup.
+// No call lists Kafka and HTTP producers.
+func (r *restore) lacksWriters(ctx context.Context, p int) (bool, error) {
+	if len(r.writersOf(p)) == 0 {
+		return false, nil
+	}
+	l := r.logs[p]
+	info, err := r.targets[p].Info(ctx)
+	if err != nil {
+		return false, err
+	}
+	wasExclusive := l.Generation != 0 && !l.Released
+	lacksTerm := info.Generation.Term() < l.Generation.Term() || wasExclusive && info.Generation == 0
+	lacksClose := l.State.Stream != nil && l.State.Stream.Closed != 0 && !info.Closed
+	if lacksTerm || lacksClose {
+		return true, nil
+	}
+	stored := make(map[string]uint64)
+	for have, err := range r.targets[p].Producers(ctx) {
+		if err != nil {
+			return false, err
+		}
+		stored[have.Name] = have.Last
+	}
+	isBehind := func(want fragment.ProducerState) bool { return want.Name != "" && stored[want.Name] < want.Last }
+	return slices.ContainsFunc(l.State.Producers, isBehind), nil
 }
 
 // writersOf returns the calls that carry what a partition remembers of its writers.
