@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/undo"
 )
 
-// Trash returns the calls on the trash. It is for the router, and also implements trashcall.Logs.
+// Trash returns the calls on the trash. It is for the router, and also implements trashcall.Logs and trash.Finisher.
 func (s *Service) Trash() api.Trash { return trashCallsOf(s) }
 
 // SetTrashNode gives the trash what it needs from the rest of the node. Call it before the first other call.
@@ -49,10 +49,11 @@ var _ trashcall.Logs = trashCalls{}
 // trashCalls is the calls on the trash, and those that may add an item to it.
 type trashCalls struct {
 	api.Trash
+	trash.Finisher
 	s *Service
 }
 
-func trashCallsOf(s *Service) trashCalls { return trashCalls{Trash: s.undo, s: s} }
+func trashCallsOf(s *Service) trashCalls { return trashCalls{Trash: s.undo, Finisher: s.undo, s: s} }
 
 // TrimLog implements trashcall.Logs.
 func (t trashCalls) TrimLog(ctx context.Context, r trashcall.Trim) error {

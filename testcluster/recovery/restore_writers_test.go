@@ -1,7 +1,9 @@
 package recovery
 
 import (
+	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,11 +18,13 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
 	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/contract/trash"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // afterEachRestore runs a script with each way to bring a log back. bringBack deletes the log first.
@@ -174,7 +178,8 @@ func TestRestoreOfProducersIntoAnotherCluster(t *testing.T) {
 		}
 		w.backUp(0)
 		for _, level := range []uint64{fsm.LevelImports, fsm.LevelExactRestores} {
-			config := node.Config{Store: blobstore.New(blobtest.NewMem(), blobstore.Options{}), DataDir: w.TempDir(), NoSync: true}
+			bucket := keepOpen{blobtest.NewMem()}
+			config := node.Config{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: w.TempDir(), NoSync: true}
 			config.Cluster.FoundingLevel = level
 			n := value(node.Open(w.Context(), config))
 			r := value(restore.Run(w.Context(), restore.Config{Name: "log8", Copy: blobstore.New(w.faults, blobstore.Options{HedgePercent: -1}), Client: n.Client()}))
@@ -186,8 +191,86 @@ func TestRestoreOfProducersIntoAnotherCluster(t *testing.T) {
 				require.EqualValues(w, 2, stored)
 			}
 			require.NoError(w, n.Close())
+			require.Empty(w, value(offline.Verify(w.Context(), blobstore.New(bucket, blobstore.Options{}), offline.VerifyOptions{})).Problems)
 		}
 	})
+}
+
+func TestRestoreWithoutProducersSaysSoEachTime(t *testing.T) {
+	inRestoreWorld(t, 1, func(w *restoreWorld) {
+		w.appendAs(w.create("log", wpd.LogConfig{}), "p", 2)
+		w.backUp(0)
+		config := node.Config{Store: blobstore.New(blobtest.NewMem(), blobstore.Options{}), DataDir: w.TempDir(), NoSync: true}
+		config.Cluster.FoundingLevel = fsm.LevelImports
+		n := value(node.Open(w.Context(), config))
+		defer func() { require.NoError(w, n.Close()) }()
+		notes := func(c restore.Config) string {
+			c.Name = "log"
+			c.Copy = blobstore.New(w.faults, blobstore.Options{HedgePercent: -1})
+			c.Client = n.Client()
+			c.Level = func(context.Context) (uint64, error) { return fsm.LevelImports, nil }
+			return strings.Join(value(restore.Run(w.Context(), c)).Notes, "\n")
+		}
+		require.Regexp(w, "would not be restored.*wpd cluster upgrade before", notes(restore.Config{DryRun: true}))
+		require.Regexp(w, "not restored.*wpd cluster upgrade.*--as NEW", notes(restore.Config{}))
+		_, _, err := n.UpgradeCluster(w.Context())
+		require.NoError(w, err)
+		require.Regexp(w, "not restored.*--as NEW", notes(restore.Config{DryRun: true}))
+		require.Regexp(w, "not restored.*--as NEW", notes(restore.Config{}))
+		require.Empty(w, notes(restore.Config{As: "new"}))
+		require.Empty(w, notes(restore.Config{As: "new"}))
+		require.EqualValues(w, 2, w.appendAs(value(n.Client().Log(w.Context(), "new")), "p", 1))
+	})
+}
+
+func TestTrashRestorePausesTheLimitsOfALogThatLivedOn(t *testing.T) {
+	inRestoreWorld(t, 1, func(w *restoreWorld) {
+		for name, config := range map[string]wpd.LogConfig{"ring": {RetentionBytes: 1}, "table": {Compaction: wpd.Compaction{Enabled: true}}} {
+			l := w.create(name, config)
+			w.append(name, 1)
+			require.NoError(w, trashcall.TrimAndKeep(w.Context(), l, 2))
+			w.append(name, 5)
+			restored := value(w.Client().RestoreTrash(w.Context(), wpd.TrashRestore{Name: name, As: name + "-before"}))
+			require.Contains(w, fmt.Sprint(restored.Warnings), "wpd gc resume --retention "+name+"-before")
+			value(w.Client().RunGC(w.Context()))
+			entries := 0
+			for _, err := range w.log(name+"-before").Read(w.Context(), wpd.Earliest) {
+				require.NoError(w, err)
+				entries++
+			}
+			require.Equal(w, 18, entries, name)
+		}
+	})
+}
+
+func TestInterruptedTrashRestoreIsFinishedBeforeItsItemGoes(t *testing.T) {
+	for name, remove := range map[string]func(w *restoreWorld) error{
+		"purge": func(w *restoreWorld) error { return errorOf(w.Client().PurgeTrash(w.Context(), "log", 0)) },
+		"cycle": func(w *restoreWorld) error { return errorOf(w.Client().RunGC(w.Context())) },
+		"expiry": func(w *restoreWorld) error {
+			require.NoError(w, w.Client().SetTrashWindow(w.Context(), time.Second))
+			time.Sleep(2 * time.Second)
+			return errorOf(w.Client().RunGC(trashcall.WithCycle(w.Context(), trashcall.Cycle{KeepTrash: true})))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inRestoreWorld(t, 1, func(w *restoreWorld) {
+				w.appendAs(w.create("log", wpd.LogConfig{}), "p", 3)
+				require.NoError(w, w.Client().Delete(w.Context(), "log"))
+				logs := w.Node(0).Node().Logs()
+				items := func() []api.TrashItem { return value(logs.Trash().ListTrash(w.Context(), "", 0)) }
+				logs.SetTrashNode(trash.Node{Checkpoint: func(context.Context) error { return blobtest.ErrFault }})
+				require.ErrorIs(w, errorOf(logs.Trash().RestoreTrash(w.Context(), api.TrashRestore{Name: "log"})), api.ErrUncertain)
+				require.Equal(w, name == "purge", remove(w) != nil, "a cycle goes on without the item")
+				require.Len(w, items(), 1, "the restore cannot finish yet")
+
+				logs.SetTrashNode(trash.Node{})
+				require.NoError(w, remove(w))
+				require.Empty(w, items())
+				require.EqualValues(w, 3, w.appendAs(w.log("log"), "p", 1))
+			})
+		})
+	}
 }
 
 func TestImportRefusesWritersThatDoNotFit(t *testing.T) {

@@ -27,6 +27,13 @@ type Node struct {
 	AbortDeleted func(context.Context, fragment.LogID, fragment.OpenTxn) (EndedTxn, error)
 }
 
+// Finisher is an optional part of an api.Trash.
+type Finisher interface {
+	// FinishRestore finishes an item's interrupted restore, if it has one, and leaves the item. It must precede
+	// a purge, because the restored logs take their producers, commits and positions from the item until then.
+	FinishRestore(ctx context.Context, item *fsm.TrashItem) error
+}
+
 // EndedTxn is the outcome of Node.AbortDeleted.
 type EndedTxn struct {
 	ID      string // the transactional id; empty: it is not known any more

@@ -31,6 +31,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/trash"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
@@ -66,6 +67,8 @@ type Config struct {
 	Retention func(ctx context.Context, all bool) ([]fsm.Expiry, error)
 	// Cleaner compacts logs by key; nil: none is.
 	Cleaner *keycompact.Cleaner
+	// Restores finishes interrupted restores before their items leave the trash; nil: none is finished.
+	Restores trash.Finisher
 	// Unsaved says why the checkpoints between cycles fail, as save.Saver.Err does; nil: none are written.
 	Unsaved func() error
 	// Compaction is passed on; its Store, Meta and Logger are filled in.

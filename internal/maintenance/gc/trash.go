@@ -24,17 +24,38 @@ func (s *Service) EmptyTrash(ctx context.Context, cycle trashcall.Cycle) (uint64
 	if cycle.KeepTrash {
 		items = slices.DeleteFunc(items, func(item *fsm.TrashItem) bool { return uint64(item.ID) > cycle.PurgeThrough })
 	}
-	return s.purgeTrash(ctx, items, "a cycle was asked for", changelog.Caller(ctx)...)
+	return s.purgeTrash(ctx, s.finishRestores(ctx, items), "a cycle was asked for", changelog.Caller(ctx)...)
 }
 
 // expireTrash removes the items that have outlived the window.
 func (s *Service) expireTrash(ctx context.Context, r *Report) error {
 	var expired []*fsm.TrashItem
 	s.cfg.Meta.View(func(m *fsm.State) { expired = expiredTrash(m) })
-	n, err := s.purgeTrash(ctx, expired, "its window has passed")
+	n, err := s.purgeTrash(ctx, s.finishRestores(ctx, expired), "its window has passed")
 	r.PurgedItems += n
 	return err
 }
+
+// finishRestores finishes the interrupted restores of items, and returns the items that no restore needs any more.
+// The others stay for the next cycle. A full disk takes no restored log's state; see purgeForRoom.
+func (s *Service) finishRestores(ctx context.Context, items []*fsm.TrashItem) (unneeded []*fsm.TrashItem) {
+	for _, item := range items {
+		if beingRestored(item) && s.cfg.Restores != nil {
+			err := s.Full()
+			if err == nil {
+				err = s.cfg.Restores.FinishRestore(ctx, item)
+			}
+			if err != nil {
+				s.cfg.Logger.Warn("an item stays in the trash, because its restore has not finished", "name", item.Name(), "item", item.ID, "err", err)
+				continue
+			}
+		}
+		unneeded = append(unneeded, item)
+	}
+	return unneeded
+}
+
+func beingRestored(item *fsm.TrashItem) bool { return item.Restored != 0 }
 
 // expiredTrash returns the items that a cycle removes by their age. While collection is paused, that would
 // free nothing. While a recovery has paused retention, the operator has yet to decide about what it brought back.
@@ -55,12 +76,18 @@ func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
 }
 
 // purgeForRoom removes the oldest items because the disk is full, at most so many. It returns their number.
+// The items of unfinished restores go last.
 func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle trashcall.Cycle, most int) (int, error) {
 	items := s.trashItems()
 	if len(items) == 0 || cycle.KeepTrash || s.unlessPaused() != nil {
 		return 0, nil
 	}
-	oldest := items[:min(most, len(items))]
+	candidates := slices.DeleteFunc(slices.Clone(items), beingRestored)
+	if len(candidates) == 0 {
+		candidates = items[:1]
+		s.cfg.Logger.Warn("an unfinished restore loses its item, so the restored log may lack producers, commits and positions", "name", items[0].Name(), "item", items[0].ID)
+	}
+	oldest := candidates[:min(most, len(candidates))]
 	s.cfg.Logger.Warn("the bucket's disk is full, so the trash loses its oldest items early", "items", len(oldest), "left", len(items)-len(oldest))
 	n, err := s.purgeTrash(ctx, oldest, "the bucket's disk is full")
 	r.PurgedItems += n

@@ -144,3 +144,25 @@ func TestFullDiskPurgesTheOldestItems(t *testing.T) {
 		require.Equal(t, logs[3:], logsInTrash(s))
 	})
 }
+
+// The item of a trim keeps what its log releases later, so the log's own trims free nothing.
+func TestFullDiskPurgesTheItemOfALivingLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		disk := &diskOfFragments{most: 1}
+		w, s, logs := withTrash(t, 3, Config{Space: disk})
+		disk.w = w
+		for _, log := range logs {
+			trim := fsm.NewTrim(log, w.Tail(log), w.Tail(log))
+			fsm.KeepInTrash(trim, &fsmpb.KeepInTrash{TimeMicros: time.Now().UnixMicro()})
+			w.Must(trim)
+		}
+		oldest := s.trashItems()[0]
+		w.Must(fsm.NewRestoreTrash(oldest.ID, "unfinished", 1, "", []*fsmpb.ForkLog{{At: uint64(w.Tail(logs[0]))}}))
+		require.Error(t, disk.Full())
+
+		runInBackground(t, s)
+		time.Sleep(interval / 2)
+		require.NoError(t, disk.Full())
+		require.Equal(t, logs[:1], logsInTrash(s), "the item of an unfinished restore goes last")
+	})
+}

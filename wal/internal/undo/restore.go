@@ -76,6 +76,23 @@ func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Tra
 	return r.answer, nil
 }
 
+// FinishRestore implements trash.Finisher.
+func (s *Service) FinishRestore(ctx context.Context, item *fsm.TrashItem) error {
+	r := &restore{Service: s, item: item, copies: true}
+	s.Meta.View(func(m *fsm.State) { r.answer.Name = restoredAs(m, item) })
+	if r.answer.Name == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, finishTimeout)
+	defer cancel()
+	if err := r.finish(ctx); err != nil { // not wrapped: the error is about the restored log, and not about the item
+		return fmt.Errorf("%w: %q needs item %d of the trash until its restore has finished, which fails; try again, or delete %[2]q: %[4]v",
+			api.ErrUnavailable, r.answer.Name, item.ID, err)
+	}
+	s.Meta.Logger.Info("finished an interrupted restore from the trash", "name", r.answer.Name, "item", item.ID, "warnings", r.answer.Warnings)
+	return nil
+}
+
 func (r *restore) warn(format string, args ...any) {
 	r.answer.Warnings = append(r.answer.Warnings, fmt.Sprintf(format, args...))
 }
@@ -112,9 +129,9 @@ func (r *restore) create(ctx context.Context) error {
 	if command.GetRestoreTrash().KeyId, err = r.Keys.ForRestore(ctx, r.item, r.answer.Name, r.copies); err != nil {
 		return err
 	}
-	if mayHaveExpired(r.item.Logs[0].Log) {
+	if risk := r.riskFromLimits(); risk != "" {
 		command.GetRestoreTrash().Hold = api.RecoveryHold
-		r.warn("Entries of %q may have expired, so retention is paused for it. Read them or raise its limit, and then run: wpd gc resume --retention %[1]s", r.answer.Name)
+		r.warn("Entries of %q %s, so retention is paused for it. Read them or raise its limit, and then run: wpd gc resume --retention %[1]s", r.answer.Name, risk)
 	}
 	if r.Stateless && r.item.Logs[0].Config.Journal {
 		command.GetRestoreTrash().NoJournal = true
@@ -142,6 +159,22 @@ func (r *restore) joinEarlierAttempt(ctx context.Context, taken error) error {
 		return taken
 	}
 	return nil
+}
+
+// riskFromLimits says why the next cycle could remove entries that the restore brings back; "" if it cannot. The
+// copy of a log that lived on has kept what that log's size limit and cleaning have removed since the change.
+func (r *restore) riskFromLimits() string {
+	l := r.item.Logs[0].Log
+	livedOn := r.item.Reason != fsm.TrashDeleted
+	switch {
+	case mayHaveExpired(l):
+		return "may have expired"
+	case livedOn && l.Config.RetentionBytes > 0:
+		return "may exceed its size limit"
+	case livedOn && l.Config.Compaction.Enabled:
+		return "may be due for compaction by key"
+	}
+	return ""
 }
 
 // mayHaveExpired reports whether the next cycle could remove entries that nobody could read while the trash had

@@ -170,6 +170,11 @@ func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
 }
 
 func (s *Service) purge(ctx context.Context, items []*fsm.TrashItem, why string) (int, error) {
+	for _, item := range items {
+		if err := s.FinishRestore(ctx, item); err != nil {
+			return 0, err
+		}
+	}
 	n, err := trash.Purge(ctx, s.Meta, s.Meta.Logger, items, why, changelog.Caller(ctx)...)
 	return n, metadata.Refusal(err)
 }
