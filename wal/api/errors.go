@@ -265,6 +265,9 @@ type DataLossError struct {
 }
 
 func (e *DataLossError) Error() string {
+	if e.Object == "" {
+		return fmt.Sprintf("data loss: log %d, LSNs [%d, %d): %v", e.Log, e.From, e.To, e.Err)
+	}
 	return fmt.Sprintf("data loss: log %d, LSNs [%d, %d), object %s: %v", e.Log, e.From, e.To, e.Object, e.Err)
 }
 

@@ -48,7 +48,8 @@ const readFormatsLong = `Formats:
 
 A large value (see wpd append --format value) is streamed as one entry, in JSON as data_b64.
 --from LSN --limit 1 --format raw writes just that value. If a value breaks off, the read fails.
-With --skip-lost, and after lost entries, a value is checked first and left out if it has lost a part.
+A read that continues after lost entries leaves out each value that has lost a part.
+--count reads no values, so it counts those too.
 
 Lost entries are reported on stderr. A read without a cursor continues after them. The
 exit code is 7. A timeout or an outage gives exit code 5 before the first entry, and 6 after it.`

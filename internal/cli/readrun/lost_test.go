@@ -83,6 +83,8 @@ func TestReadGoesOnAfterAValueWithALostChunk(t *testing.T) {
 		require.Equal(t, exit.DataLoss, code, stderr)
 		require.Equal(t, "first\n"+whole+"\nlast\n", stdout)
 		require.Regexp(t, `the large value at LSN \d+ is left out`, stderr)
+		require.NotContains(t, stderr, "object :")
 	}
+	require.Contains(t, w.Fails(exit.DataLoss, "read", "a", "--count"), "the count includes any large value that has lost a part")
 	require.Empty(t, w.OK("read", "a", "--cursor", "skips"))
 }

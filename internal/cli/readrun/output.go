@@ -153,8 +153,11 @@ func (o *readOutput) conclude(what string, err error, stopped func(error) error)
 	case flushErr != nil:
 		return flushErr
 	case o.losses > 0:
-		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s: %s could not be read", what, output.Plural(o.losses, "range"))),
-			"wpd verify says what is damaged; all around it was read")
+		why := fmt.Sprintf("%s: %s could not be read", what, output.Plural(o.losses, "range"))
+		if o.options.CountOnly {
+			why += ", and the count includes any large value that has lost a part there"
+		}
+		return exit.Advise(exit.WithCode(exit.DataLoss, errors.New(why)), "wpd verify says what is damaged; all around it was read")
 	}
 	return o.incomplete
 }
