@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -63,12 +64,22 @@ func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest)
 		_, err := n.member.Propose(ctx, fsm.NewForgetBackupTarget(shownTarget(b.GetTarget())))
 		return refusal("forget the backup's target", err)
 	}
-	last := fsm.LastBackup{Time: fragment.Micros(b.GetTimeMicros()), Target: shownTarget(b.GetTarget()), Incarnation: b.GetIncarnation()}
+	last := fsm.LastBackup{Time: fragment.Micros(b.GetTimeMicros()), Target: knownSpelling(n.member, shownTarget(b.GetTarget())), Incarnation: b.GetIncarnation()}
 	_, err := n.member.Propose(ctx, fsm.NewRecordBackup(last, fragment.Micros(time.Now().UnixMicro())))
 	if errs.Has[*fsm.InvalidError](err) || errs.Has[*fsm.StaleError](err) {
 		return fmt.Errorf("%w: record the backup: %v", api.ErrInvalid, err)
 	}
 	return refusal("record the backup", err)
+}
+
+// knownSpelling returns the name under which the cluster has a target already, or else the given one.
+func knownSpelling(m *cluster.Member, target string) string {
+	for _, b := range backupTargets(m) {
+		if bucketurl.Equal(b.GetTarget(), target) {
+			return b.GetTarget()
+		}
+	}
+	return target
 }
 
 // lastBackup returns nil while the cluster's feature level is too low to record backups.

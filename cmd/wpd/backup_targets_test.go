@@ -24,12 +24,13 @@ func TestEachBackupTargetHasItsAge(t *testing.T) {
 	a, b := backup{connect.FileURL(dirA)}, backup{connect.FileURL(dirB)}
 	w.OK("backup", "--to", dirA)
 	w.OK("backup", "--to", dirB)
+	w.OK("backup", "--to", b.Target+"/")
 	require.Equal(t, status{b, []backup{a, b}}, clitest.ObjectOf[status](w, "status"))
 	require.Regexp(t, `backup .* ago .*/a\n.* ago .*/b\n`, w.OK("status"))
 
-	w.OK("backup", "forget", dirB)
+	require.Empty(t, w.Said("backup", "forget", dirB))
 	require.Equal(t, status{a, []backup{a}}, clitest.ObjectOf[status](w, "status"))
 	w.Fails(exit.NotFound, "backup", "forget", dirB)
-	w.OK("backup", "forget", a.Target)
+	require.Contains(t, w.Said("backup", "forget", a.Target+"/"), "WpdBackupOld stays silent")
 	require.Contains(t, w.OK("status"), "none is recorded")
 }

@@ -4,6 +4,7 @@ package bucketurl
 import (
 	"net/url"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 
@@ -45,6 +46,24 @@ func Same(earlier, later string, noRecovery bool) bool {
 		return strings.TrimSuffix(v.Get("endpoint"), "/") + " " + v.Get("storage_account")
 	}
 	return noRecovery || server(p) == server(q)
+}
+
+// Equal reports whether two URLs differ at most in their spelling: in slashes and dots of the path, or in the order
+// of the parameters. It asks no file system, so the URLs may be those of another machine.
+func Equal(a, b string) bool { return a == b || normalized(a) == normalized(b) }
+
+func normalized(rawURL string) string {
+	u, err := url.Parse(rawURL)
+	if err != nil {
+		return rawURL
+	}
+	q := u.Query()
+	if u.Scheme == "file" {
+		u.Path = Dir(rawURL)
+		q.Del("prefix")
+	}
+	plain := url.URL{Scheme: u.Scheme, Opaque: u.Opaque, Host: u.Host, Path: path.Clean("/" + u.Path), RawQuery: q.Encode()}
+	return plain.String()
 }
 
 // Place returns a name of a bucket that starts the names of all prefixes inside it; "" for

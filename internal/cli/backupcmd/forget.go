@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -22,6 +23,7 @@ func newForgetCommand() *cobra.Command {
 		Short: "Stop reporting the age of the backups to a target",
 		Long: `Remove a target that gets no more backups from wpd status and the metrics, so that its
 alert ends. The copy stays as it is, and another backup to it adds the target again.
+Once the last target is forgotten, no alert says that backups are missing.
 
 Give the target as wpd status shows it, or as wpd backup got it. The exit code is 3 if the
 cluster does not know it.`,
@@ -56,6 +58,9 @@ func runForget(cmd *cobra.Command, given string) (err error) {
 	if err := a.RecordBackup(ctx, request); err != nil {
 		return err
 	}
+	if len(status.GetBackupTargets()) == 1 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: that was the only target, so the cluster now knows of no backup, and the alert WpdBackupOld stays silent until the next one")
+	}
 	return output.Result(cmd, forgottenJSON{target}, func(w io.Writer, _ output.Ink) error {
 		_, err := fmt.Fprintf(w, "forgot the backups to %s; the copy is unchanged\n", target)
 		return err
@@ -76,9 +81,10 @@ func findTarget(status *adminv1.GetStatusResponse, given string) (string, error)
 		return "", err
 	}
 	target := blobstore.Redact(url)
-	if !slices.Contains(known, target) {
+	i := slices.IndexFunc(known, func(k string) bool { return bucketurl.Equal(k, target) })
+	if i < 0 {
 		err := fmt.Errorf("the cluster has no record of a backup to %s", target)
 		return "", exit.Advise(exit.WithCode(exit.NotFound, err), "wpd status shows the targets")
 	}
-	return target, nil
+	return known[i], nil
 }
