@@ -75,7 +75,8 @@ func TestLogTrimAndDelete(t *testing.T) {
 	code, out, said := w.Run("log", "trim", "a", "--before", "2", "--yes")
 	require.Zero(t, code)
 	require.Empty(t, out)
-	require.Equal(t, "trimmed 1 entry of log a, LSNs [1, 2)\nundo: within 1 day, with: wpd trash restore a --as NEW\n", said)
+	require.Equal(t, "trimmed 1 entry of log a, LSNs [1, 2)\nundo: within 1 day, with: wpd trash restore a --as NEW\n"+
+		"space: for 1 day, the trash also keeps what retention and cleaning remove from a, so they free no space; to end that sooner: wpd trash purge a\n", said)
 	require.Equal(t, "2\n3\n", w.OK("read", "a"))
 	_, _, said = w.Run("log", "trim", "a", "--before", "2") // nothing to ask
 	require.Equal(t, "nothing to trim: log a starts at LSN 2\n", said)

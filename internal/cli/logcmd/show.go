@@ -122,6 +122,7 @@ extent is a range of LSNs that one chain of objects holds.`,
 		if err != nil {
 			return err
 		}
+		defer notice.TrashKeepsSpace(ctx, cmd.ErrOrStderr(), c, info)
 		defer notice.OpenTransactionAt(ctx, cmd.ErrOrStderr(), log, 0)
 		j := jsonlines.LogOf(info)
 		source := stateOfSource(ctx, cmd, c, info)

@@ -153,3 +153,17 @@ func TestWarningsSayWhatCanBeUndone(t *testing.T) {
 	require.Regexp(t, `^This removes log b with 3 entries \(\d+ B\), for ever\n`, w.OK("log", "delete", "b", "--dry-run"))
 	require.NotContains(t, w.Said("log", "delete", "b", "--yes"), "undo")
 }
+
+func TestAnItemIsSaidToKeepSpace(t *testing.T) {
+	t.Parallel()
+	const kept = `, the trash also keeps what retention and cleaning remove from a, so they free no space; to end that sooner: wpd trash purge a\n`
+	w := clitest.ServerWorld(t)
+	w.AppendNumbers("a", 1, 3)
+	require.Empty(t, w.Said("log", "show", "a"))
+	require.Regexp(t, "For 1 day"+kept, w.OK("log", "set", "a", "--retention-bytes", "1MiB", "--dry-run"))
+	require.Regexp(t, "space: for 1 day"+kept, w.Said("log", "set", "a", "--retention-bytes", "1MiB"))
+	require.Regexp(t, `space: until \d.*`+kept, w.Said("log", "show", "a"))
+	require.NotContains(t, w.Said("log", "delete", "a", "--yes"), "space:")
+	w.AppendNumbers("a", 1, 3)
+	require.Empty(t, w.Said("log", "show", "a"), "the items are those of an earlier log")
+}

@@ -93,7 +93,7 @@ func (p *Preview) Print(what string) error {
 		return err
 	}
 	return output.Result(p.cmd, p.Report(), func(w io.Writer, _ output.Ink) error {
-		for _, line := range slices.Concat([]string{p.headline(what)}, p.details(), p.undoOffer()) {
+		for _, line := range slices.Concat([]string{p.headline(what)}, p.details(), p.undoOffer(), p.spaceLines()) {
 			fmt.Fprintln(w, sentence(line))
 		}
 		_, err := fmt.Fprintln(w, connect.DryRunText)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
+	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/preview"
@@ -211,6 +212,14 @@ func (p *Preview) undoOffer() []string {
 		return nil
 	}
 	return []string{"this can be undone only " + p.undoText()}
+}
+
+// spaceLines has one line if the trash gets an item of a log that lives on, even if no entry goes now.
+func (p *Preview) spaceLines() []string {
+	if !p.Undoable() || p.deletes() {
+		return nil
+	}
+	return []string{notice.SpaceKept(p.target.Name, "for "+logconfig.DurationInWords(p.undoWindow()))}
 }
 
 func (p *Preview) undoText() string {

@@ -149,9 +149,16 @@ func (p *Preview) warn(lines []string) {
 }
 
 // SayUndo says how to undo the change that was made, if it has released anything and the trash keeps that.
+// It also says what the new item means for the log's space.
 func (p *Preview) SayUndo() {
-	if p.Undoable() && (p.releases() || p.deletes()) && !output.WantsObjects(p.cmd) {
+	if output.WantsObjects(p.cmd) {
+		return
+	}
+	if p.Undoable() && (p.releases() || p.deletes()) {
 		fmt.Fprintln(p.cmd.ErrOrStderr(), "undo:", p.undoText())
+	}
+	for _, line := range p.spaceLines() {
+		fmt.Fprintln(p.cmd.ErrOrStderr(), "space:", line)
 	}
 }
 
