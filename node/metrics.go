@@ -45,6 +45,7 @@ func (n *Node) registerMetrics() error {
 	set.GaugeFunc("wpd_cluster_last_backup_timestamp_seconds", "The moment of the cluster's last backup without damage or missing entries, in seconds since 1970; 0: none is recorded. Subtract it from time() for the age.",
 		func() float64 { return float64(n.lastBackup().GetTimeMicros()) / 1e6 })
 	set.GaugeFunc("wpd_node_memory_used_ratio", "Memory in use, without garbage, as a share of what memory_limit allows. From 1 on, the node takes no new producers and groups. 0: it has no limit.", memlimit.Used)
+	set.CounterFunc("wpd_node_memory_refusals_total", "New producers, groups and large atomic appends that the node has refused because its memory was full.", memlimit.Refusals)
 	set.GaugeFunc("wpd_node_searches_waiting", "Filtered reads and other searches that wait for their token's read quota.", func() float64 { return float64(readquota.Waiting()) })
 	set.Flag("wpd_node_draining", "1 once the node is about to stop.", n.isDraining)
 	set.All = append(set.All, limits.OfMetadata(n.member.View)...)

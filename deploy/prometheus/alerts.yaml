@@ -188,7 +188,7 @@ groups:
           runbook: docs/operations/monitor.md#wpdlimitnearlyreached
 
       - alert: WpdMemoryFull
-        expr: wpd_node_memory_used_ratio >= 1
+        expr: wpd_node_memory_used_ratio >= 1 or increase(wpd_node_memory_refusals_total[3m]) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -500,9 +500,23 @@ tests:
             exp_annotations:
               summary: n1 has outgrown its memory_limit, and takes no new producers or groups.
               runbook: docs/operations/monitor.md#wpdmemoryfull
+  - name: WpdMemoryFull fires for a node that refuses while its memory swings around the mark
+    interval: 1m
+    input_series:
+      - {series: 'wpd_node_memory_used_ratio{job="wpd", instance="n1"}', values: '0.98x10'}
+      - {series: 'wpd_node_memory_refusals_total{job="wpd", instance="n1"}', values: '0+5x10'}
+    alert_rule_test:
+      - alertname: WpdMemoryFull
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: wpd, instance: n1}
+            exp_annotations:
+              summary: n1 has outgrown its memory_limit, and takes no new producers or groups.
+              runbook: docs/operations/monitor.md#wpdmemoryfull
   - name: WpdMemoryFull ignores a peak of load
     interval: 1m
     input_series:
+      - {series: 'wpd_node_memory_refusals_total{job="wpd", instance="n1"}', values: '0x3 9x6'}
       - {series: 'wpd_node_memory_used_ratio{job="wpd", instance="n1"}', values: '0.9x7 1.1x3'}
     alert_rule_test:
       - {alertname: WpdMemoryFull, eval_time: 10m, exp_alerts: []}

@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
+	"github.com/wpd-io/wpd/internal/contract/memlimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/node"
 )
@@ -75,6 +76,7 @@ func (s *Service) Run(ctx context.Context) error {
 		c.MemoryLimit = memory.ContainerLimit()
 	}
 	memory.PrepareWithin(&c.Log, c.MemoryLimit)
+	memlimit.LogTo(c.Logger)
 	log := c.Logger
 	log.Info("wpd starts", "version", v.Version, "commit", v.Commit, "node", c.Name,
 		"bucket", blobstore.Redact(c.Bucket), "data_dir", c.DataDir, "listen", c.Listen, "http_listen", c.HTTPListen,

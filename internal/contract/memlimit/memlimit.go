@@ -10,8 +10,11 @@ package memlimit
 
 import (
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -24,7 +27,21 @@ type Limit struct {
 	Refused  func()       // is called after each refusal; may be nil
 }
 
-var current atomic.Pointer[Limit]
+var (
+	current  atomic.Pointer[Limit]
+	refusals atomic.Uint64
+	warnings atomic.Pointer[warner]
+)
+
+type warner struct {
+	log       *slog.Logger
+	sometimes rate.Sometimes
+}
+
+// LogTo makes Admit log a refusal, at most once a minute. With nil it logs none.
+func LogTo(l *slog.Logger) {
+	warnings.Store(&warner{log: l, sometimes: rate.Sometimes{Interval: time.Minute}})
+}
 
 // Set replaces the limit. With nil there is none.
 func Set(l *Limit) { current.Store(l) }
@@ -32,19 +49,38 @@ func Set(l *Limit) { current.Store(l) }
 // Admit returns an *api.BusyError unless the memory has room for so many more bytes. what names the
 // new thing, such as "new producer". The error is temporary, because the buffers of a busy node count too.
 func Admit(what string, bytes int64) error {
+	why := lack(bytes)
+	if why == "" {
+		return nil
+	}
+	total := refusals.Add(1)
+	if w := warnings.Load(); w != nil && w.log != nil {
+		w.sometimes.Do(func() { w.log.Warn("the memory is full", "refused", what, "why", why, "refusals_since_start", total) })
+	}
+	return &api.BusyError{What: fmt.Sprintf("the node has no memory for a %s: %s", what, why), RetryAfter: time.Second}
+}
+
+// HasRoom is Admit for a caller that can do without the memory, so it counts no refusal.
+func HasRoom(bytes int64) bool { return lack(bytes) == "" }
+
+// lack says how full the memory is, or returns "" if it has room for so many more bytes.
+func lack(bytes int64) string {
 	l := current.Load()
 	if l == nil {
-		return nil
+		return ""
 	}
 	inUse := l.InUse()
 	if inUse+bytes < l.InUseMax {
-		return nil
+		return ""
 	}
 	if l.Refused != nil {
 		l.Refused()
 	}
-	return &api.BusyError{What: fmt.Sprintf("the node has no memory for a %s: %s", what, l.describe(inUse)), RetryAfter: time.Second}
+	return l.describe(inUse)
 }
+
+// Refusals counts the errors of Admit. Used may miss them, because it changes with each garbage collection.
+func Refusals() uint64 { return refusals.Load() }
 
 // Used returns the memory in use as a share of what may be in use; 0 without a limit.
 func Used() float64 {

@@ -76,7 +76,7 @@ func newZstdWriter(level zstd.EncoderLevel, atOnce int) *zstdWriter {
 // fastest, which reads need in any case.
 func zstdEncoder(level zstd.EncoderLevel) (*zstd.Encoder, error) {
 	w := zstdWriters[level]
-	if !w.used.Load() && memlimit.Admit("compressor", zstdWriterBytes) != nil {
+	if !w.used.Load() && !memlimit.HasRoom(zstdWriterBytes) {
 		w = zstdWriters[zstd.SpeedFastest]
 	}
 	w.used.Store(true)
