@@ -156,6 +156,32 @@ func TestLostLastRecordsAreNoticed(t *testing.T) {
 	})
 }
 
+func TestLossOfAllRecordsIsNoticed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		b.config.GC.Interval = -1
+		guards := fragment.IndexPrefix(checkpoint.GuardEpoch) // with one, a recovery needs a checkpoint
+		for _, name := range []string{"first", "second"} {    // incarnation
+			in := b.start()
+			in.put(t, name, "1")
+			in.kill()
+			b.requireWhole()
+			for _, prefix := range []string{metalog.Prefix, checkpoint.InterimPrefix, checkpoint.Prefix, checkpoint.PartsPrefix, guards} {
+				for _, key := range b.mem.Keys(prefix) {
+					b.lose(key)
+				}
+			}
+			problems := b.verify().Problems
+			require.Len(t, problems, 1, name)
+			require.Equal(t, metalog.Prefix, problems[0].Object)
+			require.Contains(t, problems[0].Detail, "wpd cluster recover --stateless")
+
+			b.recover(node.RecoverConfig{Stateless: true})
+			b.requireWhole()
+		}
+	})
+}
+
 // This is the repair that the scrub advises.
 func TestCheckpointReplacesDamagedRecord(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -1,10 +1,13 @@
 package offline
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
@@ -64,7 +67,7 @@ func (v *verifier) records(ctx context.Context) error {
 // writers of the chains had. Nothing else shows that the last records are lost.
 func (v *verifier) checkLastRecord(ctx context.Context) error {
 	if v.recorded == (checkpoint.ID{}) {
-		return nil
+		return v.checkWithoutRecords(ctx)
 	}
 	committed := v.recorded
 	later := func(id checkpoint.ID) {
@@ -84,6 +87,45 @@ func (v *verifier) checkLastRecord(ctx context.Context) error {
 		return err
 	}
 	return metalog.CheckReaches(s, committed)
+}
+
+// checkWithoutRecords finds a stateless node that has lost all its records, and needs some. Without them,
+// only the cluster's own objects tell its bucket from that of a node with a data directory.
+func (v *verifier) checkWithoutRecords(ctx context.Context) error {
+	isCopy := v.Bucket.run != nil || v.hasBackupKeys // a backup copies no records
+	if isCopy || v.recordDamage != nil {
+		return nil
+	}
+	committed := v.meta.id
+	for _, c := range v.chains {
+		if c.applied.Compare(committed) > 0 {
+			committed = c.applied
+		}
+	}
+	if committed.Index == 0 {
+		return nil
+	}
+	if stateless, err := v.isStateless(ctx); err != nil || !stateless {
+		return err
+	}
+	s, err := metalog.Load(ctx, v.store)
+	if err != nil || checkpoint.Of(s).Compare(committed) >= 0 {
+		return err
+	}
+	lost := &fragment.CorruptError{Object: metalog.Prefix, Reason: "has lost all records of the stateless node's metadata"}
+	return fmt.Errorf("%w: %w", lost, fs.ErrNotExist)
+}
+
+// isStateless reports whether the newest incarnation keeps its metadata in the bucket.
+func (v *verifier) isStateless(ctx context.Context) (bool, error) {
+	var mode struct {
+		Stateless bool `json:"stateless"`
+	}
+	_, err := readJSON(ctx, v.store, cmp.Or(v.lastIncarnation, fragment.ClusterKey), &mode)
+	if errs.Damaged(err) { // own has reported it
+		return false, nil
+	}
+	return mode.Stateless, err
 }
 
 // isOfStatelessNode reports whether a key is that of a record or a stop request.

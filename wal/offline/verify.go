@@ -76,6 +76,9 @@ type verifier struct {
 	identity bool              // the bucket has cluster.json or boot objects
 	progress Progress
 
+	lastIncarnation string // the key of its object; empty if there was no recovery
+	hasBackupKeys   bool
+
 	unchecked    int // encrypted batches whose entries were not checked
 	whyUnchecked error
 	lacking      map[fragment.KeyID]error // keys of those batches, with the key store's errors
@@ -258,6 +261,7 @@ func (v *verifier) boot(ctx context.Context, key string) error {
 
 // incarnation checks incarnations/<n>.
 func (v *verifier) incarnation(ctx context.Context, key string) error {
+	v.lastIncarnation = max(v.lastIncarnation, key)
 	var o incarnationObject
 	ok, err := v.json(ctx, key, &o)
 	if err != nil {
@@ -323,6 +327,7 @@ func (v *verifier) foreign(key string) {
 	detail := "is none of wpd's keys"
 	switch {
 	case strings.HasPrefix(key, backup.Prefix):
+		v.hasBackupKeys = true
 		return
 	case key == "probe/unsafe":
 		detail = "records that the bucket failed a startup check; wpd doctor shows details"
