@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/wpd-io/wpd"
 )
 
 // Advice of the table that names a flag or an action which only some commands have.
@@ -67,4 +69,20 @@ func AdviseIncomplete(cmd *cobra.Command, err error) error {
 		try = "if the node keeps its journals outside its data directory, run the command again with --journal-dir DIR"
 	}
 	return Advise(WithCode(Unknown, err), try)
+}
+
+// AdviseCycle replaces the advice for a failed cycle of garbage collection if another cycle cannot help.
+// It goes by the text, because a node joins the errors of all steps into one ErrUnavailable.
+func AdviseCycle(err error) error {
+	switch text := err.Error(); {
+	case isLostEnd(err):
+		return Advise(WithCode(DataLoss, err), tryLostEnd)
+	case strings.Contains(text, "data loss: "):
+		return Advise(WithCode(DataLoss, err), `wpd verify says what is lost; docs/operations/repair.md, "Go on past lost LSNs", has the steps`)
+	case strings.Contains(text, wpd.ErrErased.Error()):
+		return Advise(err, "wpd key status names the log whose key is erased; delete that log")
+	case strings.Contains(text, wpd.ErrKey.Error()):
+		return Advise(err, "wpd key status checks the key store and the master key")
+	}
+	return err
 }

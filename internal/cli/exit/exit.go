@@ -122,7 +122,7 @@ var kinds = []kind{
 	{isLost(fragment.ClusterKey), DataLoss, tryClusterObject},
 	{isLost(fragment.IncarnationsPrefix()), DataLoss, "put the object back from a copy; without one, run wpd cluster recover --bucket URL --stateless"},
 	{isDamagedClusterObject, DataLoss, "if the bucket is wpd's, delete the damaged object; then " + tryClusterObject},
-	{isLostEnd, DataLoss, "put the objects that wpd verify names back from a backup; without one, stop all nodes and run wpd cluster recover, whose --dry-run says what it gives up"},
+	{isLostEnd, DataLoss, tryLostEnd},
 	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
 	{errs.Has[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
 	{errs.Has[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
@@ -220,6 +220,8 @@ func isBucketWithoutCluster(err error) bool {
 	e, ok := errors.AsType[*cluster.OtherClusterError](err)
 	return ok && e.Bucket.IsZero()
 }
+
+const tryLostEnd = "put the objects that wpd verify names back from a backup; without one, stop all nodes and run wpd cluster recover, whose --dry-run says what it gives up"
 
 // isLostEnd goes by the text, because a node's answer has no more than that.
 func isLostEnd(err error) bool {

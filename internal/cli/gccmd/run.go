@@ -148,11 +148,11 @@ func runGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cycle
 	switch {
 	case err == nil:
 	case errors.Is(err, wpd.ErrUncertain):
-		return exit.Advise(err, again)
+		return exit.AdviseCycle(exit.Advise(err, again))
 	case r == wpd.GCReport{}, cmd.Context().Err() != nil:
-		return err
+		return exit.AdviseCycle(err)
 	default:
-		err = exit.Advise(exit.WithCode(exit.Unknown, err), again)
+		err = exit.AdviseCycle(exit.Advise(exit.WithCode(exit.Unknown, err), again))
 	}
 	v := Report{
 		r.TrimmedLogs, r.CleanedLogs, r.RemovedEntries, r.Compactions, r.ReadBytes, r.WrittenBytes, r.RetiredChains, r.DeletedObjects, r.DeletedBytes,

@@ -40,7 +40,8 @@ func (s Service) SearchAll(ctx context.Context) error {
 		if errors.Is(err, api.ErrKey) && !hasRetention { // only a trim needs the search, and that gets the error
 			continue
 		}
-		if err != nil && !errors.Is(err, api.ErrDeleted) {
+		gone := errors.Is(err, api.ErrDeleted) || errors.Is(err, api.ErrErased) // a recovery can bring an erased log back
+		if err != nil && !gone {
 			failures = append(failures, err)
 		}
 	}
