@@ -168,7 +168,7 @@ func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
 			return err
 		}
 		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("%s cannot be used", output.Plural(s.Problems, "key"))),
-			"missing or damaged: wpd key backup --key-store COPY --to KEY_STORE restores it. erasing: wpd key erase ID. erased: delete its logs")
+			"missing or damaged: wpd key backup --key-store COPY --to KEY_STORE restores it. erasing: the nodes delete it within ten minutes, or wpd key erase ID at once. erased: delete its logs")
 	}
 	if !storeOnly {
 		return withKeysInUse(cmd, e, show)
