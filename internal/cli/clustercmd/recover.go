@@ -226,10 +226,19 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (er
 	return cmp.Or(sayGoOn(cmd, done, c), lost)
 }
 
+// doubtError is the error for the commits that a recovery may undo; nil if there are none.
+func doubtError(r *cluster.RecoveryReport) error {
+	if len(r.CommitsInDoubt) == 0 {
+		return nil
+	}
+	err := errors.New("a committed transaction may be aborted: " + r.CommitsInDoubt[0])
+	return exit.Advise(exit.WithCode(exit.DataLoss, err), "after the recovery, read these entries with Kafka's read_uncommitted, and append those again that were committed")
+}
+
 // lossError is the error for the entries that a report lists as lost; nil if there are none.
 func lossError(r *cluster.RecoveryReport, advice string) error {
 	if len(r.Lost) == 0 {
-		return nil
+		return doubtError(r)
 	}
 	text := "data loss: the metadata know of more than the bucket holds: " + lostText(r.Lost[0])
 	if more := len(r.Lost) - 1; more > 0 {

@@ -19,6 +19,13 @@ import (
 // recoverLogsShown is how many logs are listed for people; -o json has all.
 const recoverLogsShown = 50
 
+// lossEffects says what lost LSNs do, also those that were only skipped.
+const lossEffects = `readers get a data loss error at lost LSNs, also if those had no entry:
+  - Kafka consumers stop there until they seek past them: wpd verify shows where they end, and wpd group reset moves a group
+  - a transaction that has no marker before them is reported as lost too
+  - a log with --compact is not cleaned any more. wpd backup, and then wpd restore --skip-lost, make a log without the gap that has all intact keys
+`
+
 // recoveryJSON is what the commands print for programs.
 type recoveryJSON struct {
 	*cluster.RecoveryReport
@@ -88,6 +95,9 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	if left := len(r.Lost) - recoverLogsShown; left > 0 {
 		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more lost range"))
 	}
+	if len(r.Lost) > 0 {
+		fmt.Fprint(w, lossEffects)
+	}
 	for _, p := range r.SetBack[:min(len(r.SetBack), recoverLogsShown)] {
 		fmt.Fprintf(w, "set back: %s %s of log %s, from LSN %d to %d, where the log ends\n", p.Kind, p.Name, p.Log, p.From, p.To)
 	}
@@ -96,6 +106,10 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	}
 	printAhead(w, ink, r)
 	for _, t := range r.Aborted {
+		if t.Producer == 0 {
+			fmt.Fprintf(w, "aborted: the open transactions in logs %q\n", t.Logs)
+			continue
+		}
 		fmt.Fprintf(w, "aborted: the open transaction of %q (producer %d, epoch %d), in logs %q and groups %q\n", t.ID, t.Producer, t.Epoch, t.Logs, t.Groups)
 	}
 	switch {
@@ -112,6 +126,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	}
 	notice.NeededKeys(w, r.Keys)
 	if len(r.Keys) > 0 {
+		fmt.Fprintln(w, "an erased log that comes back needs no key, and stays unreadable: wpd key status names it, and wpd log delete removes it again")
 		fmt.Fprintln(w, "a cluster on a copy of the bucket creates and erases no key. If it replaces the original for good, start it and run wpd key adopt")
 	}
 	_, err = fmt.Fprint(w, cantKnow(r))
@@ -136,7 +151,13 @@ func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
 	}
 	if len(r.StatesLost) > 0 {
-		fmt.Fprintln(w, "these logs forget their producers and open transactions, and a closed HTTP stream is open again. Resume producers from what the log holds, or a retry is stored twice")
+		fmt.Fprintln(w, "these logs forget their producers and abort their transactions without a marker, and a closed HTTP stream is open again. Resume producers from what the log holds, or a retry is stored twice")
+	}
+	for _, text := range r.CommitsInDoubt {
+		fmt.Fprintln(w, ink.Red("aborted, but perhaps committed: ")+text)
+	}
+	if len(r.CommitsInDoubt) > 0 {
+		fmt.Fprintln(w, "readers skip these entries. A Kafka consumer with read_uncommitted gets them: append those again that were committed")
 	}
 }
 
@@ -206,7 +227,7 @@ func printRecoveredLogs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) 
 	if len(rows) == 0 {
 		return nil
 	}
-	fmt.Fprintln(w)
+	fmt.Fprintln(w, "\nthe logs in the objects that the metadata do not cover yet:")
 	if err := output.Table(w, ink, []output.Column{{Title: "log", Left: true}, {Title: "id"}, {Title: "state", Left: true}, {Title: "first"}, {Title: "tail"}}, rows); err != nil {
 		return err
 	}

@@ -249,3 +249,16 @@ func TestReportNamesWhatIsGivenUp(t *testing.T) {
 		require.Regexp(t, want, out.String())
 	}
 }
+
+func TestReportSaysWhatALossDoesToConsumers(t *testing.T) {
+	r := &cluster.RecoveryReport{CommitsInDoubt: []string{"log t, the transaction from LSN 3 to 4"}}
+	code, _ := exit.Classify(lossError(r, ""))
+	require.Equal(t, exit.DataLoss, code)
+
+	r.Lost = []cluster.LostRange{{Name: "kv", From: 5}}
+	var out strings.Builder
+	require.NoError(t, printRecovery(&out, output.Ink{}, r, node.RecoverConfig{}))
+	for _, want := range []string{"perhaps committed: log t", "wpd group reset", "wpd restore --skip-lost"} {
+		require.Contains(t, out.String(), want)
+	}
+}

@@ -39,6 +39,8 @@ type TransactionalID struct {
 	Name     string
 	Producer int64
 	Last     txn.Decision
+	// Participants include the logs of the open transaction, and those that may lack the marker of Last.
+	Participants []fragment.LogID
 }
 
 // TransactionLister returns all stored transactional ids.

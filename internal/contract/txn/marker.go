@@ -35,8 +35,8 @@ func (m MarkerInfo) Marker(first fragment.LSN, commit bool, g fragment.Generatio
 	return fragment.NewMarker(first, commit, g, data...)
 }
 
-// infoOf returns zeros for a marker without data.
-func infoOf(b fragment.Batch) (m MarkerInfo, _ error) {
+// InfoOf returns zeros for a marker without data.
+func InfoOf(b fragment.Batch) (m MarkerInfo, _ error) {
 	entries, err := b.Entries()
 	if err != nil {
 		return m, err
@@ -76,7 +76,7 @@ func Markers(ctx context.Context, read func(context.Context, api.ReadRequest) (a
 			if !b.Marker() {
 				continue
 			}
-			if info, err := infoOf(b); err != nil || !f(b, info) {
+			if info, err := InfoOf(b); err != nil || !f(b, info) {
 				return cmp.Or(err, loss)
 			}
 		}

@@ -19,16 +19,16 @@ func TestMarkerDataGolden(t *testing.T) {
 	require.NoError(t, err)
 	e, _ := entries.Next()
 	require.Equal(t, "01000000000000000200000000000000030000000000000004000000000000000500000000000000", hex.EncodeToString(e.Data))
-	read, err := infoOf(marker)
+	read, err := InfoOf(marker)
 	require.NoError(t, err)
 	require.Equal(t, info, read)
 }
 
 func TestMarkerWithoutAllItsData(t *testing.T) {
-	info, err := infoOf(fragment.NewMarker(1, true, 0))
+	info, err := InfoOf(fragment.NewMarker(1, true, 0))
 	require.NoError(t, err)
 	require.Zero(t, info)
-	_, err = infoOf(fragment.NewMarker(1, true, 0, 1, 2, 3))
+	_, err = InfoOf(fragment.NewMarker(1, true, 0, 1, 2, 3))
 	require.Error(t, err)
 }
 

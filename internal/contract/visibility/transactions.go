@@ -68,6 +68,9 @@ func Decide(b fragment.Batch, lsn fragment.LSN, s *fragment.TxnState, fork *frag
 // object that may have had the marker. Errors: those of scan.
 func ByMarker(first, lsn fragment.LSN, s *fragment.TxnState, fork *fragment.Fork, scan Scan) (_ Outcome, object string, _ error) {
 	horizon, shared := Horizon(lsn, s, fork)
+	if s == nil && !shared { // nothing says how far the marker may be
+		return Lost, fragment.ChainsPrefix(), nil
+	}
 	reach := horizon
 	if shared { // a log from the trash begins with the markers of the commits that its source has missed
 		reach = max(horizon, min(horizon+fragment.TxnsOpenMax, LastHorizon(lsn, s, fork)))
@@ -179,6 +182,9 @@ func (a *Lookahead) Outcome(first, lsn fragment.LSN) Outcome {
 
 // Final is Outcome once the marker or the Horizon is reached. With Lost it names an object that may have had the marker.
 // A loss from the horizon on had none: the Lookahead of a reader that scans only once reaches further.
+//
+// If all LSNs up to the horizon are intact and none is the marker, the transaction is aborted. It was open at the
+// fork point, or when a recovery gave up the log's state, so no writer will end it.
 func (a *Lookahead) Final(first, lsn, horizon fragment.LSN, shared bool) (_ Outcome, object string) {
 	if o := a.Outcome(first, lsn); o == Show || o == Skip {
 		return o, ""
@@ -188,7 +194,7 @@ func (a *Lookahead) Final(first, lsn, horizon fragment.LSN, shared bool) (_ Outc
 			return Lost, x.Object
 		}
 	}
-	if shared {
+	if shared || a.To >= horizon {
 		return Skip, ""
 	}
 	return Lost, fragment.ChainsPrefix()

@@ -102,9 +102,17 @@ func TestLookaheadNeverGuessesALostMarker(t *testing.T) {
 		require.Equal(t, want, outcome, script)
 		require.Equal(t, want == Lost, object == "the lost object", script)
 	}
-	outcome, object := newLog(t, "a -").lookAhead(1, 3).Final(1, 1, 3, false)
-	require.Equal(t, Lost, outcome, "in a log's own part, each ended transaction has a marker")
+	outcome, object := newLog(t, "a -").lookAhead(1, 3).Final(1, 1, 4, false)
+	require.Equal(t, Lost, outcome, "the log ends before the LSN that may be the marker")
 	require.Equal(t, fragment.ChainsPrefix(), object)
+}
+
+func TestTransactionThatALostStateHadOpenIsAborted(t *testing.T) {
+	for script, want := range map[string]Outcome{"a -": Skip, "a b b+": Skip, "a -?": Lost, "a a+": Show} {
+		l := newLog(t, script)
+		outcome, _ := l.lookAhead(1, l.tail()).Final(1, 1, l.tail(), false)
+		require.Equal(t, want, outcome, script)
+	}
 }
 
 func TestLossBeyondTheHorizonHadNoMarker(t *testing.T) {

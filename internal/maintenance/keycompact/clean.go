@@ -185,7 +185,8 @@ func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) Stats {
 		// This is no new failure, and a later pass tries again.
 	default:
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
-			err = fmt.Errorf("%w; put the object back if a backup has it, or give up all keys that were last written before LSN %d by trimming the log there", err, loss.To)
+			err = fmt.Errorf("%w; put the object back if a backup has it. Otherwise wpd backup, and then wpd restore --skip-lost, make a log with all intact keys. "+
+				"Or give up all keys that were last written before LSN %d by trimming the log there", err, loss.To)
 		}
 		v.lacked = v.lackedBy(err)
 		v.err = fmt.Errorf("log %q: %w", v.log.Name, err)

@@ -86,6 +86,7 @@ func TestDamageStopsARun(t *testing.T) {
 		err := w.fail(eager)
 		require.ErrorAs(w, err, new(*api.DataLossError))
 		require.ErrorContains(w, err, "before LSN 2 by trimming")
+		require.ErrorContains(w, err, "wpd restore --skip-lost")
 
 		_, batches := w.node.find(w.id)
 		bytes := batches[1].Bytes()

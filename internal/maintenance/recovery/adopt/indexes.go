@@ -51,5 +51,5 @@ func (a *adoption) listStatesLost(ctx context.Context) error {
 		}
 	}
 	slices.Sort(a.report.StatesLost)
-	return nil
+	return a.listUnmarked(ctx, logs)
 }

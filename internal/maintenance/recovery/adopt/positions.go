@@ -118,6 +118,33 @@ func (s *sealedLogs) End(ctx context.Context, l *fsm.Log) (fragment.LSN, error) 
 
 func (s *sealedLogs) Read(ctx context.Context, l *fsm.Log, from fragment.LSN) iter.Seq2[positions.Entry, error] {
 	return func(yield func(positions.Entry, error) bool) {
+		for b, err := range s.batches(ctx, l, from) {
+			var entries []positions.Entry
+			if err == nil {
+				entries, err = b.entries()
+			}
+			if err != nil {
+				yield(positions.Entry{}, err)
+				return
+			}
+			for _, e := range entries {
+				if !yield(e, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// batchPart is the LSNs [from, to) of a batch.
+type batchPart struct {
+	fragment.Batch
+	from, to fragment.LSN
+}
+
+// batches yields a log's batches from an LSN on, as far as they are neither trimmed nor lost.
+func (s *sealedLogs) batches(ctx context.Context, l *fsm.Log, from fragment.LSN) iter.Seq2[batchPart, error] {
+	return func(yield func(batchPart, error) bool) {
 		for _, x := range storedExtents(l) {
 			v, stored := s.viewOf(x.Epoch)
 			stay := segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}
@@ -126,16 +153,17 @@ func (s *sealedLogs) Read(ctx context.Context, l *fsm.Log, from fragment.LSN) it
 				if errs.Damaged(err) || err == nil && len(rows) == 0 {
 					break
 				}
-				var entries []positions.Entry
+				var batches []fragment.Batch
 				if err == nil {
-					entries, err = s.entries(ctx, x.Epoch, stay, rows[0])
+					batches, err = s.batchesOf(ctx, x.Epoch, stay, rows[0])
 				}
 				if err != nil {
-					yield(positions.Entry{}, err)
+					yield(batchPart{}, err)
 					return
 				}
-				for _, e := range entries {
-					if e.LSN >= next && (x.End == 0 || e.LSN < x.End) && !yield(e, nil) {
+				for _, b := range batches {
+					part := batchPart{b, max(b.From(), next), min(b.To(), cmp.Or(x.End, b.To()))}
+					if part.from < part.to && !yield(part, nil) {
 						return
 					}
 				}
@@ -145,8 +173,8 @@ func (s *sealedLogs) Read(ctx context.Context, l *fsm.Log, from fragment.LSN) it
 	}
 }
 
-// entries returns the entries of a row's undamaged batches.
-func (s *sealedLogs) entries(ctx context.Context, e fragment.Epoch, stay segment.Stay, row fragment.Row) (all []positions.Entry, _ error) {
+// batchesOf returns the undamaged batches of a row.
+func (s *sealedLogs) batchesOf(ctx context.Context, e fragment.Epoch, stay segment.Stay, row fragment.Row) ([]fragment.Batch, error) {
 	if row.Lost {
 		return nil, nil
 	}
@@ -154,21 +182,21 @@ func (s *sealedLogs) entries(ctx context.Context, e fragment.Epoch, stay segment
 	if err != nil {
 		return nil, err
 	}
-	for _, b := range slice.Batches {
-		entries, err := b.Entries()
-		if err != nil {
-			return nil, err
+	return slice.Batches, nil
+}
+
+func (b batchPart) entries() (all []positions.Entry, _ error) {
+	entries, err := b.Entries()
+	if err != nil {
+		return nil, err
+	}
+	for lsn := b.From(); ; lsn++ {
+		entry, ok := entries.Next()
+		if !ok {
+			return all, entries.Err()
 		}
-		for lsn := b.From(); ; lsn++ {
-			entry, ok := entries.Next()
-			if !ok {
-				break
-			}
+		if b.from <= lsn && lsn < b.to {
 			all = append(all, positions.Entry{LSN: lsn, Data: entry.Data})
 		}
-		if err := entries.Err(); err != nil {
-			return nil, err
-		}
 	}
-	return all, nil
 }

@@ -47,7 +47,7 @@ type Report struct {
 	// MayBeAhead are the positions that were committed since, by kind and name.
 	JournalsLostSince time.Time       `json:"journals_lost_since,omitzero"`
 	MayBeAhead        []AheadPosition `json:"may_be_ahead,omitempty"`
-	// Aborted are the transactions that were open, by id.
+	// Aborted are the transactions that were open, by id. Those of a log in StatesLost follow, without a producer.
 	Aborted []AbortedTransaction `json:"transactions_aborted,omitempty"`
 	// Importing names the logs and topics whose import has not ended, so that they may be incomplete.
 	Importing []string `json:"logs_importing,omitempty"`
@@ -73,6 +73,8 @@ type Report struct {
 	// StatesLost names the logs that have lost their state with those indexes: their producers, the state
 	// of their HTTP stream, and their open transactions.
 	StatesLost []string `json:"states_lost,omitempty"`
+	// CommitsInDoubt describes the transactions that those logs abort although they may have been committed.
+	CommitsInDoubt []string `json:"commits_in_doubt,omitempty"`
 	// JournalsMissing says for each chain with too few intact journals what is wrong with the others.
 	JournalsMissing []string `json:"journals_missing,omitempty"`
 	// ClusterObjectLost says that the bucket lacked cluster.json, which the recovery writes again.

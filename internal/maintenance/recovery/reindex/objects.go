@@ -112,6 +112,11 @@ func (b *builder) readAfter(ctx context.Context, listed segment.Listing) error {
 			continue
 		}
 		note := func(k stay, lsn fragment.LSN) { b.next[k] = cmp.Or(b.next[k], lsn) }
+		if x.N == b.x.To { // it tells the ends of the cut's last fragment
+			for _, e := range x.Directory.PrevEnds {
+				note(stay{e.Log, e.Attachment}, e.LSN)
+			}
+		}
 		for _, a := range x.Directory.Attached {
 			b.begunLater[stay{a.Log, a.Attachment}] = true
 		}

@@ -123,7 +123,7 @@ func withoutProducers(s fragment.LogState, transactions bool) fragment.LogState 
 	s = indexstore.WithProducers(s, fragment.LogState{})
 	// Every id that was given out counts as forgotten. Otherwise a retry would pass for a producer's first batch.
 	s.Dropped = fragment.ProducerID(uint64(s.Attachment)<<32 | math.MaxUint32)
-	if transactions { // readers then look for each transaction's marker, and report a loss if there is none
+	if transactions { // readers then look for each transaction's marker, and take one that has none as aborted
 		s.Txns = &fragment.TxnState{Version: s.End, Floor: s.End}
 	}
 	return s
