@@ -49,8 +49,8 @@ type SnapshotServiceClient interface {
 	ListSnapshots(ctx context.Context, in *ListSnapshotsRequest, opts ...grpc.CallOption) (*ListSnapshotsResponse, error)
 	// DeleteSnapshot removes a committed snapshot.
 	DeleteSnapshot(ctx context.Context, in *DeleteSnapshotRequest, opts ...grpc.CallOption) (*DeleteSnapshotResponse, error)
-	// PinSnapshot keeps later commits from replacing a snapshot, and from trimming the entries after it, for four to
-	// a minute. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
+	// PinSnapshot keeps later commits from replacing a snapshot, and from trimming the entries after it, for 45 to
+	// 60 seconds. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
 	// feature level 7.
 	PinSnapshot(ctx context.Context, in *PinSnapshotRequest, opts ...grpc.CallOption) (*PinSnapshotResponse, error)
 }
@@ -145,8 +145,8 @@ type SnapshotServiceServer interface {
 	ListSnapshots(context.Context, *ListSnapshotsRequest) (*ListSnapshotsResponse, error)
 	// DeleteSnapshot removes a committed snapshot.
 	DeleteSnapshot(context.Context, *DeleteSnapshotRequest) (*DeleteSnapshotResponse, error)
-	// PinSnapshot keeps later commits from replacing a snapshot, and from trimming the entries after it, for four to
-	// a minute. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
+	// PinSnapshot keeps later commits from replacing a snapshot, and from trimming the entries after it, for 45 to
+	// 60 seconds. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
 	// feature level 7.
 	PinSnapshot(context.Context, *PinSnapshotRequest) (*PinSnapshotResponse, error)
 	mustEmbedUnimplementedSnapshotServiceServer()

@@ -55,7 +55,7 @@ type TransferServiceClient interface {
 	// ReadSnapshot returns a snapshot, and where to read on after it. If the log has none, the only
 	// response has no snapshot, and next_lsn is 1.
 	//
-	// The node pins the snapshot during the call and for four minutes after it. Newer snapshots then
+	// The node pins the snapshot during the call and for 45 seconds after it. Newer snapshots then
 	// neither replace it nor trim the entries after it. A replica that needs longer to catch up repeats
 	// SnapshotService.PinSnapshot. A pin is no guarantee: if ReadEntries fails with ERROR_REASON_TRIMMED,
 	// read the newest snapshot again.
@@ -177,7 +177,7 @@ type TransferServiceServer interface {
 	// ReadSnapshot returns a snapshot, and where to read on after it. If the log has none, the only
 	// response has no snapshot, and next_lsn is 1.
 	//
-	// The node pins the snapshot during the call and for four minutes after it. Newer snapshots then
+	// The node pins the snapshot during the call and for 45 seconds after it. Newer snapshots then
 	// neither replace it nor trim the entries after it. A replica that needs longer to catch up repeats
 	// SnapshotService.PinSnapshot. A pin is no guarantee: if ReadEntries fails with ERROR_REASON_TRIMMED,
 	// read the newest snapshot again.
