@@ -88,7 +88,7 @@ func (r *repository) files(dir, suffix string) (names []string) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (name == "bin" || slices.Contains([]string{".git", "node_modules", "dist"}, d.Name())): // not ours, or built
+		case d.IsDir() && (name == "bin" || slices.Contains([]string{".git", ".conda", "node_modules", "dist"}, d.Name())): // not ours, or built
 			return fs.SkipDir
 		case d.Type().IsRegular() && strings.HasSuffix(name, suffix):
 			names = append(names, name)
