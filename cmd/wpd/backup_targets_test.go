@@ -2,6 +2,7 @@ package main
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,6 +26,7 @@ func TestEachBackupTargetHasItsAge(t *testing.T) {
 	w.OK("backup", "--to", dirA)
 	w.OK("backup", "--to", dirB)
 	w.OK("backup", "--to", b.Target+"/")
+	w.OK("backup", "--to", strings.Replace(b.Target, "file://", "file://localhost", 1))
 	require.Equal(t, status{b, []backup{a, b}}, clitest.ObjectOf[status](w, "status"))
 	require.Regexp(t, `backup .* ago .*/a\n.* ago .*/b\n`, w.OK("status"))
 

@@ -60,6 +60,7 @@ func normalized(rawURL string) string {
 	q := u.Query()
 	if u.Scheme == "file" {
 		u.Path = Dir(rawURL)
+		u.Host = strings.TrimPrefix(u.Host, "localhost")
 		q.Del("prefix")
 	}
 	plain := url.URL{Scheme: u.Scheme, Opaque: u.Opaque, Host: u.Host, Path: path.Clean("/" + u.Path), RawQuery: q.Encode()}

@@ -23,7 +23,7 @@ const recoverLogsShown = 50
 const lossEffects = `readers get a data loss error at lost LSNs, also if those had no entry:
   - Kafka consumers stop there until they seek past them: wpd verify shows where they end, and wpd group reset moves a group
   - a transaction that has no marker before them is reported as lost too
-  - a log with --compact is not cleaned any more. wpd backup, and then wpd restore --skip-lost, make a log without the gap that has all intact keys
+  - a log with --compact is not cleaned any more. To keep all intact keys without the gap, run wpd backup, delete the log, and run wpd restore --skip-lost
 `
 
 // recoveryJSON is what the commands print for programs.

@@ -92,7 +92,7 @@ func runVerify(cmd *cobra.Command, bucket string, keep int) error {
 			again+" shows what is left of an object; restore it from a copy")
 	case r.KeysTotal > 0:
 		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("the key store lacks %s that logs need", output.Plural(int(r.KeysTotal), "key"))),
-			"if this key store is a copy, bring it up to date with wpd key backup; wpd key status checks the cluster's own")
+			"if this key store is a copy, bring it up to date with wpd key backup; wpd key status checks the cluster's own; delete a log whose key was erased")
 	case !r.OK():
 		return exit.Advise(fmt.Errorf("%s of a newer format, which could not be checked", output.Plural(int(r.ProblemsTotal), "object")), "use a newer wpd")
 	}

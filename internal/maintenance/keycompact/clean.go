@@ -185,7 +185,7 @@ func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) Stats {
 		// This is no new failure, and a later pass tries again.
 	default:
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
-			err = fmt.Errorf("%w; put the object back if a backup has it. Otherwise wpd backup, and then wpd restore --skip-lost, make a log with all intact keys. "+
+			err = fmt.Errorf("%w; put the object back if a backup has it. Otherwise run wpd backup, delete the log, and run wpd restore --skip-lost, which keeps all intact keys. "+
 				"Or give up all keys that were last written before LSN %d by trimming the log there", err, loss.To)
 		}
 		v.lacked = v.lackedBy(err)

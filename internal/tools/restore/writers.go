@@ -48,7 +48,7 @@ func (r *restore) bringWriters(ctx context.Context) error {
 }
 
 // restoreAgain is the advice for a complete log, which takes no writers any more.
-const restoreAgain = "to get them, run wpd cluster upgrade, and then restore again under another name with --as NEW"
+const restoreAgain = "to get them, run wpd cluster upgrade unless you have, and then restore again under another name with --as NEW"
 
 // noteNoWriters names the partitions that lack their writers, if there are any.
 func (r *restore) noteNoWriters(lacks func(p int) bool, verb, why string) {
