@@ -288,7 +288,7 @@ func TestAppendStreamFencesLateCopies(t *testing.T) {
 		s = w.open(resuming(s.ends(t, "TAIL").GetResume()))
 		s.send(1, 0, "other")
 		s.stored(t, 1, 1)
-		requireAs[*api.FencedError](t, w.deliver(late[1]))
+		_ = requireAs[*api.FencedError](t, w.deliver(late[1]))
 		require.Equal(t, []string{"other"}, textsOf(t, w.log))
 	})
 }

@@ -27,7 +27,7 @@ func TestTrailersFitEightKiB(t *testing.T) {
 	for _, filler := range []string{"x", "世", "%"} {
 		var trailer metadata.MD
 		_, err := client.CreateLog(t.Context(), &logv1.CreateLogRequest{Name: filler}, grpc.Trailer(&trailer))
-		requireAs[*api.HeldError](t, remote(err))
+		_ = requireAs[*api.HeldError](t, remote(err))
 		require.Equal(t, []string{"HELD"}, trailer.Get("wpd-reason"))
 		require.Len(t, trailer.Get(rpc.MetadataError), 1)
 		var e logv1.Error
