@@ -51,7 +51,7 @@ type Config struct {
 	// Allowed returns an error unless the caller has a permission on a log or group. A dry run asks it in place of
 	// the calls that it leaves out. nil: all is allowed.
 	Allowed func(ctx context.Context, need auth.Permission, name string) error
-	// Level returns the cluster's feature level, for a dry run. nil: it is high enough.
+	// Level returns the cluster's feature level, to foresee what it would refuse. nil: it is high enough.
 	Level func(ctx context.Context) (uint64, error)
 
 	Chosen   func(backup.RunInfo) // is called once the run is known; may be nil
@@ -111,6 +111,9 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	r.run = source.Open(source.Config{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept, Keys: c.Keys})
 	defer r.run.Close()
 	if err := r.plan(ctx, view.Run(), existing); err != nil {
+		return nil, err
+	}
+	if err := r.checkSnapshots(ctx); err != nil {
 		return nil, err
 	}
 	if c.DryRun {
