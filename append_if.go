@@ -18,7 +18,8 @@ type Conditional struct {
 	// Reader.Position at the end of a read. It is required.
 	IfTail LSN
 	// ID tells a repeat of this append from another append, even one with equal entries. It is required: 1 to 128 bytes
-	// of UTF-8 that no other append uses, such as a UUID or rand.Text(). The first entry gets it as the header "wpd.id".
+	// of UTF-8 that no other append uses, such as a UUID or rand.Text(). The first entry gets it as the header "wpd.id",
+	// and the number of entries as "wpd.count" if there are several.
 	ID string
 	// Create, unless nil, lets a missing log count as empty. It is created with this configuration if IfTail is 1.
 	// An existing log keeps its own, as with CreateOrOpen.
@@ -26,6 +27,9 @@ type Conditional struct {
 	// IfLog, unless 0, refuses the append with ErrDeleted unless the log has this ID. Without it, a log that was created
 	// again under the name takes the append if its tail fits, even if the deleted log had stored it.
 	IfLog LogID
+	// Origin, unless empty, is what Log.CheckOrigin returned before you learnt IfTail. It implies IfLog, and refuses the
+	// append if a recovery has lost entries before IfTail since. Without it, IfTail may then fit entries that you never saw.
+	Origin string
 }
 
 // AppendIf appends entries to the log that has the name, all or none, if its tail is a.IfTail. It needs no Writer, and
@@ -39,6 +43,8 @@ type Conditional struct {
 //   - *TrimmedError: the tail has passed IfTail, and a trim or compaction has removed the entry there. Nothing tells any
 //     more whether it was this one. No repeat stores it.
 //   - ErrDeleted: the log is gone, with whatever it had stored.
+//   - ErrOtherLog: Origin is another cluster's, or a recovery has lost entries before IfTail. Build your state anew, as
+//     after the ErrInvalid for an Origin from another recovery of the same backup.
 //   - Otherwise this call has stored no entry: ErrNotFound; ErrInvalid, also if the ID is at IfTail with other entries;
 //     ErrLogClosed; *FencedError (the log is exclusive); *LimitError; *LevelError; ErrUnavailable.
 func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack, error) {
@@ -53,7 +59,13 @@ func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack,
 	for _, e := range a.Entries {
 		r.Entries = append(r.Entries, fragment.Entry{Headers: e.Headers, Data: e.Data})
 	}
+	if err := c.requireOrigin(&r, a.Origin); err != nil {
+		return Ack{}, err
+	}
 	ack, err := service.AppendIf(ctx, r)
+	if lost, ok := errors.AsType[*BeyondTailError](err); ok && lost.Restored {
+		err = fmt.Errorf("log %q: %w: %w", name, ErrOtherLog, err)
+	}
 	if isTransient(err) && ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
 		err = fmt.Errorf("%w: %w", err, ctx.Err())
 	}
@@ -61,4 +73,27 @@ func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack,
 		return Ack{}, limitError(err)
 	}
 	return Ack{From: ack.From, To: ack.To, Time: timeOf(ack.Time), Durability: ack.Durability}, nil
+}
+
+// requireOrigin makes a request depend on the log and the incarnation of an origin, unless that is empty.
+func (c *Client) requireOrigin(r *conditional.Request, text string) error {
+	if text == "" {
+		return nil
+	}
+	service, err := serviceAs[clusterService](c)
+	if err != nil {
+		return err
+	}
+	o, err := parseOrigin(text)
+	switch {
+	case err != nil:
+		return err
+	case o.cluster != service.Cluster():
+		return fmt.Errorf("%w: it was built in cluster %s, and this is cluster %s", ErrOtherLog, o.cluster, service.Cluster())
+	case r.IfLog != 0 && r.IfLog != o.log:
+		return fmt.Errorf("%w: IfLog is %d, but Origin is that of log %d", ErrInvalid, r.IfLog, o.log)
+	}
+	r.IfLog = o.log
+	r.Incarnation = o.incarnation
+	return nil
 }

@@ -47,6 +47,14 @@ const originFormat = "cluster %s log %d incarnation %d"
 
 func (o origin) String() string { return fmt.Sprintf(originFormat, o.cluster, o.log, o.incarnation) }
 
+func parseOrigin(text string) (o origin, _ error) {
+	_, err := fmt.Sscanf(text, originFormat, &o.cluster, &o.log, &o.incarnation)
+	if err != nil || o.incarnation == 0 || o.String() != text {
+		return origin{}, fmt.Errorf("%w: its origin is %q; want a result of CheckOrigin", ErrOtherLog, text)
+	}
+	return o, nil
+}
+
 // clusterService is a service that knows the UUID of its cluster.
 type clusterService interface{ Cluster() string }
 
@@ -66,10 +74,9 @@ func (l *Log) origin(ctx context.Context) (origin, error) {
 
 // checkEarlierOrigin accepts an origin of this log from before a recovery that has kept the entries before next.
 func (l *Log) checkEarlierOrigin(ctx context.Context, text string, current origin, next LSN) error {
-	var stored origin
-	_, err := fmt.Sscanf(text, originFormat, &stored.cluster, &stored.log, &stored.incarnation)
-	if err != nil || stored.incarnation == 0 || stored.String() != text {
-		return fmt.Errorf("%w: its origin is %q; want a result of CheckOrigin", ErrOtherLog, text)
+	stored, err := parseOrigin(text)
+	if err != nil {
+		return err
 	}
 	if stored.cluster != current.cluster || stored.log != current.log {
 		return fmt.Errorf("%w: it was built from log %d of cluster %s, and this is log %d of cluster %s",

@@ -90,7 +90,9 @@ var appendIfCases = map[string]func(s eventStore, name string){
 		all := s.entries(name)
 		require.Len(s, all, 4)
 		require.Equal(s, ack.Time, all[0].Time)
-		require.Equal(s, []wpd.Header{{Key: "type", Value: []byte("opened")}, {Key: "wpd.id", Value: []byte("one")}}, all[0].Headers)
+		require.Equal(s, []wpd.Header{
+			{Key: "type", Value: []byte("opened")}, {Key: "wpd.id", Value: []byte("one")}, {Key: "wpd.count", Value: []byte("2")},
+		}, all[0].Headers)
 		require.Empty(s, all[1].Headers)
 		require.Len(s, first.Entries[0].Headers, 1, "the caller's entries are unchanged")
 	},
@@ -99,12 +101,21 @@ var appendIfCases = map[string]func(s eventStore, name string){
 		require.Equal(s, &wpd.TailError{Want: 1, Tail: 3}, s.refusal(name, events("rival", 1, "a", "b")))
 		require.Equal(s, &wpd.TailError{Want: 2, Tail: 3}, s.refusal(name, events("one", 2, "b")))
 		require.Equal(s, &wpd.TailError{Want: 9, Tail: 3}, s.refusal(name, events("one", 9, "a")))
-		for _, other := range [][]string{{"x", "b"}, {"a", "x"}, {"a", "b", "c"}} {
+		for _, other := range [][]string{{"x", "b"}, {"a", "x"}, {"a", "b", "c"}, {"a"}} {
 			err := s.refusal(name, events("one", 1, other...))
 			require.ErrorIs(s, err, wpd.ErrInvalid)
 			require.ErrorContains(s, err, "other entries")
 		}
 		require.Len(s, s.entries(name), 2)
+	},
+	"longer": func(s eventStore, name string) {
+		s.stores(name, events("one", 1, "a"))
+		s.stores(name, events("two", 2, "b"))
+		w, err := s.log(name).Writer(s.Context())
+		require.NoError(s, err)
+		require.NoError(s, errOf(w.Append(s.Context(), []byte("c"))))
+		require.NoError(s, w.Close())
+		require.ErrorIs(s, s.refusal(name, events("two", 2, "b", "c")), wpd.ErrInvalid)
 	},
 	"transactions": func(s eventStore, name string) {
 		s.stores(name, events("one", 1, "a"))
@@ -445,5 +456,25 @@ func TestAppendIfNeedsItsLevelAndAWriter(t *testing.T) {
 		_, _, err := in.UpgradeCluster(t.Context())
 		require.NoError(t, err)
 		s.stores("a", events("one", 1, "a"))
+	})
+}
+
+// The backup has only LSN 1 of the log "a".
+func TestAppendIfNoticesARecovery(t *testing.T) {
+	inRestoring(t, func(r *restoring) {
+		r.backUp()
+		r.add("lost")
+		_, before := r.origin("a")
+		r.restore()
+		r.add("unseen")
+		_, after := r.origin("a")
+		client := r.proc.Node.Client()
+		a := events("one", 3, "x")
+		for _, a.Origin = range []string{before, "x", "cluster other log 1 incarnation 1"} {
+			_, err := client.AppendIf(r.Context(), "a", a)
+			require.ErrorIs(r, err, wpd.ErrOtherLog, a.Origin)
+		}
+		a.Origin = after
+		require.NoError(r, errOf(client.AppendIf(r.Context(), "a", a)))
 	})
 }

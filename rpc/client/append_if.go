@@ -55,7 +55,7 @@ func (s *Service) AppendIf(ctx context.Context, r conditional.Request) (api.Ack,
 
 // appendIfTo returns the message of a request. They share the entries' bytes.
 func appendIfTo(r conditional.Request) *logv1.AppendIfRequest {
-	q := &logv1.AppendIfRequest{Log: sendable(r.Name), IfTail: uint64(r.IfTail), Id: r.ID, IfLogId: uint64(r.IfLog)}
+	q := &logv1.AppendIfRequest{Log: sendable(r.Name), IfTail: uint64(r.IfTail), Id: r.ID, IfLogId: uint64(r.IfLog), Incarnation: r.Incarnation}
 	if r.Create != nil {
 		config := *r.Create
 		config.Zone = sendable(config.Zone)

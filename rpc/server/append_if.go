@@ -23,6 +23,7 @@ func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (
 		return nil, fmt.Errorf("%w: this service does not have AppendIf", api.ErrInvalid)
 	}
 	r := conditional.Request{Name: m.GetLog(), IfTail: fragment.LSN(m.GetIfTail()), ID: m.GetId(), IfLog: fragment.LogID(m.GetIfLogId())}
+	r.Incarnation = m.GetIncarnation()
 	if r.Entries, err = entriesFrom(m.GetEntries()); err != nil {
 		return nil, err
 	}
@@ -43,5 +44,6 @@ func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (
 	ack, err = appender.AppendIf(span.Into(ctx), r)
 	return &logv1.AppendIfResponse{
 		FromLsn: uint64(ack.From), ToLsn: uint64(ack.To), TimeMicros: int64(ack.Time), Durability: logv1.Durability(ack.Durability),
+		Incarnation: x.s.logs.incarnation(),
 	}, err
 }

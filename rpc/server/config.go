@@ -85,6 +85,8 @@ type Config struct {
 	NodeID    string
 	Identity  string // the node's. A call that is meant for another node is refused; empty: none is
 	Version   string // of the program, for people
+	// ReadOnly says that Logs refuses every change.
+	ReadOnly bool
 	// Addr is the host:port that the node advertises. If it is empty, none is advertised.
 	Addr string
 	// Nodes returns the addresses of the cluster's other nodes; nil: there are none.

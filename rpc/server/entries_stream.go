@@ -64,7 +64,7 @@ func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*ap
 	if m.GetResume() != "" {
 		return x.resumeStream(ctx, m)
 	}
-	log, err := x.s.logOf(ctx, m)
+	log, err := x.s.exactLogOf(ctx, m)
 	if err != nil {
 		return nil, err
 	}
@@ -76,6 +76,9 @@ func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*ap
 
 // resumeStream looks at the session's log first, so that a deleted one is reported as that, whatever has its name now.
 func (x *entryService) resumeStream(ctx context.Context, m *logv1.StreamOpen) (*appendstream.Stream, error) {
+	if x.s.cfg.ReadOnly { // to resume changes nothing, so the logs would not refuse it
+		return nil, api.ErrReadOnly
+	}
 	session, err := x.streams.Decode(m.GetResume())
 	if err != nil {
 		return nil, err
@@ -87,7 +90,7 @@ func (x *entryService) resumeStream(ctx context.Context, m *logv1.StreamOpen) (*
 	if err != nil {
 		return nil, err
 	}
-	log, err := x.s.logOf(ctx, m)
+	log, err := x.s.exactLogOf(ctx, m)
 	if err != nil {
 		return nil, err
 	}

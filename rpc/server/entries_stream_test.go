@@ -400,6 +400,9 @@ func TestAppendStreamRefusesMistakes(t *testing.T) {
 		w.refusesOpen("INVALID", &logv1.StreamOpen{Log: "a"})
 		w.refusesOpen("INVALID", &logv1.StreamOpen{Producer: "p"})
 		w.refusesOpen("NOT_FOUND", &logv1.StreamOpen{Log: "c", Producer: "p"})
+		w.refusesOpen("DELETED", &logv1.StreamOpen{Log: "b", LogId: uint64(w.log.ID()), Producer: "p"})
+		w.refusesOpen("DELETED", &logv1.StreamOpen{Log: "c", LogId: uint64(w.log.ID()), Producer: "p"})
+		w.refusesOpen("DELETED", &logv1.StreamOpen{Log: "a", LogId: uint64(w.log.ID()) + 1, Producer: "p"})
 		w.refusesOpen("LIMIT", &logv1.StreamOpen{Log: "a", Producer: strings.Repeat("p", 256)})
 
 		s := w.open(resuming(""))
@@ -414,6 +417,8 @@ func TestAppendStreamRefusesMistakes(t *testing.T) {
 		w.refusesOpen("UNKNOWN_PRODUCER", &logv1.StreamOpen{Log: "a", Producer: "q", Resume: resume})
 		_, err = openEntryStream(t.Context(), serve(t, server.Config{Logs: w.logs, ClusterID: "another"}).conn(), resuming(resume))
 		require.Equal(t, "INVALID", reasonOf(err))
+		_, err = openEntryStream(t.Context(), serve(t, server.Config{Logs: w.logs, ReadOnly: true}).conn(), resuming(resume))
+		require.ErrorContains(t, err, "read-only")
 
 		s = w.open(resuming(resume))
 		s.send(1, 0, "other bytes")

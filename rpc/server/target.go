@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -25,6 +26,24 @@ func (s *Server) logOf(ctx context.Context, r logRequest) (fragment.LogID, error
 		return 0, fmt.Errorf("%w: the request has neither log nor log_id", api.ErrInvalid)
 	}
 	return fragment.LogID(r.GetLogId()), nil
+}
+
+// exactLogOf is logOf for the calls in which a name and an id must belong to the same log.
+func (s *Server) exactLogOf(ctx context.Context, r logRequest) (fragment.LogID, error) {
+	log, err := s.logOf(ctx, r)
+	id := fragment.LogID(r.GetLogId())
+	switch {
+	case id == 0 || err == nil && log == id:
+		return log, err
+	case err != nil && !errors.Is(err, api.ErrNotFound):
+		return 0, err
+	case err == nil && log < id: // ids grow, so this node may not know yet that the name has a newer log
+		_, err := s.logs.Tail(ctx, log, api.Level{Linearizable: true})
+		if err != nil && !errors.Is(err, api.ErrReadOnly) {
+			return 0, fmt.Errorf("%w: look up log %q: %v", api.ErrUnavailable, r.GetLog(), err)
+		}
+	}
+	return 0, fmt.Errorf("log %d does not have the name %q: %w", id, r.GetLog(), api.ErrDeleted)
 }
 
 // visible refuses an internal log as if it did not exist, unless a node makes the call.

@@ -22,9 +22,14 @@ type transferService struct {
 	transfers transfer.Service
 }
 
+// needsLogID refuses a field that a later log of the same name would take for its own.
+func needsLogID(field string) error {
+	return fmt.Errorf("%w: %s needs log_id, because a new log of the same name gives out the same numbers", api.ErrInvalid, field)
+}
+
 // callFor finds the log of a request.
 func (x *transferService) callFor(ctx context.Context, r logRequest, incarnation uint64, client transfer.Client) (transfer.Call, error) {
-	log, err := x.s.logOf(ctx, r)
+	log, err := x.s.exactLogOf(ctx, r)
 	return transfer.Call{Log: log, Name: r.GetLog(), Incarnation: incarnation, Client: client}, err
 }
 
@@ -37,6 +42,9 @@ func (x *transferService) WriteSnapshot(stream logv1.TransferService_WriteSnapsh
 	}
 	if r.GetNextLsn() == 0 {
 		return fmt.Errorf("%w: next_lsn is 0; want the first LSN that the snapshot does not include, which is 1 for a state without entries", api.ErrInvalid)
+	}
+	if r.GetGeneration() != 0 && r.GetLogId() == 0 {
+		return needsLogID("generation")
 	}
 	call, err := x.callFor(ctx, r, r.GetIncarnation(), data)
 	if err != nil {
@@ -106,6 +114,9 @@ func (x *transferService) AppendValue(stream logv1.TransferService_AppendValueSe
 	entries, err := entriesFrom([]*logv1.Entry{{Headers: r.GetHeaders()}})
 	if err != nil {
 		return err
+	}
+	if r.GetProducer() != nil && r.GetLogId() == 0 {
+		return needsLogID("producer")
 	}
 	call, err := x.callFor(ctx, r, 0, data)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -26,6 +27,9 @@ const (
 	// idKey is the key of the header that has Request.ID.
 	idKey      = "wpd.id"
 	idBytesMax = 128
+	// countKey is the key of the header that has the number of entries, unless that is 1. The bounds of the stored
+	// batch cannot tell it, because compaction and restores make new batches.
+	countKey = "wpd.count"
 	// bytesMax, as txn.Size counts it, keeps a request within one gRPC message.
 	bytesMax = 1_000_000
 )
@@ -38,6 +42,8 @@ type Request struct {
 	ID      string
 	Create  *api.LogConfig // nil: the log must exist
 	IfLog   fragment.LogID // 0: any log that has the name
+	// Incarnation is the one in which the caller has learnt IfTail; see api.Level.Incarnation. 0: no check.
+	Incarnation uint64
 }
 
 // Appender is a service that has the call. Its contract is that of wpd.Client.AppendIf.
@@ -78,8 +84,8 @@ func (r Request) Bytes() int {
 // Creates reports whether the request creates its log if that is missing. A new log must meet its conditions.
 func (r Request) Creates() bool { return r.Create != nil && r.IfTail == 1 && r.IfLog == 0 }
 
-// Stored returns entry i as the log stores it. The first has the id as its last header, except that the list of a
-// Kafka record's nulls must stay last. That list numbers the other headers, so they keep their places.
+// Stored returns entry i as the log stores it. The first has the id and the count as its last headers, except that
+// the list of a Kafka record's nulls must stay last. That list numbers the other headers, so they keep their places.
 func (r Request) Stored(i int) fragment.Entry {
 	e := r.Entries[i]
 	if i > 0 {
@@ -89,7 +95,11 @@ func (r Request) Stored(i int) fragment.Entry {
 	if at > 0 && e.Headers[at-1].Key == fragment.TombstoneHeader().Key {
 		at--
 	}
-	e.Headers = slices.Concat(e.Headers[:at], []fragment.Header{r.idHeader()}, e.Headers[at:])
+	added := []fragment.Header{r.idHeader()}
+	if len(r.Entries) > 1 {
+		added = append(added, fragment.Header{Key: countKey, Value: []byte(strconv.Itoa(len(r.Entries)))})
+	}
+	e.Headers = slices.Concat(e.Headers[:at], added, e.Headers[at:])
 	return e
 }
 

@@ -94,6 +94,9 @@ func (a *conditionalAppend) attempt(ctx context.Context) (api.Ack, error) {
 	if err := a.checkLog(ctx, log); err != nil {
 		return api.Ack{}, err
 	}
+	if err := a.router.checkPosition(ctx, log, a.IfTail, a.Incarnation); err != nil {
+		return api.Ack{}, err
+	}
 	tracing.From(ctx).Describe(log, len(a.Entries), a.Bytes())
 	// Streams.Do would lend the post a producer, which the log would then remember.
 	result, err := a.router.streams.repeat(ctx, streams.Request{Log: log, Post: a.post})

@@ -45,6 +45,7 @@ func (p *plain) beginSnapshot(ctx context.Context, first *snapshotPart) sending[
 	stream, err := p.transfers().WriteSnapshot(ctx)
 	require.NoError(p.t, err)
 	first.Log = "a"
+	first.LogId = uint64(p.log.ID())
 	part := func(data []byte, last bool) *snapshotPart { return &snapshotPart{Data: data, Last: last} }
 	return sending[snapshotPart, logv1.WriteSnapshotResponse]{p.t, stream, part}.message(first)
 }
@@ -53,6 +54,7 @@ func (p *plain) beginValue(ctx context.Context, first *valuePart) sending[valueP
 	stream, err := p.transfers().AppendValue(ctx)
 	require.NoError(p.t, err)
 	first.Log = "a"
+	first.LogId = uint64(p.log.ID())
 	part := func(data []byte, last bool) *valuePart { return &valuePart{Data: data, Last: last} }
 	return sending[valuePart, logv1.AppendValueResponse]{p.t, stream, part}.message(first)
 }
@@ -371,5 +373,51 @@ func TestEmbeddedWriterEndsWithItsLog(t *testing.T) {
 		defer cancel()
 		_, err := writer.Append(ctx, nil)
 		require.ErrorIs(t, err, wpd.ErrDeleted)
+	})
+}
+
+func TestTransferToALogCreatedAgain(t *testing.T) {
+	inPlain(t, func(t *testing.T, p *plain) {
+		old := p.openExclusive()
+		deleted := p.log
+		require.NoError(t, p.Client().Delete(p.world.ctx, "a"))
+		created := p.world.log("a")
+		p.log = created
+		require.Equal(t, old.GetGeneration(), p.openExclusive().GetGeneration())
+
+		p.log = deleted
+		_, err := p.beginSnapshot(p.ctx, &snapshotPart{NextLsn: 1, Generation: old.GetGeneration(), Trim: true}).finish()
+		require.ErrorIs(t, err, api.ErrDeleted)
+		_, err = p.beginValue(p.ctx, &valuePart{Producer: old}).finish()
+		require.ErrorIs(t, err, api.ErrDeleted)
+
+		snapshot, err := p.transfers().WriteSnapshot(p.ctx)
+		require.NoError(t, err)
+		byName := &snapshotPart{Log: "a", NextLsn: 1, Generation: old.GetGeneration(), Last: true}
+		_, err = sending[snapshotPart, logv1.WriteSnapshotResponse]{t: t, stream: snapshot}.message(byName).close()
+		require.ErrorContains(t, err, "generation needs log_id")
+		value, err := p.transfers().AppendValue(p.ctx)
+		require.NoError(t, err)
+		_, err = sending[valuePart, logv1.AppendValueResponse]{t: t, stream: value}.message(&valuePart{Log: "a", Producer: old, Last: true}).close()
+		require.ErrorContains(t, err, "producer needs log_id")
+
+		p.log = created
+		require.Empty(t, p.info().Snapshots)
+		require.EqualValues(t, 1, p.info().Tail)
+	})
+}
+
+func TestAppendIfTakesAnIncarnation(t *testing.T) {
+	inPlain(t, func(t *testing.T, p *plain) {
+		entries := logv1.NewEntryServiceClient(p.cc)
+		first, err := entries.AppendIf(p.ctx, &logv1.AppendIfRequest{Log: "a", Id: "one", IfTail: 1, Entries: texts("a")})
+		require.NoError(t, err)
+		require.NotZero(t, first.GetIncarnation())
+		next := &logv1.AppendIfRequest{Log: "a", Id: "two", IfTail: 2, Entries: texts("b"), Incarnation: first.GetIncarnation() + 99}
+		_, err = entries.AppendIf(p.ctx, next)
+		require.ErrorContains(t, err, "another copy")
+		next.Incarnation = first.GetIncarnation()
+		_, err = entries.AppendIf(p.ctx, next)
+		require.NoError(t, err)
 	})
 }

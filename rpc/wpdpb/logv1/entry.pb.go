@@ -475,7 +475,8 @@ func (*AppendStreamRequest_Batch) isAppendStreamRequest_Kind() {}
 type StreamOpen struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
-	LogId uint64                 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// If log is set too, the open fails with DELETED unless this log has that name.
+	LogId uint64 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	// The producer's name, of 1 to 255 bytes. The log remembers its last sequence under it.
 	Producer string `protobuf:"bytes,3,opt,name=producer,proto3" json:"producer,omitempty"`
 	// Fence all other writers of the log too.
@@ -893,7 +894,8 @@ type AppendIfRequest struct {
 	// the last append, or next_lsn at the end of a read.
 	IfTail uint64 `protobuf:"varint,3,opt,name=if_tail,json=ifTail,proto3" json:"if_tail,omitempty"`
 	// Required: 1 to 128 bytes that no other append uses, such as a UUID. It tells a repeat from
-	// another append, even one with equal entries. The first entry gets it as the header "wpd.id".
+	// another append, even one with equal entries. The first entry gets it as the header "wpd.id",
+	// and the number of entries as "wpd.count" if there are several.
 	Id string `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
 	// If present, even if empty, a missing log counts as one without entries. It is created with
 	// these settings if if_tail is 1. An existing log keeps its own, but must be encrypted if these
@@ -901,7 +903,10 @@ type AppendIfRequest struct {
 	Create *LogConfig `protobuf:"bytes,5,opt,name=create,proto3" json:"create,omitempty"`
 	// Refuse with DELETED unless the log has this id; 0: no condition. Without it, a log that was
 	// created again under the name takes the entries if its tail fits.
-	IfLogId       uint64 `protobuf:"varint,6,opt,name=if_log_id,json=ifLogId,proto3" json:"if_log_id,omitempty"`
+	IfLogId uint64 `protobuf:"varint,6,opt,name=if_log_id,json=ifLogId,proto3" json:"if_log_id,omitempty"`
+	// Of the append or read that gave you if_tail; see Level.incarnation. 0: no check, so after a
+	// recovery if_tail may fit entries that you have never seen.
+	Incarnation   uint64 `protobuf:"varint,7,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -978,6 +983,13 @@ func (x *AppendIfRequest) GetIfLogId() uint64 {
 	return 0
 }
 
+func (x *AppendIfRequest) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // AppendIfResponse says that the entries have the LSNs [from_lsn, to_lsn).
 type AppendIfResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -985,7 +997,9 @@ type AppendIfResponse struct {
 	ToLsn      uint64                 `protobuf:"varint,2,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
 	TimeMicros int64                  `protobuf:"varint,3,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
 	// What the acknowledgement rests on.
-	Durability    Durability `protobuf:"varint,4,opt,name=durability,proto3,enum=wpd.log.v1.Durability" json:"durability,omitempty"`
+	Durability Durability `protobuf:"varint,4,opt,name=durability,proto3,enum=wpd.log.v1.Durability" json:"durability,omitempty"`
+	// For the request that has to_lsn as its if_tail.
+	Incarnation   uint64 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1046,6 +1060,13 @@ func (x *AppendIfResponse) GetDurability() Durability {
 		return x.Durability
 	}
 	return Durability_DURABILITY_UNSPECIFIED
+}
+
+func (x *AppendIfResponse) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
 }
 
 type ReadEntriesRequest struct {
@@ -1349,14 +1370,15 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"timeMicros\x126\n" +
 	"\n" +
 	"durability\x18\x05 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
-	"durability\"\xc4\x01\n" +
+	"durability\"\xe6\x01\n" +
 	"\x0fAppendIfRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12+\n" +
 	"\aentries\x18\x02 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x17\n" +
 	"\aif_tail\x18\x03 \x01(\x04R\x06ifTail\x12\x0e\n" +
 	"\x02id\x18\x04 \x01(\tR\x02id\x12-\n" +
 	"\x06create\x18\x05 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06create\x12\x1a\n" +
-	"\tif_log_id\x18\x06 \x01(\x04R\aifLogId\"\x9d\x01\n" +
+	"\tif_log_id\x18\x06 \x01(\x04R\aifLogId\x12 \n" +
+	"\vincarnation\x18\a \x01(\x04R\vincarnation\"\xbf\x01\n" +
 	"\x10AppendIfResponse\x12\x19\n" +
 	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
 	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x12\x1f\n" +
@@ -1364,7 +1386,8 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"timeMicros\x126\n" +
 	"\n" +
 	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
-	"durability\"\xd2\x02\n" +
+	"durability\x12 \n" +
+	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\"\xd2\x02\n" +
 	"\x12ReadEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +

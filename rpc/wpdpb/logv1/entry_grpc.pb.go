@@ -32,7 +32,7 @@ const (
 // EntryService appends and reads entries as ordinary messages, so a client needs no knowledge
 // of the batch format. Any node takes any call. Metadata and errors are those of LogService.
 //
-// Each request names the log by log or, if that is empty, by log_id.
+// Each request names the log by log or, if that is empty, by log_id. Only StreamOpen checks that both agree.
 type EntryServiceClient interface {
 	// AppendEntries appends entries, all or none, and returns once they are durable. The node
 	// retries through a take-over of the log. After ERROR_REASON_UNCERTAIN, or an error without
@@ -74,7 +74,10 @@ type EntryServiceClient interface {
 	// TRIMMED: the tail has passed if_tail, and a trim or compaction has removed the entry there.
 	// Nothing tells any more whether it was this one. No repeat stores it.
 	//
-	// FENCED: the log is exclusive. INVALID: among others, id is at if_tail with other entries.
+	// BEYOND_TAIL: a recovery since incarnation has lost entries before if_tail. Read the log anew.
+	//
+	// FENCED: the log is exclusive. INVALID: among others, id is at if_tail with other entries, or
+	// incarnation is that of another recovery.
 	AppendIf(ctx context.Context, in *AppendIfRequest, opts ...grpc.CallOption) (*AppendIfResponse, error)
 	// ReadEntries returns entries in order, without a gap except for those that compaction by key
 	// has removed, aborted entries and the markers of transactions. The first response has none, and
@@ -150,7 +153,7 @@ type EntryService_ReadEntriesClient = grpc.ServerStreamingClient[ReadEntriesResp
 // EntryService appends and reads entries as ordinary messages, so a client needs no knowledge
 // of the batch format. Any node takes any call. Metadata and errors are those of LogService.
 //
-// Each request names the log by log or, if that is empty, by log_id.
+// Each request names the log by log or, if that is empty, by log_id. Only StreamOpen checks that both agree.
 type EntryServiceServer interface {
 	// AppendEntries appends entries, all or none, and returns once they are durable. The node
 	// retries through a take-over of the log. After ERROR_REASON_UNCERTAIN, or an error without
@@ -192,7 +195,10 @@ type EntryServiceServer interface {
 	// TRIMMED: the tail has passed if_tail, and a trim or compaction has removed the entry there.
 	// Nothing tells any more whether it was this one. No repeat stores it.
 	//
-	// FENCED: the log is exclusive. INVALID: among others, id is at if_tail with other entries.
+	// BEYOND_TAIL: a recovery since incarnation has lost entries before if_tail. Read the log anew.
+	//
+	// FENCED: the log is exclusive. INVALID: among others, id is at if_tail with other entries, or
+	// incarnation is that of another recovery.
 	AppendIf(context.Context, *AppendIfRequest) (*AppendIfResponse, error)
 	// ReadEntries returns entries in order, without a gap except for those that compaction by key
 	// has removed, aborted entries and the markers of transactions. The first response has none, and

@@ -29,7 +29,7 @@ type WriteSnapshotRequest struct {
 	// of the last read, that the state includes. It is 1 for a state without entries.
 	NextLsn uint64 `protobuf:"varint,3,opt,name=next_lsn,json=nextLsn,proto3" json:"next_lsn,omitempty"`
 	// Of the exclusive writer that saves the snapshot. Once a successor has opened the log, the snapshot
-	// is refused. With 0, nothing fences it.
+	// is refused. With 0, nothing fences it. Any other value needs log_id.
 	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
 	// How many snapshots the log keeps, with this one; at most 8. 0 means 1.
 	Keep uint32 `protobuf:"varint,5,opt,name=keep,proto3" json:"keep,omitempty"`
@@ -345,6 +345,7 @@ type AppendValueRequest struct {
 	// A value counts as one entry of its producer. Send that producer's next entries after the answer.
 	// If absent, each call that succeeds stores the value anew. An exclusive writer needs it. One that uses
 	// AppendStream calls OpenProducer with another name and its generation, and gives that generation here too.
+	// It needs log_id.
 	Producer *ProducerSequence `protobuf:"bytes,5,opt,name=producer,proto3" json:"producer,omitempty"`
 	// The next bytes.
 	Data []byte `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`

@@ -31,7 +31,8 @@ const (
 //
 // TransferService carries snapshots and values as plain streams of bytes. The node splits, joins and
 // verifies them. Any node takes any call, and continues it through a take-over of the log. Metadata
-// and errors are those of LogService. A request names the log by log or, if that is empty, by log_id.
+// and errors are those of LogService. A request names the log by log, by log_id, or by both. With both,
+// it fails with ERROR_REASON_DELETED unless that log has the name.
 //
 // To upload, send the bytes in order, in messages of less than 1 MiB; 256 KiB is a good size. Set last
 // in the final message, and then end your side of the stream. Only the first message may have other
@@ -59,6 +60,8 @@ type TransferServiceClient interface {
 	// neither replace it nor trim the entries after it. A replica that needs longer to catch up repeats
 	// SnapshotService.PinSnapshot. A pin is no guarantee: if ReadEntries fails with ERROR_REASON_TRIMMED,
 	// read the newest snapshot again.
+	//
+	// A damaged snapshot gets ERROR_REASON_DATA_LOSS, without LSNs. Its message says what to do.
 	ReadSnapshot(ctx context.Context, in *ReadSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadSnapshotResponse], error)
 	// AppendValue appends the bytes as one value of up to 2 GiB, whole or not at all, and returns once it
 	// is durable. A value that fits into an entry becomes an ordinary entry. Any other is a large value:
@@ -153,7 +156,8 @@ type TransferService_ReadValueClient = grpc.ServerStreamingClient[ReadValueRespo
 //
 // TransferService carries snapshots and values as plain streams of bytes. The node splits, joins and
 // verifies them. Any node takes any call, and continues it through a take-over of the log. Metadata
-// and errors are those of LogService. A request names the log by log or, if that is empty, by log_id.
+// and errors are those of LogService. A request names the log by log, by log_id, or by both. With both,
+// it fails with ERROR_REASON_DELETED unless that log has the name.
 //
 // To upload, send the bytes in order, in messages of less than 1 MiB; 256 KiB is a good size. Set last
 // in the final message, and then end your side of the stream. Only the first message may have other
@@ -181,6 +185,8 @@ type TransferServiceServer interface {
 	// neither replace it nor trim the entries after it. A replica that needs longer to catch up repeats
 	// SnapshotService.PinSnapshot. A pin is no guarantee: if ReadEntries fails with ERROR_REASON_TRIMMED,
 	// read the newest snapshot again.
+	//
+	// A damaged snapshot gets ERROR_REASON_DATA_LOSS, without LSNs. Its message says what to do.
 	ReadSnapshot(*ReadSnapshotRequest, grpc.ServerStreamingServer[ReadSnapshotResponse]) error
 	// AppendValue appends the bytes as one value of up to 2 GiB, whole or not at all, and returns once it
 	// is durable. A value that fits into an entry becomes an ordinary entry. Any other is a large value:
