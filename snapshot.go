@@ -262,7 +262,7 @@ func (s *Snapshot) remedy() string {
 	if err != nil {
 		return replace
 	}
-	deletion := fmt.Sprintf("delete it (wpd log snapshot delete %s %d)", s.log.name, s.info.ID)
+	deletion := fmt.Sprintf("delete it (wpd log snapshot delete %s %d)", info.Name, s.info.ID)
 	switch {
 	case slices.ContainsFunc(info.Snapshots, func(x SnapshotInfo) bool { return x.Next < s.info.Next }):
 		return deletion + " to restore from an older snapshot"

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
@@ -22,6 +23,9 @@ var (
 func (s *Server) readBody(_ http.ResponseWriter, r *http.Request) (body []byte, release func(), err error) {
 	client := pacerOf(r.Context())
 	hold := s.bodies.Hold(client)
+	if err := checkWhole(r); err != nil {
+		return nil, hold.Release, err
+	}
 	most := int(r.ContentLength)
 	switch {
 	case r.ContentLength > bodyBytesMax:
@@ -55,8 +59,16 @@ func (s *Server) readBody(_ http.ResponseWriter, r *http.Request) (body []byte, 
 	return nil, hold.Release, badRequest("the body is incomplete, and nothing was stored: %v", err)
 }
 
+// checkWhole refuses the rest of an interrupted upload, which would be stored as if it were the whole.
+func checkWhole(r *http.Request) error {
+	if len(r.Header.Values("Content-Range")) > 0 {
+		return badRequest("Content-Range is not supported, so nothing was stored: send the whole body")
+	}
+	return nil
+}
+
 func checkEncoding(r *http.Request) error {
-	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+	if encoding := strings.Join(r.Header.Values("Content-Encoding"), ", "); encoding != "" && encoding != "identity" {
 		return Errorf(http.StatusUnsupportedMediaType, "Content-Encoding %.40q is not supported: send the body as it is", encoding)
 	}
 	return nil

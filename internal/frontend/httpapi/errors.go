@@ -93,7 +93,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 		h.Set("Retry-After", strconv.Itoa(int(wait/time.Second)+1))
 	}
 	if fenced, ok := errors.AsType[*api.FencedError](err); ok && code == http.StatusConflict {
-		if fenced.What == "generation" || fenced.What == "term" {
+		if fenced.What == "generation" || fenced.What == "term" || fenced.What == "incarnation" {
 			h.Set(fencedHeader, "true")
 		}
 	}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -75,7 +76,7 @@ type uploadBody struct {
 
 // newUploadBody refuses what the request's head shows to be wrong.
 func (s *Server) newUploadBody(r *http.Request, query url.Values, most int64) (*uploadBody, error) {
-	if err := checkEncoding(r); err != nil {
+	if err := cmp.Or(checkWhole(r), checkEncoding(r)); err != nil {
 		return nil, err
 	}
 	b := &uploadBody{server: s, request: r, most: most, want: -1}
@@ -142,6 +143,15 @@ func (b *uploadBody) explain(err error) error {
 		return b.err
 	}
 	return err
+}
+
+// checkNoRange refuses to resume a download. After a 200 or a 416, clients keep the bytes that they have, which may be
+// those of another snapshot.
+func checkNoRange(r *http.Request) error {
+	if part := r.Header.Get("Range"); part != "" && part != "bytes=0-" {
+		return badRequest("Range is not supported: discard what you have, and download the whole body")
+	}
+	return nil
 }
 
 // sendDownload answers with size bytes of data, and with the given headers. data verifies its bytes before it returns

@@ -12,9 +12,11 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/transfer"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 func (x transferRoutes) putSnapshot(w http.ResponseWriter, r *http.Request) error {
@@ -95,6 +97,9 @@ func snapshotID(r *http.Request) (fragment.LogID, error) {
 }
 
 func (x transferRoutes) getSnapshot(w http.ResponseWriter, r *http.Request) error {
+	if err := checkNoRange(r); err != nil {
+		return err
+	}
 	id, err := snapshotID(r)
 	if err != nil {
 		return err
@@ -105,7 +110,7 @@ func (x transferRoutes) getSnapshot(w http.ResponseWriter, r *http.Request) erro
 	}
 	info, data, err := x.transfers.OpenSnapshot(r.Context(), st.transferCall(r), id)
 	if err != nil {
-		return err
+		return explainDamage(err)
 	}
 	if data == nil {
 		return Errorf(http.StatusNotFound, "log %q has no snapshot: read its entries with from=1", st.name)
@@ -119,7 +124,15 @@ func (x transferRoutes) getSnapshot(w http.ResponseWriter, r *http.Request) erro
 	if info.Metadata != "" { // without a plus sign, every decoder of percent signs agrees
 		h.Set("Snapshot-Metadata", strings.ReplaceAll(url.QueryEscape(info.Metadata), "+", "%20"))
 	}
-	return x.server.sendDownload(w, r, h, info.Size, data)
+	return explainDamage(x.server.sendDownload(w, r, h, info.Size, data))
+}
+
+// explainDamage keeps a damaged snapshot from getting 410, after which a client asks for that snapshot again.
+func explainDamage(err error) error {
+	if errs.Has[*api.DataLossError](err) {
+		return Errorf(http.StatusFailedDependency, "%v", err)
+	}
+	return err
 }
 
 func (x transferRoutes) deleteSnapshot(w http.ResponseWriter, r *http.Request) error {

@@ -131,6 +131,9 @@ func (v *valuePost) answer(w http.ResponseWriter, value transfer.Value, err erro
 }
 
 func (x transferRoutes) getValue(w http.ResponseWriter, r *http.Request) error {
+	if err := checkNoRange(r); err != nil {
+		return err
+	}
 	query, err := parseParameters(r.URL.RawQuery, "lsn", "life")
 	if err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 
 // An exclusive writer takes a stream, and names itself in each later request. The node keeps nothing of it. Its
 // name is a generation, because that also fences a rival of the same term, and the life of the log, because a later
-// log of the same name gives out the same generations.
+// log of the same name, or another recovery of the same backup, gives out the same generations.
 
 const (
 	writerHeader = "Wpd-Writer"
@@ -69,7 +69,7 @@ func (x writerRoutes) take(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		w.Header().Set(writerHeader, fmt.Sprintf("%d_%s", opened.Generation, st.lifeOf(st.ID)))
+		w.Header().Set(writerHeader, fmt.Sprintf("%d_%s", opened.Generation, st.life()))
 		st.setPosition(w.Header(), opened.Tail, false)
 		return nil
 	})
@@ -155,15 +155,23 @@ func (st stream) writerGeneration(header http.Header) (fragment.Generation, erro
 	if text == "" {
 		return 0, h.err
 	}
-	digits, log, _ := strings.Cut(text, "_")
+	digits, rest, _ := strings.Cut(text, "_")
 	generation, err := strconv.ParseUint(digits, 10, 64)
-	if _, isLife := parseLife(log); err != nil || generation == 0 || !isLife {
+	taken, isLife := parseLife(rest)
+	if err != nil || generation == 0 || !isLife {
 		return 0, badRequest("%s is %.80q; want the value that POST /v1/writer/NAME has returned", writerHeader, text)
 	}
-	if log != st.lifeOf(st.ID) {
+	if taken.log != st.lifeOf(st.ID) {
 		return 0, errOtherWriter
 	}
-	return fragment.Generation(generation), st.requireWriters()
+	if err := st.requireWriters(); err != nil {
+		return 0, err
+	}
+	if taken.incarnation != st.Incarnation {
+		fenced := &api.FencedError{What: "incarnation", Have: taken.incarnation, Want: st.Incarnation}
+		return 0, fmt.Errorf("%s is from before a recovery of the cluster, or from another recovery: %w", writerHeader, fenced)
+	}
+	return fragment.Generation(generation), nil
 }
 
 // requiredGeneration is writerGeneration for a request that only an exclusive writer makes.

@@ -95,9 +95,9 @@ func (s *service) OpenSnapshot(ctx context.Context, c transfer.Call, id fragment
 	info, data, err := s.library.OpenSnapshot(ctx, c, id)
 	if data == nil {
 		hold.Release()
-		return info, nil, forClient(err)
+		return info, nil, describeDamage(c.Log, forClient(err))
 	}
-	return info, &download{ctx: ctx, data: data, hold: hold}, nil
+	return info, snapshotDownload{&download{ctx: ctx, data: data, hold: hold}, c.Log}, nil
 }
 
 func (s *service) OpenValue(ctx context.Context, c transfer.Call, lsn fragment.LSN) (transfer.Value, io.ReadCloser, error) {
@@ -203,3 +203,30 @@ func (d *download) Close() error {
 	defer d.hold.Release()
 	return d.data.Close()
 }
+
+// snapshotDownload is a download of one of a log's snapshots.
+type snapshotDownload struct {
+	*download
+	log fragment.LogID
+}
+
+func (d snapshotDownload) Read(p []byte) (int, error) {
+	n, err := d.download.Read(p)
+	return n, describeDamage(d.log, err)
+}
+
+// describeDamage converts the error of a damaged snapshot. gRPC sends only the cause of a loss, so that gets the whole
+// text, with the snapshot and the remedy. The LSNs are left out: they are those of the snapshot's internal log.
+func describeDamage(log fragment.LogID, err error) error {
+	loss, ok := errors.AsType[*api.DataLossError](err)
+	if !ok {
+		return err
+	}
+	return damageError{&api.DataLossError{Log: log, Object: loss.Object, Err: errors.New(err.Error())}}
+}
+
+// damageError is a loss whose cause says everything.
+type damageError struct{ loss *api.DataLossError }
+
+func (e damageError) Error() string { return e.loss.Err.Error() }
+func (e damageError) Unwrap() error { return e.loss }

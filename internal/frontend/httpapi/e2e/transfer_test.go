@@ -2,17 +2,26 @@ package e2e
 
 import (
 	"bufio"
+	"bytes"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
 // cutOff sends a request whose body ends early, and returns the status. The client still reads.
@@ -153,4 +162,71 @@ func TestDamagedValueIsBrokenOff(t *testing.T) {
 
 	_, err = io.ReadAll(a.open(200, "GET", "value/a?lsn=3", "").Body)
 	require.Error(t, err)
+}
+
+func TestTransfersCannotBeResumed(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	a.want(200, "POST", "value/a", "whole")
+	a.want(200, "PUT", "snapshot/a?through=0", "whole")
+	for _, request := range []string{"PUT snapshot/a?through=1&trim", "POST value/a", "POST stream/a", "POST entries/a", "PUT stream/b"} {
+		method, path, _ := strings.Cut(request, " ")
+		text, _ := a.want(400, method, path, `{"data":"x"}`, "Content-Range", "bytes 3-14/15")
+		require.Contains(t, text, "Content-Range")
+		a.want(415, method, path, `{"data":"x"}`, "Content-Encoding", "gzip")
+	}
+	a.holds("a", "whole")
+	for _, path := range []string{"snapshot/a", "value/a?lsn=1"} {
+		a.want(400, "GET", path, "", "Range", "bytes=3-")
+		text, _ := a.want(200, "GET", path, "", "Range", "bytes=0-")
+		require.Equal(t, "whole", text)
+	}
+}
+
+func TestDamagedSnapshotNamesItsRemedy(t *testing.T) {
+	dir := t.TempDir()
+	config := node.Config{Bucket: "file://" + dir, Stateless: true, Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0"}
+	config.HTTPAPI.Enabled = true
+	n, err := node.Open(t.Context(), config)
+	require.NoError(t, err)
+	log, err := n.Client().Create(t.Context(), "a", wpd.LogConfig{})
+	require.NoError(t, err)
+	const state = "the state of the program"
+	saved, err := log.SaveSnapshot(t.Context(), wpd.Before(1), strings.NewReader(state), wpd.SnapshotOptions{})
+	require.NoError(t, err)
+	require.NoError(t, n.Close())
+	damaged := 0
+	require.NoError(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		data, err := os.ReadFile(path)
+		at := bytes.Index(data, []byte(state))
+		if err != nil || at < 0 {
+			return err
+		}
+		data[at]++
+		damaged++
+		return errors.Join(os.Remove(path), os.WriteFile(path, data, 0o600))
+	}))
+	require.Positive(t, damaged)
+
+	n, err = node.Open(t.Context(), config)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	remedy := fmt.Sprintf("wpd log snapshot delete a %d", saved.ID)
+	a := &linesAPI{Node: n, t: t, client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
+	a.says(424, "GET", "snapshot/a", "", remedy)
+
+	cc, err := grpc.NewClient(n.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, cc.Close()) }()
+	stream, err := logv1.NewTransferServiceClient(cc).ReadSnapshot(t.Context(), &logv1.ReadSnapshotRequest{LogId: uint64(log.ID())})
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	require.ErrorContains(t, err, remedy)
+	var loss *wpd.DataLossError
+	require.ErrorAs(t, rpc.FromStatus(err, true), &loss)
+	require.Equal(t, log.ID(), loss.Log)
+	require.Zero(t, loss.To)
 }

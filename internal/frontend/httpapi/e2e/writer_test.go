@@ -204,3 +204,18 @@ func TestPrimaryAtAnyNode(t *testing.T) {
 	at(2).want(204, "POST", "trim/a?offset="+first, "", successor...)
 	at(2).holds("a", "2")
 }
+
+// Two recoveries of one backup can give out the same generation.
+func TestPrimaryOfAnotherRecovery(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	writer := a.take("a?term=4")
+	same, ok := strings.CutSuffix(writer[1], "i1")
+	require.True(t, ok, writer[1])
+	other := []string{"Wpd-Writer", same + "i1048578"}
+	a.fenced("GET", "writer/a", "", other...)
+	a.fenced("POST", "stream/a", "x", other...)
+	a.fenced("POST", "value/a", "x", other...)
+	a.fenced("PUT", "snapshot/a?through=0", "x", other...)
+	a.want(204, "POST", "stream/a", "1", writer...)
+	a.holds("a", "1")
+}
