@@ -8,6 +8,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -35,6 +36,9 @@ func main() {
 		err = measureRates(ctx, flag.Args())
 	} else {
 		err = checkUnderFaults(ctx, flag.Args(), *binary, *kills)
+	}
+	if ctx.Err() != nil {
+		err = errors.New("interrupted, so there is no verdict on the client")
 	}
 	stop()
 	if err != nil {
