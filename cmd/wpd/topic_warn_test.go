@@ -31,7 +31,9 @@ func TestTopicWarnsOfKafkaSettings(t *testing.T) {
 	require.Regexp(t, `^With compaction by key, this releases up to 5 records \(\d+ B\) of topic t.*
 Compaction removes only .* upper bounds
 Group "behind" has not read up to 5 records that would go
-(This can be undone.*\n)?Dry run`, dryRun("--config", "cleanup.policy=compact"))
+This can be undone.*
+For 1 day, the trash also keeps .*
+Dry run`, dryRun("--config", "cleanup.policy=compact"))
 	require.Contains(t, dryRun("--config", "retention.ms=360000"), "With a retention age of 6 minutes, this releases 0 records")
 	require.Contains(t, dryRun("--partitions", "4"), "releases 0 records")
 	require.Contains(t, w.OK("topic", "show", "t", "-o", "json"), `"partitions":3`)

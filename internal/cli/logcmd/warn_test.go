@@ -29,7 +29,9 @@ func TestDryRunChangesNothing(t *testing.T) {
 		unreadLog(w)
 		require.Regexp(t, `^With a retention age of 1 microsecond, this releases 3 entries \(\d+ B\) of log a.*
 Cursor "mailer" has not read 2 entries that would go
-(.*\n)?Dry run: nothing was changed\n$`, w.OK("log", "set", "a", "--retention-age", "1us", "--dry-run"))
+This can be undone.*
+For 1 day, the trash also keeps .*
+Dry run: nothing was changed\n$`, w.OK("log", "set", "a", "--retention-age", "1us", "--dry-run"))
 		require.Contains(t, w.OK("log", "set", "a", "--retention-age", "6m", "--dry-run"), "With a retention age of 6 minutes, this releases 0 entries of log a for now\n")
 		require.Contains(t, w.OK("log", "set", "a", "--compact", "--dry-run"), "With compaction by key, this releases up to 3 entries")
 		require.Regexp(t, `^{"dry_run":true,"name":"a","entries":2,"bytes":[1-9]\d*,"at_most":false,"unread":\[{"kind":"cursor","name":"mailer","entries":1,`,
