@@ -61,6 +61,7 @@ class Counters:
     def save(self, channel: grpc.Channel, generation: int) -> None:
         data = json.dumps(self.counts).encode()
         head = transfer_pb2.WriteSnapshotRequest(log_id=self.log_id, next_lsn=self.next_lsn, generation=generation, keep=2, trim=True)
+        head.incarnation = self.incarnation
         pieces = [transfer_pb2.WriteSnapshotRequest(data=data[i : i + PIECE_BYTES]) for i in range(0, len(data), PIECE_BYTES)]
         pieces[-1].last = True
         transfer_pb2_grpc.TransferServiceStub(channel).WriteSnapshot(iter([head, *pieces]))

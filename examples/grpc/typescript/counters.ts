@@ -66,7 +66,8 @@ class Counters {
     const data = Buffer.from(JSON.stringify(Object.fromEntries(this.counts)));
     await new Promise<void>((resolve, reject) => {
       const call = node.transfers.writeSnapshot((failure) => (failure ? reject(failure) : resolve()));
-      call.write(transfer.WriteSnapshotRequest.create({ logId: this.logId, nextLsn: this.nextLsn, generation, keep: 2, trim: true }));
+      const { logId, nextLsn, incarnation } = this;
+      call.write(transfer.WriteSnapshotRequest.create({ logId, nextLsn, incarnation, generation, keep: 2, trim: true }));
       for (let from = 0; from < data.length; from += pieceBytes) {
         const to = from + pieceBytes;
         call.write(transfer.WriteSnapshotRequest.create({ data: data.subarray(from, to), last: to >= data.length }));

@@ -106,6 +106,23 @@ func (p *plain) text(r *logv1.ReadEntriesRequest) (s string) {
 	return s
 }
 
+func TestProducerOfADeletedLogDoesNotAppendByName(t *testing.T) {
+	inPlain(t, func(t *testing.T, p *plain) {
+		open := func(log *wpd.Log) *logv1.AppendEntriesRequest {
+			o, err := logv1.NewLogServiceClient(p.cc).OpenProducer(p.ctx, &logv1.OpenProducerRequest{LogId: uint64(log.ID()), Name: "p", Term: 1})
+			require.NoError(t, err)
+			producer := &logv1.ProducerSequence{ProducerId: o.GetProducerId(), Epoch: o.GetEpoch(), Generation: o.GetGeneration(), Sequence: 1}
+			return &logv1.AppendEntriesRequest{LogId: uint64(log.ID()), Entries: texts("x"), Producer: producer}
+		}
+		old := open(p.log)
+		_, err := logv1.NewLogServiceClient(p.cc).DeleteLog(p.ctx, &logv1.DeleteLogRequest{LogId: uint64(p.log.ID())})
+		require.NoError(t, err)
+		current := open(p.world.log("a"))
+		p.refuses(logv1.ErrorReason_ERROR_REASON_DELETED, old)
+		p.stores(1, current)
+	})
+}
+
 func TestPlainAppendAndRead(t *testing.T) {
 	inPlain(t, func(t *testing.T, p *plain) {
 		type request = logv1.AppendEntriesRequest

@@ -32,7 +32,8 @@ const (
 // EntryService appends and reads entries as ordinary messages, so a client needs no knowledge
 // of the batch format. Any node takes any call. Metadata and errors are those of LogService.
 //
-// Each request names the log by log or, if that is empty, by log_id. Only StreamOpen checks that both agree.
+// Each request names the log by log or, if that is empty, by log_id. StreamOpen, and AppendEntries
+// with a producer, refuse a log_id that is not that of the named log.
 type EntryServiceClient interface {
 	// AppendEntries appends entries, all or none, and returns once they are durable. The node
 	// retries through a take-over of the log. After ERROR_REASON_UNCERTAIN, or an error without
@@ -153,7 +154,8 @@ type EntryService_ReadEntriesClient = grpc.ServerStreamingClient[ReadEntriesResp
 // EntryService appends and reads entries as ordinary messages, so a client needs no knowledge
 // of the batch format. Any node takes any call. Metadata and errors are those of LogService.
 //
-// Each request names the log by log or, if that is empty, by log_id. Only StreamOpen checks that both agree.
+// Each request names the log by log or, if that is empty, by log_id. StreamOpen, and AppendEntries
+// with a producer, refuse a log_id that is not that of the named log.
 type EntryServiceServer interface {
 	// AppendEntries appends entries, all or none, and returns once they are durable. The node
 	// retries through a take-over of the log. After ERROR_REASON_UNCERTAIN, or an error without
