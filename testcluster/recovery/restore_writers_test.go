@@ -223,23 +223,21 @@ func TestRestoreWithoutProducersSaysSoEachTime(t *testing.T) {
 	})
 }
 
-func TestTrashRestorePausesTheLimitsOfALogThatLivedOn(t *testing.T) {
+func TestTrashRestorePausesTheSizeLimitOfALogThatLivedOn(t *testing.T) {
 	inRestoreWorld(t, 1, func(w *restoreWorld) {
-		for name, config := range map[string]wpd.LogConfig{"ring": {RetentionBytes: 1}, "table": {Compaction: wpd.Compaction{Enabled: true}}} {
-			l := w.create(name, config)
-			w.append(name, 1)
-			require.NoError(w, trashcall.TrimAndKeep(w.Context(), l, 2))
-			w.append(name, 5)
-			restored := value(w.Client().RestoreTrash(w.Context(), wpd.TrashRestore{Name: name, As: name + "-before"}))
-			require.Contains(w, fmt.Sprint(restored.Warnings), "wpd gc resume --retention "+name+"-before")
-			value(w.Client().RunGC(w.Context()))
-			entries := 0
-			for _, err := range w.log(name+"-before").Read(w.Context(), wpd.Earliest) {
-				require.NoError(w, err)
-				entries++
-			}
-			require.Equal(w, 18, entries, name)
+		l := w.create("ring", wpd.LogConfig{RetentionBytes: 1})
+		w.append("ring", 1)
+		require.NoError(w, trashcall.TrimAndKeep(w.Context(), l, 2))
+		w.append("ring", 5)
+		restored := value(w.Client().RestoreTrash(w.Context(), wpd.TrashRestore{Name: "ring", As: "before"}))
+		require.Contains(w, fmt.Sprint(restored.Warnings), "wpd gc resume --retention before")
+		value(w.Client().RunGC(w.Context()))
+		entries := 0
+		for _, err := range w.log("before").Read(w.Context(), wpd.Earliest) {
+			require.NoError(w, err)
+			entries++
 		}
+		require.Equal(w, 18, entries)
 	})
 }
 

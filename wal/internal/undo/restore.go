@@ -162,17 +162,15 @@ func (r *restore) joinEarlierAttempt(ctx context.Context, taken error) error {
 }
 
 // riskFromLimits says why the next cycle could remove entries that the restore brings back; "" if it cannot. The
-// copy of a log that lived on has kept what that log's size limit and cleaning have removed since the change.
+// copy of a log that lived on has kept what that log's size limit has removed since the change.
 func (r *restore) riskFromLimits() string {
 	l := r.item.Logs[0].Log
-	livedOn := r.item.Reason != fsm.TrashDeleted
+	livedOn := r.item.Reason != fsm.TrashDeleted && r.item.Logs[0].Tail == 0
 	switch {
 	case mayHaveExpired(l):
 		return "may have expired"
 	case livedOn && l.Config.RetentionBytes > 0:
 		return "may exceed its size limit"
-	case livedOn && l.Config.Compaction.Enabled:
-		return "may be due for compaction by key"
 	}
 	return ""
 }
