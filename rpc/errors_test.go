@@ -236,7 +236,7 @@ func TestConvert(t *testing.T) {
 		LastAppend: when, Closed: true, ExpiresAt: when, TTL: time.Minute, Partitions: 19, CleanupPolicy: "compact",
 		Keys: []fragment.KeyID{{20}, {21}}, Importing: true, ImportSource: "a backup", MirrorStopped: "they differ", MirrorOverrides: []string{"retention.ms=-1"},
 	}
-	log.Snapshots = []api.SnapshotInfo{{Next: 28, KeepFrom: 27, Size: 29, Checksum: 30, Time: when, ID: 31, Chunks: 32}}
+	log.Snapshots = []api.SnapshotInfo{{Next: 28, KeepFrom: 27, Size: 29, Checksum: 30, Time: when, ID: 31, Chunks: 32, Metadata: "\xff"}}
 	filled(t, log.Snapshots[0])
 	log.Config.Compaction = api.Compaction{Enabled: true, TombstoneAge: time.Hour, MinLag: time.Second, MaxLag: time.Minute, DirtyRatio: 0.25}
 	log.Term = 1<<64 - 1
