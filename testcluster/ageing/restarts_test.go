@@ -2,6 +2,7 @@ package ageing
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -54,6 +55,7 @@ func TestForkAndRestoreAfterManyRestarts(t *testing.T) {
 				write(c, "busy", entry("busy", lsn+1))
 				write(c, "idle")
 			})
+			time.Sleep(time.Second) // each start takes a producer, and a log admits 4,096 in ten minutes
 		}
 
 		want = append(want, "own")
