@@ -40,7 +40,8 @@ type TransactionalID struct {
 	Producer int64
 	Last     txn.Decision
 	// Participants include the logs of the open transaction, and those that may lack the marker of Last.
-	Participants []fragment.LogID
+	// It is a pointer because released code may compare the struct. nil: there are none.
+	Participants *[]fragment.LogID
 }
 
 // TransactionLister returns all stored transactional ids.

@@ -124,7 +124,7 @@ func (t *table) markRestored(put func(*row)) {
 func Stored(ctx context.Context, logs positions.Offline) (all []positions.TransactionalID, _ error) {
 	err := shardlog.Stored(ctx, logs, noun, newTable, func(t *table) {
 		for id, r := range t.rows {
-			all = append(all, positions.TransactionalID{Name: id, Producer: r.producer.ID, Last: r.last.public(), Participants: r.participants})
+			all = append(all, positions.TransactionalID{Name: id, Producer: r.producer.ID, Last: r.last.public(), Participants: new(r.participants)})
 		}
 	})
 	return all, err

@@ -29,7 +29,10 @@ func (a *adoption) listUnmarked(ctx context.Context, logs *sealedLogs) error {
 	}
 	users := make(map[fragment.LogID][]positions.TransactionalID)
 	for _, id := range ids {
-		for _, log := range id.Participants {
+		if id.Participants == nil {
+			continue
+		}
+		for _, log := range *id.Participants {
 			users[log] = append(users[log], id)
 		}
 	}
