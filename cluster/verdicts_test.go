@@ -294,7 +294,7 @@ func TestHungDataDisk(t *testing.T) {
 				require.Error(t, Stalled(sick.m()))
 				require.NoError(t, Stalled(well.m()))
 				w.within(5*time.Second, func() bool { return w.cause(sick, well) == health.DataDisk })
-				require.Equal(t, health.DataDisk, w.cause(sick, sick))
+				w.within(5*time.Second, func() bool { return w.cause(sick, sick) == health.DataDisk })
 				require.False(t, w.sealing(well, well))
 
 				close(thaw)
