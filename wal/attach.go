@@ -196,7 +196,9 @@ func (l *log) enter(c *chains.Chain, r fsm.Result, withDeleted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.configureLocked(r.Log)
-	l.generation, l.released, l.recorded = r.Log.Generation, r.Log.Released, r.Log.Term()
+	l.generation = r.Log.Generation
+	l.released = r.Log.Released
+	l.recorded = r.Log.Term()
 	l.term64 = r.Log.Term64
 	l.imports.recorded = r.Log.Import.Active()
 	tail := l.read.Durable()

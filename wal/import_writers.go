@@ -46,7 +46,9 @@ func (i importer) ImportWriters(ctx context.Context, id fragment.LogID, w import
 // an earlier call has taken.
 func (i importer) importTerm(ctx context.Context, l *log, handovers uint64, w importing.Writers) error {
 	l.mu.Lock()
-	promoted, generation, released := l.imports.promoted, l.generation, l.released
+	promoted := l.imports.promoted
+	generation := l.generation
+	released := l.released
 	l.mu.Unlock()
 	switch {
 	case promoted:
