@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"iter"
-	"slices"
 	"strings"
 	"sync"
+
+	"github.com/google/btree"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
@@ -19,13 +20,30 @@ import (
 // is on it and open it again. Use [NewMem].
 type Mem struct {
 	mu      sync.RWMutex
-	objects map[string][]byte // contents are never changed in place
+	objects map[string][]byte     // contents are never changed in place
+	keys    *btree.BTreeG[string] // of objects, so that a listing costs only what it returns
 }
 
 var _ blobstore.Raw = (*Mem)(nil)
 
 // NewMem makes an empty store.
-func NewMem() *Mem { return &Mem{objects: make(map[string][]byte)} }
+func NewMem() *Mem {
+	const degree = 32
+	return &Mem{objects: make(map[string][]byte), keys: btree.NewOrderedG[string](degree)}
+}
+
+// set stores an object. The caller holds mu.
+func (m *Mem) set(key string, body []byte) {
+	m.objects[key] = body
+	m.keys.ReplaceOrInsert(key)
+}
+
+// remove drops an object, and reports whether there was one. The caller holds mu.
+func (m *Mem) remove(key string) bool {
+	delete(m.objects, key)
+	_, existed := m.keys.Delete(key)
+	return existed
+}
 
 // Create implements [blobstore.Raw].
 func (m *Mem) Create(ctx context.Context, key string, parts [][]byte) error {
@@ -41,7 +59,7 @@ func (m *Mem) Create(ctx context.Context, key string, parts [][]byte) error {
 	if _, ok := m.objects[key]; ok {
 		return fmt.Errorf("create %s: %w", key, fs.ErrExist)
 	}
-	m.objects[key] = body
+	m.set(key, body)
 	return nil
 }
 
@@ -90,10 +108,9 @@ func (m *Mem) Delete(ctx context.Context, key string) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, ok := m.objects[key]; !ok {
+	if !m.remove(key) {
 		return fmt.Errorf("delete %s: %w", key, fs.ErrNotExist)
 	}
-	delete(m.objects, key)
 	return nil
 }
 
@@ -105,12 +122,13 @@ func (m *Mem) Keys(prefix string) []string {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	var keys []string
-	for key := range m.objects {
-		if strings.HasPrefix(key, prefix) {
-			keys = append(keys, key)
+	m.keys.AscendGreaterOrEqual(prefix, func(key string) bool {
+		if !strings.HasPrefix(key, prefix) {
+			return false
 		}
-	}
-	slices.Sort(keys)
+		keys = append(keys, key)
+		return true
+	})
 	return keys
 }
 
@@ -126,16 +144,14 @@ func (m *Mem) Object(key string) ([]byte, bool) {
 func (m *Mem) Put(key string, body []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.objects[key] = bytes.Clone(body)
+	m.set(key, bytes.Clone(body))
 }
 
 // Lose drops an object as a faulty store would, and reports whether there was one.
 func (m *Mem) Lose(key string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, ok := m.objects[key]
-	delete(m.objects, key)
-	return ok
+	return m.remove(key)
 }
 
 // Clone returns an independent copy of the store, so that a test can continue from this state in two ways.
@@ -144,7 +160,7 @@ func (m *Mem) Clone() *Mem {
 	defer m.mu.RUnlock()
 	c := NewMem()
 	for key, body := range m.objects {
-		c.objects[key] = body
+		c.set(key, body)
 	}
 	return c
 }
