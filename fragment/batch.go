@@ -6,7 +6,7 @@ import (
 	"errors"
 )
 
-// The layout of a batch header; docs/internals/format.md, "Batch". All numbers are
+// The layout of a batch header; docs/internals/format/batches.md, "Batch". All numbers are
 // little-endian.
 const (
 	batchMagic     = "WPDb"

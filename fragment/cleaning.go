@@ -17,7 +17,7 @@ func (c Compaction) Valid() bool {
 	return c.TombstoneAge >= 0 && c.MinLag >= 0 && (c.MaxLag == 0 || c.MaxLag >= c.MinLag) && c.DirtyRatio >= 0 && c.DirtyRatio <= 1
 }
 
-// Base names the internal log that holds the cleaned part of another log; docs/internals/format.md, "Bases".
+// Base names the internal log that holds the cleaned part of another log; docs/internals/format/logs.md, "Bases".
 // It is not changed once it is shared.
 type Base struct {
 	Log LogID

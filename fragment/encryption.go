@@ -12,7 +12,7 @@ import (
 	"slices"
 )
 
-// The layout of an encrypted batch; docs/internals/format.md, "Encrypted batches".
+// The layout of an encrypted batch; docs/internals/format/batches.md, "Encrypted batches".
 const (
 	extensionEncrypted = 0x81
 	// extensionVersioned has the same layout, but the salt begins with the version of the key.

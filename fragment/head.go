@@ -2,7 +2,7 @@ package fragment
 
 import "bytes"
 
-// The layout of an object's header and footer; docs/internals/format.md, "Object".
+// The layout of an object's header and footer; docs/internals/format/objects.md.
 // The first and the last 64 bytes together name the object and its content.
 const (
 	headMagic   = "WPDF"

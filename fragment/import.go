@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Logs that are appended to at given LSNs; docs/internals/format.md, "Imports".
+// Logs that are appended to at given LSNs; docs/internals/format/batches.md, "Imports".
 
 const (
 	// ImportBytesMax bounds an imported batch. The largest batch of Kafka records fits.

@@ -21,7 +21,7 @@ const (
 	kafkaRecordMin = 7
 )
 
-// The layout of the header of a Kafka record batch; docs/internals/format.md, "Kafka batches". All numbers
+// The layout of the header of a Kafka record batch; docs/internals/format/batches.md, "Kafka batches". All numbers
 // are big-endian.
 const (
 	offKafkaLength      = 8

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// batchVersionSparse is the version of a sparse batch; docs/internals/format.md, "Sparse batches".
+	// batchVersionSparse is the version of a sparse batch; docs/internals/format/batches.md, "Sparse batches".
 	batchVersionSparse = 3
 	offBatchSpan       = offBatchFirstSeq
 

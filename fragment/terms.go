@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// The terms that do not fit into a generation; docs/internals/format.md, section 0x96.
+// The terms that do not fit into a generation; docs/internals/format/directory.md, section 0x96.
 
 // termMin is the least bytes of an item: a position, and a uvarint above 32 bits.
 const termMin = 1 + 5

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Transactions in a log; docs/internals/format.md, "Transactions". A log knows a transaction by the LSN of its first entry.
+// Transactions in a log; docs/internals/format/batches.md, "Transactions". A log knows a transaction by the LSN of its first entry.
 
 const (
 	// TxnsOpenMax bounds the open transactions of one log.

@@ -23,6 +23,6 @@
 //     same bytes until its outcome is known.
 //   - If objects 1..n exist and none is a seal, they belong to the chain permanently.
 //
-// docs/internals/architecture.md describes the protocol under "Writing" and "Sealing a chain".
+// docs/internals/architecture/writing.md and docs/internals/architecture/sealing.md describe the protocol.
 // docs/internals/format.md specifies the bytes.
 package segment

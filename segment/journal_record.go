@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// The first byte of a journal record; docs/internals/format.md, "Journal records".
+// The first byte of a journal record; docs/internals/format/journals.md, "Journal records".
 const (
 	recordEmpty  = 0 // adds nothing; it proves that its fragment was begun
 	recordBatch  = 1 // the log's id as a uvarint, and a stamped batch

@@ -57,8 +57,8 @@ type Sealed struct {
 // restarted one finds the work already done. Seal fails if ctx ends or if the store or Check returns an error. It never
 // fails because late fragments filled the hole, however often that happens.
 //
-// A hole that once was durable is not the end: the sealer creates a gap there and continues (docs/internals/architecture.md,
-// "Sealing a chain").
+// A hole that once was durable is not the end: the sealer creates a gap there and continues
+// (docs/internals/architecture/sealing.md, "Sealing a chain").
 func Seal(ctx context.Context, store Store, r SealRequest) (Sealed, error) {
 	s := newSealer(store, r)
 	at, err := s.createSeal(ctx)

@@ -17,7 +17,7 @@ type ID struct {
 	Serial   uint64
 }
 
-// MarkerInfo is the data of a marker's entry; docs/internals/format.md, "Transactions". Forks need it, and readers do not.
+// MarkerInfo is the data of a marker's entry; docs/internals/format/batches.md, "Transactions". Forks need it, and readers do not.
 type MarkerInfo struct {
 	ID
 	Began fragment.Micros // in this log

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 )
 
-// entryVersion begins each entry of a shard; docs/internals/format.md, "Transactional ids".
+// entryVersion begins each entry of a shard; docs/internals/format/logs.md, "Transactional ids".
 const entryVersion = 1
 
 // table is the rows of a shard. It implements shardlog.TermTable.
