@@ -64,7 +64,7 @@ func TestZoneFallsSilentAndReturns(t *testing.T) {
 	require.LessOrEqual(t, comebacks[trials/2], 1500*time.Millisecond, "the median")
 }
 
-// TestLargeCluster measures the figures of docs/operations/sizing.md.
+// TestLargeCluster measures the figures of docs/reference/details/large-clusters.md.
 func TestLargeCluster(t *testing.T) {
 	if *nodesFlag == 0 {
 		t.Skip("takes minutes: runs with -nodes 100")
