@@ -4,7 +4,7 @@
 //
 // The server is in rpc/server, the client in rpc/client, and calls between nodes in
 // rpc/peer. Package wal/api defines what each call means. A client in another language
-// needs only the proto files: see docs/use/clients.md.
+// needs only the proto files: see docs/use/grpc.md.
 package rpc
 
 //go:generate sh -c "cd proto && buf generate"

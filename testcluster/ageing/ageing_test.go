@@ -34,7 +34,7 @@ const unbounded = -1
 // measuringWeeks is how many weeks leave as much as the measurements at N and 2N, which restart nodes too.
 const measuringWeeks = 4
 
-// TestAgeing lets a cluster live for N, 2N and 4N weeks. With -v it prints the figures of docs/operations/sizing.md.
+// TestAgeing lets a cluster live for N, 2N and 4N weeks. With -v it prints the figures of docs/reference/benchmarks.md.
 func TestAgeing(t *testing.T) {
 	n := testlevel.Pick(2, 39)
 	bubble.Test(t, func(t *testing.T) {

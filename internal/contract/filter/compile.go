@@ -16,7 +16,7 @@ import (
 	"cel.dev/cel-go/common/types"
 )
 
-// The limits of an expression, which docs/use/query.md states.
+// The limits of an expression, which docs/reference/limits.md states.
 const (
 	expressionBytesMax = 4 << 10
 	nestingMax         = 32

@@ -25,7 +25,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// The limits that docs/use/http.md states.
+// The limits that docs/reference/limits.md states.
 const (
 	// RequestsDefault is the default of Config.Requests.
 	RequestsDefault = 10_000

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// The limits. docs/use/transactions.md states them.
+// The limits. docs/reference/limits.md states them.
 const (
 	// TimeoutMax is the longest timeout of a transaction. It is Flink's default.
 	TimeoutMax = time.Hour
