@@ -15,7 +15,11 @@ test("the trash restores the chosen state, also under another name", async ({ ui
   await ui.fill({ Name: "undo/orders" });
   await ui.submit("Restore");
   await expect(ui.rows("Trash")).toHaveText([/deleted/]);
-  expect((await cluster.log("undo/orders")).tailLsn).toBe("4");
+  // The restored log has the earlier retention, and also the entries since the mistake.
+  expect(await cluster.log("undo/orders")).toMatchObject({
+    tailLsn: "6",
+    config: { retentionAgeMicros: String(180 * 86400e6) },
+  });
 
   await ui.button("Restore undo/orders").click();
   await ui.dialog().getByRole("button", { name: "Restore" }).click();
