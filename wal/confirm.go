@@ -3,7 +3,6 @@ package wal
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -19,8 +18,8 @@ import (
 
 // confirmed reports whether chain c was open at some moment after the request arrived, and applies the log's metadata of
 // that moment. False means that the chain has ended.
-func (s *Service) confirmed(ctx context.Context, l *log, c *chains.Chain) (bool, error) {
-	if err := s.meta.ConfirmArrival(ctx, time.Time{}); err != nil {
+func (s *Service) confirmed(ctx context.Context, l *log, c *chains.Chain, arrived metadata.Moment) (bool, error) {
+	if err := s.meta.ConfirmSince(ctx, arrived); err != nil {
 		return false, err
 	}
 	return s.stillOpen(ctx, l, c)
@@ -81,14 +80,14 @@ func (w *write) refuseOnceConfirmed(c *chains.Chain, v verdict) error {
 }
 
 // confirmWriter attaches a log to this node, unless another node writes it. The log was attached to the returned chain at
-// some moment during the call. Errors: those of attached.
-func (s *Service) confirmWriter(ctx context.Context, l *log, handovers uint64) (*chains.Chain, error) {
+// some moment since the request arrived. Errors: those of attached.
+func (s *Service) confirmWriter(ctx context.Context, l *log, handovers uint64, arrived metadata.Moment) (*chains.Chain, error) {
 	for {
 		c, err := s.attached(ctx, l, handovers)
 		if err != nil {
 			return nil, err
 		}
-		if sure, err := s.confirmed(ctx, l, c); sure || err != nil {
+		if sure, err := s.confirmed(ctx, l, c, arrived); sure || err != nil {
 			return c, err
 		}
 	}

@@ -153,7 +153,7 @@ func (i importer) Open(ctx context.Context, id fragment.LogID) (importing.Opened
 	if err != nil {
 		return importing.Opened{}, err
 	}
-	c, err := s.confirmWriter(ctx, l, l.handoverCount())
+	c, err := s.confirmWriter(ctx, l, l.handoverCount(), s.meta.Now())
 	if err != nil {
 		return importing.Opened{}, err
 	}
@@ -198,7 +198,7 @@ func (i importer) Promote(ctx context.Context, id fragment.LogID) error {
 	if err := s.commitPromotion(ctx, id); err != nil {
 		return err
 	}
-	if _, err := s.confirmWriter(ctx, l, handovers); err != nil {
+	if _, err := s.confirmWriter(ctx, l, handovers, s.meta.Now()); err != nil {
 		return err
 	}
 	if l.awaitsPromotion() {

@@ -26,7 +26,7 @@ func (i importer) ImportWriters(ctx context.Context, id fragment.LogID, w import
 		return err
 	}
 	handovers := l.handoverCount()
-	c, err := s.confirmWriter(ctx, l, handovers)
+	c, err := s.confirmWriter(ctx, l, handovers, s.meta.Now())
 	if err != nil {
 		return err
 	}

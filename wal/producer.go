@@ -46,11 +46,12 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 
 // openProducer is one attempt of OpenProducer.
 func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r api.OpenRequest) (api.Opened, error) {
+	arrived := s.meta.Now()
 	var generation fragment.Generation
 	var fencedValues []fsm.ValueSpan
 	if r.Exclusive = r.Exclusive || r.Term64 != 0; r.Exclusive {
 		// Check the request first: one that is refused must not fence the current writer.
-		c, err := s.confirmWriter(ctx, l, handovers)
+		c, err := s.confirmWriter(ctx, l, handovers, arrived)
 		if err != nil {
 			return api.Opened{}, err
 		}
@@ -68,7 +69,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 			return api.Opened{}, err
 		}
 	}
-	o, err := s.raise(ctx, l, handovers, r)
+	o, err := s.raise(ctx, l, handovers, arrived, r)
 	if err != nil {
 		return api.Opened{}, err
 	}
@@ -91,9 +92,9 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 // raise raises the producer's epoch, and returns once the new epoch and the returned state are durable. Batches of lower
 // epochs are refused from then on, so they cannot change that state. A refusal also waits until the state that it depends
 // on is durable.
-func (s *Service) raise(ctx context.Context, l *log, handovers uint64, r api.OpenRequest) (api.Opened, error) {
+func (s *Service) raise(ctx context.Context, l *log, handovers uint64, arrived metadata.Moment, r api.OpenRequest) (api.Opened, error) {
 	for {
-		c, err := s.confirmWriter(ctx, l, handovers)
+		c, err := s.confirmWriter(ctx, l, handovers, arrived)
 		if err != nil {
 			return api.Opened{}, err
 		}

@@ -31,7 +31,7 @@ func (s *Service) ReleaseExclusive(ctx context.Context, log fragment.LogID) erro
 		return err
 	}
 	handovers := l.handoverCount()
-	if _, err := s.confirmWriter(ctx, l, handovers); err != nil {
+	if _, err := s.confirmWriter(ctx, l, handovers, s.meta.Now()); err != nil {
 		return err
 	}
 	l.mu.Lock()

@@ -51,7 +51,7 @@ func (s *Service) mayDeleteProducers() (err error) {
 // returns once that is durable, or the state in which pick found none. With an error, those that it counts may be deleted.
 func (s *Service) deleteProducers(ctx context.Context, l *log, handovers uint64, pick func() []fragment.ProducerID) (deleted int, _ error) {
 	for {
-		c, err := s.confirmWriter(ctx, l, handovers)
+		c, err := s.confirmWriter(ctx, l, handovers, s.meta.Now())
 		if err != nil {
 			return 0, err
 		}

@@ -70,7 +70,7 @@ func (w streamWriter) use(ctx context.Context, l *log, m *fsm.Log, a streams.Att
 	case err != nil:
 	case expired: // confirm first: after a takeover, this node misses later renewals
 		var sure bool
-		if sure, err = w.s.confirmed(ctx, l, c); err == nil && !sure {
+		if sure, err = w.s.confirmed(ctx, l, c, w.s.meta.Now()); err == nil && !sure {
 			err = errLogMoving
 		}
 	case n != 0:

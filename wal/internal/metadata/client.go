@@ -36,6 +36,9 @@ type Client struct {
 
 	confirmed    atomic.Pointer[time.Time] // when a successful ConfirmArrival began
 	afterConfirm confirmQueue
+
+	moments     atomic.Uint64 // the last that Now has returned
+	confirmedAt atomic.Uint64 // a Moment at which a successful confirmation began: see ConfirmSince
 }
 
 // Log returns what the metadata say of a log.
@@ -82,6 +85,26 @@ func (s *Client) ConfirmArrival(ctx context.Context, arrived time.Time) error {
 	err := s.Confirm(ctx)
 	if err == nil {
 		s.confirmed.Store(&began)
+	}
+	return err
+}
+
+// Moment is a point in the order of a Client's calls. Unlike two readings of a clock, no two are equal.
+type Moment uint64
+
+// Now returns a Moment after all earlier ones.
+func (s *Client) Now() Moment { return Moment(s.moments.Add(1)) }
+
+// ConfirmSince makes View show all that was committed before a moment. A call with several steps thus needs only one
+// confirmation.
+func (s *Client) ConfirmSince(ctx context.Context, since Moment) error {
+	if Moment(s.confirmedAt.Load()) > since {
+		return nil
+	}
+	began := s.Now()
+	err := s.ConfirmArrival(ctx, time.Time{})
+	if err == nil {
+		s.confirmedAt.Store(uint64(began))
 	}
 	return err
 }

@@ -20,12 +20,18 @@ func (s *Client) Writable() error {
 	return nil
 }
 
-// Propose is that of Source, after Writable.
+// Propose is that of Source, after Writable. The commit of a sole proposer's command shows that it had no successor
+// then, so it also counts for ConfirmSince.
 func (s *Client) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
 	if err := s.Writable(); err != nil {
 		return fsm.Result{}, err
 	}
-	return s.Source.Propose(ctx, c)
+	began := s.Now()
+	r, err := s.Source.Propose(ctx, c)
+	if err == nil && s.SoleProposer {
+		s.confirmedAt.Store(uint64(began))
+	}
+	return r, err
 }
 
 // ProposeAtLevel proposes a command that may need a higher feature level. This node may
