@@ -4,12 +4,20 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
 )
 
 // listedMax is how many keys one request of a listing returns on most stores.
 const listedMax = 1000
+
+// FindEnd first probes so many objects at this distance, which covers the fragments between two cuts. A listing takes
+// longer with each key, and its pages come one after the other.
+const (
+	endProbes        = 15
+	endProbeDistance = 256
+)
 
 // End is how far a chain reached at some moment.
 type End struct {
@@ -22,8 +30,11 @@ type End struct {
 // FindEnd searches for the end of a chain after its cuts, and writes nothing.
 func FindEnd(ctx context.Context, store Store, c Chain, cuts []Cut) (End, error) {
 	c = c.valid()
-	from := cutsEnd(cuts)
-	last, err := lastObject(ctx, store, c, from)
+	near, err := lastProbed(ctx, store, c, cutsEnd(cuts))
+	if err != nil {
+		return End{}, err
+	}
+	last, err := lastObject(ctx, store, c, near)
 	if err != nil || last == 0 {
 		return End{}, err
 	}
@@ -38,6 +49,42 @@ func FindEnd(ctx context.Context, store Store, c Chain, cuts []Cut) (End, error)
 		return End{}, nil
 	}
 	return End{Durable: last - min(last, c.Window), Last: head}, nil
+}
+
+// lastProbed probes objects at a fixed distance after from. It returns one that exists, or from, whose next probe is
+// missing. It does not wait for the other answers, because the slowest of many takes long.
+func lastProbed(ctx context.Context, store Store, c Chain, from uint64) (uint64, error) {
+	type answer struct {
+		n     uint64
+		there bool
+		err   error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	defer cancel()
+	answers := make(chan answer, endProbes)
+	last := from + endProbes*endProbeDistance
+	for n := from + endProbeDistance; n <= last; n += endProbeDistance {
+		probing.Go(func() {
+			there, err := exists(ctx, store, c, n)
+			answers <- answer{n, there, err}
+		})
+	}
+	highest := from
+	missing := map[uint64]bool{last + endProbeDistance: true}
+	for !missing[highest+endProbeDistance] {
+		a := <-answers
+		switch {
+		case a.err != nil:
+			return 0, a.err
+		case a.there:
+			highest = max(highest, a.n)
+		default:
+			missing[a.n] = true
+		}
+	}
+	return highest, nil
 }
 
 // listEnd is gallop with listings.

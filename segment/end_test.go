@@ -24,10 +24,11 @@ func TestFindEnd(t *testing.T) {
 		return end
 	}
 	require.Zero(t, find())
-	const length = 2*listedMax + 7
+	const probed = 1 + endProbes*endProbeDistance
+	const length = probed + listedMax + 7
 	for n := uint64(1); n <= length; n++ {
 		head := put(n, n)
-		if n == 1 || n == listedMax || n == listedMax+1 || n == length {
+		if n == 1 || n == endProbeDistance || n == endProbeDistance+1 || n == probed || n == probed+listedMax || n == length {
 			require.Equal(t, End{Durable: n - min(n, testChain.Window), Last: head}, find())
 		}
 	}

@@ -1,11 +1,15 @@
 package segment
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
@@ -23,16 +27,20 @@ type SealRequest struct {
 	Check  func(key string, h fragment.Head) error
 	Logger *slog.Logger // nil: silent
 	// Fresh is the staleness check of the metadata that Cuts come from; nil: none. It is
-	// called before a gap is created, so that a collected fragment is not logged as lost.
-	// The caller must still make the check itself before it commits the result.
+	// called before a gap is created, so that a collected fragment is not logged as lost,
+	// and once more after the seal is found. Without it, the caller must make that check
+	// before it commits the result.
 	Fresh func(ctx context.Context) error
 	// Tail is required for a chain that was written with a Journal, and nil for others.
 	Tail *Tail
 	// SplitIndex is what Options.SplitIndexes returns.
 	SplitIndex bool
-	// List has the sealer search for the end with a listing first, which begins after Durable. On a
-	// cloud's store that saves two rounds of reads. A directory must be read whole for it.
+	// List has the sealer expect the end within a window after Durable, as FindEnd leaves it, and search
+	// with a listing if the chain is longer. On a cloud's store that saves several rounds of reads. A
+	// directory must be read whole for a listing.
 	List bool
+	// Cache gets the index, for the logs that continue on this node. It may be nil.
+	Cache *Cache
 }
 
 // Stay identifies one attachment of a log to a chain.
@@ -65,7 +73,17 @@ func Seal(ctx context.Context, store Store, r SealRequest) (Sealed, error) {
 	if err != nil {
 		return Sealed{}, err
 	}
-	return s.finish(ctx, at)
+	var stale error
+	var checking sync.WaitGroup
+	if r.Fresh != nil {
+		checking.Go(func() { stale = r.Fresh(ctx) })
+	}
+	sealed, err := s.finish(ctx, at)
+	checking.Wait()
+	if err := cmp.Or(stale, err); err != nil {
+		return Sealed{}, err
+	}
+	return sealed, nil
 }
 
 // CreateSeal is Seal without the index. The next Seal finds the same end.
@@ -80,7 +98,7 @@ func newSealer(store Store, r SealRequest) *sealer {
 	}
 	r.Chain = r.Chain.valid()
 	r.Durable = max(r.Durable, r.Tail.uploaded())
-	return &sealer{SealRequest: r, store: store}
+	return &sealer{SealRequest: r, store: store, ahead: make(map[uint64]link)}
 }
 
 // createSeal returns the number of the seal.
@@ -101,6 +119,8 @@ type sealer struct {
 	store Store
 	found *findings
 	ahead map[uint64]link // read already, by number
+	hole  uint64          // missing when ahead was read, which has the 2W objects after it; 0: none
+	long  bool            // the chain goes on beyond ahead
 	// states are the state parts of the last cut, if they could be read.
 	states []indexstore.Part
 
@@ -110,21 +130,49 @@ type sealer struct {
 // begin processes the part that needs no decisions about the end: the last cut, and all objects that were certainly
 // durable.
 func (s *sealer) begin(ctx context.Context) error {
-	base, err := loadIndex(ctx, s.store, s.Chain, s.Cuts, indexstore.Index.Read)
-	if err != nil {
+	from := cutsEnd(s.Cuts)
+	var base loadedIndex
+	var durable []link
+	g, reading := errgroup.WithContext(ctx)
+	g.Go(func() (err error) {
+		base, err = loadIndex(reading, s.store, s.Chain, s.Cuts, indexstore.Index.Read)
 		return indexstore.EndLost(err)
+	})
+	if s.List {
+		sure := max(from, s.Durable+1)
+		g.Go(func() (err error) {
+			durable, err = s.readDurable(reading, from, sure)
+			return err
+		})
+		g.Go(func() error { return s.readAhead(reading, sure, s.Chain.Window) })
+	} else {
+		g.Go(func() (err error) {
+			durable, err = s.findDurable(reading, from)
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
 	}
 	s.states = base.root.StateParts()
 	s.found = newFindings(s.Chain.Epoch, base.To, base.Index, s.Attached)
 	if base.rebuilt != nil {
 		s.found.carry(base.rebuilt)
 	}
-	return s.skipDurable(ctx)
+	return s.takeAll(durable)
 }
 
 // skipDurable processes the next objects, as far as they were certainly durable. It reads about one in 64 of them.
 func (s *sealer) skipDurable(ctx context.Context) error {
-	from := s.found.next()
+	durable, err := s.findDurable(ctx, s.found.next())
+	if err != nil {
+		return err
+	}
+	return s.takeAll(durable)
+}
+
+// findDurable is readDurable up to near the chain's end, which it searches for.
+func (s *sealer) findDurable(ctx context.Context, from uint64) ([]link, error) {
 	probed := s.Chain
 	if s.Tail != nil { // placeBeforeGap creates objects ahead of a hole, whatever the window
 		probed.Window = max(probed.Window, uint64(len(endAfterLoss))+1)
@@ -135,18 +183,28 @@ func (s *sealer) skipDurable(ctx context.Context) error {
 	}
 	sure, err := search(ctx, s.store, probed, start)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	var failed error
+	return s.readDurable(ctx, from, sure)
+}
+
+// readDurable returns the links that describe objects [from, to), which were certainly durable. It creates a gap for each
+// that is missing.
+func (s *sealer) readDurable(ctx context.Context, from, to uint64) (links []link, _ error) {
 	absent := func(ctx context.Context, n uint64) (link, error) {
 		return s.place(ctx, n, fragment.KindGap, fmt.Sprintf("objects are there that start only when %d is durable", n))
 	}
-	err = readSure(ctx, s.store, s.Chain, from, sure, absent, func(l link) {
-		if failed == nil {
-			failed = s.take(l)
+	err := readSure(ctx, s.store, s.Chain, from, to, absent, func(l link) { links = append(links, l) })
+	return links, err
+}
+
+func (s *sealer) takeAll(links []link) error {
+	for _, l := range links {
+		if err := s.take(l); err != nil {
+			return err
 		}
-	})
-	return errors.Join(err, failed)
+	}
+	return nil
 }
 
 // take processes the object at the next position.
@@ -172,13 +230,13 @@ func (s *sealer) check(l link) error {
 
 // walk goes on object by object, and returns the number of the seal.
 func (s *sealer) walk(ctx context.Context) (uint64, error) {
-	s.ahead = make(map[uint64]link)
 	start := s.found.next()
 	for {
 		// A writer that still runs can add objects faster than they are read one by one. The object
 		// after a lost one describes it, and must not be skipped.
-		if s.found.next() >= start+fragment.SumEvery && !s.previous.lost() {
-			clear(s.ahead)
+		behind := s.found.next() >= start+fragment.SumEvery || s.List && s.long
+		if behind && !s.previous.lost() {
+			s.forgetAhead()
 			if err := s.skipDurable(ctx); err != nil {
 				return 0, err
 			}
@@ -204,22 +262,31 @@ func (s *sealer) walk(ctx context.Context) (uint64, error) {
 }
 
 // look returns object n, from the read-ahead if it is there. Otherwise it reads n and the following objects, including
-// any that were missing earlier.
+// any that were missing earlier. It reports a hole only together with a read of the 2W objects after it.
 func (s *sealer) look(ctx context.Context, n uint64) (link, bool, error) {
-	if l, ok := s.ahead[n]; ok {
-		delete(s.ahead, n)
-		return l, true, nil
+	if _, ok := s.ahead[n]; !ok && n != s.hole {
+		if err := s.readAhead(ctx, n, 0); err != nil {
+			return link{}, false, err
+		}
 	}
-	return s.readAhead(ctx, n)
+	l, ok := s.ahead[n]
+	delete(s.ahead, n)
+	return l, ok, nil
 }
 
-// readAhead reads n and the 2W objects after it.
-func (s *sealer) readAhead(ctx context.Context, n uint64) (at link, ok bool, err error) {
+func (s *sealer) forgetAhead() {
+	clear(s.ahead)
+	s.hole = 0
+	s.long = false
+}
+
+// readAhead reads the objects from n on, enough to judge a hole that lies up to within objects after n.
+func (s *sealer) readAhead(ctx context.Context, n, within uint64) error {
 	type result struct {
 		link
 		there bool
 	}
-	all, err := each(ctx, numbers(n, n+2*s.Chain.Window+1), func(ctx context.Context, n uint64) (result, error) {
+	all, err := each(ctx, numbers(n, n+within+2*s.Chain.Window+1), func(ctx context.Context, n uint64) (result, error) {
 		l, err := readLink(ctx, s.store, s.Chain, n)
 		if errors.Is(err, fs.ErrNotExist) {
 			return result{}, nil
@@ -227,15 +294,18 @@ func (s *sealer) readAhead(ctx context.Context, n uint64) (at link, ok bool, err
 		return result{l, err == nil}, err
 	})
 	if err != nil {
-		return link{}, false, err
+		return err
 	}
-	clear(s.ahead)
-	for _, r := range all[1:] {
+	s.forgetAhead()
+	for i, r := range all {
 		if r.there {
 			s.ahead[r.n] = r.link
+		} else if s.hole == 0 && uint64(i) <= within {
+			s.hole = n + uint64(i)
 		}
 	}
-	return all[0].link, all[0].there, nil
+	s.long = within > 0 && all[len(all)-1].there
+	return nil
 }
 
 // fillHole tries to create a gap at n if that position was once durable, and otherwise the seal. It returns the object
@@ -312,9 +382,12 @@ func (s *sealer) wasDurable(n uint64) string {
 func (s *sealer) finish(ctx context.Context, at uint64) (Sealed, error) {
 	s.found.skipUnaccounted()
 	x := s.found.index(at)
-	ref, _, err := writeIndex(ctx, s.store, s.Chain, s.SplitIndex, x, s.states)
+	ref, stored, err := writeIndex(ctx, s.store, s.Chain, s.SplitIndex, x, s.states)
 	if err != nil {
 		return Sealed{}, fmt.Errorf("seal chain %d: %w", uint64(s.Chain.Epoch), err)
+	}
+	if s.Cache != nil {
+		s.Cache.putIndex(cacheKey{index: ref.Key}, stored, int(ref.Size))
 	}
 	return Sealed{At: at, Index: ref, Content: x, Lost: s.found.lost}, nil
 }

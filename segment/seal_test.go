@@ -250,6 +250,16 @@ func TestSealWorlds(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, x.Index, y.Index, "sealed by a listing")
 
+			hinted := b.on(before.Clone())
+			afterSearch := world.request(hinted)
+			afterSearch.List = true
+			end, err := FindEnd(t.Context(), hinted.store, afterSearch.Chain, afterSearch.Cuts)
+			require.NoError(t, err)
+			afterSearch.Durable = max(afterSearch.Durable, end.Durable)
+			y, err = Seal(t.Context(), hinted.store, afterSearch)
+			require.NoError(t, err)
+			require.Equal(t, x.Index, y.Index, "sealed after FindEnd")
+
 			two := b.on(before.Clone())
 			var both [2]Sealed
 			var wg sync.WaitGroup

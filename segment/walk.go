@@ -11,7 +11,7 @@ import (
 )
 
 // walkers is how many reads of a walk are in flight at once.
-const walkers = 32
+const walkers = 64
 
 // each runs f for every number, walkers at a time, and returns the results in
 // the order of the numbers.
@@ -89,6 +89,10 @@ func readSure(ctx context.Context, store Store, c Chain, from, to uint64, absent
 	var lasts []uint64 // the last number of each block
 	for n := from; n < to; n = lasts[len(lasts)-1] + 1 {
 		lasts = append(lasts, min(n+(fragment.SumEvery-n%fragment.SumEvery)%fragment.SumEvery, to-1))
+	}
+	// A last block that is not complete has no sum, so all its objects are read in the first round.
+	if n := len(lasts); n > 0 && lasts[n-1]%fragment.SumEvery != 0 {
+		lasts = append(lasts[:n-1], numbers(max(from, lasts[n-1]-lasts[n-1]%fragment.SumEvery+1), to)...)
 	}
 	ends, err := each(ctx, lasts, read)
 	if err != nil {

@@ -37,6 +37,9 @@ func (s *Set) sealRequest(ctx context.Context, e fragment.Epoch) (*segment.SealR
 			return s.meta.CheckRaftIndex(ctx, key, h.Nonce, h.Incarnation, h.Applied)
 		},
 	}
+	if s.cfg.Stateless { // any other sealer may never read the index
+		request.Cache = s.cfg.Cache
+	}
 	var c metadata.NotedChain
 	s.meta.View(func(m *fsm.State) {
 		c = metadata.NoteIn(m, e)
@@ -60,14 +63,14 @@ func (s *Set) sealRequest(ctx context.Context, e fragment.Epoch) (*segment.SealR
 
 // trySeal walks a chain that is being sealed, and commits its seal. Another sealer may finish
 // first, and the chain may then be collected under this one. The walk would find a different
-// seal, so it is proposed only after the staleness check.
+// seal, so it is proposed only after the staleness check, which segment.Seal makes.
 func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
 	request, err := s.sealRequest(ctx, e)
 	if request == nil {
 		return err
 	}
 	sealed, err := segment.Seal(ctx, s.meta.Store, *request)
-	if err == nil || errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(request.Fresh(ctx), err)
 	}
 	if err != nil {
