@@ -58,6 +58,8 @@ type replay struct {
 	store Store
 	state *fsm.State
 	base  checkpoint.ID
+
+	listed []checkpoint.ID // the records after base, as listed while it was read; nil once they are applied
 }
 
 // begin starts a replay at the newest checkpoint that can be read, ordinary or interim.
@@ -75,9 +77,9 @@ func begin(ctx context.Context, store Store) (*replay, error) {
 		}
 		tried, damage = bases, nil
 		for _, b := range bases {
-			s, err := b.read(ctx, store)
+			r, err := b.begin(ctx, store)
 			if err == nil {
-				return &replay{store: store, state: s, base: b.id}, nil
+				return r, nil
 			}
 			// A manifest has no checksum, so an unknown version may be damage too.
 			if !errs.Damaged(err) && !errs.Has[*fragment.VersionError](err) {
@@ -92,6 +94,22 @@ func begin(ctx context.Context, store Store) (*replay, error) {
 type base struct {
 	id      checkpoint.ID
 	interim bool
+}
+
+// begin reads the checkpoint, and meanwhile lists the records after it.
+func (b base) begin(ctx context.Context, store Store) (*replay, error) {
+	r := &replay{store: store, base: b.id}
+	g, reading := errgroup.WithContext(ctx)
+	g.Go(func() (err error) {
+		r.state, err = b.read(reading, store)
+		return err
+	})
+	g.Go(func() error {
+		listed, err := listFrom(reading, store, checkpoint.ID{Incarnation: max(b.id.Incarnation, 1), Index: b.id.Index + 1})
+		r.listed = append([]checkpoint.ID{}, listed...)
+		return err
+	})
+	return r, g.Wait()
 }
 
 func (b base) read(ctx context.Context, store Store) (*fsm.State, error) {
@@ -144,10 +162,13 @@ func (r *replay) checked(ctx context.Context, outcome error) error {
 }
 
 // readListed applies the records that a listing shows after the state.
-func (r *replay) readListed(ctx context.Context) error {
-	listed, err := listFrom(ctx, r.store, after(r.state))
-	if err != nil {
-		return err
+func (r *replay) readListed(ctx context.Context) (err error) {
+	listed := r.listed
+	r.listed = nil
+	if listed == nil {
+		if listed, err = listFrom(ctx, r.store, after(r.state)); err != nil {
+			return err
+		}
 	}
 	for some := range slices.Chunk(listed, readsAtOnce) {
 		if err := r.readAll(ctx, some); err != nil {
