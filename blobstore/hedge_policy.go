@@ -11,8 +11,8 @@ const (
 	hedgePercentDefault = 15
 
 	// hedgeWindow is how many recent requests are measured. hedgeKnown is how many are needed before a request can
-	// count as slow.
-	hedgeWindow, hedgeKnown = 128, 20
+	// count as slow. A start makes few reads before it seals with a hundred at once, and waits for the slowest of those.
+	hedgeWindow, hedgeKnown = 128, 8
 	// hedgeQuantile is the quantile of recent latencies above which a request is slow. A smaller hedging share raises
 	// it.
 	hedgeQuantile = 0.95

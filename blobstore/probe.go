@@ -30,7 +30,7 @@ const (
 // concurrency, and leaves the first content in place. A created object can be read and listed at once, listings are
 // sorted, and a deleted object is gone.
 //
-// It uses a few small objects, which it removes, and takes the time of about six requests. Failed requests are retried
+// It uses a few small objects, which it removes, and takes the time of six requests. Failed requests are retried
 // as reads are, and objects that can't be removed are logged. It returns a [*ProbeError] that names the broken
 // promise, or another error if the store is unusable or ctx ended.
 //
@@ -38,11 +38,7 @@ const (
 // thoroughly.
 func (b *Bucket) Probe(ctx context.Context) error {
 	p := &probe{Bucket: b, prefix: probePrefix + rand.Text() + "-"}
-	err := p.run(ctx)
-	if removed := p.remove(ctx); removed && err == nil {
-		err = p.gone(ctx)
-	}
-	if err != nil {
+	if err := p.run(ctx); err != nil {
 		return fmt.Errorf("probe bucket %s: %w", b.url, err)
 	}
 	return nil
@@ -52,6 +48,9 @@ func (b *Bucket) Probe(ctx context.Context) error {
 type probe struct {
 	*Bucket
 	prefix string
+
+	mu        sync.Mutex
+	unremoved error // the failures of remove
 }
 
 // alone is the key of the object that is created without a race.
@@ -60,16 +59,29 @@ func (p *probe) alone() string { return p.prefix + "0" }
 // raced is the key of the ith race.
 func (p *probe) raced(i int) string { return p.prefix + strconv.Itoa(1+i) }
 
+// run makes all checks at once. Each removes its objects as soon as it has ended.
 func (p *probe) run(ctx context.Context) error {
 	errs := make([]error, probeRaces)
 	var wg sync.WaitGroup
 	for i := range errs {
-		wg.Go(func() { errs[i] = p.race(ctx, p.raced(i)) })
+		wg.Go(func() {
+			errs[i] = p.race(ctx, p.raced(i))
+			p.remove(ctx, p.raced(i))
+		})
 	}
 	var order error
-	wg.Go(func() { order = p.order(ctx) })
+	wg.Go(func() {
+		order = p.order(ctx)
+		p.remove(ctx, p.orderedKeys()...)
+	})
 	err := p.one(ctx, p.alone())
+	if removed := p.remove(ctx, p.alone()); removed && err == nil {
+		err = p.gone(ctx)
+	}
 	wg.Wait()
+	if p.unremoved != nil {
+		p.opts.Logger.WarnContext(ctx, "objects of a check of the bucket could not be removed", "prefix", p.prefix, "err", p.unremoved)
+	}
 	// A broken promise takes precedence over other errors.
 	for _, e := range append(errs, err, order) {
 		if _, broken := errors.AsType[*ProbeError](e); broken {
@@ -167,21 +179,21 @@ func (p *probe) listed(ctx context.Context, key string) error {
 	return &ProbeError{"an object is listed as soon as it was created", "not listed"}
 }
 
-// remove removes the objects, also if the probe failed or was interrupted, and
+// remove removes objects, also if the probe failed or was interrupted, and
 // says whether it could.
-func (p *probe) remove(ctx context.Context) bool {
+func (p *probe) remove(ctx context.Context, keys ...string) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeCleanup)
 	defer cancel()
-	errs := make([]error, 1+probeRaces+orderKeys)
+	errs := make([]error, len(keys))
 	var wg sync.WaitGroup
-	for i := range errs {
-		wg.Go(func() { errs[i] = p.Delete(ctx, p.raced(i-1)) })
+	for i, key := range keys {
+		wg.Go(func() { errs[i] = p.Delete(ctx, key) })
 	}
 	wg.Wait()
 	err := errors.Join(errs...)
-	if err != nil {
-		p.opts.Logger.WarnContext(ctx, "objects of a check of the bucket could not be removed", "prefix", p.prefix, "err", err)
-	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unremoved = errors.Join(p.unremoved, err)
 	return err == nil
 }
 

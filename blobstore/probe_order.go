@@ -11,11 +11,18 @@ import (
 )
 
 // orderKeys is how many objects the check of the order creates. A random order of them is sorted once in 40,320
-// times, and the probe's other objects make that rarer still.
+// times.
 const orderKeys = 8
 
 // ordered is the key of the ith object of the check of the order. Those keys follow the races'.
 func (p *probe) ordered(i int) string { return p.raced(probeRaces + i) }
+
+func (p *probe) orderedKeys() (keys []string) {
+	for i := range orderKeys {
+		keys = append(keys, p.ordered(i))
+	}
+	return keys
+}
 
 // order checks that listings are sorted. A node on a store that does not sort them would take entries, and then
 // fail to start again. It takes the time of two requests, and writes each key once.
