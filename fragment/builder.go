@@ -13,6 +13,9 @@ type BatchMeta struct {
 	// KafkaCodec is the compression that a Kafka producer chose for the entries, by Kafka's
 	// number, at most 7. It does not affect how they are stored.
 	KafkaCodec uint8
+	// DeepPipeline says that InFlightMax or more earlier batches of the producer are not answered yet. The log then
+	// remembers InFlightDeepMax of them. It needs feature level 7.
+	DeepPipeline bool
 }
 
 // BatchBuilder collects entries into a batch. The zero value is ready, with
@@ -161,6 +164,9 @@ func (b *BatchBuilder) Finish(m BatchMeta) Batch {
 	buf[offBatchVersion] = batchVersion
 	buf[offBatchCodec] = byte(codec)
 	buf[offBatchOptional] = m.KafkaCodec & optionalKafkaCodec
+	if m.DeepPipeline {
+		buf[offBatchOptional] |= optionalDeep
+	}
 	le.PutUint32(buf[offBatchLength:], uint32(len(buf)))
 	le.PutUint16(buf[offBatchHeaderLen:], batchHeaderLen)
 	le.PutUint32(buf[offBatchCount:], uint32(b.count))

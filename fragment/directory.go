@@ -136,6 +136,7 @@ const (
 	sectionDeleted   = 0x94
 	sectionImports   = 0x95
 	sectionTerms     = 0x96
+	sectionDeep      = 0x97
 	sectionLevel     = 0x3e
 )
 
@@ -169,6 +170,7 @@ func (d *Directory) encode() []byte {
 	section(sectionDeleted, d.hasDeleted(), d.appendDeleted)
 	section(sectionImports, d.hasImports(), d.appendImports)
 	section(sectionTerms, slices.ContainsFunc(d.Attached, hasTerm64), d.appendTerms)
+	section(sectionDeep, d.hasDeep(), d.appendDeep)
 	section(sectionLevel, d.Level > 0, func(b []byte) []byte { return appendUvarint(b, d.Level) })
 	return out
 }
@@ -190,11 +192,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
 		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns, tag == sectionJournals,
-			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports, tag == sectionTerms, tag == sectionLevel:
+			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports, tag == sectionTerms, tag == sectionDeep, tag == sectionLevel:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionTerms, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionDeep, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -267,6 +269,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.decodeImports(c)
 	case sectionTerms:
 		d.decodeTerms(c)
+	case sectionDeep:
+		d.decodeDeep(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

@@ -150,6 +150,7 @@ func goldens(t testing.TB) map[string]Frozen {
 		"times":     goldenTimes(t),
 		"imports":   goldenImports(t),
 		"deleted":   {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: deleted, Index: &Index{From: 1, To: 65, States: deleted[1:]}})},
+		"deep":      {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: goldenDeep(), Index: &Index{From: 1, To: 65, States: goldenDeep()[1:]}})},
 		"kafka":     {Object: Encode(goldenHead(KindFragment, 64), kafka)},
 		"floors":    {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: crowded, Index: &Index{From: 1, To: 65, States: crowded[1:]}})},
 		"streams":   {Object: Encode(goldenHead(KindFragment, 64), streams)},

@@ -25,6 +25,8 @@ const (
 	// InFlightMax bounds the batches of one producer that are not answered
 	// yet, and so how many of them a producer table remembers.
 	InFlightMax = 64
+	// InFlightDeepMax replaces InFlightMax for a producer that sets BatchMeta.DeepPipeline.
+	InFlightDeepMax = 256
 	// OwnBytesMax bounds the JSON objects of a cluster's own. It is far above what
 	// is ever written.
 	OwnBytesMax = 64 << 10

@@ -110,7 +110,7 @@ func statesInSecond(states []fragment.LogState) (all []second.State) {
 	for _, s := range states {
 		x := second.State{Log: uint64(s.Log), Attachment: uint64(s.Attachment), End: uint64(s.End), Time: int64(s.Time), Dropped: uint64(s.Dropped)}
 		for _, p := range s.Producers {
-			y := second.Producer{ID: uint64(p.ID), Name: p.Name, Epoch: uint64(p.Epoch), Last: p.Last, Lowest: p.Lowest, Time: int64(p.Time)}
+			y := second.Producer{ID: uint64(p.ID), Name: p.Name, Epoch: uint64(p.Epoch), Last: p.Last, Lowest: p.Lowest, Time: int64(p.Time), Deep: p.DeepPipeline}
 			for _, b := range p.Batches {
 				y.Stored = append(y.Stored, second.Stored{First: b.First, Count: uint64(b.Count), From: uint64(b.From), Time: int64(b.Time), Sum: b.Sum})
 			}

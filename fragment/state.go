@@ -36,6 +36,8 @@ type ProducerState struct {
 	Lowest  uint64 // the lowest sequence that it still waited for, as it last said
 	Time    Micros // of its last batch, or of a later open
 	Batches []StoredBatch
+	// DeepPipeline says that one of its batches had BatchMeta.DeepPipeline.
+	DeepPipeline bool
 }
 
 // StoredBatch is what is remembered of a stored batch, so that it can be
@@ -95,13 +97,14 @@ func (p ProducerState) merge(later ProducerState) ProducerState {
 	p.Last = max(p.Last, later.Last)
 	p.Lowest = max(p.Lowest, later.Lowest)
 	p.Time = max(p.Time, later.Time)
-	p.Batches = rememberedBatches(p.Lowest, p.Batches, later.Batches)
+	p.DeepPipeline = p.DeepPipeline || later.DeepPipeline
+	p.Batches = rememberedBatches(p.Lowest, p.BatchesMax(), p.Batches, later.Batches)
 	return p
 }
 
 // rememberedBatches joins two runs of batches and keeps those that the
-// producer may still send again, at most InFlightMax.
-func rememberedBatches(lowest uint64, older, newer []StoredBatch) []StoredBatch {
+// producer may still send again, at most the last most.
+func rememberedBatches(lowest uint64, most int, older, newer []StoredBatch) []StoredBatch {
 	all := make([]StoredBatch, 0, len(older)+len(newer))
 	for _, run := range [][]StoredBatch{older, newer} {
 		for _, b := range run {
@@ -110,7 +113,7 @@ func rememberedBatches(lowest uint64, older, newer []StoredBatch) []StoredBatch 
 			}
 		}
 	}
-	return all[max(0, len(all)-InFlightMax):]
+	return all[max(0, len(all)-most):]
 }
 
 // Remember applies one stored batch to a producer's state. What a copy of the
@@ -121,6 +124,7 @@ func (p *ProducerState) Remember(b Batch) {
 	p.Last = max(p.Last, b.LastSeq())
 	p.Lowest = max(p.Lowest, b.LowestSeq())
 	p.Time = max(p.Time, b.Time())
+	p.DeepPipeline = p.DeepPipeline || b.DeepPipeline()
 	i := 0
 	for i < len(p.Batches) && p.Batches[i].End() <= p.Lowest {
 		i++
@@ -129,7 +133,7 @@ func (p *ProducerState) Remember(b Batch) {
 	if n := len(p.Batches); n > 0 && b.FirstSeq() < p.Batches[n-1].End() {
 		return // it is there
 	}
-	p.Batches = p.Batches[max(0, len(p.Batches)+1-InFlightMax):]
+	p.Batches = p.Batches[max(0, len(p.Batches)+1-p.BatchesMax()):]
 	p.Batches = append(p.Batches, StoredBatch{
 		First: b.FirstSeq(), Count: uint32(b.Count()), From: b.From(), Sum: b.retrySum(), Time: b.Time(),
 	})
@@ -183,9 +187,14 @@ func (p ProducerState) append(dst []byte) []byte {
 	dst = appendUvarint(dst, p.Last)
 	dst = appendUvarint(dst, p.Lowest)
 	dst = appendMicros(dst, p.Time)
-	dst = appendUvarint(dst, uint64(len(p.Batches)))
+	_, last := p.splitBatches()
+	return appendStoredBatches(dst, last)
+}
+
+func appendStoredBatches(dst []byte, batches []StoredBatch) []byte {
+	dst = appendUvarint(dst, uint64(len(batches)))
 	var prev StoredBatch
-	for _, b := range p.Batches { // what is usual of a neighbour becomes a zero
+	for _, b := range batches { // what is usual of a neighbour becomes a zero
 		dst = appendUvarint(dst, b.First-prev.End())
 		dst = appendUvarint(dst, uint64(b.Count))
 		dst = appendUvarint(dst, zigzag(int64(b.From-prev.From)-int64(prev.Count)))
@@ -239,12 +248,17 @@ func (c *cursor) producer() ProducerState {
 		Lowest: c.uvarint(),
 		Time:   c.micros(),
 	}
+	p.Batches = c.storedBatches(p.ID, InFlightMax)
+	return p
+}
+
+func (c *cursor) storedBatches(of ProducerID, most int) []StoredBatch {
 	n := c.count(storedBatchMin)
-	if n > InFlightMax {
-		c.fail("%d remembered batches of a producer, at most %d", n, InFlightMax)
-		return p
+	if n > most {
+		c.fail("%d remembered batches of a producer, at most %d", n, most)
+		return nil
 	}
-	p.Batches = sliceFor[StoredBatch](n)
+	batches := sliceFor[StoredBatch](n)
 	var prev StoredBatch
 	for range n {
 		b := StoredBatch{
@@ -255,13 +269,13 @@ func (c *cursor) producer() ProducerState {
 			Sum:   c.uint32(),
 		}
 		if b.First < prev.End() || b.End() < b.First {
-			c.fail("remembered batches of producer %d are out of order", p.ID)
+			c.fail("remembered batches of producer %d are out of order", of)
 		}
 		if c.err != nil {
-			return p
+			return batches
 		}
-		p.Batches = append(p.Batches, b)
+		batches = append(batches, b)
 		prev = b
 	}
-	return p
+	return batches
 }

@@ -138,6 +138,7 @@ func (f *filling) note(s fragment.LogState) {
 			continue
 		}
 		// The producer's batches are already recorded here.
+		have.DeepPipeline = have.DeepPipeline || p.DeepPipeline
 		have.Name, have.Epoch = cmp.Or(p.Name, have.Name), max(have.Epoch, p.Epoch)
 		have.Last, have.Lowest, have.Time = max(have.Last, p.Last), max(have.Lowest, p.Lowest), max(have.Time, p.Time)
 	}

@@ -109,6 +109,8 @@ func (o *Object) directory(b []byte) {
 				must(a.Term>>32 > 0 && a.Generation>>32 == 1<<32-1, "the term %d with the generation %d", a.Term, a.Generation)
 			})
 			must(slices.ContainsFunc(o.Attached, func(a Attached) bool { return a.Term > 0 }), "no term")
+		case 0x97:
+			o.deepPipelines(s)
 		case 0x3e:
 			o.Level = s.uvarint()
 			must(o.Opening != nil && o.Level > 0, "a feature level in an opening")

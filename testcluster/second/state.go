@@ -20,6 +20,7 @@ type (
 		Epoch, Last, Lowest uint64
 		Time                int64
 		Stored              []Stored
+		Deep                bool
 	}
 	// Stored is a batch that its producer may send again.
 	Stored struct {
@@ -60,8 +61,13 @@ func (c *cursor) state() State {
 
 func (c *cursor) producer() Producer {
 	p := Producer{ID: c.uvarint(), Name: c.text(), Epoch: c.uvarint(), Last: c.uvarint(), Lowest: c.uvarint(), Time: c.zigzag()}
+	p.Stored = c.stored(64)
+	return p
+}
+
+func (c *cursor) stored(most int) []Stored {
 	var b Stored
-	p.Stored = list(c, func() Stored {
+	all := list(c, func() Stored {
 		b.First += b.Count + c.uvarint()
 		b.From += b.Count
 		b.Count = c.uvarint()
@@ -70,7 +76,26 @@ func (c *cursor) producer() Producer {
 		b.Sum = c.u32()
 		return b
 	})
-	return p
+	must(len(all) <= most, "%d remembered batches", len(all))
+	return all
+}
+
+// deepPipelines reads the section of deep pipelines.
+func (o *Object) deepPipelines(c *cursor) {
+	states := [2][]State{o.States}
+	if o.Index != nil {
+		states[1] = o.Index.States
+	}
+	for _, of := range states {
+		sparse(c, of, func(s *State) {
+			sparse(c, s.Producers, func(p *Producer) {
+				earlier := c.stored(192)
+				must(len(earlier) == 0 || len(p.Stored) == 64, "earlier batches before a list of %d", len(p.Stored))
+				p.Stored = append(earlier, p.Stored...)
+				p.Deep = true
+			})
+		})
+	}
 }
 
 func (c *cursor) index() *Index {
