@@ -58,9 +58,9 @@ func (c *batcher) fits(b *batch, size int) bool {
 	return after <= fragment.BatchBytesTarget || after <= c.target(size)
 }
 
-// target returns the size at which a batch of such entries is closed. A writer has at most fragment.InFlightMax
-// batches in flight, so their size decides how much of its limit it can use. The target is the smallest that lets it
-// use three quarters. It is a power of two, so that whole batches fill a fragment.
+// target returns the size at which a batch of such entries is closed. A log may allow only fragment.InFlightMax
+// batches in flight, so their size decides how much of its limit a writer can use. The target is the smallest that lets
+// it use three quarters. It is a power of two, so that whole batches fill a fragment.
 func (c *batcher) target(size int) int {
 	needed := c.inFlight / fragment.InFlightMax / 4 * 3
 	target := fragment.BatchBytesTarget

@@ -79,8 +79,8 @@ func Linger(d time.Duration) WriterOption { return func(o *writerOptions) { o.li
 // together are limited to 128 MiB, or to the highest InFlight that one of them was opened with.
 //
 // Throughput is at most these bytes divided by the time to an acknowledgement. A writer sends at
-// most 64 batches at once, each of up to 1,000 entries and 4 MiB. So more than 256 MiB, or than
-// 64,000 entries, only wait in the writer.
+// most 256 batches at once (64 below feature level 7), each of up to 1,000 entries and 4 MiB.
+// Further entries only wait in the writer.
 func InFlight(bytes int) WriterOption { return func(o *writerOptions) { o.inFlight = bytes } }
 
 // Compress compresses the batches where that makes them smaller. With CodecNone, the

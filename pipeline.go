@@ -14,8 +14,7 @@ import (
 //
 // The writer sends the batches of flight in rounds, from front to back. After a failed attempt it
 // waits until every attempt is answered, and then starts a new round at the front. flight has at
-// most fragment.InFlightMax batches, which is as many as the log remembers of a producer. So the
-// log recognises every retry.
+// most as many batches as the log remembers of a producer. So the log recognises every retry.
 type pipeline struct {
 	id         fragment.ProducerID
 	name       string // empty for an anonymous producer
@@ -23,6 +22,7 @@ type pipeline struct {
 	generation fragment.Generation
 	codec      fragment.Codec
 	seq        uint64 // of the next entry
+	deep       bool   // see api.Opened.DeepPipeline
 
 	flight      []*batch // begins with the oldest batch that is not settled
 	next        int      // index in flight of the batch to be sent next
@@ -42,7 +42,13 @@ type pipeline struct {
 }
 
 func (p *pipeline) idle() bool { return len(p.flight) == 0 }
-func (p *pipeline) full() bool { return len(p.flight) >= fragment.InFlightMax }
+
+func (p *pipeline) full() bool {
+	if p.deep {
+		return len(p.flight) >= fragment.InFlightDeepMax
+	}
+	return len(p.flight) >= fragment.InFlightMax
+}
 
 // number gives a batch the next sequence numbers, and adds it to flight.
 func (p *pipeline) number(b *batch) {
@@ -60,6 +66,7 @@ func (p *pipeline) renumber(b *batch) {
 		LowestSeq:     min(p.flight[0].meta.FirstSeq, p.seq),
 		Generation:    p.generation,
 		Codec:         p.codec,
+		DeepPipeline:  len(p.flight) > fragment.InFlightMax,
 	}
 	if p.flight[0] == b {
 		b.meta.LowestSeq = p.seq

@@ -163,6 +163,7 @@ func (w *Writer) reopenedLocked(o api.Opened) {
 	p.id = o.ID
 	p.epoch = o.Epoch
 	p.seq = o.Last + 1
+	p.deep = o.DeepPipeline
 	p.reopen = false
 	p.forgotten = false
 	p.raisingTo = 0

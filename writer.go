@@ -112,7 +112,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		batcher: batcher{limits: limits, inFlight: o.inFlight},
 		pipeline: pipeline{
 			id: opened.ID, name: o.name, epoch: opened.Epoch, generation: opened.Generation,
-			codec: cmp.Or(o.codec, opened.Codec), seq: opened.Last + 1,
+			codec: cmp.Or(o.codec, opened.Codec), seq: opened.Last + 1, deep: opened.DeepPipeline,
 		},
 	}
 	if o.generation != 0 {

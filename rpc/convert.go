@@ -161,7 +161,7 @@ func OpenedTo(o api.Opened) *logv1.OpenProducerResponse {
 	return &logv1.OpenProducerResponse{
 		ProducerId: uint64(o.ID), Epoch: uint64(o.Epoch), LastSequence: o.Last, LastLsn: uint64(o.LastLSN),
 		Generation: uint64(o.Generation), TailLsn: uint64(o.Tail), EntryBytesMax: o.EntryBytesMax, Closable: o.Closable, Codec: uint32(o.Codec),
-		Term64: o.Term64,
+		Term64: o.Term64, DeepPipeline: o.DeepPipeline,
 	}
 }
 
@@ -171,6 +171,8 @@ func OpenedFrom(m *logv1.OpenProducerResponse) api.Opened {
 		LastLSN: fragment.LSN(m.GetLastLsn()), Generation: fragment.Generation(m.GetGeneration()),
 		Tail: fragment.LSN(m.GetTailLsn()), EntryBytesMax: m.GetEntryBytesMax(), Closable: m.GetClosable(), Term64: termFrom(m.GetTerm64(), m.GetGeneration()),
 		Codec: fragment.Codec(min(m.GetCodec(), uint32(fragment.CodecZstd))), // a later version may name one that this cannot write
+
+		DeepPipeline: m.GetDeepPipeline(),
 	}
 }
 

@@ -80,6 +80,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 		o.Term64 = r.Term64
 	}
 	o.Closable = r.Reuse && r.Name == ""
+	o.DeepPipeline = checkDeepPipelines(s.meta) == nil
 	l.mu.Lock()
 	o.Tail = l.read.Durable()
 	l.mu.Unlock()

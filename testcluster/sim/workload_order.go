@@ -43,7 +43,7 @@ func (p *pipeliner) round(ctx context.Context, rnd *rand.Rand) error {
 		return err
 	}
 
-	batches := oneOf(rnd, 1, 1, 6*fragment.InFlightMax) + rnd.IntN(fragment.InFlightMax/4)
+	batches := oneOf(rnd, 1, 1, 2*fragment.InFlightDeepMax) + rnd.IntN(fragment.InFlightMax/4)
 	next := first
 	for range batches {
 		out.AppendBatchAsync(ctx, []wpd.Entry{{Data: []byte("batch")}}, wpd.IfTail(next))
@@ -56,7 +56,7 @@ func (p *pipeliner) round(ctx context.Context, rnd *rand.Rand) error {
 	data := largeValue(rnd)
 	lsn, err := out.AppendValue(ctx, bytes.NewReader(data), nil, options...)
 	err = errors.Join(err, out.Flush(ctx))
-	if producer != "" && batches > fragment.InFlightMax {
+	if producer != "" && batches > fragment.InFlightDeepMax {
 		p.w.did(valuesBehindBatches, 1)
 	}
 	if errs.Has[*wpd.TailError](err) {

@@ -2366,7 +2366,10 @@ type OpenProducerResponse struct {
 	// follows from the compression.type of the log's topic.
 	Codec uint32 `protobuf:"varint,230,opt,name=codec,proto3" json:"codec,omitempty"`
 	// The term of generation, with all its bits.
-	Term64        uint64 `protobuf:"varint,10,opt,name=term64,proto3" json:"term64,omitempty"`
+	Term64 uint64 `protobuf:"varint,10,opt,name=term64,proto3" json:"term64,omitempty"`
+	// The log takes batches that are marked as part of a deep pipeline, and then remembers 256 batches of the
+	// producer instead of 64.
+	DeepPipeline  bool `protobuf:"varint,11,opt,name=deep_pipeline,json=deepPipeline,proto3" json:"deep_pipeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2476,6 +2479,13 @@ func (x *OpenProducerResponse) GetTerm64() uint64 {
 		return x.Term64
 	}
 	return 0
+}
+
+func (x *OpenProducerResponse) GetDeepPipeline() bool {
+	if x != nil {
+		return x.DeepPipeline
+	}
+	return false
 }
 
 type CloseProducerRequest struct {
@@ -4085,7 +4095,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"generation\x12\x14\n" +
 	"\x05reuse\x18\a \x01(\bR\x05reuse\x12\x12\n" +
 	"\x04term\x18\b \x01(\rR\x04term\x12\x16\n" +
-	"\x06term64\x18\t \x01(\x04R\x06term64\"\xdc\x02\n" +
+	"\x06term64\x18\t \x01(\x04R\x06term64\"\x81\x03\n" +
 	"\x14OpenProducerResponse\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x04R\n" +
 	"producerId\x12\x14\n" +
@@ -4102,7 +4112,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\bclosable\x18\t \x01(\bR\bclosable\x12\x15\n" +
 	"\x05codec\x18\xe6\x01 \x01(\rR\x05codec\x12\x16\n" +
 	"\x06term64\x18\n" +
-	" \x01(\x04R\x06term64\"d\n" +
+	" \x01(\x04R\x06term64\x12#\n" +
+	"\rdeep_pipeline\x18\v \x01(\bR\fdeepPipeline\"d\n" +
 	"\x14CloseProducerRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x04R\n" +

@@ -177,7 +177,8 @@ func (p *Table) AdmitBatch(b fragment.Batch) error {
 	if s == nil {
 		return p.Admit(b.Producer())
 	}
-	replacesOne := len(s.Batches) == fragment.InFlightMax || len(s.Batches) > 0 && s.Batches[0].End() <= b.LowestSeq()
+	full := len(s.Batches) == fragment.InFlightDeepMax || len(s.Batches) == s.BatchesMax() && !b.DeepPipeline()
+	replacesOne := full || len(s.Batches) > 0 && s.Batches[0].End() <= b.LowestSeq()
 	if replacesOne {
 		return nil
 	}
