@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/rpc"
 )
@@ -19,6 +21,10 @@ func (c *Config) wants() budget.Wants {
 // them.
 func (n *Node) useSpareMemory() {
 	c := &n.cfg
+	if c.MemoryLimit == 0 {
+		c.Log.PrefetchBytes = cmp.Or(c.Log.PrefetchBytes, budget.PrefetchWithoutLimit)
+		c.Log.PrefetchNodeBytes = cmp.Or(c.Log.PrefetchNodeBytes, budget.PrefetchWithoutLimit)
+	}
 	c.Log.SpareBytes = n.plan.Spare
 	if n.plan.Spare > 0 {
 		log := c.Log.WithDefaults()

@@ -83,16 +83,19 @@ func TestWindowByMemoryLimit(t *testing.T) {
 	}
 }
 
-// Only large slices are prefetched more than 16 ahead, and beyond 64 MiB only with spare memory.
+// Beside other readers, only large slices are prefetched more than 16 ahead. A memory limit without spare memory allows 64 MiB.
 func TestPrefetchByMemoryLimit(t *testing.T) {
 	for name, c := range map[string]struct {
 		memoryLimit int64
 		sliceBytes  int
+		others      int // readers, which each hold one slice
 		want        int64
 	}{
-		"no limit":            {sliceBytes: 1 << 20, want: 51},
-		"2 GiB":               {memoryLimit: 2 << 30, sliceBytes: 1 << 20, want: 64},
-		"2 GiB, small slices": {memoryLimit: 2 << 30, sliceBytes: 50_000, want: 16},
+		"no limit":                          {sliceBytes: 1 << 20, want: 64},
+		"1 GiB":                             {memoryLimit: 1 << 30, sliceBytes: 1 << 20, want: 51},
+		"2 GiB":                             {memoryLimit: 2 << 30, sliceBytes: 1 << 20, want: 64},
+		"2 GiB, small slices":               {memoryLimit: 2 << 30, sliceBytes: 50_000, want: 64},
+		"2 GiB, small slices, many readers": {memoryLimit: 2 << 30, sliceBytes: 50_000, others: 4, want: 16 + 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -102,6 +105,13 @@ func TestPrefetchByMemoryLimit(t *testing.T) {
 					require.NoError(t, err)
 				}
 				logs := p.Node.Logs()
+				for i := range c.others {
+					other, err := logs.Read(t.Context(), api.ReadRequest{Log: log.ID(), From: api.FromLSN, Value: uint64(70 + 2*i), To: wpd.LSN(72 + 2*i)})
+					require.NoError(t, err)
+					defer func() { require.NoError(t, other.Close()) }()
+					_, err = other.Next(t.Context())
+					require.NoError(t, err)
+				}
 				r, err := logs.Read(t.Context(), api.ReadRequest{Log: log.ID()})
 				require.NoError(t, err)
 				for range 20 {

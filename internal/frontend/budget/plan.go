@@ -32,6 +32,10 @@ const (
 	filesReserveMax = 2048
 )
 
+// PrefetchWithoutLimit is the default prefetch of a node without a memory limit. One reader may use four fifths of it,
+// which is 16 full fragments.
+const PrefetchWithoutLimit = 160 << 20
+
 // Wants are a node's limits and what its configuration asks for.
 type Wants struct {
 	Memory int64 // bytes; 0: no limit is known

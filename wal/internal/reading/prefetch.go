@@ -19,6 +19,9 @@ const (
 	// more. The prefetch budget then bounds the requests of all such readers.
 	largeDepthMax   = 64
 	largeSliceBytes = 1 << 20
+	// While a node has at most deepReadersMax readers with slices to read, their number bounds the requests, and
+	// largeDepthMax holds for small slices too.
+	deepReadersMax = 4
 	// lagMax is how many slices a reader may be behind an object and still get its slice of it.
 	lagMax = 24
 	// plannedMax bounds the slices that a reader has looked up. It exceeds lagMax, so that the sweep
@@ -45,6 +48,7 @@ type prefetcher struct {
 
 	tailing bool // the reader has reached the end of its log or chain, and has stayed near it
 	closed  bool
+	extents extentsAhead
 
 	// Guarded by sweep.mu. Only the reader changes queue, so the reader may read it without the lock.
 	queue  []*want   // the next slices, in order and without a hole
@@ -115,6 +119,7 @@ func (p *prefetcher) drop() {
 		p.popLocked()
 	}
 	p.depth = 0
+	p.extents = nil
 }
 
 func (p *prefetcher) popLocked() {
@@ -195,10 +200,18 @@ func (p *prefetcher) first(ctx context.Context, lsn, end fragment.LSN) (*want, e
 	return p.queue[0], nil
 }
 
-// extend looks up further slices if the queue, which must not be empty, has fewer than most.
+// extend looks up further slices if the queue, which must not be empty, has fewer than most. It goes on to further
+// indexes until the queue has all slices that are to be prefetched.
 func (p *prefetcher) extend(ctx context.Context, end fragment.LSN, most int) {
-	if next := p.queue[len(p.queue)-1].row.End(); len(p.queue) < most && next < end {
-		_ = p.lookUp(ctx, next, end, most) // a failure shows when that slice is needed
+	for {
+		next := p.queue[len(p.queue)-1].row.End()
+		if len(p.queue) >= most || next >= end {
+			return
+		}
+		err := p.lookUp(ctx, next, end, most) // a failure shows when that slice is needed
+		if err != nil || len(p.queue) > p.depth {
+			return
+		}
 	}
 }
 
@@ -215,6 +228,7 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 	if len(rows) == 0 {
 		return fmt.Errorf("%w: LSN %d of log %d is durable, but this node cannot locate it yet", api.ErrUnavailable, lsn, p.l.id)
 	}
+	p.extents.load(p.s, p.l, at.to, end, extentsToLoad(at, rows, p.depth))
 	starts := len(p.queue) == 0
 	p.tailing = (starts || p.tailing) && at.view.AtTail(rows[0]) || p.tailing && len(p.queue)+len(rows) <= tailLagMax
 	p.sweep.mu.Lock()
@@ -329,7 +343,7 @@ func (p *prefetcher) depthAfter(w *want) int {
 	switch {
 	case p.depth < depthMax || p.shares:
 		return min(max(1, 4*p.depth), depthMax)
-	case w.length >= largeSliceBytes:
+	case w.length >= largeSliceBytes || len(p.sweep.readers) <= deepReadersMax:
 		return min(p.depth+4, largeDepthMax)
 	}
 	return max(p.depth-4, depthMax)

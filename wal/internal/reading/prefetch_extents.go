@@ -1,0 +1,54 @@
+package reading
+
+import (
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/visibility"
+)
+
+// Each extent of a log has its rows in another index. A log that many starts of a node have written has many short
+// extents, and a reader would wait for their indexes one after the other. So it loads them into the cache ahead of its look-ups.
+
+// extentsAhead has the ends of the extents whose indexes a reader has asked for, in order.
+type extentsAhead []fragment.LSN
+
+// extentsToLoad returns how many extents after at should have their indexes loaded, once rows are looked up there. If they are
+// like this one, they hold twice the slices that the reader prefetches. So the indexes are there when the prefetch gets to them.
+func extentsToLoad(at place, rows []fragment.Row, depth int) int {
+	switch {
+	case depth == 0, at.to == 0, rows[len(rows)-1].End() < at.to:
+		return 0
+	case rows[0].First > at.attachment.First: // the extent's length is not known
+		return 1
+	}
+	return max(1, 2*depth/len(rows))
+}
+
+// load makes sure that the indexes of n extents from an LSN on are asked for, as far as they begin before end.
+func (a *extentsAhead) load(s *Service, l *Log, from, end fragment.LSN, n int) {
+	if n == 0 {
+		return
+	}
+	_, _, cached := s.cfg.Cache.Stats()
+	m, err := s.meta.Log(l.id)
+	if cached == 0 || err != nil { // without a cache, each index would be read twice
+		return
+	}
+	for len(*a) > 0 && (*a)[0] <= from {
+		*a = (*a)[1:]
+	}
+	if len(*a) > 0 {
+		from = (*a)[len(*a)-1]
+	}
+	for len(*a) < n && from < end {
+		x, _, found := visibility.ExtentAt(m, from)
+		if !found || x.End == 0 { // the last one may be on another node's chain, which a look-up would begin to follow
+			return
+		}
+		first := from
+		s.tasks.Go(func() {
+			_, _, _ = s.rows(s.tasks.Context(), l, first, 1) // a failure shows when the reader looks them up
+		})
+		from = x.End
+		*a = append(*a, from)
+	}
+}
