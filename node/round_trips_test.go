@@ -181,28 +181,76 @@ var measuredShapes = map[string]siteShape{
 	"four chains with cuts": {entries: 1000, chains: 4, cutFragments: 25},
 }
 
-// TestRoundTrips counts the requests that a command makes one after the other, on 1,000 small objects.
-func TestRoundTrips(t *testing.T) {
+// roundTrips returns how many requests a command makes one after the other.
+func roundTrips(t *testing.T, shape siteShape, command siteCommand) (trips int) {
 	const delay = time.Second // so long that no rate limit or deliberate wait counts
 	fixed := storeprofile.Latency{P50: delay, P95: delay, P99: delay, P999: delay}
 	profile := storeprofile.Profile{Create: fixed, Read: fixed, List: fixed, Delete: fixed}
+	bubble.Test(t, func(t *testing.T) {
+		s := newDistantSite(t, shape, func(raw blobstore.Raw) blobstore.Raw { return storeprofile.New(raw, profile, 1) })
+		s.fill()
+		trips = int(timeOf(command(s)) / delay)
+	})
+	t.Logf("%d round trips with %d chains", trips, shape.chains)
+	require.Positive(t, trips)
+	return trips
+}
+
+// TestRoundTrips bounds the round trips of commands on 1,000 small objects.
+func TestRoundTrips(t *testing.T) {
 	for name, shape := range measuredShapes {
 		for _, c := range measuredCommands {
 			t.Run(name+"/"+c.name, func(t *testing.T) {
-				bubble.Test(t, func(t *testing.T) {
-					s := newDistantSite(t, shape, func(raw blobstore.Raw) blobstore.Raw {
-						return storeprofile.New(raw, profile, 1)
-					})
-					s.fill()
-					run := c.command(s)
-					trips := int(timeOf(run) / delay)
-					t.Logf("%d round trips", trips)
-					require.Positive(t, trips)
-					require.LessOrEqual(t, trips, c.most)
-				})
+				require.LessOrEqual(t, roundTrips(t, shape, c.command), c.most)
 			})
 		}
 	}
+}
+
+// laterGCCommand is a collection that knows an earlier one, and finds all chains changed by a trim.
+func laterGCCommand(s *distantSite) func() {
+	gcCommand(s)()
+	log, err := s.node.Client().Log(s.t.Context(), siteLogs[0])
+	require.NoError(s.t, err)
+	tail, err := log.Tail(s.t.Context())
+	require.NoError(s.t, err)
+	require.NoError(s.t, log.Trim(s.t.Context(), tail))
+	return func() {
+		r, err := s.node.Client().RunGC(s.t.Context())
+		require.NoError(s.t, err)
+		require.GreaterOrEqual(s.t, r.DeletedObjects, uint64(s.chains))
+	}
+}
+
+func TestRoundTripsOfCollectionWithManyChains(t *testing.T) {
+	for name, command := range map[string]siteCommand{"first": gcCommand, "later": laterGCCommand} {
+		t.Run(name, func(t *testing.T) {
+			one := roundTrips(t, siteShape{entries: 960, chains: 1}, command)
+			require.LessOrEqual(t, roundTrips(t, siteShape{entries: 960, chains: 24}, command), 2*one)
+		})
+	}
+}
+
+// replayCommand reads the first log after a restart.
+func replayCommand(s *distantSite) func() {
+	s.stop()
+	s.start()
+	return func() {
+		log, err := s.node.Client().Log(s.t.Context(), siteLogs[0])
+		require.NoError(s.t, err)
+		next := wpd.LSN(1)
+		for e, err := range log.Read(s.t.Context(), wpd.Earliest) {
+			require.NoError(s.t, err)
+			require.Equal(s.t, next, e.LSN)
+			next++
+		}
+		require.EqualValues(s.t, s.entries/len(siteLogs), next-1)
+	}
+}
+
+func TestRoundTripsOfReplayWithManyChains(t *testing.T) {
+	const chains = 100
+	require.LessOrEqual(t, roundTrips(t, siteShape{entries: chains * len(siteLogs), chains: chains}, replayCommand), chains/5)
 }
 
 // TestCommandsOnS3Profile runs the same commands on the model of S3, and logs how long they take on fake time.

@@ -7,10 +7,13 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 )
 
 const (
@@ -185,22 +188,36 @@ func (s *Service) chains(chosen func(*fsm.Chain) bool) (epochs []fragment.Epoch)
 }
 
 func (s *Service) compactChains(ctx context.Context, r *Report, eager bool, epochs []fragment.Epoch) error {
-	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
-	var errs []error
-	for _, e := range epochs {
-		for attempt := 1; ctx.Err() == nil; attempt++ {
-			stats, err := s.compactor.Chain(ctx, e, eager)
-			r.Compaction.Add(stats)
-			s.metrics.compacted(stats)
-			_, overtaken := errors.AsType[*fsm.CompactionError](err)
-			if overtaken && eager && attempt < compactAttempts && retry.Sleep(ctx, backoff.Jittered(attempt)) == nil {
-				continue
-			}
-			if !overtaken || eager {
-				errs = append(errs, err)
-			}
-			break
-		}
+	stats := make([]repack.Stats, len(epochs))
+	errs := make([]error, len(epochs))
+	var g errgroup.Group
+	g.SetLimit(s.compactor.AtOnce())
+	for i, e := range epochs {
+		g.Go(func() error {
+			stats[i], errs[i] = s.compactChain(ctx, e, eager)
+			return nil
+		})
+	}
+	_ = g.Wait() // one chain's failure does not stop the others
+	for _, x := range stats {
+		r.Compaction.Add(x)
 	}
 	return errors.Join(errs...)
+}
+
+func (s *Service) compactChain(ctx context.Context, e fragment.Epoch, eager bool) (total repack.Stats, _ error) {
+	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
+	for attempt := 1; ctx.Err() == nil; attempt++ {
+		stats, err := s.compactor.Chain(ctx, e, eager)
+		total.Add(stats)
+		s.metrics.compacted(stats)
+		_, overtaken := errors.AsType[*fsm.CompactionError](err)
+		switch {
+		case overtaken && !eager:
+			return total, nil
+		case !overtaken, attempt == compactAttempts, retry.Sleep(ctx, backoff.Jittered(attempt)) != nil:
+			return total, err
+		}
+	}
+	return total, nil
 }

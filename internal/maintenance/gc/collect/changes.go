@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -54,23 +55,58 @@ func jobOf(c fsm.Cut) (fragment.Job, bool) {
 // changes is the plan for what has died since the collector's point.
 func (f *finder) changes() plan {
 	return func(ctx context.Context, yield func(listing) bool) {
+		var changed []*fsm.Chain
 		for c := range f.state.Chains() {
-			was, known := f.swept[c.Epoch]
-			var listings []listing
-			switch {
-			case known && was.chainVersion == versionOf(c):
-			case !known || c.Retired:
-				listings = f.wholeChain(ctx, c.Epoch)
-			default:
-				listings = f.chainChanges(ctx, c, was)
+			if was, known := f.swept[c.Epoch]; !known || was.chainVersion != versionOf(c) {
+				changed = append(changed, c)
+				added, _ := f.cutsSince(c, was)
+				f.upcoming = append(f.upcoming, added...)
 			}
-			for _, l := range listings {
-				if !yield(l) {
-					return
-				}
+		}
+		for some := range slices.Chunk(changed, chainsAtOnce) {
+			if !yieldStarted(f.listingsOf(ctx, some), yield) {
+				return
 			}
 		}
 	}
+}
+
+// listingsOf returns the listings of changed chains, in their order.
+func (f *finder) listingsOf(ctx context.Context, chains []*fsm.Chain) []listing {
+	byChain := make([][]listing, len(chains))
+	var wg sync.WaitGroup
+	for i, c := range chains {
+		if was, known := f.swept[c.Epoch]; known && !c.Retired {
+			wg.Go(func() { byChain[i] = f.chainChanges(ctx, c, was) })
+		} else {
+			byChain[i] = f.wholeChain(ctx, c.Epoch)
+		}
+	}
+	wg.Wait()
+	return slices.Concat(byChain...)
+}
+
+// firstJob returns the first compaction that may have ended since a chain was marked.
+func (f *finder) firstJob(was chainMark) fragment.Job {
+	if running := was.compaction.Job; !running.IsZero() {
+		return running
+	}
+	return fragment.Job(f.point)
+}
+
+// cutsSince returns the compacted cuts that a chain has gained and lost since it was marked.
+func (f *finder) cutsSince(c *fsm.Chain, was chainMark) (added []fsm.Cut, replaced []cutMark) {
+	stays := make(map[fragment.Job]bool)
+	for _, cut := range c.Cuts {
+		switch job, compacted := jobOf(cut); {
+		case !compacted:
+		case job.Compare(f.firstJob(was)) >= 0:
+			added = append(added, cut)
+		default:
+			stays[job] = true
+		}
+	}
+	return added, slices.DeleteFunc(slices.Clone(was.compacted), func(m cutMark) bool { return stays[m.job] })
 }
 
 func (f *finder) wholeChain(ctx context.Context, e fragment.Epoch) []listing {
@@ -88,22 +124,7 @@ func (f *finder) wholeChain(ctx context.Context, e fragment.Epoch) []listing {
 // a replaced cut's pack holds entries of that cut's range, which now lies inside a new cut.
 func (f *finder) chainChanges(ctx context.Context, c *fsm.Chain, was chainMark) (all []listing) {
 	e := c.Epoch
-	firstJob := fragment.Job(f.point)
-	if running := was.compaction.Job; !running.IsZero() {
-		firstJob = running
-	}
-	var added []fsm.Cut
-	stays := make(map[fragment.Job]bool)
-	for _, cut := range c.Cuts {
-		switch job, compacted := jobOf(cut); {
-		case !compacted:
-		case job.Compare(firstJob) >= 0:
-			added = append(added, cut)
-		default:
-			stays[job] = true
-		}
-	}
-	replaced := slices.DeleteFunc(slices.Clone(was.compacted), func(m cutMark) bool { return stays[m.job] })
+	added, replaced := f.cutsSince(c, was)
 	if len(replaced) > replacedMax {
 		return f.wholeChain(ctx, e)
 	}
@@ -141,7 +162,7 @@ func (f *finder) chainChanges(ctx context.Context, c *fsm.Chain, was chainMark) 
 	return append(all,
 		listing{given(inherited), f.index},
 		listing{given(packs), pack},
-		listing{f.store.List(ctx, fragment.PackPrefix(e), fragment.PackKey(e, firstJob, 0)), pack},
+		listing{f.store.List(ctx, fragment.PackPrefix(e), fragment.PackKey(e, f.firstJob(was), 0)), pack},
 	)
 }
 

@@ -75,6 +75,8 @@ type finder struct {
 	fresh  bool      // kept comes from indexes that this finder has read
 
 	parts chainParts
+
+	upcoming []fsm.Cut // cuts whose indexes the plans are going to need: see readUpcoming
 }
 
 func (c *Collector) finder(store segment.Store, s *fsm.State) *finder {
@@ -121,6 +123,11 @@ func (f *finder) recordsAfter(swept checkpoint.ID) plan {
 // searchFrom is the plan for all chains. It moves s on, and stops between two chains after most keys.
 func (f *finder) searchFrom(s *search, most int) plan {
 	return func(ctx context.Context, yield func(listing) bool) {
+		if s.after == "" {
+			for c := range f.state.Chains() {
+				f.upcoming = append(f.upcoming, c.Cuts...)
+			}
+		}
 		listed, stopped := 0, false
 		keys := func(prefix string) iter.Seq2[string, error] {
 			return func(yield func(string, error) bool) {
@@ -317,6 +324,9 @@ func (f *finder) load(ctx context.Context, cuts []fsm.Cut, fresh bool) error {
 		if !c.Compacted() {
 			continue // it has no packs
 		}
+		if _, cached := f.cache.needed[c.Index]; !cached {
+			f.readUpcoming(ctx)
+		}
 		ids, cached := f.cache.needed[c.Index]
 		if cached && (!fresh || f.read[c.Index]) {
 			f.fresh = f.fresh && f.read[c.Index]
@@ -344,6 +354,11 @@ func (f *finder) readIndex(ctx context.Context, c fsm.Cut) ([]fragment.ObjectID,
 	if err != nil {
 		return nil, f.unreadIndex(ctx, err, fmt.Sprintf("objects [%d, %d) of chain %d", c.From, c.To, uint64(e)))
 	}
+	return f.noteIndex(c, index, x, root), nil
+}
+
+// noteIndex returns the objects that a compacted cut needs, and offers them to the cache. index is that of the cut.
+func (f *finder) noteIndex(c fsm.Cut, index fragment.ObjectID, x *fragment.Index, root *indexstore.Root) []fragment.ObjectID {
 	f.noteRoot(c.Index, root)
 	ids := append(make([]fragment.ObjectID, 0, 1+len(x.Objects)), index)
 	for _, o := range x.Objects {
@@ -361,7 +376,7 @@ func (f *finder) readIndex(ctx context.Context, c fsm.Cut) ([]fragment.ObjectID,
 	if _, cached := f.cache.needed[c.Index]; cached {
 		f.read[c.Index] = true
 	}
-	return ids, nil
+	return ids
 }
 
 // unreadIndex returns an *IndexError about some objects, or err itself once the store seems to be down.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -56,13 +57,15 @@ func (s *Stats) Add(o Stats) {
 // requestBytes is what a request counts as against Config.BytesPerSec, at least.
 const requestBytes = 16 << 10
 
-// Compactor compacts chains, one at a time. Not safe for concurrent use.
+// Compactor compacts chains. Chain may run for AtOnce different chains at a time, and no other method may run beside it.
 type Compactor struct {
 	cfg     Config
 	limiter *rate.Limiter
-	chains  map[fragment.Epoch]*visit
+	memory  sharedMemory
+	limited bool // see Limit
 
-	limited  bool  // see Limit
+	mu       sync.Mutex
+	chains   map[fragment.Epoch]*visit
 	budget   int64 // the bytes that may still be copied
 	heldBack bool  // see HeldBack
 }
@@ -74,7 +77,10 @@ func New(c Config) *Compactor {
 	if c.BytesPerSec > 0 {
 		limit = rate.Limit(c.BytesPerSec)
 	}
-	return &Compactor{cfg: c, limiter: rate.NewLimiter(limit, fragment.ObjectBytesMax), chains: make(map[fragment.Epoch]*visit), budget: math.MaxInt64}
+	return &Compactor{
+		cfg: c, limiter: rate.NewLimiter(limit, fragment.ObjectBytesMax), memory: newSharedMemory(),
+		chains: make(map[fragment.Epoch]*visit), budget: math.MaxInt64,
+	}
 }
 
 // Limit is for a bucket that is short of space. Until Allow, all jobs together copy at most so many
@@ -99,16 +105,22 @@ func (c *Compactor) HeldBack() bool { return c.heldBack }
 func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (Stats, error) {
 	chain, before, ok := c.look(e)
 	if !ok {
-		delete(c.chains, e)
+		c.forget(e)
 		return Stats{}, nil
 	}
-	last := cmp.Or(c.chains[e], &visit{})
+	last := c.lastVisit(e)
 	if last.holds(c.cfg.Meta, before, eager) {
 		return Stats{}, nil
 	}
 	p := &pass{
 		Compactor: c, epoch: e, end: before.end, eager: eager,
 		wasFutile: last.futile, futile: make(map[fragment.ObjectID]uint64),
+	}
+	defer p.endTurn()
+	if hasLargeIndexes(chain) {
+		if err := p.takeTurn(ctx); err != nil {
+			return Stats{}, fmt.Errorf("compact chain %d: %w", uint64(e), err)
+		}
 	}
 	p.resume(last)
 	p.indexes = readahead.New(ctx, c.cfg.Store, slices.Values(newIndexes(chain)))
@@ -124,10 +136,24 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 	if err := errors.Join(p.skipped...); err != nil {
 		return p.stats, fmt.Errorf("compact chain %d: %w", uint64(e), err)
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if !c.limited && !c.heldBack && !p.stopped {
 		c.chains[e] = p.visit(before)
 	}
 	return p.stats, nil
+}
+
+func (c *Compactor) lastVisit(e fragment.Epoch) *visit {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return cmp.Or(c.chains[e], &visit{})
+}
+
+func (c *Compactor) forget(e fragment.Epoch) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.chains, e)
 }
 
 // newIndexes returns the keys of the indexes that a pass reads first: those of the cuts that are not compacted.
@@ -168,6 +194,7 @@ type pass struct {
 	eager bool
 
 	indexes *readahead.Store // for reading those of the cuts
+	hasTurn bool             // see takeTurn
 
 	wasFutile, futile map[fragment.ObjectID]uint64
 	due               time.Time
@@ -286,7 +313,7 @@ func (p *pass) open(ctx context.Context, id segment.Chain, cuts []segment.Cut) (
 	if err := p.wait(ctx, int(cut.Index.Size)); err != nil {
 		return openedCut{}, err
 	}
-	x, err := readIndex(ctx, p.indexes, id, cuts)
+	x, err := p.readIndex(ctx, id, cuts)
 	if err != nil {
 		return openedCut{}, err
 	}

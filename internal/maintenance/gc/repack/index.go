@@ -20,15 +20,35 @@ type cutIndex struct {
 
 // readIndex reads the index of the last of cuts. Errors: those of segment.ReadIndex.
 func readIndex(ctx context.Context, store segment.Store, c segment.Chain, cuts []segment.Cut) (cutIndex, error) {
+	opened, err := indexstore.Open(ctx, store, indexstore.Ref(cuts[len(cuts)-1].Index))
+	return completeIndex(ctx, store, c, cuts, opened, err)
+}
+
+// readIndex takes the turn before it reads parts or rebuilds an index, because the metadata do not tell their size.
+func (p *pass) readIndex(ctx context.Context, c segment.Chain, cuts []segment.Cut) (cutIndex, error) {
+	opened, err := indexstore.Open(ctx, p.indexes, indexstore.Ref(cuts[len(cuts)-1].Index))
+	if opened.Whole == nil {
+		if err := p.takeTurn(ctx); err != nil {
+			return cutIndex{}, err
+		}
+	}
+	return completeIndex(ctx, p.indexes, c, cuts, opened, err)
+}
+
+// completeIndex is readIndex after the outcome of indexstore.Open.
+func completeIndex(ctx context.Context, store segment.Store, c segment.Chain, cuts []segment.Cut, opened indexstore.Index, err error) (cutIndex, error) {
 	cut := cuts[len(cuts)-1]
-	x, root, err := indexstore.ReadRows(ctx, store, indexstore.Ref(cut.Index))
+	var x *fragment.Index
+	if err == nil {
+		x, err = opened.ReadRows(ctx, store)
+	}
 	mustRebuild := errs.Damaged(err) && !cut.Compacted()
 	overlaps := err == nil && x.From < cut.From
 	if mustRebuild || overlaps {
 		x, err = segment.ReadIndex(ctx, store, c, cuts)
 		return cutIndex{Index: x}, err
 	}
-	return cutIndex{x, root}, err
+	return cutIndex{x, opened.Root}, err
 }
 
 // superseded reports whether a compacted cut follows the run. The producers at the run's end are then

@@ -37,7 +37,13 @@ func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
 	p.cfg.Meta.View(func(s *fsm.State) { j.split = s.Require(fsm.LevelSplitIndexes) == nil })
 	dir, budget := p.scratchSpace()
 	dropped, left := j.choose(budget)
-	if j.scratch, err = newScratch(dir, j.layOut()); err != nil {
+	size := j.layOut()
+	weight := min(size, memoryBytesMax)
+	if err := p.memory.copies.Acquire(ctx, weight); err != nil {
+		return false, err
+	}
+	defer p.memory.copies.Release(weight)
+	if j.scratch, err = newScratch(dir, size); err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, j.scratch.Close()) }()
@@ -73,6 +79,8 @@ func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
 // choose picks the objects to copy, the oldest first, up to budget bytes. It reports whether
 // any object is dead, and whether any did not fit.
 func (j *job) choose(budget int64) (dropped, left bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	for _, id := range slices.SortedFunc(maps.Keys(j.run.objects), fragment.ObjectID.Compare) {
 		o := j.run.objects[id]
 		switch j.policy.decide(o) {

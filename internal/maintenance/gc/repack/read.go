@@ -6,13 +6,12 @@ import (
 	"sync"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
-// readsAtOnce bounds the requests of a job. Their bytes are bounded by the largest object.
+// readsAtOnce bounds the requests of all jobs. Their bytes are bounded by the largest object.
 const readsAtOnce = 256
 
 // part is a live row of an object that is to be copied.
@@ -28,7 +27,6 @@ type part struct {
 func (j *job) read(ctx context.Context) error {
 	var mu sync.Mutex
 	var damage []error
-	memory := semaphore.NewWeighted(fragment.ObjectBytesMax)
 	g, reading := errgroup.WithContext(ctx)
 	g.SetLimit(readsAtOnce)
 	for _, o := range j.chosen {
@@ -37,11 +35,11 @@ func (j *job) read(ctx context.Context) error {
 			break
 		}
 		g.Go(func() error {
-			weight := min(to-from, fragment.ObjectBytesMax)
-			if err := memory.Acquire(reading, weight); err != nil {
+			weight := min(max(to-from, fragment.ObjectBytesMax/readsAtOnce), fragment.ObjectBytesMax)
+			if err := j.memory.reads.Acquire(reading, weight); err != nil {
 				return err
 			}
-			defer memory.Release(weight)
+			defer j.memory.reads.Release(weight)
 			live, err := j.readObject(reading, o, from, to)
 			mu.Lock()
 			defer mu.Unlock()
