@@ -5,10 +5,14 @@ package blobstore
 import (
 	"context"
 	"crypto/md5"
+	"crypto/sha256"
 	"encoding/base64"
 	"errors"
+	"hash"
+	"hash/crc32"
 	"iter"
 	"net/http"
+	"slices"
 	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -37,7 +41,10 @@ type s3Store struct {
 	kmsKey *string
 	trails bool // the SDK adds a trailing checksum to creates
 
-	needsMD5 atomic.Bool // the bucket takes a create only with Content-MD5
+	unsignedPayload bool // a checksum takes the place of the body's hash, also without TLS
+
+	needsMD5 atomic.Bool // the bucket takes a create only with Content-MD5, or checks no other checksum
+	hashes   atomic.Bool // the SDK has hashed the body of a create
 }
 
 // Create is one PutObject that sends the parts without a copy. gocloud's upload would copy them.
@@ -79,19 +86,40 @@ func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 b
 		ServerSideEncryption: s.sse,
 		SSEKMSKeyId:          s.kmsKey,
 	}
-	if withMD5 { // the one checksum that every store with Object Lock takes
-		sum := md5.New()
-		for _, p := range parts {
-			sum.Write(p)
-		}
-		in.ContentMD5 = aws.String(base64.StdEncoding.EncodeToString(sum.Sum(nil)))
+	switch {
+	case withMD5: // the one checksum that every store with Object Lock takes
+		in.ContentMD5 = checksumHeader(md5.New(), parts)
+	case s.unsignedPayload:
+		in.ChecksumCRC32C = checksumHeader(crc32.New(crc32.MakeTable(crc32.Castagnoli)), parts)
 	}
 	out, err := s.client.PutObject(ctx, in, s.unsigned)
 	if err != nil {
 		return receiptBare, err
 	}
-	return etagReceipt(s3Response(out.ResultMetadata)), nil
+	res := s3Response(out.ResultMetadata)
+	s.hashes.Store(hashedBody(res.Request))
+	got := etagReceipt(res)
+	ignoredCRC := in.ChecksumCRC32C != nil && aws.ToString(out.ChecksumCRC32C) != *in.ChecksumCRC32C
+	if got != receiptPage && ignoredCRC { // nothing has checked the bytes, so they are read back
+		s.needsMD5.Store(true)
+		return receiptBare, nil
+	}
+	return got, nil
 }
+
+func checksumHeader(h hash.Hash, parts [][]byte) *string {
+	for _, p := range parts {
+		h.Write(p)
+	}
+	return aws.String(base64.StdEncoding.EncodeToString(h.Sum(nil)))
+}
+
+// hashedBody reports whether a request's signature covers the SHA-256 of its body.
+func hashedBody(r *http.Request) bool {
+	return r != nil && len(r.Header.Get("X-Amz-Content-Sha256")) == 2*sha256.Size
+}
+
+func (s *s3Store) hashesPayloads() bool { return s.hashes.Load() }
 
 // s3Response returns the response of a call that has succeeded.
 func s3Response(result middleware.Metadata) *http.Response {
@@ -99,10 +127,14 @@ func s3Response(result middleware.Metadata) *http.Response {
 }
 
 // unsigned omits the hash of the body where TLS protects it. Over plain HTTP the body is signed, because nothing else
-// would detect changed bytes.
+// would detect changed bytes, unless the URL has asked for a checksum in its place.
 func (s *s3Store) unsigned(o *s3.Options) {
-	if !s.trails {
-		o.APIOptions = append(o.APIOptions[:len(o.APIOptions):len(o.APIOptions)], v4.UseDynamicPayloadSigningMiddleware)
+	switch {
+	case s.unsignedPayload:
+		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired // put has set one
+		o.APIOptions = append(slices.Clip(o.APIOptions), v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
+	case !s.trails:
+		o.APIOptions = append(slices.Clip(o.APIOptions), v4.UseDynamicPayloadSigningMiddleware)
 	}
 }
 

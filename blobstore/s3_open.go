@@ -24,7 +24,8 @@ import (
 
 // s3Params are the parameters of gocloud's s3blob and aws.V2ConfigFromURLParams.
 const s3Params = "region endpoint hostname_immutable use_path_style s3ForcePathStyle disable_https accelerate dualstack fips " +
-	"profile role anonymous ssetype kmskeyid rate_limiter_capacity request_checksum_calculation response_checksum_validation awssdk"
+	"profile role anonymous ssetype kmskeyid rate_limiter_capacity request_checksum_calculation response_checksum_validation awssdk " +
+	"unsigned_payload"
 
 // openS3 opens a bucket of S3. It uses its own transport, with the certificates that the SDK has loaded from
 // AWS_CA_BUNDLE or the profile's ca_bundle.
@@ -46,6 +47,9 @@ func openS3(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 		return nil, err
 	}
 	options = append(options, flags...)
+	if s.unsignedPayload, _, err = takeBool(q, "unsigned_payload"); err != nil {
+		return nil, err
+	}
 	if s.sse, err = s3Encryption(take(q, "ssetype")); err != nil {
 		return nil, err
 	}
@@ -105,17 +109,28 @@ func s3Flags(q url.Values) ([]func(*s3.Options), error) {
 		"s3ForcePathStyle": func(o *s3.Options, on bool) { o.UsePathStyle = on },
 		"disable_https":    func(o *s3.Options, on bool) { o.EndpointOptions.DisableHTTPS = on },
 	} {
-		value := take(q, name)
-		if value == "" {
-			continue
-		}
-		on, err := strconv.ParseBool(value)
+		on, given, err := takeBool(q, name)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %s=%q: want true or false", ErrURL, name, value)
+			return nil, err
 		}
-		options = append(options, func(o *s3.Options) { set(o, on) })
+		if given {
+			options = append(options, func(o *s3.Options) { set(o, on) })
+		}
 	}
 	return options, nil
+}
+
+// takeBool is take for a boolean parameter.
+func takeBool(q url.Values, name string) (on, given bool, _ error) {
+	value := take(q, name)
+	if value == "" {
+		return false, false, nil
+	}
+	on, err := strconv.ParseBool(value)
+	if err != nil {
+		return false, false, fmt.Errorf("%w: %s=%q: want true or false", ErrURL, name, value)
+	}
+	return on, true, nil
 }
 
 // s3Encryption finds a kind of server-side encryption; "" is none.

@@ -26,7 +26,8 @@ type cloudLoad struct {
 	memoryLimit int64
 	inFlight    int
 	grpc        bool
-	files       bool // a file:// bucket takes the profile's place
+	// bucket returns the URL of a bucket that takes the profile's place. It may be nil.
+	bucket func(tb testing.TB, seed uint64) string
 }
 
 // BenchmarkCloudRealTime has default settings, apart from the cases with a memory limit.
@@ -55,10 +56,11 @@ func BenchmarkCloudFakeTime(b *testing.B) {
 
 // BenchmarkLargeEntriesOnFiles shows what the large batches and the wide window cost on a fast store.
 func BenchmarkLargeEntriesOnFiles(b *testing.B) {
+	files := func(tb testing.TB, _ uint64) string { return "file://" + tb.TempDir() }
 	for _, load := range []cloudLoad{
-		{name: "default", entryBytes: 64 << 10, bytes: 1 << 30, files: true},
-		{name: "grpc", entryBytes: 64 << 10, bytes: 1 << 30, files: true, grpc: true},
-		{name: "2GiB", entryBytes: 64 << 10, bytes: 1 << 30, files: true, memoryLimit: 2 << 30},
+		{name: "default", entryBytes: 64 << 10, bytes: 1 << 30, bucket: files},
+		{name: "grpc", entryBytes: 64 << 10, bytes: 1 << 30, bucket: files, grpc: true},
+		{name: "2GiB", entryBytes: 64 << 10, bytes: 1 << 30, bucket: files, memoryLimit: 2 << 30},
 	} {
 		b.Run(load.name, func(b *testing.B) { load.measure(b, func(run func(testing.TB)) { run(b) }) })
 	}
@@ -79,8 +81,8 @@ func (l cloudLoad) measure(b *testing.B, clock func(run func(testing.TB))) {
 		clock(func(tb testing.TB) {
 			seed++
 			config := node.Config{DataDir: tb.TempDir(), NoSync: true, MemoryLimit: l.memoryLimit}
-			if l.files {
-				config.Bucket = "file://" + tb.TempDir()
+			if l.bucket != nil {
+				config.Bucket = l.bucket(tb, seed)
 			} else {
 				config.Store = blobstore.New(storeprofile.New(blobtest.NewMem(), storeprofile.S3(), seed), blobstore.Options{})
 				defer func() { require.NoError(tb, config.Store.Close()) }()

@@ -116,6 +116,7 @@ func Examine(ctx context.Context, bucket *blobstore.Bucket, opts Options) (*Repo
 		x.report.Clock = clockOf(bucket)
 		if !x.stalled {
 			_ = x.limited(ctx, x.speeds) // the report has those that were measured
+			x.report.Signing = signingOf(bucket, x.report.Speeds)
 		}
 	}
 	x.report.Left = x.remove(ctx)

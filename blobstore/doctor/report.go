@@ -42,6 +42,9 @@ type Report struct {
 	Seconds   float64   `json:"seconds"`   // that it all took
 	Left      string    `json:"left,omitempty"`
 
+	// Signing is nil unless the SDK hashes each upload to sign it.
+	Signing *Signing `json:"payload_signing,omitempty"`
+
 	// SmallCreates are the times of the measured creates of small objects, eight at once, in the order in which
 	// they ended.
 	SmallCreates []time.Duration `json:"-"`

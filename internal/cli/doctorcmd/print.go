@@ -34,6 +34,11 @@ func printDoctor(w io.Writer, ink output.Ink, r *doctor.Report) error {
 		b.WriteByte('\n')
 	}
 	fields := [][2]string{{"bucket", r.Bucket}, {"verdict", verdictText(ink, r)}, {"clock", clockText(r.Clock)}}
+	if s := r.Signing; s != nil && s.Limits {
+		fields = append(fields, [2]string{"signing", fmt.Sprintf(
+			"limits uploads: without TLS each one is hashed with SHA-256, of which this machine does %s MB/s; use https, or on a trusted network add unsigned_payload=true to the URL",
+			output.Digits(s.MBPerS))})
+	}
 	if r.Left != "" {
 		fields = append(fields, [2]string{"left", ink.Red(r.Left)})
 	}

@@ -1,4 +1,4 @@
-// Package fakes3 is an S3 in memory that takes no more than 200 lines: objects
+// Package fakes3 is a small S3 in memory: objects
 // of one request, conditional creates, ranged reads, listings, deletes. It is
 // for tests that need a store behind HTTP where no real one is installed. It
 // checks no signatures, and any bucket that is named exists.
@@ -7,9 +7,11 @@ package fakes3
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
+	"encoding/binary"
 	"encoding/xml"
 	"fmt"
-	"io"
+	"hash/crc32"
 	"net/http"
 	"slices"
 	"strconv"
@@ -97,13 +99,20 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // put stores an object whose bytes have all come.
 func (s *Server) put(w http.ResponseWriter, r *http.Request, name string) {
-	body, err := io.ReadAll(r.Body)
+	var received bytes.Buffer
+	received.Grow(int(min(max(r.ContentLength, 0), growMax)) + bytes.MinRead)
+	_, err := received.ReadFrom(r.Body)
+	body := received.Bytes()
+	checksum := r.Header.Get(checksumHeader)
 	switch {
 	case err != nil:
 		fail(w, http.StatusBadRequest, "IncompleteBody")
 		return
 	case strings.Contains(r.Header.Get("Content-Encoding"), "aws-chunked"), r.Header.Get("X-Amz-Copy-Source") != "", r.URL.Query().Has("uploadId"):
 		fail(w, http.StatusNotImplemented, "NotImplemented")
+		return
+	case checksum != "" && checksum != crc32c(body):
+		fail(w, http.StatusBadRequest, "BadDigest")
 		return
 	}
 	s.mu.Lock()
@@ -113,8 +122,22 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string) {
 		return
 	}
 	s.objects[name] = object{body, time.Now().UTC()}
+	if checksum != "" {
+		w.Header().Set(checksumHeader, checksum)
+	}
 	w.Header().Set("ETag", `"stored"`)
 	w.WriteHeader(http.StatusOK)
+}
+
+const (
+	checksumHeader = "X-Amz-Checksum-Crc32c"
+	// growMax bounds the memory that a request gets before its bytes have come.
+	growMax = 16 << 20
+)
+
+func crc32c(body []byte) string {
+	sum := crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli))
+	return base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, sum))
 }
 
 // listing is the answer of ListObjectsV2.

@@ -1,0 +1,12 @@
+package blobstore
+
+// HashesPayloads reports whether the SDK hashed the body of the last create to sign it. That of S3 does so without TLS,
+// unless the bucket's URL has unsigned_payload=true.
+func (b *Bucket) HashesPayloads() bool {
+	raw := b.raw
+	if p, is := raw.(prefixed); is {
+		raw = p.Raw
+	}
+	s, ok := raw.(interface{ hashesPayloads() bool })
+	return ok && s.hashesPayloads()
+}

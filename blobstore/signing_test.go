@@ -1,0 +1,99 @@
+package blobstore_test
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+)
+
+// uploads is an S3 server that records the headers of creates, and lets a test change each request first.
+type uploads struct {
+	*fakes3.Server
+	change func(r *http.Request, nth int)
+
+	mu      sync.Mutex
+	headers []http.Header
+}
+
+func (u *uploads) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodPut {
+		u.mu.Lock()
+		u.headers = append(u.headers, r.Header.Clone())
+		u.change(r, len(u.headers))
+		u.mu.Unlock()
+	}
+	u.Server.ServeHTTP(w, r)
+}
+
+func openUploads(t *testing.T, params string, change func(r *http.Request, nth int)) (*blobstore.Bucket, *uploads) {
+	fakes3.Setenv(t)
+	u := &uploads{Server: fakes3.New(), change: change}
+	server := httptest.NewServer(u)
+	t.Cleanup(server.Close)
+	b, err := blobstore.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "b")+params, blobstore.Options{HedgePercent: -1})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, b.Close()) })
+	return b, u
+}
+
+func flipByte(r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	body[0] ^= 1
+	r.Body = io.NopCloser(bytes.NewReader(body))
+}
+
+func TestS3UnsignedPayload(t *testing.T) {
+	for params, hashed := range map[string]bool{
+		"":                                  true,
+		"&unsigned_payload=false&prefix=p/": true,
+		"&unsigned_payload=true":            false,
+		"&unsigned_payload=true&request_checksum_calculation=when_supported": false,
+	} {
+		b, u := openUploads(t, params, func(*http.Request, int) {})
+		require.NoError(t, b.Create(t.Context(), "k", []byte("1234"), []byte("56789")), params)
+		require.Equal(t, hashed, b.HashesPayloads(), params)
+		require.Len(t, u.headers, 1)
+		if h := u.headers[0]; !hashed {
+			require.Equal(t, "UNSIGNED-PAYLOAD", h.Get("X-Amz-Content-Sha256"))
+			require.Equal(t, "4waSgw==", h.Get("X-Amz-Checksum-Crc32c"))
+			require.Contains(t, h.Get("Authorization"), "x-amz-checksum-crc32c", "the signature covers the checksum")
+		}
+	}
+	_, err := blobstore.Open(t.Context(), fakes3.URL("127.0.0.1:1", "b")+"&unsigned_payload=yes", blobstore.Options{})
+	require.ErrorContains(t, err, `unsigned_payload="yes": want true or false`)
+}
+
+func TestS3UnsignedPayloadDamagedInTransit(t *testing.T) {
+	b, u := openUploads(t, "&unsigned_payload=true", func(r *http.Request, nth int) {
+		if nth == 1 {
+			flipByte(r)
+		}
+	})
+	require.NoError(t, b.Create(t.Context(), "k", []byte("bytes")))
+	require.Len(t, u.headers, 2)
+	stored, _ := u.Object("b", "k")
+	require.Equal(t, "bytes", string(stored))
+}
+
+func TestS3UnsignedPayloadOnStoreThatIgnoresTheChecksum(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		b, u := openUploads(t, "&unsigned_payload=true", func(r *http.Request, nth int) {
+			r.Header.Del("X-Amz-Checksum-Crc32c")
+			if damaged && nth == 1 {
+				flipByte(r)
+			}
+		})
+		err := b.Create(t.Context(), "first", []byte("bytes"))
+		require.Equal(t, damaged, err != nil, "%v", err)
+		require.NoError(t, b.Create(t.Context(), "second", []byte("bytes")))
+		require.NotEmpty(t, u.headers[len(u.headers)-1].Get("Content-Md5"))
+	}
+}

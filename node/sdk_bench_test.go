@@ -1,0 +1,84 @@
+package node_test
+
+import (
+	"encoding/pem"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+)
+
+// BenchmarkCloudThroughSDK is the default case of BenchmarkCloudRealTime through the S3 SDK, beside that case itself.
+// The server runs in this process and checks no SHA-256. Run it several times with -benchtime 1x, so that the cases take turns.
+func BenchmarkCloudThroughSDK(b *testing.B) {
+	for _, load := range []cloudLoad{
+		{name: "model"},
+		{name: "http", bucket: slowS3(false, "")},
+		{name: "http-unsigned", bucket: slowS3(false, "&unsigned_payload=true")},
+		{name: "https", bucket: slowS3(true, "")},
+	} {
+		load.entryBytes = 512 << 10
+		load.bytes = 1 << 30
+		b.Run(load.name, func(b *testing.B) { load.measure(b, func(run func(testing.TB)) { run(b) }) })
+	}
+}
+
+// slowS3 returns a cloudLoad.bucket on a server with the latencies and the rate of the model of S3.
+func slowS3(withTLS bool, params string) func(testing.TB, uint64) string {
+	return func(tb testing.TB, seed uint64) string {
+		fakes3.Setenv(tb)
+		server := httptest.NewUnstartedServer(&delayedS3{Handler: fakes3.New(), rnd: rand.New(rand.NewPCG(seed, 0))})
+		tb.Cleanup(server.Close)
+		if withTLS {
+			server.StartTLS()
+			bundle := filepath.Join(tb.TempDir(), "ca.pem")
+			require.NoError(tb, os.WriteFile(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+			tb.Setenv("AWS_CA_BUNDLE", bundle)
+		} else {
+			server.Start()
+		}
+		return "s3://wpd?region=us-east-1&use_path_style=true&endpoint=" + server.URL + params
+	}
+}
+
+// delayedS3 holds each response back until the model's time for the request has passed.
+type delayedS3 struct {
+	http.Handler
+	mu  sync.Mutex
+	rnd *rand.Rand
+}
+
+func (s *delayedS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	profile := storeprofile.S3()
+	latency := profile.Read
+	if r.Method == http.MethodPut {
+		latency = profile.Create
+	}
+	s.mu.Lock()
+	due := time.Now().Add(latency.Draw(s.rnd))
+	s.mu.Unlock()
+	s.Handler.ServeHTTP(&delayedResponse{ResponseWriter: w, due: due, received: max(r.ContentLength, 0), rate: profile.BytesPerSecond}, r)
+}
+
+type delayedResponse struct {
+	http.ResponseWriter
+	due            time.Time // without the transfer
+	received, rate int64
+}
+
+func (w *delayedResponse) WriteHeader(status int) {
+	sent, _ := strconv.ParseInt(w.Header().Get("Content-Length"), 10, 64) // 0 if there is none
+	transfer := time.Duration(w.received+sent) * time.Second / time.Duration(w.rate)
+	time.Sleep(time.Until(w.due.Add(transfer)))
+	w.ResponseWriter.WriteHeader(status)
+}
