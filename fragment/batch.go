@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"slices"
 )
 
 // The layout of a batch header; docs/internals/format/batches.md, "Batch". All numbers are
@@ -232,6 +233,23 @@ func believeBatch(err error, b []byte) error {
 
 // Verify checks both checksums of a stored batch of the log.
 func (b Batch) Verify(log LogID) error { return b.verify(log, payloadSum(b.b, b.headerLen())) }
+
+// copyBlockBytes is how much VerifiedCopy copies at a time. A block and its copy fit into the processor's first cache.
+const copyBlockBytes = 12 << 10
+
+// VerifiedCopy is Verify for a copy of the batch, which it returns. It checksums each block just after it has copied it,
+// so the batch is read from memory only once.
+func (b Batch) VerifiedCopy(log LogID) (Batch, error) {
+	header := b.headerLen()
+	buf := append(fresh(b.Len()), b.b[:header]...)
+	var sum uint32
+	for block := range slices.Chunk(b.b[header:], copyBlockBytes) {
+		buf = append(buf, block...)
+		sum = checksumAdd(sum, buf[len(buf)-len(block):])
+	}
+	c := Batch{slices.Clip(buf)}
+	return c, c.verify(log, payloadSumEnd(sum, buf, header))
+}
 
 // verify is Verify with the payload checksum that the bytes have.
 func (b Batch) verify(log LogID, payload uint32) error {

@@ -1,6 +1,7 @@
 package fragment
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
@@ -170,4 +171,21 @@ func requireLimit(t testing.TB, err error, what string) {
 	require.True(t, ok, "%v: want a *LimitError", err)
 	require.Equal(t, what, l.What)
 	require.Greater(t, l.Value, l.Limit)
+}
+
+func TestVerifiedCopy(t *testing.T) {
+	for _, size := range []int{0, copyBlockBytes - 3, copyBlockBytes, 3*copyBlockBytes + 1} {
+		b := makeBatch(t, BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1}, item{data: bytes.Repeat([]byte{7}, size)})
+		b.Stamp(Stamp{Log: 3, From: 1})
+		c, err := b.VerifiedCopy(3)
+		require.NoError(t, err)
+		require.Equal(t, b.Bytes(), c.Bytes())
+		_, err = b.VerifiedCopy(4)
+		require.ErrorIs(t, err, ErrCorrupt)
+
+		c.b[c.Len()-1] ^= 1
+		require.NoError(t, b.Verify(3), "the copy has memory of its own")
+		_, err = c.VerifiedCopy(3)
+		require.ErrorIs(t, err, ErrCorrupt)
+	}
 }
