@@ -322,13 +322,11 @@ func (r *Reader) fetch(ctx context.Context) error {
 
 // open opens a batch at pos, to be read up to end.
 func (r *Reader) open(b fragment.Batch, end LSN) error {
-	err := b.Verify(r.log)
-	if err == nil {
-		r.entries, err = r.openEntries(b)
-	}
+	entries, err := r.openEntries(b)
 	if err != nil {
 		return r.lost(end, err)
 	}
+	r.entries = entries
 	r.end = end
 	r.micros = b.Time()
 	r.time = timeOf(b.Time())

@@ -11,17 +11,20 @@ import (
 // A Reader never returns the bytes of a chunk that others use: an embedded node shares those with its
 // uploads and its cache, and a chunk's buffer serves other reads once it is freed. A short read copies
 // each entry, so that a kept entry pins only itself. A long read gives each batch memory of its own,
-// which is faster.
+// which is faster. That takes no copy if the node has read the batch for this Reader alone.
 
 const (
 	// shortReadBytes is how much a read returns before it counts as long.
 	shortReadBytes = 1 << 20
 	// shortEntryBytesMin is the least that an entry counts towards shortReadBytes.
 	shortEntryBytesMin = shortReadBytes/fragment.BatchEntriesMax + 1
+	// uncopiedBytesMin is the smallest batch of a private chunk that is not copied. An entry of it pins the
+	// whole slice, which would be out of all proportion for a small batch.
+	uncopiedBytesMin = 256 << 10
 )
 
 // freesChunks is what all Readers tell their streams. It is never changed.
-var freesChunks = readmem.Options{FreesChunks: true}
+var freesChunks = readmem.Options{FreesChunks: true, PrivateChunks: true}
 
 // memoryOptions returns nil for a service of the program's own, which may keep the chunks that pass it.
 func (c *Client) memoryOptions() *readmem.Options {
@@ -38,22 +41,25 @@ type readMemory struct {
 	scratch *readmem.Buffer // holds the open batch, if that is compressed and copies is set
 }
 
-// openEntries starts the walk over a batch of r.chunk, at r.pos.
+// openEntries verifies a batch of r.chunk, and starts the walk over it at r.pos.
 func (r *Reader) openEntries(b fragment.Batch) (entries fragment.Entries, err error) {
 	m := &r.memory
 	m.scratch.Free()
 	m.copies = m.copied < shortReadBytes && b.Count() > 1
-	if !m.copies {
+	if m.copies {
+		err = b.Verify(r.log)
+	} else {
 		m.copied = min(m.copied+max(b.RawLen(), shortEntryBytesMin), shortReadBytes)
+		b, err = r.ownBatch(b)
+	}
+	if err != nil {
+		return fragment.Entries{}, err
 	}
 	compressed := b.Codec() == CodecS2 || b.Codec() == CodecZstd
-	switch {
-	case !m.copies:
-		entries, err = r.ownBatch(b).Entries()
-	case compressed:
+	if m.copies && compressed {
 		m.scratch = readmem.NewBuffer(b.RawLen())
 		entries, err = b.EntriesInto(m.scratch.Bytes())
-	default:
+	} else {
 		entries, err = b.Entries()
 	}
 	if err == nil && !b.Sparse() {
@@ -62,18 +68,21 @@ func (r *Reader) openEntries(b fragment.Batch) (entries fragment.Entries, err er
 	return entries, err
 }
 
-// ownBatch returns a batch of r.chunk whose entries share memory only with each other.
-func (r *Reader) ownBatch(b fragment.Batch) fragment.Batch {
+// ownBatch verifies a batch of r.chunk, and returns it in a form whose entries share memory only with each other.
+func (r *Reader) ownBatch(b fragment.Batch) (fragment.Batch, error) {
 	uncompressed := b.Codec() == fragment.CodecNone || b.Codec() == fragment.CodecKafka && b.KafkaCodec() == 0
 	if !uncompressed {
-		return b // Entries decompresses into new memory
+		return b, b.Verify(r.log) // Entries decompresses into new memory
+	}
+	if r.chunk.Private && b.Len() >= uncopiedBytesMin {
+		return b, b.Verify(r.log)
 	}
 	size := len(r.chunk.Buffer.Bytes())
 	if size > 0 && b.Len() >= size/8*7 {
 		r.chunk.Buffer = nil // it is never freed
-		return b
+		return b, b.Verify(r.log)
 	}
-	return b.CopyFor(r.log, r.log)
+	return b.VerifiedCopy(r.log)
 }
 
 // own returns an entry of the open batch that the caller may keep and change.

@@ -2,14 +2,19 @@ package wpd_test
 
 import (
 	"bytes"
+	"fmt"
 	"runtime"
 	"runtime/debug"
 	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/readmem"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // These tests measure the whole process, so no test of this package may be parallel.
@@ -103,4 +108,83 @@ func TestEntriesOfAReplayAreTheCallers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestLongReplayBypassesTheCache changes every entry of a replay that is longer than the cache, alone and beside a rival.
+func TestLongReplayBypassesTheCache(t *testing.T) {
+	const slices, perSlice = 24, 1000
+	c := node.Config{Bucket: "mem://"}
+	c.Log.CacheBytes = 4 << 20
+	c.Log.PrefetchBytes = 2 << 20
+	n, err := node.Open(t.Context(), c)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	log, err := n.Client().Log(t.Context(), readNode{embedded: n.Client()}.fillLarge(t, slices, perSlice))
+	require.NoError(t, err)
+
+	privateChunks := func(o readmem.Options) (private int) {
+		stream, err := n.Logs().Read(t.Context(), api.ReadRequest{Log: log.ID(), Memory: &o})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, stream.Close()) }()
+		for range slices {
+			chunk, err := stream.Next(t.Context())
+			require.NoError(t, err)
+			if chunk.Private {
+				private++
+			}
+		}
+		return private
+	}
+	require.Zero(t, privateChunks(readmem.Options{FreesChunks: true}))
+	embedded := readmem.Options{FreesChunks: true, PrivateChunks: true}
+	require.InDelta(t, slices-6, privateChunks(embedded), 3, "all but those that fill the cache, or are in it")
+
+	readAndChange := func() error {
+		read := 0
+		for e, err := range log.Read(t.Context(), wpd.Earliest) {
+			if err != nil {
+				return err
+			}
+			if !bytes.Equal(e.Data[:1<<10], entryAt(e.LSN).Data) {
+				return fmt.Errorf("LSN %d has changed", e.LSN)
+			}
+			clear(e.Data)
+			read++
+		}
+		if read != slices*perSlice {
+			return fmt.Errorf("%d entries were read", read)
+		}
+		return nil
+	}
+	require.NoError(t, readAndChange())
+	var rivals errgroup.Group
+	for range 3 {
+		rivals.Go(readAndChange)
+	}
+	require.NoError(t, rivals.Wait())
+
+	other, err := log.Reader(t.Context(), wpd.From(10*perSlice))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, other.Close()) }()
+	_, err = other.Next(t.Context())
+	require.NoError(t, err)
+	require.Zero(t, privateChunks(embedded), "the other reader may want them from the cache")
+}
+
+// fillLarge makes a log with one batch of more than 1 MiB in each fragment, and returns its name. Each entry begins with that of entryAt.
+func (n readNode) fillLarge(t *testing.T, batches, perBatch int) string {
+	log, err := n.embedded.Create(t.Context(), "large", wpd.LogConfig{})
+	require.NoError(t, err)
+	w, err := log.Writer(t.Context())
+	require.NoError(t, err)
+	for i := range batches {
+		batch := make([]wpd.Entry, perBatch)
+		for j := range batch {
+			batch[j].Data = append(entryAt(wpd.LSN(1+i*perBatch+j)).Data, make([]byte, 100)...)
+		}
+		_, err := w.AppendBatch(t.Context(), batch)
+		require.NoError(t, err)
+	}
+	require.NoError(t, w.Close())
+	return log.Name()
 }

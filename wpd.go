@@ -210,7 +210,8 @@ func ParseCodec(name string) (Codec, error) { return fragment.ParseCodec(name) }
 // In an entry that was read, Data and the values of Headers may be kept. A change to them reaches
 // neither the log nor another reader. The entry of Log.Get, and the first entries of any read (1,000,
 // or fewer if they reach 1 MiB), have memory of their own. Later ones share that of their batch, so
-// one that is kept pins the whole batch, usually up to 1 MiB. To keep a few entries of a long read,
+// one that is kept pins the whole batch, usually up to 1 MiB. In an embedded node's replay that is longer
+// than the cache, an entry of a large batch pins up to 8 MiB. To keep a few entries of a long read,
 // copy them with bytes.Clone.
 type Entry struct {
 	LSN     LSN

@@ -82,7 +82,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
-		Peers: cfg.Peers, Cache: s.cache, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
+		Peers: cfg.Peers, Cache: s.cache, CacheBytes: cfg.CacheBytes, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted,
 		Inherited: func(ctx context.Context, m *fsm.Log) (fragment.LogState, error) { return s.undo.Inherited(ctx, m) },
 	})

@@ -94,6 +94,8 @@ type Chunk struct {
 	OpenTransaction bool
 	// Buffer is nil unless ReadRequest.Memory asks for it. If it is set, it holds Batches, and belongs to the caller.
 	Buffer *readmem.Buffer
+	// Private is false unless ReadRequest.Memory asks for it. It says that the caller may change the entries of Batches.
+	Private bool
 }
 
 // CleanedPart describes the cleaned part of a log at the moment when entries were read from it.

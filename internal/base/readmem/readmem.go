@@ -16,6 +16,8 @@ type Options struct {
 	// FreesChunks says that the caller changes no chunk's list of batches, and frees the chunk's Buffer when it is
 	// done with it. The stream then allocates almost nothing for a chunk.
 	FreesChunks bool
+	// PrivateChunks says that the caller has to copy the batches of a chunk unless that is api.Chunk.Private. It needs FreesChunks.
+	PrivateChunks bool
 }
 
 // Gate is called before a read fetches a slice of so many bytes that it needs at once. No budget
@@ -33,6 +35,9 @@ func (o *Options) AwaitFetch(ctx context.Context, bytes int) error {
 
 // Borrows reports whether BorrowChunks is set.
 func (o *Options) Borrows() bool { return o != nil && o.BorrowChunks }
+
+// TakesPrivate reports whether PrivateChunks is set.
+func (o *Options) TakesPrivate() bool { return o != nil && o.PrivateChunks }
 
 // Frees reports whether FreesChunks is set.
 func (o *Options) Frees() bool { return o != nil && o.FreesChunks }

@@ -54,6 +54,7 @@ type prefetcher struct {
 	queue  []*want   // the next slices, in order and without a hole
 	depth  int       // how many of them to prefetch
 	ahead  int64     // this reader's part of sweep.ahead
+	read   int64     // the bytes of the slices that it has taken
 	began  time.Time // when queue last ceased to be empty
 	used   time.Time // when the reader last took a slice, or was asked for its next one
 	group  any       // see peers
@@ -100,6 +101,8 @@ type fetch struct {
 	row   fragment.Row
 	slice segment.Slice
 	from  origin
+
+	private bool // see sweep.isPrivate
 }
 
 func newPrefetcher(s *Service, l *Log, memory *readmem.Options) *prefetcher {
@@ -179,7 +182,8 @@ func (p *prefetcher) trySlice(ctx context.Context, lsn, end fragment.LSN) (*fetc
 		return nil, chains.StoreError(err, "read log %d at LSN %d", p.l.id, lsn)
 	}
 	p.advance(ctx, w, end)
-	return &fetch{row: *w.row, slice: slice, from: origin{log: w.at.attachment.Log, key: w.at.key, chain: w.epoch()}}, nil
+	from := origin{log: w.at.attachment.Log, key: w.at.key, chain: w.epoch()}
+	return &fetch{row: *w.row, slice: slice, from: from, private: read.private}, nil
 }
 
 // first returns the want of the slice that holds lsn, which it makes the first of the queue.
@@ -265,17 +269,17 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 
 // await returns the result of reading w, the first of the queue. Its error is that of ctx or of
 // the caller's fetch gate.
-func (p *prefetcher) await(ctx context.Context, w *want) (segment.SliceRead, error) {
+func (p *prefetcher) await(ctx context.Context, w *want) (loaded, error) {
 	l := p.sweep.loadOf(w)
 	if l == nil {
 		if batches := p.s.cfg.Cache.Row(w.epoch(), w.at.attachment, w.stored()); batches != nil {
-			return segment.SliceRead{Slice: segment.Slice{Batches: batches}}, nil
+			return loaded{SliceRead: segment.SliceRead{Slice: segment.Slice{Batches: batches}}}, nil
 		}
 		if err := p.memory.AwaitFetch(ctx, int(w.length)); err != nil {
-			return segment.SliceRead{}, err
+			return loaded{}, err
 		}
 	} else if l.ready() {
-		return l.SliceRead, nil
+		return l.loaded, nil
 	}
 	defer p.sweep.endNeed(w)
 	for {
@@ -285,10 +289,10 @@ func (p *prefetcher) await(ctx context.Context, w *want) (segment.SliceRead, err
 		}
 		select {
 		case <-done:
-			return l.SliceRead, nil
+			return l.loaded, nil
 		case <-p.wake:
 		case <-ctx.Done():
-			return segment.SliceRead{}, ctx.Err()
+			return loaded{}, ctx.Err()
 		}
 	}
 }
@@ -299,6 +303,7 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN) {
 	sw.mu.Lock()
 	if !w.taken {
 		w.taken = true
+		p.read += int64(w.length)
 		p.depth = p.depthAfter(w)
 	}
 	// A look-up may have to load an index, so a reader that is alone looks no further than it prefetches.

@@ -25,13 +25,12 @@ func extentsToLoad(at place, rows []fragment.Row, depth int) int {
 
 // load makes sure that the indexes of n extents from an LSN on are asked for, as far as they begin before end.
 func (a *extentsAhead) load(s *Service, l *Log, from, end fragment.LSN, n int) {
-	if n == 0 {
+	if n == 0 || s.cfg.CacheBytes <= 0 { // without a cache, each index would be read twice
 		return
 	}
-	_, _, cached := s.cfg.Cache.Stats()
 	m, err := s.meta.Log(l.id)
-	if cached == 0 || err != nil { // without a cache, each index would be read twice
-		return
+	if err != nil {
+		return // the reader's next look-up reports that
 	}
 	for len(*a) > 0 && (*a)[0] <= from {
 		*a = (*a)[1:]

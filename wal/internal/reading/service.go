@@ -34,6 +34,7 @@ type Config struct {
 	Peers                            Peers
 	Cache                            *segment.Cache
 	DiskCache                        segment.DiskCache
+	CacheBytes                       int64
 	PrefetchBytes, PrefetchNodeBytes int64
 	Keys                             *encryption.Keys
 	// Read opens a stream of any log, and ForgetDeleted drops the node's state of one if it is deleted. They are for bases.
@@ -67,7 +68,7 @@ func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
 	return &Service{
 		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader, subscriber: subscriber,
 		sweep: &sweep{
-			reader: reader, tasks: meta.Tasks, aheadMax: cfg.PrefetchNodeBytes, eachMax: cfg.PrefetchBytes,
+			reader: reader, tasks: meta.Tasks, aheadMax: cfg.PrefetchNodeBytes, eachMax: cfg.PrefetchBytes, cacheBytes: cfg.CacheBytes,
 			objects: make(map[objectKey]*object), readers: make(map[*prefetcher]struct{}), counts: make(map[cohort]peerCount),
 		},
 	}

@@ -313,8 +313,10 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 	}
 	st.ended = ended
 	chunk.To = min(to, end)
-	if outcome == visibility.Skip { // after decrypting, which has authenticated the reason
+	chunk.Private = chunk.Private && chunk.To == to // a batch that is returned in part may be returned again
+	if outcome == visibility.Skip {                 // after decrypting, which has authenticated the reason
 		st.blank(&chunk)
+		chunk.Private = false
 		st.ended = false
 	}
 	st.advance(chunk)

@@ -22,6 +22,7 @@ func (st *stream) fill(ctx context.Context, c *api.Chunk, stored []fragment.Batc
 	copies := encrypted || forked
 	if !copies && memory.Frees() {
 		c.Batches = stored
+		c.Private = st.have.private
 		return nil
 	}
 	if copies && (memory.Frees() || memory.Borrows()) {

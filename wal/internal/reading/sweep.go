@@ -35,6 +35,8 @@ type sweep struct {
 	aheadMax int64 // of all readers
 	eachMax  int64 // of one
 
+	cacheBytes int64
+
 	mu      sync.Mutex
 	objects map[objectKey]*object
 	readers map[*prefetcher]struct{} // those that have announced slices
@@ -68,12 +70,20 @@ type object struct {
 
 // load is a slice that is in memory or on its way. Readers of the same log may share it.
 type load struct {
-	segment.SliceRead // may be read once done is closed
-	done              <-chan struct{}
+	loaded // may be read once done is closed
+	done   <-chan struct{}
 
 	bytes int64
 	refs  int         // its wants, plus one while it is in flight
 	ahead *prefetcher // the reader whose prefetch it counts as; nil: it counts as in use
+
+	exclusive bool // no other want may share it
+}
+
+// loaded is the result of a load.
+type loaded struct {
+	segment.SliceRead
+	private bool // only its one reader has the bytes
 }
 
 func (l *load) ready() bool {
@@ -377,12 +387,16 @@ func (sw *sweep) start(w *want, r request) {
 	newLoad(w, gaps) // counts the bytes between the slices while the request is in flight
 
 	at, alone := w.at, w.object == nil
+	exclusive := sw.isPrivate(r)
+	loads[0].exclusive = exclusive
 	go func() {
 		ctx := sw.tasks.Context()
-		if alone {
-			x := reads[0]
+		switch x := reads[0]; {
+		case alone:
 			x.Slice, x.Err = sw.reader.SliceIn(ctx, at.view.View, x.Stay, x.Row)
-		} else {
+		case exclusive:
+			loads[0].private = sw.reader.ReadPrivate(ctx, at.view.Chain.Epoch, x)
+		default:
 			sw.reader.ReadSlices(ctx, at.view.Chain.Epoch, reads)
 		}
 		sw.mu.Lock()

@@ -231,7 +231,7 @@ func (sw *sweep) free() int64 { return sw.aheadMax + inUseBytesMax - sw.ahead - 
 // does not wait for memory.
 func (sw *sweep) tryStart(w *want, overdraw bool) bool {
 	for _, x := range w.object.wants {
-		if l := x.load; l != nil && x.offset == w.offset && l.Stay == w.at.attachment && l.Row == w.stored() && !l.failed() {
+		if l := x.load; l != nil && !l.exclusive && x.offset == w.offset && l.Stay == w.at.attachment && l.Row == w.stored() && !l.failed() {
 			sw.markInUse(l)
 			sw.attach(w, l)
 			return true
