@@ -110,7 +110,7 @@ func show(u *url.URL) string {
 		case "prefix", "region", "endpoint", "use_path_style", "s3ForcePathStyle",
 			"disable_https", "protocol", "domain", "localemu", "cdn", "anonymous",
 			"accelerate", "dualstack", "fips", "profile", "ssetype", "storage_account", "universe_domain",
-			"request_checksum_calculation", "response_checksum_validation":
+			"request_checksum_calculation", "response_checksum_validation", "unsigned_payload":
 			for i, s := range values {
 				if e, err := url.Parse(s); err == nil && e.User != nil {
 					e.User = nil

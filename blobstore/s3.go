@@ -41,10 +41,13 @@ type s3Store struct {
 	kmsKey *string
 	trails bool // the SDK adds a trailing checksum to creates
 
-	unsignedPayload bool // a checksum takes the place of the body's hash, also without TLS
+	// unsignedPayload lets a CRC-32C take the place of the body's hash, also without TLS. A store may ignore that
+	// checksum, so the hash is left out only while checksCRC says that the last response has confirmed it.
+	unsignedPayload bool
+	checksCRC       atomic.Bool
 
-	needsMD5 atomic.Bool // the bucket takes a create only with Content-MD5, or checks no other checksum
-	hashes   atomic.Bool // the SDK has hashed the body of a create
+	needsMD5 atomic.Bool // the bucket takes a create only with Content-MD5
+	hashes   atomic.Bool // the SDK has hashed the body of the last create
 }
 
 // Create is one PutObject that sends the parts without a copy. gocloud's upload would copy them.
@@ -86,10 +89,10 @@ func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 b
 		ServerSideEncryption: s.sse,
 		SSEKMSKeyId:          s.kmsKey,
 	}
-	switch {
-	case withMD5: // the one checksum that every store with Object Lock takes
+	if withMD5 { // the one checksum that every store with Object Lock takes
 		in.ContentMD5 = checksumHeader(md5.New(), parts)
-	case s.unsignedPayload:
+	}
+	if s.unsignedPayload {
 		in.ChecksumCRC32C = checksumHeader(crc32.New(crc32.MakeTable(crc32.Castagnoli)), parts)
 	}
 	out, err := s.client.PutObject(ctx, in, s.unsigned)
@@ -98,13 +101,8 @@ func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 b
 	}
 	res := s3Response(out.ResultMetadata)
 	s.hashes.Store(hashedBody(res.Request))
-	got := etagReceipt(res)
-	ignoredCRC := in.ChecksumCRC32C != nil && aws.ToString(out.ChecksumCRC32C) != *in.ChecksumCRC32C
-	if got != receiptPage && ignoredCRC { // nothing has checked the bytes, so they are read back
-		s.needsMD5.Store(true)
-		return receiptBare, nil
-	}
-	return got, nil
+	s.checksCRC.Store(s.unsignedPayload && aws.ToString(out.ChecksumCRC32C) == *in.ChecksumCRC32C)
+	return etagReceipt(res), nil
 }
 
 func checksumHeader(h hash.Hash, parts [][]byte) *string {
@@ -127,13 +125,15 @@ func s3Response(result middleware.Metadata) *http.Response {
 }
 
 // unsigned omits the hash of the body where TLS protects it. Over plain HTTP the body is signed, because nothing else
-// would detect changed bytes, unless the URL has asked for a checksum in its place.
+// would detect changed bytes, unless a checksum takes its place.
 func (s *s3Store) unsigned(o *s3.Options) {
-	switch {
-	case s.unsignedPayload:
+	if s.unsignedPayload {
 		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired // put has set one
+	}
+	switch {
+	case s.checksCRC.Load():
 		o.APIOptions = append(slices.Clip(o.APIOptions), v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
-	case !s.trails:
+	case !s.trails || s.unsignedPayload:
 		o.APIOptions = append(slices.Clip(o.APIOptions), v4.UseDynamicPayloadSigningMiddleware)
 	}
 }

@@ -2,6 +2,7 @@ package blobstore_test
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -58,10 +59,13 @@ func TestS3UnsignedPayload(t *testing.T) {
 		"&unsigned_payload=true&request_checksum_calculation=when_supported": false,
 	} {
 		b, u := openUploads(t, params, func(*http.Request, int) {})
+		require.NoError(t, b.Create(t.Context(), "first", nil), params)
+		require.True(t, b.HashesPayloads(), "the store has confirmed no checksum yet")
 		require.NoError(t, b.Create(t.Context(), "k", []byte("1234"), []byte("56789")), params)
 		require.Equal(t, hashed, b.HashesPayloads(), params)
-		require.Len(t, u.headers, 1)
-		if h := u.headers[0]; !hashed {
+		require.Len(t, u.headers, 2)
+		if h := u.headers[1]; !hashed {
+			require.Contains(t, b.URL(), "unsigned_payload=true")
 			require.Equal(t, "UNSIGNED-PAYLOAD", h.Get("X-Amz-Content-Sha256"))
 			require.Equal(t, "4waSgw==", h.Get("X-Amz-Checksum-Crc32c"))
 			require.Contains(t, h.Get("Authorization"), "x-amz-checksum-crc32c", "the signature covers the checksum")
@@ -73,27 +77,25 @@ func TestS3UnsignedPayload(t *testing.T) {
 
 func TestS3UnsignedPayloadDamagedInTransit(t *testing.T) {
 	b, u := openUploads(t, "&unsigned_payload=true", func(r *http.Request, nth int) {
-		if nth == 1 {
+		if nth == 2 {
 			flipByte(r)
 		}
 	})
+	require.NoError(t, b.Create(t.Context(), "first", nil))
 	require.NoError(t, b.Create(t.Context(), "k", []byte("bytes")))
-	require.Len(t, u.headers, 2)
+	require.Len(t, u.headers, 3)
 	stored, _ := u.Object("b", "k")
 	require.Equal(t, "bytes", string(stored))
 }
 
 func TestS3UnsignedPayloadOnStoreThatIgnoresTheChecksum(t *testing.T) {
-	for _, damaged := range []bool{false, true} {
-		b, u := openUploads(t, "&unsigned_payload=true", func(r *http.Request, nth int) {
+	b, u := openUploads(t, "&unsigned_payload=true", func(r *http.Request, nth int) {
+		if nth != 3 {
 			r.Header.Del("X-Amz-Checksum-Crc32c")
-			if damaged && nth == 1 {
-				flipByte(r)
-			}
-		})
-		err := b.Create(t.Context(), "first", []byte("bytes"))
-		require.Equal(t, damaged, err != nil, "%v", err)
-		require.NoError(t, b.Create(t.Context(), "second", []byte("bytes")))
-		require.NotEmpty(t, u.headers[len(u.headers)-1].Get("Content-Md5"))
+		}
+	})
+	for i, hashed := range []bool{true, true, true, false, true} {
+		require.NoError(t, b.Create(t.Context(), fmt.Sprint(i), []byte("bytes")))
+		require.Equal(t, hashed, u.headers[i].Get("X-Amz-Content-Sha256") != "UNSIGNED-PAYLOAD", i)
 	}
 }

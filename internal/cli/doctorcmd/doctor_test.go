@@ -215,3 +215,8 @@ func TestClockText(t *testing.T) {
 		require.Equal(t, want, clockText(c))
 	}
 }
+
+func TestSigningText(t *testing.T) {
+	require.Contains(t, signingText(&doctor.Signing{MBPerS: 505}), "505 MB/s on this machine; that does not limit them")
+	require.Contains(t, signingText(&doctor.Signing{MBPerS: 505, Limits: true}), "unsigned_payload=true")
+}

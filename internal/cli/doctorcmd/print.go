@@ -34,10 +34,8 @@ func printDoctor(w io.Writer, ink output.Ink, r *doctor.Report) error {
 		b.WriteByte('\n')
 	}
 	fields := [][2]string{{"bucket", r.Bucket}, {"verdict", verdictText(ink, r)}, {"clock", clockText(r.Clock)}}
-	if s := r.Signing; s != nil && s.Limits {
-		fields = append(fields, [2]string{"signing", fmt.Sprintf(
-			"limits uploads: without TLS each one is hashed with SHA-256, of which this machine does %s MB/s; use https, or on a trusted network add unsigned_payload=true to the URL",
-			output.Digits(s.MBPerS))})
+	if r.Signing != nil {
+		fields = append(fields, [2]string{"signing", signingText(r.Signing)})
 	}
 	if r.Left != "" {
 		fields = append(fields, [2]string{"left", ink.Red(r.Left)})
@@ -59,6 +57,14 @@ func verdictText(ink output.Ink, r *doctor.Report) string {
 		return fmt.Sprintf("unclear: %s of %d could not be tested to the end", output.Plural(unclear, "promise"), len(r.Findings))
 	}
 	return ink.Green(fmt.Sprintf("good: keeps all %d promises", len(r.Findings)))
+}
+
+func signingText(s *doctor.Signing) string {
+	text := fmt.Sprintf("uploads without TLS are hashed with SHA-256, at up to %s MB/s on this machine", output.Digits(s.MBPerS))
+	if !s.Limits {
+		return text + "; that does not limit them"
+	}
+	return text + "; that limits them: use https, or unsigned_payload=true on a trusted network and a store that confirms CRC-32C checksums"
 }
 
 // clockText tells how far the store's clock is off: what lies between the bounds
