@@ -133,8 +133,8 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 	if err != nil {
 		return p.stats, fmt.Errorf("compact chain %d: %w", uint64(e), err)
 	}
-	if err := errors.Join(p.skipped...); err != nil {
-		return p.stats, fmt.Errorf("compact chain %d: %w", uint64(e), err)
+	if err := errors.Join(p.skipped...); err != nil { // by "data loss: " a client knows that another cycle cannot help
+		return p.stats, fmt.Errorf("compact chain %d: data loss: %w", uint64(e), err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

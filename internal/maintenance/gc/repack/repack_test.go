@@ -224,6 +224,7 @@ func TestLostIndexes(t *testing.T) {
 	require.True(t, w.Mem.Lose(fragment.ChainKey(epoch, 2)))
 	_, err := newCompactor(w).Chain(t.Context(), epoch, true)
 	require.ErrorIs(t, err, fragment.ErrCorrupt, "a loss that may be temporary is not made permanent")
+	require.ErrorContains(t, err, "data loss: ", "wpd gc run takes its exit code from that")
 	require.Equal(t, first, w.Chain().Cuts[0])
 	require.True(t, w.Chain().Cuts[1].Compacted(), "the other cuts are compacted all the same")
 
