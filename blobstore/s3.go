@@ -47,8 +47,12 @@ type s3Store struct {
 	checksCRC       atomic.Bool
 
 	needsMD5 atomic.Bool // the bucket takes a create only with Content-MD5
-	hashes   atomic.Bool // the SDK has hashed the body of the last create
+	hashes   atomic.Bool // the SDK has hashed the body of the last large create
 }
+
+// unsignedBytesMin is the size from which a create may go without its hash. Hashing a smaller one costs little, and
+// those include the keys of encrypted logs and the metadata.
+const unsignedBytesMin = 256 << 10
 
 // Create is one PutObject that sends the parts without a copy. gocloud's upload would copy them.
 //
@@ -95,12 +99,15 @@ func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 b
 	if s.unsignedPayload {
 		in.ChecksumCRC32C = checksumHeader(crc32.New(crc32.MakeTable(crc32.Castagnoli)), parts)
 	}
-	out, err := s.client.PutObject(ctx, in, s.unsigned)
+	large := size(parts) >= unsignedBytesMin
+	out, err := s.client.PutObject(ctx, in, func(o *s3.Options) { s.chooseSigning(o, large) })
 	if err != nil {
 		return receiptBare, err
 	}
 	res := s3Response(out.ResultMetadata)
-	s.hashes.Store(hashedBody(res.Request))
+	if large {
+		s.hashes.Store(hashedBody(res.Request))
+	}
 	s.checksCRC.Store(s.unsignedPayload && aws.ToString(out.ChecksumCRC32C) == *in.ChecksumCRC32C)
 	return etagReceipt(res), nil
 }
@@ -124,14 +131,14 @@ func s3Response(result middleware.Metadata) *http.Response {
 	return awsmiddleware.GetRawResponse(result).(*smithyhttp.Response).Response
 }
 
-// unsigned omits the hash of the body where TLS protects it. Over plain HTTP the body is signed, because nothing else
+// chooseSigning omits the hash of the body where TLS protects it. Over plain HTTP the body is signed, because nothing else
 // would detect changed bytes, unless a checksum takes its place.
-func (s *s3Store) unsigned(o *s3.Options) {
+func (s *s3Store) chooseSigning(o *s3.Options, large bool) {
 	if s.unsignedPayload {
 		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired // put has set one
 	}
 	switch {
-	case s.checksCRC.Load():
+	case large && s.checksCRC.Load():
 		o.APIOptions = append(slices.Clip(o.APIOptions), v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
 	case !s.trails || s.unsignedPayload:
 		o.APIOptions = append(slices.Clip(o.APIOptions), v4.UseDynamicPayloadSigningMiddleware)

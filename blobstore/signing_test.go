@@ -45,6 +45,8 @@ func openUploads(t *testing.T, params string, change func(r *http.Request, nth i
 	return b, u
 }
 
+var largeUpload = bytes.Repeat([]byte("data"), 64<<10)
+
 func flipByte(r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	body[0] ^= 1
@@ -59,16 +61,19 @@ func TestS3UnsignedPayload(t *testing.T) {
 		"&unsigned_payload=true&request_checksum_calculation=when_supported": false,
 	} {
 		b, u := openUploads(t, params, func(*http.Request, int) {})
-		require.NoError(t, b.Create(t.Context(), "first", nil), params)
+		require.NoError(t, b.Create(t.Context(), "first", largeUpload), params)
 		require.True(t, b.HashesPayloads(), "the store has confirmed no checksum yet")
-		require.NoError(t, b.Create(t.Context(), "k", []byte("1234"), []byte("56789")), params)
+		require.NoError(t, b.Create(t.Context(), "k", largeUpload[:5], largeUpload[5:]), params)
 		require.Equal(t, hashed, b.HashesPayloads(), params)
 		require.Len(t, u.headers, 2)
 		if h := u.headers[1]; !hashed {
 			require.Contains(t, b.URL(), "unsigned_payload=true")
 			require.Equal(t, "UNSIGNED-PAYLOAD", h.Get("X-Amz-Content-Sha256"))
-			require.Equal(t, "4waSgw==", h.Get("X-Amz-Checksum-Crc32c"))
 			require.Contains(t, h.Get("Authorization"), "x-amz-checksum-crc32c", "the signature covers the checksum")
+
+			require.NoError(t, b.Create(t.Context(), "small", []byte("1234"), []byte("56789")))
+			require.Equal(t, "4waSgw==", u.headers[2].Get("X-Amz-Checksum-Crc32c"))
+			require.Len(t, u.headers[2].Get("X-Amz-Content-Sha256"), 64, "a small upload is always hashed")
 		}
 	}
 	_, err := blobstore.Open(t.Context(), fakes3.URL("127.0.0.1:1", "b")+"&unsigned_payload=yes", blobstore.Options{})
@@ -82,10 +87,10 @@ func TestS3UnsignedPayloadDamagedInTransit(t *testing.T) {
 		}
 	})
 	require.NoError(t, b.Create(t.Context(), "first", nil))
-	require.NoError(t, b.Create(t.Context(), "k", []byte("bytes")))
+	require.NoError(t, b.Create(t.Context(), "k", largeUpload))
 	require.Len(t, u.headers, 3)
 	stored, _ := u.Object("b", "k")
-	require.Equal(t, "bytes", string(stored))
+	require.True(t, bytes.Equal(largeUpload, stored))
 }
 
 func TestS3UnsignedPayloadOnStoreThatIgnoresTheChecksum(t *testing.T) {
@@ -95,7 +100,7 @@ func TestS3UnsignedPayloadOnStoreThatIgnoresTheChecksum(t *testing.T) {
 		}
 	})
 	for i, hashed := range []bool{true, true, true, false, true} {
-		require.NoError(t, b.Create(t.Context(), fmt.Sprint(i), []byte("bytes")))
+		require.NoError(t, b.Create(t.Context(), fmt.Sprint(i), largeUpload))
 		require.Equal(t, hashed, u.headers[i].Get("X-Amz-Content-Sha256") != "UNSIGNED-PAYLOAD", i)
 	}
 }

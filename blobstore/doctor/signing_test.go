@@ -18,7 +18,7 @@ func TestSigningIsReportedOnlyIfUploadsAreHashed(t *testing.T) {
 		b, err := blobstore.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "b")+params, blobstore.Options{})
 		require.NoError(t, err)
 		require.NoError(t, b.Create(t.Context(), "first", nil))
-		require.NoError(t, b.Create(t.Context(), "second", nil))
+		require.NoError(t, b.Create(t.Context(), "second", make([]byte, 1<<20)))
 		require.Equal(t, hashed, signingOf(b, []Speed{{Request: "put", MBPerS: 1}}) != nil)
 		require.Nil(t, signingOf(b, nil))
 		require.NoError(t, b.Close())
