@@ -115,7 +115,7 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "find out what has changed the copy; wpd verify --bucket COPY checks the rest of it, and the next backup goes on as usual")
 	}
 	if errs.Has[*node.BackupDamageError](err) {
-		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "restore the objects in the cluster's bucket, or trim their entries and run wpd gc run; then back up again")
+		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "restore the objects in the cluster's bucket, or trim their entries and run wpd gc run; then back up again. If the loss stays, see docs/operations/repair.md")
 	}
 	if r == nil {
 		return err
