@@ -255,7 +255,7 @@ func TestConvert(t *testing.T) {
 	open := api.OpenRequest{Log: 1, Name: "p", ID: 2, Epoch: 3, Exclusive: true, Generation: 4, Reuse: true, Term: 5, Term64: 1<<64 - 1}
 	filled(t, open)
 	require.Equal(t, open, OpenFrom(OpenTo(open)))
-	opened := api.Opened{ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true, Codec: 1, Term64: 1<<64 - 1}
+	opened := api.Opened{DeepPipeline: true, ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true, Codec: 1, Term64: 1<<64 - 1}
 	filled(t, opened)
 	require.Equal(t, opened, OpenedFrom(OpenedTo(opened)))
 	level := api.Level{AtLeast: 1, Linearizable: true, MaxLag: time.Second, Uploaded: true, Incarnation: 2, Stable: true}

@@ -33,7 +33,7 @@ func TestConfigShow(t *testing.T) {
 	require.Equal(t, config.ShownSetting{Key: "window", Value: "3", Source: "file", Where: path}, got["window"])
 	require.Equal(t, config.ShownSetting{Key: "cache", Value: "1GiB", Source: "environment", Where: "WPD_CACHE"}, got["cache"])
 	require.Equal(t, config.ShownSetting{Key: "node_id", Value: "alpha", Source: "flag", Where: "--node-id"}, got["node_id"])
-	require.Equal(t, config.ShownSetting{Key: "prefetch", Value: "64MiB", Source: "default", Where: ""}, got["prefetch"])
+	require.Equal(t, config.ShownSetting{Key: "prefetch", Value: "160MiB", Source: "default", Where: ""}, got["prefetch"])
 	require.Regexp(t, `^s3://wpd\?.*region=x$`, got["bucket"].Value)
 
 	code, stdout, stderr = clitest.Run("config", "show", "--config", path)

@@ -268,7 +268,7 @@ func TestSizesAreLeftToTheNode(t *testing.T) {
 	require.NoError(t, err)
 	log := s.Config().Log
 	require.Equal(t, [4]int64{0, 0, 1 << 20, 0}, [4]int64{int64(log.Window), log.BufferBytes, log.PrefetchBytes, log.PrefetchNodeBytes})
-	for key, want := range map[string]string{"window": "12", "buffer": "96MiB", "prefetch": "1MiB", "prefetch_total": "64MiB"} {
+	for key, want := range map[string]string{"window": "12", "buffer": "96MiB", "prefetch": "1MiB", "prefetch_total": "160MiB"} {
 		require.Equal(t, want, s.lookup(key).shown(), key)
 	}
 }
