@@ -36,8 +36,9 @@ import (
 const (
 	// confirmTime is what slowConfirmations adds to each. It is far above the store's other latencies.
 	confirmTime = time.Second
-	// sharedTime is enough for a confirmation that is running, and for the two that a burst of requests may need.
-	sharedTime = 4 * confirmTime
+	// sharedTime is enough for the two confirmations that a burst of requests may need. Each may have to wait for one
+	// that the node has begun by itself.
+	sharedTime = 5 * confirmTime
 	// refusals is the number of batches that a Writer has in flight.
 	refusals = 64
 )
