@@ -146,14 +146,20 @@ func TestStatelessRefusalsShareAConfirmation(t *testing.T) {
 // lateConfirmations reads at once, and holds the result back.
 type lateConfirmations struct {
 	blobstore.Raw
+	running atomic.Int64
 	holding atomic.Bool
 	held    atomic.Int64
 	release chan struct{}
 }
 
 func (s *lateConfirmations) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+	if length != metalog.HeadLen {
+		return s.Raw.ReadRange(ctx, key, offset, length)
+	}
+	s.running.Add(1)
+	defer s.running.Add(-1)
 	data, size, err := s.Raw.ReadRange(ctx, key, offset, length)
-	if length != metalog.HeadLen || !s.holding.Load() {
+	if !s.holding.Load() {
 		return data, size, err
 	}
 	s.held.Add(1)
@@ -162,6 +168,16 @@ func (s *lateConfirmations) ReadRange(ctx context.Context, key string, offset, l
 		return data, size, err
 	case <-ctx.Done():
 		return nil, 0, ctx.Err()
+	}
+}
+
+// awaitIdle returns when no confirmation is running. The node also begins some by itself, and a request does not share
+// one that began before it.
+func (s *lateConfirmations) awaitIdle() {
+	synctest.Wait()
+	for s.running.Load() > 0 {
+		time.Sleep(time.Millisecond)
+		synctest.Wait()
 	}
 }
 
@@ -175,7 +191,7 @@ func TestStatelessRefusalNeedsALaterConfirmation(t *testing.T) {
 		require.NoError(t, b.open(old))
 		defer old.kill()
 		p := openRawProducer(t, node.Router(old.Node), old.put(t, "a", "1"))
-		synctest.Wait()
+		late.awaitIdle()
 
 		late.holding.Store(true)
 		early := p.send(1, 99)
