@@ -52,7 +52,12 @@ func TestStatelessShortLivesFreeSpace(t *testing.T) {
 				require.Less(t, b.entryBytes(), lives*entryBytes/2)
 				in := b.start()
 				require.Equal(t, entriesExcept(lives), in.get(t, "kept"))
-				require.LessOrEqual(t, len(in.get(t, "a")), 4)
+				trimmed, err := in.Client().Log(t.Context(), "a")
+				require.NoError(t, err)
+				info, err := trimmed.Info(t.Context()) // retention could overtake a read
+				require.NoError(t, err)
+				require.EqualValues(t, lives+1, info.Tail)
+				require.LessOrEqual(t, int(info.Tail-info.First), 4)
 				require.NoError(t, in.Close())
 				b.requireWhole()
 			})
