@@ -32,6 +32,8 @@ const (
 func (w *Writer) run(ctx context.Context) {
 	defer close(w.ended)
 	defer w.cancel()
+	defer w.timer.Stop()
+	defer context.AfterFunc(ctx, w.signal)()
 	for ctx.Err() == nil {
 		switch b, next := w.nextStep(); next {
 		case stepSend:
@@ -43,14 +45,7 @@ func (w *Writer) run(ctx context.Context) {
 		case stepEnd:
 			return
 		case stepWait:
-			select {
-			case <-w.wake:
-			case <-w.timer.C:
-				w.mu.Lock()
-				w.batcher.due = w.batcher.open != nil
-				w.mu.Unlock()
-			case <-ctx.Done():
-			}
+			<-w.wake // the timer and ctx signal too, which saves a select for each batch
 		}
 	}
 	w.mu.Lock()
@@ -60,6 +55,14 @@ func (w *Writer) run(ctx context.Context) {
 	}
 	w.endLocked(cause, false)
 	w.mu.Unlock()
+}
+
+// lingered makes the open batch due.
+func (w *Writer) lingered() {
+	w.mu.Lock()
+	w.batcher.due = w.batcher.open != nil
+	w.mu.Unlock()
+	w.signal()
 }
 
 func (w *Writer) nextStep() (*batch, step) {
@@ -146,8 +149,9 @@ func (w *Writer) answered(b *batch, ack api.Ack, err error, taken bool) {
 		p.roundFailed = true
 	}
 	canRetry := p.roundFailed && p.outstanding == 0
-	canSend := !p.roundFailed && (len(p.flight) == 0 || w.batcher.ready())
-	if canRetry || canSend {
+	canSend := !p.roundFailed && (w.batcher.ready() || p.idle() && !w.batcher.empty())
+	canEnd := w.err != nil && p.idle()
+	if canRetry || canSend || canEnd {
 		w.signal()
 	}
 }

@@ -50,7 +50,7 @@ type Writer struct {
 	handle *Log
 
 	wake   chan struct{} // tells run that there may be work
-	timer  *time.Timer   // fires when the open batch has lingered long enough
+	timer  *time.Timer   // calls lingered when the open batch has lingered long enough
 	cancel context.CancelFunc
 	ended  chan struct{} // closed when run has returned
 
@@ -106,7 +106,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		client: l.client, service: service, log: l.id,
 		closable: reuse && opened.Closable, exclusive: o.exclusive, linger: o.linger, limits: limits,
 		tracer: l.client.tracer.Load(), handle: l, stopOnError: o.stopOnError, openedAt: opened.Tail,
-		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), cancel: cancel, ended: make(chan struct{}), closed: make(chan struct{}),
+		wake: make(chan struct{}, 1), cancel: cancel, ended: make(chan struct{}), closed: make(chan struct{}),
 		budget:  inflight.NewBudget(o.inFlight),
 		stopped: make(chan struct{}),
 		batcher: batcher{limits: limits, inFlight: o.inFlight},
@@ -125,6 +125,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 			w.pipeline.acked, w.pipeline.lastAck = opened.Last, api.Ack{From: opened.LastLSN, To: opened.LastLSN + 1}
 		}
 	}
+	w.timer = time.AfterFunc(time.Hour, w.lingered)
 	w.timer.Stop()
 	if err := l.client.register(w); err != nil {
 		cancel()
