@@ -25,20 +25,22 @@ type batcher struct {
 	open     *batch // nil, or with at least one entry
 	queue    []*batch
 	due      bool // the open batch has waited long enough
+	filled   bool // the last batch was full, and no other has begun
 }
 
 // add puts an entry into the open batch, or into a new one if that is full. It returns the batch
 // and the entry's index in it. The caller has checked size against the limits.
 func (c *batcher) add(headers []Header, data []byte, size int) (*batch, int) {
+	if c.open != nil && !c.fits(c.open, size) {
+		c.closeFull()
+	}
 	b := c.open
-	switch {
-	case b == nil:
+	if b == nil {
 		b = c.newBatch()
-	case !c.fits(b, size):
-		c.closeBatch()
-		b = c.newBatch()
-		// After a full batch, another is likely.
+	}
+	if c.filled { // after a full batch, another is likely
 		b.builder.Grow(min(filledBytes(c.target(size), size), fragment.BatchEntriesMax*(size+entryOverheadMax)))
+		c.filled = false
 	}
 	if err := b.builder.Add(headers, data); err != nil {
 		panic(fmt.Sprintf("an entry of %d bytes in a batch of %d: %v", size, b.builder.Len(), err)) // it was checked
@@ -47,7 +49,7 @@ func (c *batcher) add(headers []Header, data []byte, size int) (*batch, int) {
 	b.count++
 	b.cost += costOf(size)
 	if c.open = b; b.count == fragment.BatchEntriesMax {
-		c.closeBatch()
+		c.closeFull()
 	}
 	return b, i
 }
@@ -87,6 +89,11 @@ func (c *batcher) closeBatch() {
 		c.queue = append(c.queue, b)
 		c.open, c.due = nil, false
 	}
+}
+
+func (c *batcher) closeFull() {
+	c.closeBatch()
+	c.filled = true
 }
 
 // push queues a complete batch after all entries that were added so far.

@@ -93,7 +93,7 @@ func (b *BatchBuilder) Add(headers []Header, data []byte) error {
 }
 
 func (b *BatchBuilder) firstChunk() []byte {
-	if b.expect > BatchBytesTarget { // no pooled chunk holds it
+	if b.expect >= BatchBytesTarget/4*3 { // join keeps such a chunk
 		return fresh(batchHeaderLen + b.expect)
 	}
 	return getScratch(0)

@@ -28,3 +28,15 @@ func TestBuilderGrow(t *testing.T) {
 		require.Equal(t, announced != right, copied, "announced %d", announced)
 	}
 }
+
+func TestBuilderGrowForAlmostTheTarget(t *testing.T) {
+	var b BatchBuilder
+	b.Grow(BatchEntriesMax * 1034)
+	require.NoError(t, b.Add(nil, make([]byte, 1024)))
+	chunk := b.chunks[0]
+	for range BatchEntriesMax - 1 {
+		require.NoError(t, b.Add(nil, make([]byte, 1024)))
+	}
+	got := b.Finish(BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1, LowestSeq: 1})
+	require.Same(t, &chunk[0], &got.Bytes()[0], "the entries were copied again")
+}
