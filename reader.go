@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -132,7 +133,7 @@ func (r *Reader) Next(ctx context.Context) (Entry, error) {
 		if err := r.noteCaughtUp(ctx); err != nil {
 			return Entry{}, err
 		}
-		if e, ok := r.entry(); ok {
+		if e := (Entry{}); r.entry(&e) {
 			return e, nil
 		}
 		if err := r.noteCaughtUp(ctx); err != nil { // entry may have passed LSNs without entries
@@ -156,13 +157,14 @@ func (r *Reader) NextBatch(ctx context.Context) ([]Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	for r.batch = append(r.batch[:0], e); len(r.batch) < fragment.BatchEntriesMax; {
-		e, ok := r.entry()
-		if !ok {
-			break // if the entry is damaged, the next call reports it
-		}
-		r.batch = append(r.batch, e)
+	most := 1 + int(min(max(r.end, r.pos)-r.pos, fragment.BatchEntriesMax-1))
+	r.batch = slices.Grow(r.batch[:0], most)[:most]
+	r.batch[0] = e
+	n := 1
+	for n < most && r.entry(&r.batch[n]) { // if an entry is damaged, the next call reports it
+		n++
 	}
+	r.batch = r.batch[:n]
 	return r.batch, nil
 }
 
@@ -194,15 +196,15 @@ func (r *Reader) Close() error {
 	return r.stream.Close()
 }
 
-// entry returns the next entry of the open batch. Without one, pos moves to the batch's end, unless
-// the entry is damaged.
-func (r *Reader) entry() (Entry, bool) {
+// entry puts the next entry of the open batch into out, and reports whether there is one. Without one, pos moves to
+// the batch's end, unless the entry is damaged.
+func (r *Reader) entry(out *Entry) bool {
 	for r.pos < r.end {
 		e, ok := r.entries.Next()
 		lsn, micros := r.entries.LSN(), r.entries.Time()
 		switch {
 		case !ok && r.entries.Err() != nil:
-			return Entry{}, false
+			return false
 		case !ok || lsn >= r.end:
 			r.pos = r.end
 		case lsn >= r.pos && micros >= r.since:
@@ -217,14 +219,20 @@ func (r *Reader) entry() (Entry, bool) {
 			if micros != r.micros {
 				r.micros, r.time = micros, timeOf(micros)
 			}
-			e = r.memory.own(e)
-			return Entry{LSN: lsn, Time: r.time, Headers: e.Headers, Data: e.Data}, true
+			if r.memory.copies {
+				e = r.memory.copyOf(e)
+			}
+			out.LSN = lsn
+			out.Time = r.time
+			out.Headers = e.Headers
+			out.Data = e.Data
+			return true
 		}
 	}
-	return Entry{}, false
+	return false
 }
 
-// advance takes one step towards the batch that covers pos, after entry has returned none.
+// advance takes one step towards the batch that covers pos, after entry has found none.
 func (r *Reader) advance(ctx context.Context) error {
 	if r.pos < r.end {
 		return r.lost(r.end, r.entries.Err())

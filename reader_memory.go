@@ -85,11 +85,8 @@ func (r *Reader) ownBatch(b fragment.Batch) (fragment.Batch, error) {
 	return b.VerifiedCopy(r.log)
 }
 
-// own returns an entry of the open batch that the caller may keep and change.
-func (m *readMemory) own(e fragment.Entry) fragment.Entry {
-	if !m.copies {
-		return e
-	}
+// copyOf returns a copy of an entry of the open batch, and counts it.
+func (m *readMemory) copyOf(e fragment.Entry) fragment.Entry {
 	m.copied += max(len(e.Data), shortEntryBytesMin)
 	return cloneEntry(e)
 }
