@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -187,10 +188,10 @@ const (
 	// Samples are handed over in chunks: at full speed, one by one would cost
 	// as much as the appends. A chunk is handed over after 100 µs at the
 	// latest, so that no acknowledgement is noticed much later than it came.
-	chunkSamples = 256
+	chunkSamples = 32
 	chunkAge     = int64(100 * time.Microsecond)
-	chunksMax    = 4096
-	chunksFree   = 64
+	chunksMax    = 32 << 10
+	chunksFree   = 4096
 )
 
 // stream appends without waiting for entries, at an interval or as fast as
@@ -287,17 +288,12 @@ func collect(ctx context.Context, in <-chan []sample, free chan<- []sample, time
 			if s.pending == nil {
 				now = SinceStart()
 			} else {
-				if done := s.pending.Done(); done != seen {
-					select {
-					case <-done:
-					case <-ctx.Done():
-						return ctx.Err()
-					}
-					now, seen = SinceStart(), done
-				}
 				var err error
 				if lsn, err = s.pending.Wait(ctx); err != nil {
-					return fmt.Errorf("append entry %d of producer %d to log %d: %w", s.seq, s.stream.producer, s.stream.log, err)
+					return cmp.Or(ctx.Err(), fmt.Errorf("append entry %d of producer %d to log %d: %w", s.seq, s.stream.producer, s.stream.log, err))
+				}
+				if done := s.pending.Done(); done != seen {
+					now, seen = SinceStart(), done
 				}
 			}
 			s.stream.ack(s.seq, lsn)
