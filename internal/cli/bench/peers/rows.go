@@ -66,11 +66,12 @@ func latencyRow(ctx context.Context, t *trial, n int) error {
 		return err
 	}
 	if n == 1 {
-		goal{"one daemon, one at a time, p50 ÷ NATS", 2, 0.9}.compare(sample.p50, "ms", r[0], "NATS", r[1])
+		goal{"one daemon, one at a time, p50 ÷ NATS", 1, 0.8}.compare(sample.p50, "ms", r[0], "NATS", r[1])
 		return nil
 	}
 	goal{"three daemons, one at a time, p50 ÷ NATS", 1.5, 0.7}.compare(sample.p50, "ms", r[0], "NATS", r[1])
 	goal{"three daemons, one at a time, p99 ÷ NATS", 1.5, 0.7}.compare(sample.p99, "ms", r[0], "NATS", r[1])
+	goal{"three daemons, one at a time, p99 ÷ p50", 5, 3}.print(median(sample.spread, r[0]), fmt.Sprintf("NATS %.2f", median(sample.spread, r[1])))
 	return nil
 }
 
@@ -127,7 +128,7 @@ func writersRow(ctx context.Context, t *trial) error {
 	if err != nil {
 		return err
 	}
-	goal{"64 writers, three daemons, appends/s ÷ NATS", 1, 2}.compare(sample.perSecond, "appends/s", r[0], "NATS", r[1])
+	goal{"64 writers, three daemons, appends/s ÷ NATS", 1.7, 3}.compare(sample.perSecond, "appends/s", r[0], "NATS", r[1])
 	return nil
 }
 

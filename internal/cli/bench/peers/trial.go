@@ -87,6 +87,7 @@ type sample struct {
 
 func (s sample) p50() float64       { return milliseconds(quantile(s.latencies, 0.5)) }
 func (s sample) p99() float64       { return milliseconds(quantile(s.latencies, 0.99)) }
+func (s sample) spread() float64    { return s.p99() / s.p50() }
 func (s sample) perSecond() float64 { return float64(s.count) / s.took.Seconds() }
 func (s sample) megabytes() float64 { return s.perSecond() * entryBytes / 1e6 }
 
