@@ -20,17 +20,46 @@ func BenchmarkRead(b *testing.B) {
 	require.NoError(b, err)
 	for _, size := range []string{"1KiB", "64KiB"} {
 		b.Run(size, func(b *testing.B) {
-			released, current := readerOf(b, releases[len(releases)-1].Binary(b), size), readerOf(b, now, size)
-			var before, after, ratios []float64
-			for b.Loop() {
-				x, y := released(), current()
-				before, after, ratios = append(before, x), append(after, y), append(ratios, y/x)
-			}
-			for unit, v := range map[string][]float64{"released-MB/s": before, "MB/s": after, "ratio": ratios} {
-				b.ReportMetric(slices.Sorted(slices.Values(v))[len(v)/2], unit)
-			}
+			inTurns(b, readerOf(b, releases[len(releases)-1].Binary(b), size), readerOf(b, now, size))
 		})
 	}
+}
+
+// BenchmarkEmbeddedRead compares an embedded replay of 1 GiB with that of the last release whose readers
+// shared their entries with the cache.
+func BenchmarkEmbeddedRead(b *testing.B) {
+	releases := compat.Releases()
+	i := slices.IndexFunc(releases, func(r compat.Release) bool { return r.Name() == "83decb5ec0e6" })
+	now, err := buildCurrent()
+	require.NoError(b, err)
+	reader := func(binary string) func() float64 {
+		return func() float64 { return benchRead(b, binary, "--bytes", "1GiB", "--rounds", "3").MBPerS }
+	}
+	inTurns(b, reader(releases[i].Binary(b)), reader(now))
+}
+
+// inTurns reports the median MB/s of both versions, and the median of their ratios.
+func inTurns(b *testing.B, released, current func() float64) {
+	var before, after, ratios []float64
+	for b.Loop() {
+		x, y := released(), current()
+		before, after, ratios = append(before, x), append(after, y), append(ratios, y/x)
+	}
+	for unit, v := range map[string][]float64{"released-MB/s": before, "MB/s": after, "ratio": ratios} {
+		b.ReportMetric(slices.Sorted(slices.Values(v))[len(v)/2], unit)
+	}
+}
+
+type readResult struct {
+	Log    string  `json:"log"`
+	MBPerS float64 `json:"mb_per_s"`
+}
+
+func benchRead(b *testing.B, binary string, args ...string) (result readResult) {
+	out, err := command(binary, nil, append([]string{"bench", "read", "-o", "json"}, args...)...).Output()
+	require.NoError(b, err)
+	require.NoError(b, json.Unmarshal(out, &result))
+	return result
 }
 
 // readerOf starts a server and fills a log. The result reads that, and returns the MB/s.
@@ -48,17 +77,6 @@ func readerOf(b *testing.B, binary, size string) func() float64 {
 	require.NoError(b, err)
 	require.True(b, strings.HasPrefix(ready, "ready grpc="), ready)
 	addr := strings.TrimPrefix(strings.Fields(ready)[1], "grpc=")
-	var result struct {
-		Log    string  `json:"log"`
-		MBPerS float64 `json:"mb_per_s"`
-	}
-	read := func(args ...string) float64 {
-		out, err := command(binary, nil, append([]string{"bench", "read", "--addr", addr, "--rounds", "1", "-o", "json"}, args...)...).Output()
-		require.NoError(b, err)
-		require.NoError(b, json.Unmarshal(out, &result))
-		return result.MBPerS
-	}
-	read("--size", size, "--bytes", "256MiB", "--keep")
-	log := result.Log
-	return func() float64 { return read("--reuse", log) }
+	log := benchRead(b, binary, "--addr", addr, "--rounds", "1", "--size", size, "--bytes", "256MiB", "--keep").Log
+	return func() float64 { return benchRead(b, binary, "--addr", addr, "--rounds", "1", "--reuse", log).MBPerS }
 }
