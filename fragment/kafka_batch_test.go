@@ -170,3 +170,22 @@ func FuzzKafkaBatch(f *testing.F) {
 		require.Equal(t, timeMax, stored)
 	})
 }
+
+func TestRecordsDoNotShareTheirTime(t *testing.T) {
+	const records = 200
+	b, _, err := finishKafka(recordtest.Encode(0, slices.Repeat([]recordtest.Record{{Time: 1234, Value: []byte("v")}}, records)...), KafkaOptions{})
+	require.NoError(t, err)
+	entries, err := b.Entries()
+	require.NoError(t, err)
+	var kept [][]byte
+	for e, ok := entries.Next(); ok; e, ok = entries.Next() {
+		require.Equal(t, []Header{{kafkaTimeHeader, []byte("1234")}}, e.Headers)
+		text := e.Headers[0].Value
+		text[0] = byte(len(kept))
+		kept = append(kept, append(text, '!'))
+	}
+	require.Len(t, kept, records)
+	for i, text := range kept {
+		require.Equal(t, []byte{byte(i), '2', '3', '4', '!'}, text)
+	}
+}

@@ -2,6 +2,7 @@ package fragment
 
 import (
 	"encoding/binary"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -106,9 +107,19 @@ type kafkaWalk struct {
 	timed    bool // the records have the producer's timestamps
 	baseTime int64
 
-	// Neighbours often have the same timestamp, and then share its text.
-	time     int64
-	timeText []byte
+	timeTexts []byte // of the last few records; it has space for further ones
+}
+
+// timeText returns a timestamp in bytes that no other entry has, because a reader may change them. records is how many
+// may still need one.
+func (k *kafkaWalk) timeText(millis int64, records int) []byte {
+	const textMax, textsPerAllocation = 20, 64
+	if cap(k.timeTexts)-len(k.timeTexts) < textMax {
+		k.timeTexts = make([]byte, 0, textMax*min(records, textsPerAllocation))
+	}
+	start := len(k.timeTexts)
+	k.timeTexts = strconv.AppendInt(k.timeTexts, millis, 10)
+	return slices.Clip(k.timeTexts[start:])
 }
 
 func (b Batch) kafkaEntries() (Entries, error) {
@@ -166,11 +177,7 @@ func (e *Entries) nextRecord(buf []Header) (Entry, bool) {
 		headers = headerRoom(buf, r.headers+1)
 	}
 	if k.timed {
-		if t := k.baseTime + r.timeDelta; k.timeText == nil || k.time != t {
-			text := strconv.AppendInt(make([]byte, 0, 16), t, 10)
-			k.time, k.timeText = t, text[:len(text):len(text)]
-		}
-		headers = append(headers, Header{kafkaTimeHeader, k.timeText})
+		headers = append(headers, Header{kafkaTimeHeader, k.timeText(k.baseTime+r.timeDelta, e.left+1)})
 	}
 	if r.value.null() {
 		nulls = append(nulls, ",value"...)
