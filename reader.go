@@ -523,7 +523,11 @@ func (r *Reader) checkEnd(ctx context.Context) error {
 	}
 	// Until ends a stream before the removed entries that come last, so no response tells of those.
 	if request.Until != 0 && r.pos != r.tail && r.pos != request.To && w.cleanedTo <= r.pos {
-		if err := r.probeEnd(ctx); err != nil {
+		err := r.probeEnd(ctx)
+		if err != nil && hasEnded(ctx) {
+			return err // the caller may repeat its call
+		}
+		if err != nil {
 			return w.warn(replacedValues, fmt.Errorf("find out whether the read ends in the cleaned part: %w", err))
 		}
 	}
@@ -531,6 +535,12 @@ func (r *Reader) checkEnd(ctx context.Context) error {
 		return nil
 	}
 	return w.warn(replacedValues, &ReplacedValuesError{LSN: r.pos, CleanedTo: w.cleanedTo})
+}
+
+// hasEnded also looks at the deadline, which gRPC can notice before ctx does.
+func hasEnded(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
 }
 
 // probeEnd notes whether the entry at the reader's position is removed. Log.Info would read all the log's indexes.
