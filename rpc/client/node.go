@@ -287,6 +287,8 @@ func (n *node) why(ctx context.Context, err error) error {
 		return errors.New("not tried yet")
 	case n.refusal != nil:
 		err = n.refusal
+	case errors.Is(context.Cause(ctx), context.Canceled):
+		return errors.New("had not answered yet when the call was cancelled")
 	case ctx.Err() != nil:
 		return errors.New("takes the connection, but does not answer")
 	}
