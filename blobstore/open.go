@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/internal/base/storelog"
+	"github.com/wpd-io/wpd/internal/base/storewrap"
 )
 
 // ErrURL is wrapped by errors of [Open] for URLs that can't be used.
@@ -53,6 +54,7 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open bucket %s: %w", shown, err)
 	}
+	raw = storewrap.Apply(ctx, raw)
 	if prefix != "" {
 		raw = prefixed{raw, prefix}
 	}
