@@ -94,3 +94,16 @@ func Place(rawURL string) string {
 	}
 	return "file://" + strings.TrimSuffix(filepath.ToSlash(filepath.Join(dir, rest)), "/") + "/"
 }
+
+// Below is the URL of a part of a bucket. An invalid URL stays as it is, because
+// opening it gives an error that hides its secrets.
+func Below(bucket, prefix string) string {
+	u, err := url.Parse(bucket)
+	if err != nil {
+		return bucket
+	}
+	q := u.Query()
+	q.Set("prefix", q.Get("prefix")+prefix)
+	u.RawQuery = q.Encode()
+	return u.String()
+}

@@ -3,13 +3,13 @@ package bench
 import (
 	"context"
 	"errors"
-	"net/url"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 )
 
 // casePlace makes a place for a case to run at, and returns the flags that name
@@ -39,7 +39,7 @@ const sweepMost = 2 * time.Minute
 // is started.
 func onBucket(bucket, dir string) casePlace {
 	return func(ctx context.Context, c benchCase) (_ []string, _ func() error, err error) {
-		place := below(bucket, rawlimit.ScratchPrefix+"bench-"+newRunID()+"/")
+		place := bucketurl.Below(bucket, rawlimit.ScratchPrefix+"bench-"+newRunID()+"/")
 		objects, err := blobstore.Open(ctx, place, blobstore.Options{})
 		if err != nil {
 			return nil, nil, err
@@ -73,17 +73,4 @@ func nodeOn(ctx context.Context, bucket, data string, c benchCase) (flags []stri
 		return append(flags, "--data-dir", data), stop, err
 	}
 	return []string{"--bucket", bucket, "--data-dir", data}, func() error { return nil }, nil
-}
-
-// below is the URL of a part of a bucket. An invalid URL stays as it is, because
-// opening it gives an error that hides its secrets.
-func below(bucket, prefix string) string {
-	u, err := url.Parse(bucket)
-	if err != nil {
-		return bucket
-	}
-	q := u.Query()
-	q.Set("prefix", q.Get("prefix")+prefix)
-	u.RawQuery = q.Encode()
-	return u.String()
 }

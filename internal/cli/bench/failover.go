@@ -226,15 +226,12 @@ func (b *failoverBenchmark) pause(ctx context.Context, writer *devcluster.Node, 
 		err := load.Flows(ctx)
 		return load.Worst(), err
 	}
-	// A signal takes effect a moment after it was sent, and the writer may still acknowledge in it.
-	first, err := load.After(ctx, sent.Add(signalDelay))
+	first, err := load.After(ctx, sent.Add(devcluster.SignalDelay))
 	if err == nil && b.signal == "STOP" {
 		err = writer.Cmd.Process.Kill()
 	}
 	return first.Sub(sent), err
 }
-
-const signalDelay = 10 * time.Millisecond
 
 // arrange sees to it that the writer of the log leads, or that another node does,
 // and returns the writer's number.

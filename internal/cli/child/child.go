@@ -41,6 +41,9 @@ func Start(ctx context.Context, args ...string) (*Process, error) {
 // Kill is kill -9. It does nothing to a process that is gone.
 func (c *Process) Kill() { _ = c.cmd.Process.Kill() }
 
+// Signal sends the process a signal.
+func (c *Process) Signal(s os.Signal) error { return c.cmd.Process.Signal(s) }
+
 // End lets the process see that its standard input has ended.
 func (c *Process) End() { _ = c.Stdin.Close() }
 

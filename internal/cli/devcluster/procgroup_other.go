@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// PauseSignal is nil: no signal pauses a process here.
-var PauseSignal os.Signal
+// PauseSignal and ResumeSignal are nil: no signal pauses a process here.
+var PauseSignal, ResumeSignal os.Signal
 
 // ownGroup has nothing to offer here: a Ctrl-C reaches all nodes.
 func ownGroup() *syscall.SysProcAttr { return nil }

@@ -11,6 +11,9 @@ import (
 	"github.com/wpd-io/wpd"
 )
 
+// SignalDelay is how long a signal may take to have its effect. The node may still acknowledge in that time.
+const SignalDelay = 10 * time.Millisecond
+
 // Steady appends numbered entries at a steady rate, whatever happens, and
 // remembers which were acknowledged and when.
 type Steady struct {
@@ -20,11 +23,17 @@ type Steady struct {
 	waiting   sync.WaitGroup // for what becomes of them
 
 	mu     sync.Mutex // guards what follows
-	acked  map[uint64]wpd.LSN
+	acked  map[uint64]acknowledgement
 	newest time.Time     // when the youngest append that is acknowledged was begun
 	worst  time.Duration // the longest append since the last call of Worst
 	moved  chan struct{} // closed and replaced with each answer
 	err    error         // the first append that failed
+}
+
+type acknowledgement struct {
+	lsn   wpd.LSN
+	begun time.Time
+	took  time.Duration
 }
 
 // StartSteady starts to append rate entries per second. The caller must call Stop.
@@ -33,7 +42,7 @@ func StartSteady(ctx context.Context, log *wpd.Log, rate float64) (*Steady, erro
 	if err != nil {
 		return nil, err
 	}
-	s := &Steady{w: w, acked: make(map[uint64]wpd.LSN), moved: make(chan struct{})}
+	s := &Steady{w: w, acked: make(map[uint64]acknowledgement), moved: make(chan struct{})}
 	ctx, s.cancel = context.WithCancel(ctx)
 	s.appending.Go(func() { s.run(ctx, time.Duration(float64(time.Second)/rate)) })
 	return s, nil
@@ -56,7 +65,9 @@ func (s *Steady) run(ctx context.Context, every time.Duration) {
 			defer s.mu.Unlock()
 			switch {
 			case err == nil:
-				s.acked[n], s.worst = lsn, max(s.worst, time.Since(begun))
+				took := time.Since(begun)
+				s.acked[n] = acknowledgement{lsn: lsn, begun: begun, took: took}
+				s.worst = max(s.worst, took)
 				if begun.After(s.newest) {
 					s.newest = begun
 				}
@@ -101,6 +112,18 @@ func (s *Steady) Worst() time.Duration {
 	return worst
 }
 
+// TimesSince returns how long each acknowledged append took that was begun after a moment.
+func (s *Steady) TimesSince(moment time.Time) (times []time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, a := range s.acked {
+		if a.begun.After(moment) {
+			times = append(times, a.took)
+		}
+	}
+	return times
+}
+
 // Flows waits until appends are acknowledged.
 func (s *Steady) Flows(ctx context.Context) error {
 	_, err := s.After(ctx, time.Now())
@@ -127,6 +150,13 @@ func (s *Steady) Stop() error {
 	return errors.Join(err, s.err)
 }
 
+// MismatchError means that a log is not as it was acknowledged.
+type MismatchError struct{ what string }
+
+func (e *MismatchError) Error() string { return e.what }
+
+func mismatchf(format string, args ...any) error { return &MismatchError{fmt.Sprintf(format, args...)} }
+
 // Verify reads the log, and finds every acknowledged entry where it was
 // acknowledged, and each number once and in order.
 func (s *Steady) Verify(ctx context.Context, log *wpd.Log) error {
@@ -136,22 +166,22 @@ func (s *Steady) Verify(ctx context.Context, log *wpd.Log) error {
 			return err
 		}
 		if len(e.Data) != 100 {
-			return fmt.Errorf("LSN %d has %d bytes, of which 100 were appended", e.LSN, len(e.Data))
+			return mismatchf("LSN %d has %d bytes, of which 100 were appended", e.LSN, len(e.Data))
 		}
 		n := binary.BigEndian.Uint64(e.Data)
 		if n <= last {
-			return fmt.Errorf("LSN %d has entry %d, after entry %d", e.LSN, n, last)
+			return mismatchf("LSN %d has entry %d, after entry %d", e.LSN, n, last)
 		}
 		last = n
-		if at, ok := s.acked[n]; ok {
-			if at != e.LSN {
-				return fmt.Errorf("entry %d was acknowledged at LSN %d, and is at %d", n, at, e.LSN)
+		if a, ok := s.acked[n]; ok {
+			if a.lsn != e.LSN {
+				return mismatchf("entry %d was acknowledged at LSN %d, and is at %d", n, a.lsn, e.LSN)
 			}
 			found++
 		}
 	}
 	if found != len(s.acked) {
-		return fmt.Errorf("%d of %d acknowledged entries are missing", len(s.acked)-found, len(s.acked))
+		return mismatchf("%d of %d acknowledged entries are missing", len(s.acked)-found, len(s.acked))
 	}
 	return nil
 }

@@ -32,6 +32,7 @@ type doctorConfig struct {
 	speed     bool
 	timeout   time.Duration
 	prices    []string
+	prove     time.Duration
 
 	clearVerdict bool
 }
@@ -63,11 +64,19 @@ then on. Once the store is repaired, --clear-verdict deletes that record.
 With --key-store it also checks that the key store works, and warns if it keeps versions
 of deleted objects, because those defeat the erasure of a log.
 
+--prove tests wpd on the store instead. For the given time it appends to a stateless node
+and then to a cluster of three, while it kills, pauses and replaces their processes,
+collects garbage and makes backups. It then recovers both, and checks every acknowledged
+entry. It says beforehand how many requests and dollars that takes at most, and stops
+there. It removes what it wrote, also after one Ctrl-C. Its report shows the same run on
+a model of S3 beside yours, and has no bucket name or credential.
+
 Exit codes: 0 if all promises were kept, 7 if one was broken, now or in that record
 (use another store), and 5 if the store could not be used or the test did not finish.
 A pass does not prove that the store always behaves, and the command cannot test
 whether stored data survives a power loss.`,
 		Example: `  wpd doctor --bucket 's3://wpd?region=eu-central-1'
+  wpd doctor --bucket 's3://wpd?region=eu-central-1' --prove 2m
   wpd doctor --bucket file:///mnt/nfs/wpd --quick
   wpd doctor --bucket gs://wpd -o json | jq '.findings[] | select(.verdict != "kept")'`,
 		Args: cobra.NoArgs,
@@ -82,6 +91,7 @@ whether stored data survives a power loss.`,
 	f.BoolVar(&c.speed, "speed", true, "also measure request speed")
 	f.DurationVar(&c.timeout, "timeout", 10*time.Minute, "stop after this long, and report what was not tested as unclear; one check gets a part of it")
 	f.BoolVar(&c.clearVerdict, "clear-verdict", false, "if the bucket passes, delete the record of a failed startup check")
+	f.DurationVar(&c.prove, "prove", 0, "test wpd itself on the bucket, with faults for this long: 1s to 1h")
 	price.AddFlag(f, &c.prices)
 	_ = cmd.MarkFlagRequired("bucket") // it is there
 	return cmd
@@ -117,6 +127,9 @@ func (c *doctorConfig) options(cmd *cobra.Command) (doctor.Options, error) {
 }
 
 func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
+	if cmd.Flags().Changed("prove") {
+		return c.runProof(cmd)
+	}
 	o, err := c.options(cmd)
 	if err != nil {
 		return err

@@ -23,6 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/logcmd"
 	"github.com/wpd-io/wpd/internal/cli/mirrorcmd"
 	"github.com/wpd-io/wpd/internal/cli/pgcmd"
+	"github.com/wpd-io/wpd/internal/cli/proof"
 	"github.com/wpd-io/wpd/internal/cli/readcmd"
 	"github.com/wpd-io/wpd/internal/cli/restorecmd"
 	"github.com/wpd-io/wpd/internal/cli/servecmd"
@@ -136,6 +137,7 @@ Exit codes:
 		newReferenceCommand(),
 		demo.NewIngestCommand(),
 		doctorcmd.NewRacerCommand(),
+		proof.NewNodeCommand(),
 	)
 	return root
 }

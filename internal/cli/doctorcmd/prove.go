@@ -1,0 +1,73 @@
+package doctorcmd
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/proof"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
+)
+
+// proveMax bounds the memory for the keys and entries that a proof remembers.
+const proveMax = time.Hour
+
+// storeTestFlags belong to the test of the store alone.
+var storeTestFlags = []string{"key-store", "rounds", "processes", "quick", "speed", "timeout", "clear-verdict"}
+
+func (c *doctorConfig) checkProof(cmd *cobra.Command) error {
+	if c.prove < time.Second || c.prove > proveMax {
+		return exit.Usagef(cmd, "--prove is %v; want 1s to 1h, for example 2m", c.prove)
+	}
+	for _, name := range storeTestFlags {
+		if cmd.Flags().Changed(name) {
+			return exit.Usagef(cmd, "--%s is for the test of the store alone; leave out either that or --prove", name)
+		}
+	}
+	if strings.HasPrefix(c.bucket, "mem:") {
+		return exit.Usagef(cmd, "--prove needs a bucket that several processes share, which mem:// is not; give a directory or a cloud's bucket")
+	}
+	return blobstore.CheckURL(c.bucket)
+}
+
+// runProof is wpd doctor --prove.
+func (c *doctorConfig) runProof(cmd *cobra.Command) error {
+	if err := c.checkProof(cmd); err != nil {
+		return err
+	}
+	prices, err := price.Of(c.bucket, c.prices)
+	if err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	progress := output.NewProgress(cmd)
+	o := proof.Options{Bucket: c.bucket, Prefix: proof.NewPrefix(), Duration: c.prove, Limits: proof.Limits(c.prove)}
+	o.Progress = func(step string) { progress.Say("%s", step) }
+	fmt.Fprintln(cmd.ErrOrStderr(), announcement(o, prices))
+	began := time.Now()
+	store, model := proof.Run(cmd.Context(), o)
+	progress.Clear()
+	report := proof.NewReport(o, prices, store, model, time.Since(began))
+	if err := output.Result(cmd, report, report.Print); err != nil {
+		return errors.Join(report.Err(), err)
+	}
+	if interrupted := cmd.Context().Err(); interrupted != nil && report.Verdict != proof.Failed && store.Left == "" {
+		return interrupted
+	}
+	return report.Err()
+}
+
+// announcement says what a proof will do. prices may be nil.
+func announcement(o proof.Options, prices *price.List) string {
+	cost := "This bucket has no list prices; --prices gives them."
+	if prices != nil {
+		cost = fmt.Sprintf("They cost at most %s (prices: %s).", price.Text(o.Limits.Dollars(prices)), prices.Source)
+	}
+	return fmt.Sprintf("This injects faults for %v, and then checks the result. It writes only below %s, and removes that.\nIt stops at %s requests. %s",
+		o.Duration, o.Prefix, output.Count(o.Limits.Total()), cost)
+}

@@ -1,0 +1,91 @@
+package proof
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"sync/atomic"
+
+	"github.com/wpd-io/wpd/internal/cli/child"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+// process is the parent's side of a node.
+type process struct {
+	config nodeConfig
+	child  *child.Process
+	ready  chan struct{} // closed once it serves
+	ended  chan struct{} // closed once it is gone, and the ledger has all its events
+	killed atomic.Bool
+}
+
+// start starts a node, and does not wait for it. A node that ends by itself stops the run, unless it was superseded.
+func (r *run) start(ctx context.Context, config nodeConfig) (*process, error) {
+	c, err := child.Start(context.WithoutCancel(ctx), nodeCommand)
+	if err != nil {
+		return nil, fmt.Errorf("start a node: %w", err)
+	}
+	p := &process{config: config, child: c, ready: make(chan struct{}), ended: make(chan struct{})}
+	r.processes = append(r.processes, p)
+	go func() {
+		defer close(p.ended)
+		p.relay(r.ledger)
+		c.End()
+		err := c.Wait()
+		if status, ok := errors.AsType[*exec.ExitError](err); p.killed.Load() || ok && status.ExitCode() == exit.Superseded {
+			return
+		}
+		r.stop(fmt.Errorf("a node has ended (%v): %s", err, c.Stderr()))
+	}()
+	return p, nil
+}
+
+// relay passes the process's events to the ledger, until its output ends.
+func (p *process) relay(l *ledger) {
+	in, out := json.NewDecoder(p.child.Out), json.NewEncoder(p.child.Stdin)
+	send := func(v any) { _ = out.Encode(v) } // it fails only if the process has ended, whose last events still count
+	send(p.config)
+	for {
+		var e event
+		if in.Decode(&e) != nil { // a kill can cut an event short
+			return
+		}
+		switch {
+		case e.Ready:
+			close(p.ready)
+		case e.End != nil:
+			l.end(*e.End)
+		case e.Begin != nil:
+			if began, err := l.begin(*e.Begin); err == nil { // a refusal has stopped the run
+				send(began)
+			}
+		}
+	}
+}
+
+// kill returns once the process is gone. It also ends one that is paused.
+func (p *process) kill() {
+	p.killed.Store(true)
+	p.child.Kill()
+	<-p.ended
+}
+
+// killAll kills the nodes that still run.
+func (r *run) killAll() {
+	for _, p := range r.processes {
+		p.kill()
+	}
+	r.processes = nil
+}
+
+// await waits for a process to become ready, or to end.
+func await(ctx context.Context, happened <-chan struct{}) error {
+	select {
+	case <-happened:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,128 @@
+package proof
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"math/rand/v2"
+	"regexp"
+	"time"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/storewrap"
+	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+)
+
+// recording returns a context in which all buckets tell r of their requests. With model, they behave like S3.
+func recording(ctx context.Context, r recorder, model bool) context.Context {
+	return storewrap.With(ctx, func(raw blobstore.Raw) blobstore.Raw {
+		if model {
+			raw = storeprofile.New(raw, storeprofile.S3(), rand.Uint64())
+		}
+		return recorded{raw, r}
+	})
+}
+
+// recorded is a store whose requests pass a recorder.
+type recorded struct {
+	blobstore.Raw
+	recorder recorder
+}
+
+// do sends a request with send, which fills in what is special to its kind.
+func (s recorded) do(ctx context.Context, q request, send func(*answer) error) error {
+	began, err := s.recorder.begin(q)
+	if err != nil {
+		return err
+	}
+	a := answer{Request: q, Began: began}
+	start := time.Now()
+	err = send(&a)
+	if a.Took == 0 {
+		a.Took = time.Since(start)
+	}
+	switch {
+	case err == nil:
+		a.Outcome = succeeded
+	case errors.Is(err, fs.ErrExist):
+		a.Outcome = exists
+	case errors.Is(err, fs.ErrNotExist):
+		a.Outcome = missing
+	case errors.Is(ctx.Err(), context.Canceled):
+		a.Outcome = cancelled
+	default:
+		a.Outcome = failed
+		a.Failure = failureOf(err)
+	}
+	s.recorder.end(a)
+	return err
+}
+
+var plainCode = regexp.MustCompile(`^[A-Za-z]{1,40}$`)
+
+// failureOf describes an error without its text, which may name the bucket, the account or a key's id.
+func failureOf(err error) string {
+	status, code, answered := blobstore.Told(err)
+	switch {
+	case answered && plainCode.MatchString(code):
+		return fmt.Sprintf("status %d %s", status, code)
+	case answered:
+		return fmt.Sprintf("status %d", status)
+	case errors.Is(err, context.DeadlineExceeded):
+		return "timeout"
+	}
+	return "no status"
+}
+
+func (s recorded) Create(ctx context.Context, key string, parts [][]byte) error {
+	return s.do(ctx, request{Kind: kindCreate, Key: key}, func(a *answer) error {
+		a.Content.Sum = fragment.Checksum(parts...)
+		for _, p := range parts {
+			a.Content.Size += int64(len(p))
+		}
+		return s.Raw.Create(ctx, key, parts)
+	})
+}
+
+func (s recorded) ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
+	err = s.do(ctx, request{Kind: kindRead, Key: key}, func(a *answer) (err error) {
+		data, size, err = s.Raw.ReadRange(ctx, key, offset, length)
+		a.Content.Size = size
+		return err
+	})
+	return data, size, err
+}
+
+func (s recorded) Delete(ctx context.Context, key string) error {
+	return s.do(ctx, request{Kind: kindDelete, Key: key}, func(*answer) error { return s.Raw.Delete(ctx, key) })
+}
+
+func (s recorded) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		err := s.do(ctx, request{Kind: kindList, Key: prefix, After: after}, func(a *answer) error {
+			start := time.Now()
+			for key, err := range s.Raw.List(ctx, prefix, after) {
+				if err != nil {
+					return err
+				}
+				if a.Took == 0 {
+					a.Took = time.Since(start)
+				}
+				if key != "" {
+					a.Keys = append(a.Keys, key)
+				}
+				if !yield(key, nil) {
+					return nil
+				}
+			}
+			a.Whole = true
+			return nil
+		})
+		if err != nil {
+			yield("", err)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package proof
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/cli/buildinfo"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
+)
+
+// Report is meant for a bug report, so it has neither the bucket's URL nor a store's error text.
+type Report struct {
+	Verdict     Verdict        `json:"verdict"`
+	Wpd         buildinfo.Info `json:"wpd"`
+	Cores       int            `json:"cores"`
+	Scheme      string         `json:"scheme"`
+	OwnEndpoint bool           `json:"own_endpoint"` // the URL names a server
+	Seconds     float64        `json:"seconds"`
+	Limits      Requests       `json:"limits"`
+	Dollars     *float64       `json:"usd,omitempty"` // of the requests that were made
+	Store       *Result        `json:"store"`
+	Model       *Result        `json:"model,omitempty"`
+}
+
+// NewReport describes the results of Run. prices and model may be nil.
+func NewReport(o Options, prices *price.List, store, model *Result, took time.Duration) *Report {
+	r := &Report{Wpd: buildinfo.Read(), Cores: runtime.NumCPU(), Seconds: output.Round(took.Seconds()), Limits: o.Limits, Store: store, Model: model}
+	r.Verdict = r.deciding().Verdict
+	if u, err := url.Parse(o.Bucket); err == nil {
+		r.Scheme = u.Scheme
+		r.OwnEndpoint = u.Query().Has("endpoint") || u.Query().Has("domain")
+	}
+	if prices != nil {
+		r.Dollars = new(price.Round(store.Requests.Dollars(prices)))
+	}
+	return r
+}
+
+// deciding returns the model's result if only that has not passed, which points to wpd or this machine.
+func (r *Report) deciding() *Result {
+	if r.Store.Verdict == Passed && r.Model != nil {
+		return r.Model
+	}
+	return r.Store
+}
+
+// Err returns the command's error, with its exit code; nil if the proof has passed.
+func (r *Report) Err() error {
+	result := r.deciding()
+	if result.Verdict == Passed {
+		return nil
+	}
+	err := fmt.Errorf("%s: %w", result.Step, result.Err)
+	if result == r.Model {
+		err = fmt.Errorf("on the model of S3: %w", err)
+	}
+	switch {
+	case result.brokeAPromise && result == r.Store:
+		return exit.Advise(exit.WithCode(exit.DataLoss, err), "use another store; docs/operations/stores.md says which are known, and what to set")
+	case result.Verdict == Failed:
+		return exit.Advise(exit.WithCode(exit.DataLoss, err), "test the store alone, without --prove; if it passes, report this to wpd's maintainers")
+	}
+	return exit.Advise(exit.WithCode(exit.Unavailable, err), exit.CheckAccess+"; wpd doctor without --prove tests the store alone")
+}
+
+// Print shows the report to a person.
+func (r *Report) Print(w io.Writer, ink output.Ink) error {
+	if err := r.printTimes(w, ink); err != nil {
+		return err
+	}
+	s := r.Store
+	store := r.Scheme
+	if r.OwnEndpoint {
+		store += ", at an endpoint of its own"
+	}
+	requests := fmt.Sprintf("%s of at most %s", output.Count(s.Requests.Total()), output.Count(r.Limits.Total()))
+	if r.Dollars != nil {
+		requests += ", for " + price.Text(*r.Dollars)
+	}
+	removed := "everything that it wrote"
+	if s.Left != "" {
+		removed = ink.Red("not everything: delete what is left below " + s.Left)
+	}
+	fields := [][2]string{
+		{"wpd", strings.TrimSpace(r.Wpd.Version+" "+r.Wpd.Commit) + ", on " + r.Wpd.Platform + " with " + output.Plural(r.Cores, "core")},
+		{"store", store},
+		{deploymentStateless, countsText(s.Faults[deploymentStateless])},
+		{deploymentCluster, countsText(s.Faults[deploymentCluster])},
+		{"requests", requests},
+		{"failed requests", countsText(s.Failures)},
+		{"removed", removed},
+		{"took", output.Duration(output.Seconds(r.Seconds))},
+		{"verdict", verdictText(ink, s)},
+	}
+	if r.Model != nil && r.Model.Verdict != Passed {
+		fields = append(fields, [2]string{"on the model", verdictText(ink, r.Model)})
+	}
+	return output.Fields(w, ink, fields)
+}
+
+func (r *Report) printTimes(w io.Writer, ink output.Ink) error {
+	var rows [][]string
+	for _, figure := range []string{
+		string(kindCreate), string(kindRead), string(kindList), string(kindDelete),
+		figureStatelessAppend, figureStatelessKill, figureClusterAppend, figureClusterKill, figureClusterPause,
+	} {
+		if t := r.Store.Times[figure]; t.Count > 0 {
+			rows = append(rows, slices.Concat([]string{figure, output.Count(t.Count)}, timeCells(r.Store, figure), timeCells(r.Model, figure)))
+		}
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	columns := []output.Column{{Title: "TIME OF", Left: true}, {Title: "COUNT"}, {Title: "P50"}, {Title: "P99"}, {Title: "MODEL P50"}, {Title: "MODEL P99"}}
+	if err := output.Table(w, ink, columns, rows); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(w)
+	return err
+}
+
+// timeCells leaves out a 99th percentile of fewer than 100 measurements. r may be nil.
+func timeCells(r *Result, figure string) []string {
+	cells := []string{"-", "-"}
+	if r == nil {
+		return cells
+	}
+	t := r.Times[figure]
+	if t.Count > 0 {
+		cells[0] = output.Micros(t.P50)
+	}
+	if t.Count >= 100 {
+		cells[1] = output.Micros(t.P99)
+	}
+	return cells
+}
+
+func countsText(counts map[string]int) string {
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprintf("%s (%s)", name, output.Count(counts[name])))
+	}
+	if len(parts) == 0 {
+		return "-"
+	}
+	return strings.Join(parts, ", ")
+}
+
+func verdictText(ink output.Ink, r *Result) string {
+	switch r.Verdict {
+	case Passed:
+		return ink.Green(fmt.Sprintf("passed: all %s acknowledged entries were read back, and the store never contradicted itself", output.Count(r.Acknowledged)))
+	case Failed:
+		return ink.Red(fmt.Sprintf("FAILED at %q: %s", r.Step, r.Why))
+	}
+	return fmt.Sprintf("unclear, ended at %q: %s", r.Step, r.Why)
+}
