@@ -21,13 +21,11 @@ import (
 )
 
 func TestGuideShowsTheTestedRecipesForASuffix(t *testing.T) {
-	page, err := os.ReadFile("docs/use/forks.md")
+	page, err := os.ReadFile("docs/use/drop-a-suffix.md")
 	require.NoError(t, err)
 	source, err := os.ReadFile("example_suffix_test.go")
 	require.NoError(t, err)
-	_, section, _ := strings.Cut(string(page), "\n## Drop a suffix\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	blocks := strings.Split(section, "```go\n")[1:]
+	blocks := strings.Split(string(page), "```go\n")[1:]
 	require.Len(t, blocks, 2)
 	for _, rest := range blocks {
 		block, _, _ := strings.Cut(rest, "```")
