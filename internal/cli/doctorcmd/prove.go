@@ -1,9 +1,12 @@
 package doctorcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,8 +52,10 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	o := proof.Options{Bucket: c.bucket, Prefix: proof.NewPrefix(), Duration: c.prove, Limits: proof.Limits(c.prove)}
 	o.Progress = func(step string) { progress.Say("%s", step) }
 	fmt.Fprintln(cmd.ErrOrStderr(), announcement(o, prices))
+	ctx, stop := untilHangup(cmd.Context())
+	defer stop()
 	began := time.Now()
-	store, model := proof.Run(cmd.Context(), o)
+	store, model := proof.Run(ctx, o)
 	progress.Clear()
 	report := proof.NewReport(o, prices, store, model, time.Since(began))
 	if err := output.Result(cmd, report, report.Print); err != nil {
@@ -62,6 +67,14 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	return report.Err()
 }
 
+// untilHangup lets a proof clean up when its terminal is closed, unless it was started with nohup.
+func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	if signal.Ignored(syscall.SIGHUP) {
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
+}
+
 // announcement says what a proof will do. prices may be nil.
 func announcement(o proof.Options, prices *price.List) string {
 	cost := "This bucket has no list prices; --prices gives them."
@@ -69,5 +82,5 @@ func announcement(o proof.Options, prices *price.List) string {
 		cost = fmt.Sprintf("They cost at most %s (prices: %s).", price.Text(o.Limits.Dollars(prices)), prices.Source)
 	}
 	return fmt.Sprintf("This injects faults for %v, and then checks the result. It writes only below %s, and removes that.\nIt stops at %s requests. %s",
-		o.Duration, o.Prefix, output.Count(o.Limits.Total()), cost)
+		o.Duration, o.WholePrefix(), output.Count(o.Limits.Total()), cost)
 }

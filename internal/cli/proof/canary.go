@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
@@ -36,7 +37,8 @@ func (r *run) startCanary(ctx context.Context) (stop func()) {
 
 func canaryKey(n int) string { return fmt.Sprintf("%s%08d", canaryPrefix, n) }
 
-// canaryRound races for a new key, creates it once more, and lists it. It ignores errors, which the ledger has counted.
+// canaryRound races for a new key, creates it once more, reads it and lists it. It ignores errors, which the ledger
+// has counted.
 func (r *run) canaryRound(ctx context.Context, n int) {
 	ctx, cancel := context.WithTimeout(ctx, requestWait)
 	defer cancel()
@@ -47,6 +49,7 @@ func (r *run) canaryRound(ctx context.Context, n int) {
 	race.Go(func() { create("other") })
 	race.Wait()
 	create("too late")
+	_, _, _ = store.ReadRange(ctx, canaryKey(n), 0, blobstore.ObjectBytesMax)
 	for range store.List(ctx, canaryPrefix, canaryKey(n-1)) {
 	}
 }

@@ -2,6 +2,7 @@ package proof
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -11,10 +12,14 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
-// lateCreateWait is how long a store may take to carry out a create whose sender was killed.
-const lateCreateWait = time.Second
+const (
+	stepCleanUp = "remove the objects"
+	// lateCreateWait is how long a store may take to carry out a create whose sender was killed.
+	lateCreateWait = time.Second
+	listingsMax    = 3
+)
 
-const stepCleanUp = "remove the objects"
+var errStillListed = errors.New("the store still lists objects that it has deleted")
 
 // cleanUp removes the run's objects. No process may be running.
 func (r *run) cleanUp(ctx context.Context) error {
@@ -24,7 +29,7 @@ func (r *run) cleanUp(ctx context.Context) error {
 	defer cancel()
 	if err := r.sweep(ctx); err != nil {
 		r.result.Left = r.Prefix
-		return fmt.Errorf("remove the objects below %s: %w", r.Prefix, err)
+		return fmt.Errorf("remove the objects below %s: %w", r.ledger.prefix, err)
 	}
 	return nil
 }
@@ -42,7 +47,7 @@ func (r *run) sweep(ctx context.Context) error {
 	if err := eachKey(ctx, keys, r.bucket.Delete); err != nil {
 		return err
 	}
-	for {
+	for range listingsMax {
 		if err := retry.Sleep(ctx, lateCreateWait); err != nil {
 			return err
 		}
@@ -51,4 +56,5 @@ func (r *run) sweep(ctx context.Context) error {
 			return err
 		}
 	}
+	return errStillListed
 }

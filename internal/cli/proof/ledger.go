@@ -137,6 +137,8 @@ func (l *ledger) readLocked(a answer) string {
 		return fmt.Sprintf("the store has lost %s: it acknowledged the create, and a later read found no object", l.short(key))
 	case a.Outcome == succeeded && a.Content.Size != o.content.Size:
 		return fmt.Sprintf("the store has changed %s: it was created with %d bytes, and has %d", l.short(key), o.content.Size, a.Content.Size)
+	case a.Outcome == succeeded && a.Whole && a.Content != o.content:
+		return fmt.Sprintf("a read of %s has returned other bytes than were created", l.short(key))
 	}
 	return ""
 }

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
@@ -49,10 +50,10 @@ func (r *run) createFirst(ctx context.Context, key string) error {
 	}
 }
 
-// readObjects looks for every object that the store has acknowledged and nothing has deleted.
+// readObjects reads every object that the store has acknowledged and nothing has deleted.
 func (r *run) readObjects(ctx context.Context) error {
 	return eachKey(ctx, r.ledger.storedKeys(), func(ctx context.Context, key string) error {
-		_, _, err := r.bucket.ReadRange(ctx, key, 0, 1)
+		_, _, err := r.bucket.ReadRange(ctx, key, 0, blobstore.ObjectBytesMax)
 		return err
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"strings"
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/internal/cli/child"
@@ -33,13 +34,25 @@ func (r *run) start(ctx context.Context, config nodeConfig) (*process, error) {
 		defer close(p.ended)
 		p.relay(r.ledger)
 		c.End()
-		err := c.Wait()
-		if status, ok := errors.AsType[*exec.ExitError](err); p.killed.Load() || ok && status.ExitCode() == exit.Superseded {
-			return
+		if err := p.wait(); err != nil {
+			r.stop(err)
 		}
-		r.stop(fmt.Errorf("a node has ended (%v): %s", err, c.Stderr()))
 	}()
 	return p, nil
+}
+
+// wait returns an error with the node's exit code, unless it was killed or superseded.
+func (p *process) wait() error {
+	err := p.child.Wait()
+	code := exit.Unexpected
+	if status, ok := errors.AsType[*exec.ExitError](err); ok {
+		code = status.ExitCode()
+	}
+	if p.killed.Load() || code == exit.Superseded {
+		return nil
+	}
+	said, _, _ := strings.Cut(p.child.Stderr(), "\n  try: ") // its advice is for a deployment that stays
+	return exit.WithCode(code, fmt.Errorf("a node has ended (%v): %s", err, said))
 }
 
 // relay passes the process's events to the ledger, until its output ends.

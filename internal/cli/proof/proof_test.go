@@ -3,6 +3,7 @@ package proof_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -92,6 +93,7 @@ func TestProof(t *testing.T) {
 	t.Run("fails on unsafe stores", testFailsOnUnsafeStores)
 	t.Run("stops at its limits", testStopsAtItsLimits)
 	t.Run("cleans up when interrupted", testCleansUpWhenInterrupted)
+	t.Run("lists deleted objects", testListsDeletedObjects)
 	t.Run("without a permission", testWithoutAPermission)
 }
 
@@ -100,7 +102,7 @@ func testPasses(t *testing.T) {
 	s := newStore(t, nil)
 	code, stdout, stderr := clitest.Run("doctor", "--bucket", s.url, "--prove", "1s", "-o", "json")
 	require.Zero(t, code, "%s%s", stdout, stderr)
-	require.Regexp(t, `^This injects faults for 1s, .* below scratch/proof-\w+/, .*\nIt stops at [\d,]+ requests. They cost at most \$0\.\d\d `, stderr)
+	require.Regexp(t, `^This injects faults for 1s, .* below tenant/scratch/proof-\w+/, .*\nIt stops at [\d,]+ requests. They cost at most \$0\.\d\d `, stderr)
 	s.requireAsBefore(t)
 	s.requireAnonymous(t, stdout)
 
@@ -168,6 +170,18 @@ func testFailsOnUnsafeStores(t *testing.T) {
 			},
 			saw: `(has lost|lacked|two different creates of) \w+/chains/`,
 		},
+		"returns other bytes": {
+			chance: func(s *store, r *http.Request) bool {
+				_, there := s.Object(bucketName, strings.TrimPrefix(r.URL.Path, "/"+bucketName+"/"))
+				return r.Method == http.MethodGet && there && strings.Contains(r.URL.Path, "/canary/")
+			},
+			every: 5,
+			wrong: func(s *store, w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("ETag", `"x"`)
+				http.ServeContent(w, r, "", time.Time{}, strings.NewReader(strings.ToUpper(s.direct(r.Method, r.URL.Path))))
+			},
+			saw: "has returned other bytes",
+		},
 		"lists without the last key": {
 			chance: func(_ *store, r *http.Request) bool { return r.URL.Query().Has("list-type") },
 			every:  25,
@@ -225,6 +239,25 @@ func testCleansUpWhenInterrupted(t *testing.T) {
 	require.Equal(t, "interrupted", result.Why)
 	require.Nil(t, model)
 	s.requireAsBefore(t)
+}
+
+func testListsDeletedObjects(t *testing.T) {
+	t.Parallel()
+	var listings atomic.Int64
+	s := newStore(t, func(_ *store, w http.ResponseWriter, r *http.Request) bool {
+		prefix := r.URL.Query().Get("prefix")
+		if !regexp.MustCompile(`/proof-\w+/$`).MatchString(prefix) {
+			return false
+		}
+		listings.Add(1)
+		fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%sdeleted</Key></Contents></ListBucketResult>", prefix)
+		return true
+	})
+	limits := proof.Requests{Create: 8, Read: 800, List: 200, Delete: 200}
+	result, _ := proof.Run(t.Context(), proof.Options{Bucket: s.url, Prefix: proof.NewPrefix(), Duration: time.Hour, Limits: limits})
+	require.Equal(t, "the store still lists objects that it has deleted", result.Why)
+	require.NotEmpty(t, result.Left)
+	require.EqualValues(t, 1+3, listings.Load(), "one at the start, and a few at the end")
 }
 
 // A store's own words can name the bucket and the account.

@@ -90,7 +90,8 @@ func (s recorded) Create(ctx context.Context, key string, parts [][]byte) error 
 func (s recorded) ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
 	err = s.do(ctx, request{Kind: kindRead, Key: key}, func(a *answer) (err error) {
 		data, size, err = s.Raw.ReadRange(ctx, key, offset, length)
-		a.Content.Size = size
+		a.Content = content{Size: size, Sum: fragment.Checksum(data)}
+		a.Whole = offset == 0 && int64(len(data)) == size
 		return err
 	})
 	return data, size, err

@@ -91,7 +91,7 @@ type moment uint64
 // content identifies the bytes of an object.
 type content struct {
 	Size int64
-	Sum  uint32 // not known of a read
+	Sum  uint32 // of a read, only if it is whole
 }
 
 // answer is a request that has ended.
@@ -103,7 +103,7 @@ type answer struct {
 	Took    time.Duration // of a listing, until its first page
 	Content content       // that was created or read
 	Keys    []string      // that a listing has yielded
-	Whole   bool          // the listing was read to its end
+	Whole   bool          // a listing was read to its end, or a read has returned the whole object
 }
 
 // recorder is the ledger, or the pipe that leads to it from a node's process.

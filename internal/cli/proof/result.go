@@ -48,7 +48,7 @@ type Result struct {
 	Times        map[string]Times          `json:"times"`
 	Requests     Requests                  `json:"requests"`
 	Failures     map[string]int            `json:"failed_requests,omitempty"`
-	Left         string                    `json:"left,omitempty"` // a prefix that may still have objects
+	Left         string                    `json:"left,omitempty"` // may still have objects; it follows the URL's own prefix
 
 	brokeAPromise bool
 }
@@ -94,6 +94,8 @@ func (r *Result) conclude(err error) {
 		r.Verdict, r.Why = Failed, mismatch.Error()
 	case code == exit.DataLoss:
 		r.Verdict, r.Why = Failed, "wpd has found data lost or damaged, or the bucket unsafe"
+	case errors.Is(err, errStillListed):
+		r.Verdict, r.Why = Unclear, errStillListed.Error()
 	case errors.Is(err, errLimit):
 		r.Verdict, r.Why = Unclear, errLimit.Error()
 	case errors.Is(err, errTimeout):

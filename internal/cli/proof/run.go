@@ -35,6 +35,15 @@ func NewPrefix() string {
 	return rawlimit.ScratchPrefix + "proof-" + strings.ToLower(rand.Text()) + "/"
 }
 
+// WholePrefix returns Prefix behind that of the bucket's URL. It may name something of the user's.
+func (o Options) WholePrefix() string {
+	u, err := url.Parse(o.Bucket)
+	if err != nil {
+		return o.Prefix // such a bucket does not open
+	}
+	return u.Query().Get("prefix") + o.Prefix
+}
+
 // Run tests wpd on the bucket, and at the same time on the model of S3. When it returns, its processes have ended and
 // its objects are removed, even if ctx has ended. The model's result is nil if the bucket's run has cut it short.
 func Run(ctx context.Context, o Options) (store, model *Result) {
@@ -108,11 +117,7 @@ func (r *run) inTempDir(ctx context.Context) (err error) {
 	if r.model {
 		r.Bucket = connect.FileURL(r.dir)
 	}
-	u, err := url.Parse(r.Bucket)
-	if err != nil {
-		return blobstore.ErrURL // the parser's error would repeat the URL's secrets
-	}
-	r.ledger = newLedger(u.Query().Get("prefix")+r.Prefix, r.Limits.beforeCleanup(), r.stop)
+	r.ledger = newLedger(r.WholePrefix(), r.Limits.beforeCleanup(), r.stop)
 	ctx = recording(ctx, r.ledger, r.model)
 	if r.bucket, err = blobstore.Open(ctx, r.url(""), blobstore.Options{HedgePercent: -1}); err != nil {
 		return err
