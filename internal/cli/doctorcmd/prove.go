@@ -61,8 +61,8 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	if err := output.Result(cmd, report, report.Print); err != nil {
 		return errors.Join(report.Err(), err)
 	}
-	if interrupted := cmd.Context().Err(); interrupted != nil && report.Verdict != proof.Failed && store.Left == "" {
-		return interrupted
+	if ctx.Err() != nil && report.Verdict == proof.Unclear && store.Left == "" {
+		return &exit.QuietError{Code: exit.Interrupted} // the report says so
 	}
 	return report.Err()
 }

@@ -29,7 +29,7 @@ func (r *run) cleanUp(ctx context.Context) error {
 	defer cancel()
 	if err := r.sweep(ctx); err != nil {
 		r.result.Left = r.Prefix
-		return fmt.Errorf("remove the objects below %s: %w", r.ledger.prefix, err)
+		return fmt.Errorf("objects may be left below %s: %w", r.ledger.prefix, err)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package proof
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -67,6 +68,8 @@ func (r *Report) Err() error {
 		return exit.Advise(exit.WithCode(exit.DataLoss, err), "use another store; docs/operations/stores.md says which are known, and what to set")
 	case result.Verdict == Failed:
 		return exit.Advise(exit.WithCode(exit.DataLoss, err), "test the store alone, without --prove; if it passes, report this to wpd's maintainers")
+	case errors.Is(err, errStillListed):
+		return exit.Advise(exit.WithCode(exit.Unavailable, err), "list that prefix later, and delete what is still there")
 	}
 	return exit.Advise(exit.WithCode(exit.Unavailable, err), exit.CheckAccess+"; wpd doctor without --prove tests the store alone")
 }
