@@ -50,6 +50,6 @@ func (r *run) canaryRound(ctx context.Context, n int) {
 	race.Wait()
 	create("too late")
 	_, _, _ = store.ReadRange(ctx, canaryKey(n), 0, blobstore.ObjectBytesMax)
-	for range store.List(ctx, canaryPrefix, canaryKey(n-1)) {
+	for range store.List(ctx, canaryPrefix, canaryKey(n-1)) { //nolint:errcheck // the ledger has counted it
 	}
 }
