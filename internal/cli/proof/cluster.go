@@ -23,7 +23,9 @@ type clusterTest struct {
 
 // cluster tests three nodes, and then a recovery that has nothing but their bucket.
 func (r *run) cluster(ctx context.Context, addrs []string) error {
-	grpc, raft, gossip := addrs[:clusterNodes], addrs[clusterNodes:2*clusterNodes], addrs[2*clusterNodes:]
+	grpc := addrs[:clusterNodes]
+	raft := addrs[clusterNodes : 2*clusterNodes]
+	gossip := addrs[2*clusterNodes:]
 	t := &clusterTest{run: r}
 	if err := r.step(ctx, "cluster: start", func(ctx context.Context) error { return t.found(ctx, grpc, raft, gossip) }); err != nil {
 		return err
