@@ -19,7 +19,7 @@ func (s *sink) proxied(t *testing.T) (*blobstore.Bucket, *tamper.Proxy) {
 	t.Helper()
 	at := server{s.Listener.Addr().String(), s.bucketURL(), func(t testing.TB, addr string) { t.Setenv("STORAGE_EMULATOR_HOST", addr) }}
 	p := at.proxy(t)
-	return at.open(t, p.Addr(), blobstore.Options{MaxAttempts: 1}), p
+	return at.open(t, p.Addr(), blobstore.Options{MaxAttempts: 1, HedgePercent: -1}), p
 }
 
 // listed collects a listing.

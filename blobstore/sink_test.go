@@ -61,8 +61,10 @@ func (s *sink) bucketURL() string {
 	return "gs://bucket"
 }
 
+// open turns hedging off. Tests count a sink's requests in real time, and a busy machine would add some.
 func (s *sink) open(t testing.TB, opts blobstore.Options) *blobstore.Bucket {
 	t.Helper()
+	opts.HedgePercent = -1
 	b, err := blobstore.Open(t.Context(), s.bucketURL(), opts)
 	if err != nil {
 		t.Fatal(err)
