@@ -63,7 +63,7 @@ func TestQueuesBounded(t *testing.T) {
 // overtaken, and nobody waits for that here.
 func TestRouteTryEnter(t *testing.T) {
 	var r routes
-	r.init(func(string) { t.Error("no connection is dropped") }, func(fragment.LogID, string, <-chan struct{}) func() bool { return func() bool { return true } })
+	r.init(func(string) { t.Error("no connection is dropped") }, func(fragment.LogID, string) func() bool { return func() bool { return false } })
 	require.True(t, r.tryEnter(1, "b"))
 	require.True(t, r.tryEnter(1, "b"))
 	require.False(t, r.tryEnter(1, "c"))

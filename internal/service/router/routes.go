@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,19 +24,20 @@ type routes struct {
 	watch routeWatch
 	count atomic.Int64 // of batches; 0 spares those that are written here the lock
 
-	mu  sync.Mutex
-	all map[fragment.LogID]*route // guarded by mu
+	mu       sync.Mutex
+	all      map[fragment.LogID]*route // guarded by mu
+	checking bool                      // dropLost is scheduled or runs; guarded by mu
 }
 
-// routeWatch starts to watch a new route. See Router.watchRoute.
-type routeWatch func(log fragment.LogID, addr string, idle <-chan struct{}) (stop func() bool)
+// routeWatch returns a function that reports whether the cluster has since taken a log from the node at addr.
+type routeWatch func(log fragment.LogID, addr string) (lost func() bool)
 
 // route is where the batches of one log are.
 type route struct {
 	addr     string
 	inFlight int
 	idle     chan struct{} // closed with inFlight back at 0
-	unwatch  func() bool
+	lost     func() bool   // only dropLost uses it
 }
 
 func (r *routes) init(drop func(string), watch routeWatch) {
@@ -84,9 +86,12 @@ func (r *routes) join(log fragment.LogID, addr string) *route {
 	case addr == "":
 		return nil
 	case x == nil:
-		x = &route{addr: addr, idle: make(chan struct{})}
-		x.unwatch = r.watch(log, addr, x.idle)
+		x = &route{addr: addr, idle: make(chan struct{}), lost: r.watch(log, addr)}
 		r.all[log] = x
+	}
+	if !r.checking {
+		r.checking = true
+		time.AfterFunc(recheckEvery, r.dropLost)
 	}
 	x.inFlight++
 	r.count.Add(1)
@@ -101,7 +106,35 @@ func (r *routes) leave(log fragment.LogID) {
 	x := r.all[log]
 	if x.inFlight--; x.inFlight == 0 {
 		delete(r.all, log)
-		x.unwatch()
 		close(x.idle)
+	}
+}
+
+// dropLost drops the connections to the nodes that have lost the log of a route. That ends the batches in flight
+// there, whose senders send them again. It repeats itself while there are routes.
+//
+// It runs at intervals, and not at each change of the metadata. After a takeover, thousands of routes can wait
+// while each of their logs makes such a change.
+func (r *routes) dropLost() {
+	r.mu.Lock()
+	all := maps.Clone(r.all)
+	r.mu.Unlock()
+
+	addrs := make(map[string]bool)
+	for log, x := range all {
+		if x.lost() {
+			addrs[x.addr] = true
+			x.lost = r.watch(log, x.addr) // the leader may choose the same node again
+		}
+	}
+	for addr := range addrs {
+		r.drop(addr)
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.checking = len(r.all) > 0
+	if r.checking {
+		time.AfterFunc(recheckEvery, r.dropLost)
 	}
 }

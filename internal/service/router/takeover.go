@@ -112,17 +112,13 @@ func (s *Router) await(done <-chan struct{}, check func() (lost, stable bool)) b
 	}
 }
 
-// watchRoute drops the connection to a node once the cluster takes a log from it, until idle is closed. That ends the
-// batches in flight there, whose senders send them again. The caller must call stop when it closes idle.
-func (s *Router) watchRoute(log fragment.LogID, addr string, idle <-chan struct{}) (stop func() bool) {
+// watchRoute is the routeWatch of the router's routes.
+func (s *Router) watchRoute(log fragment.LogID, addr string) func() bool {
 	d := s.newDestination(log, addr)
-	// Most batches are answered before they need a goroutine.
-	return time.AfterFunc(recheckEvery, func() {
-		for s.await(idle, d.check) {
-			s.remotes.drop(addr)
-			d = s.newDestination(log, addr) // the leader may choose the same node again
-		}
-	}).Stop
+	return func() bool {
+		lost, _ := d.check()
+		return lost
+	}
 }
 
 // untilTakeover makes a call about a log to the node at addr, and ends it once the cluster takes the log from that
