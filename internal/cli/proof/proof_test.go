@@ -254,9 +254,12 @@ func testListsDeletedObjects(t *testing.T) {
 		return true
 	})
 	limits := proof.Requests{Create: 8, Read: 800, List: 200, Delete: 200}
-	result, _ := proof.Run(t.Context(), proof.Options{Bucket: s.url, Prefix: proof.NewPrefix(), Duration: time.Hour, Limits: limits})
+	o := proof.Options{Bucket: s.url, Prefix: proof.NewPrefix(), Duration: time.Hour, Limits: limits}
+	result, _ := proof.Run(t.Context(), o)
 	require.Equal(t, "the store still lists objects that it has deleted", result.Why)
 	require.NotEmpty(t, result.Left)
+	_, advice := exit.Classify(proof.NewReport(o, nil, result, nil, 0).Err())
+	require.Contains(t, advice, "list that prefix later")
 	require.EqualValues(t, 1+3, listings.Load(), "one at the start, and a few at the end")
 }
 
