@@ -58,13 +58,15 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	store, model := proof.Run(ctx, o)
 	progress.Clear()
 	report := proof.NewReport(o, prices, store, model, time.Since(began))
-	if err := output.Result(cmd, report, report.Print); err != nil {
+	err = output.Result(cmd, report, report.Print)
+	onlyInterrupted := ctx.Err() != nil && report.Verdict == proof.Unclear && store.Left == ""
+	if !onlyInterrupted {
 		return errors.Join(report.Err(), err)
 	}
-	if ctx.Err() != nil && report.Verdict == proof.Unclear && store.Left == "" {
-		return &exit.QuietError{Code: exit.Interrupted} // the report says so
+	if err != nil { // after a hangup, the terminal is gone
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s: interrupted; its objects are removed, but the report is lost: %v\n", cmd.CommandPath(), err)
 	}
-	return report.Err()
+	return &exit.QuietError{Code: exit.Interrupted}
 }
 
 // untilHangup lets a proof clean up when its terminal is closed, unless it was started with nohup.

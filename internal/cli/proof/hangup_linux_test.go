@@ -1,6 +1,7 @@
 package proof_test
 
 import (
+	"io"
 	"net/http"
 	"os"
 	"os/signal"
@@ -17,8 +18,8 @@ import (
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
-// It signals its own process, so no other proof may run beside it.
-func TestProofCleansUpAfterHangup(t *testing.T) {
+// hangUpOnProof signals this process, so no other proof may run beside it. It returns what went to stderr.
+func hangUpOnProof(t *testing.T, stdout io.Writer) string {
 	fakes3.Setenv(t)
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP) // also if the tests run under nohup
@@ -30,9 +31,24 @@ func TestProofCleansUpAfterHangup(t *testing.T) {
 		}
 		return false
 	})
-	code, stdout, stderr := clitest.Run("doctor", "--bucket", s.url, "--prove", "1m")
-	require.Equal(t, exit.Interrupted, code, "%s%s", stdout, stderr)
-	require.Regexp(t, `(?m)^removed +everything`, stdout)
-	require.NotContains(t, stderr, "error")
+	var stderr strings.Builder
+	code := clitest.RunTo([]string{"doctor", "--bucket", s.url, "--prove", "1m"}, stdout, &stderr)
+	require.Equal(t, exit.Interrupted, code, stderr.String())
+	require.NotContains(t, stderr.String(), "try:")
 	s.requireAsBefore(t)
+	return stderr.String()
+}
+
+func TestProofCleansUpAfterHangup(t *testing.T) {
+	var report strings.Builder
+	hangUpOnProof(t, &report)
+	require.Regexp(t, `(?m)^removed +everything`, report.String())
+}
+
+type closedTerminal struct{}
+
+func (closedTerminal) Write([]byte) (int, error) { return 0, syscall.EIO }
+
+func TestProofOnClosedTerminalDoesNotBlameTheStore(t *testing.T) {
+	require.Contains(t, hangUpOnProof(t, closedTerminal{}), "its objects are removed, but the report is lost")
 }

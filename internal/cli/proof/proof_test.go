@@ -266,7 +266,7 @@ func testListsDeletedObjects(t *testing.T) {
 // A store's own words can name the bucket and the account.
 func testWithoutAPermission(t *testing.T) {
 	t.Parallel()
-	for method, removed := range map[string]string{http.MethodPut: "everything", http.MethodDelete: "not everything: delete what is left below scratch/proof-"} {
+	for method, removed := range map[string]string{http.MethodPut: "everything", http.MethodDelete: "perhaps not everything: delete what is left below scratch/proof-"} {
 		t.Run(method, func(t *testing.T) {
 			var created sync.Map
 			s := newStore(t, func(_ *store, w http.ResponseWriter, r *http.Request) bool {

@@ -90,7 +90,7 @@ func (r *Report) Print(w io.Writer, ink output.Ink) error {
 	}
 	removed := "everything that it wrote"
 	if s.Left != "" {
-		removed = ink.Red("not everything: delete what is left below " + s.Left + ", which follows the URL's prefix if that has one")
+		removed = ink.Red("perhaps not everything: delete what is left below " + s.Left + ", which follows the URL's prefix if that has one")
 	}
 	fields := [][2]string{
 		{"wpd", strings.TrimSpace(r.Wpd.Version+" "+r.Wpd.Commit) + ", on " + r.Wpd.Platform + " with " + output.Plural(r.Cores, "core")},
