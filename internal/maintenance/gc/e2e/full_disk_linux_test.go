@@ -207,6 +207,7 @@ func TestDiskFullOfLiveEntries(t *testing.T) {
 		}
 		awaitFull(t, n, true)
 		require.NoError(t, n.Client().Delete(t.Context(), "big"))
+		awaitFull(t, n, false) // first, because it can take longer than a Writer's Close waits
 		check()
 		awaitFull(t, n, false)
 	}
