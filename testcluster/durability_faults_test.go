@@ -244,9 +244,9 @@ func TestJournalOutlastsTheBucket(t *testing.T) {
 		require.Greater(x, x.status(0).GetOldestMicros(), uint64(10e6))
 		last := x.send()
 		if testlevel.Full() {
-			for range 25 {
+			for range 25 { // one entry in each batch, because the buffer takes only whole batches
 				x.count++
-				last = x.writer.AppendAsync(x.Context(), wpd.Entry{Data: make([]byte, 1<<20)})
+				last = x.writer.AppendBatchAsync(x.Context(), []wpd.Entry{{Data: make([]byte, 1<<20)}})
 			}
 			x.requireWaits(last, 10*time.Second)
 			require.InDelta(x, 23<<20, x.status(0).GetNotUploadedBytes(), 1<<20)
