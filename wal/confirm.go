@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -65,8 +64,7 @@ func (w *write) refuseOnceConfirmed(c *chains.Chain, v verdict) error {
 	if v == verdictAnswer {
 		basis = w.log.last
 	}
-	w.batches = nil // no budget counts them any more
-	w.single[0] = fragment.Batch{}
+	w.dropEntries()
 	return w.confirmLater.AfterConfirm(func(err error) {
 		if err != nil {
 			w.err = err

@@ -122,14 +122,6 @@ func (w *write) unstamp(batches []fragment.Batch) {
 	}
 }
 
-// isRepeat reports whether an acknowledged write was stored before it arrived.
-func (w *write) isRepeat() bool {
-	if w.imported != nil {
-		return !w.committed
-	}
-	return w.ack.Time < fragment.Micros(w.arrived.UnixMicro())
-}
-
 // importer implements importing.Local.
 type importer struct{ s *Service }
 

@@ -224,8 +224,18 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 		w.Settled(nil)
 	case err != nil:
 		return decidedOver, err
+	default:
+		w.dropEntries()
 	}
 	return decidedAnswered, nil
+}
+
+// dropEntries frees the entries of a write that is not stored, and only waits for its answer. No budget counts them any
+// more, and clients repeat their batches for as long as a store hangs. Settled does not use them, so it may run meanwhile.
+func (w *write) dropEntries() {
+	w.batches = nil
+	w.single[0] = fragment.Batch{}
+	w.check = nil // it may refer to the request
 }
 
 // commit stamps the batches and hands them to the chain with the change of state. Readers get them
@@ -296,7 +306,7 @@ func (w *write) Settled(err error) {
 	m.inFlight.Add(-int64(w.bytes))
 	switch {
 	case err != nil:
-	case w.isRepeat():
+	case !w.committed:
 		m.repeats.Add(1)
 	default:
 		m.batches.Add(uint64(len(w.batches)))
