@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
@@ -24,7 +24,9 @@ func TestStatelessUpgradeUnderLoad(t *testing.T) {
 	testlevel.FullOnly(t, "builds the released commits from git history")
 	eachStatelessData(t, func(t *testing.T, r compat.Release, data compat.Data) {
 		released, present := r.Binary(t), current(t)
-		addrs := freeAddrs(t, 2)
+		port, err := devcluster.FreePorts(2)
+		require.NoError(t, err)
+		addrs := []string{fmt.Sprintf("127.0.0.1:%d", port), fmt.Sprintf("127.0.0.1:%d", port+1)}
 		starts := 0
 		start := func(binary string) server {
 			starts++
@@ -59,17 +61,6 @@ func TestStatelessUpgradeUnderLoad(t *testing.T) {
 		s.stop()
 		verify(t, data.Bucket)
 	})
-}
-
-func freeAddrs(t *testing.T, n int) (addrs []string) {
-	t.Helper()
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		defer l.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs
 }
 
 // load has a Writer and a follower for each of its logs. Each entry is its own LSN.
