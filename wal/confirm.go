@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -64,7 +65,8 @@ func (w *write) refuseOnceConfirmed(c *chains.Chain, v verdict) error {
 	if v == verdictAnswer {
 		basis = w.log.last
 	}
-	w.dropEntries()
+	w.batches = nil // no budget counts them any more
+	w.single[0] = fragment.Batch{}
 	return w.confirmLater.AfterConfirm(func(err error) {
 		if err != nil {
 			w.err = err

@@ -85,6 +85,8 @@ func (s *Service) submit(ctx context.Context, w *write, send func() error) error
 	switch {
 	case err == nil:
 		m.inFlight.Add(int64(w.bytes)) // if the answer came first, this brings the count back up
+		// The check may refer to the request, which no budget counts once its caller has given up.
+		w.check = nil
 	case err == errWouldWait: // the caller submits it again
 		m.waiting.Add(-1)
 	default:
@@ -176,12 +178,13 @@ func (s *Service) offerNow(ctx context.Context, id fragment.LogID, w *write) (er
 }
 
 // decide commits a write, answers it, or says why it must be retried. The write has its bytes reserved on c, and keeps them
-// only if it is taken. sure means that the log was on c, and c was open, at some moment since the write arrived, or
-// that w.confirmLater will tell.
+// only if it is taken, or its answer waits for c. sure means that the log was on c, and c was open, at some moment since the
+// write arrived, or that w.confirmLater will tell.
 func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 	l, reserved := w.log, w.storedBytes()
+	waits := false
 	defer func() {
-		if d != decidedTaken {
+		if d != decidedTaken && !waits {
 			c.Writer.Unreserve(reserved)
 		}
 	}()
@@ -218,24 +221,30 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 	if c.Journaled() && w.ack.To > l.read.Uploaded() {
 		w.ack.Durability = api.DurabilityJournal
 	}
-	now, err := c.Writer.AfterCommit(l.last, w)
+	now, err := c.Writer.AfterCommit(l.last, waitingAnswer{w, c, reserved})
 	switch {
 	case now:
 		w.Settled(nil)
 	case err != nil:
 		return decidedOver, err
 	default:
-		w.dropEntries()
+		waits = true
 	}
 	return decidedAnswered, nil
 }
 
-// dropEntries frees the entries of a write that is not stored, and only waits for its answer. No budget counts them any
-// more, and clients repeat their batches for as long as a store hangs. Settled does not use them, so it may run meanwhile.
-func (w *write) dropEntries() {
-	w.batches = nil
-	w.single[0] = fragment.Batch{}
-	w.check = nil // it may refer to the request
+// waitingAnswer is a write that is not stored, and whose answer waits for the chain. It keeps its buffer space, because
+// clients repeat their batches for as long as a store hangs, and nothing else would bound those.
+type waitingAnswer struct {
+	*write
+	chain    *chains.Chain
+	reserved int
+}
+
+// Settled implements segment.Waiter.
+func (a waitingAnswer) Settled(err error) {
+	a.chain.Writer.Unreserve(a.reserved)
+	a.write.Settled(err)
 }
 
 // commit stamps the batches and hands them to the chain with the change of state. Readers get them
