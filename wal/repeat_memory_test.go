@@ -31,7 +31,8 @@ func TestWaitingRepeatsTakeRoom(t *testing.T) {
 				copies = append(copies, a.send(id, batch(o, seq, entry)))
 				synctest.Wait()
 			}
-			failsAs[*api.BusyError](a.send(id, batch(o, seq, entry)))
+			busy := failsAs[*api.BusyError](a.send(id, batch(o, seq, entry)))
+			require.Contains(g, busy.What, "the buffer is full")
 			require.Positive(g, hang.Hits())
 
 			a.faults.Clear()
