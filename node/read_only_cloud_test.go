@@ -105,7 +105,7 @@ func TestReadOnlyIdleCost(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 			before := dollars()
-			lasts := testlevel.Pick(3*time.Minute, time.Hour)
+			const lasts = time.Hour // within minutes, the chance number of hedged requests moves the result by half a dollar
 			time.Sleep(lasts)
 			perMonth := (dollars() - before) * 30 * 24 / lasts.Hours()
 			t.Logf("%d followers of %d logs, with tokens and encryption %v: $%.2f a month", 2*c.logs, c.logs, c.secure, perMonth)
