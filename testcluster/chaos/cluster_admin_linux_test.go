@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -129,9 +131,27 @@ func (cl *cluster) metric(i int, name string, words ...string) (sum float64) {
 
 // tryMetric is metric of a node that may be about to end.
 func (cl *cluster) tryMetric(i int, name string, words ...string) (sum float64, err error) {
-	sum, found, err := cl.nodes[i].life.metric(name, words...)
-	if err == nil && !found {
-		err = fmt.Errorf("%s has no metric %s with %v", cl.nodes[i].name, name, words)
+	_, text, err := cl.nodes[i].life.get("/metrics")
+	if err != nil {
+		return 0, err
 	}
-	return sum, err
+	found := false
+	for line := range strings.Lines(text) {
+		label, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if label != name && !strings.HasPrefix(label, name+"{") {
+			continue
+		}
+		if slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(label, w) }) {
+			continue
+		}
+		v, err := strconv.ParseFloat(value, 64)
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", line, err)
+		}
+		sum, found = sum+v, true
+	}
+	if !found {
+		return 0, fmt.Errorf("%s has no metric %s with %v", cl.nodes[i].name, name, words)
+	}
+	return sum, nil
 }

@@ -40,7 +40,8 @@ func outages() []*outage {
 	return []*outage{
 		{name: "unreachable", on: stores.Azure, fault: tamper.Fault{Do: tamper.Cut}},
 		{name: "half throttled", on: stores.GCS, fault: tamper.Fault{Do: tamper.Refuse, Status: http.StatusServiceUnavailable, Chance: 0.5}, goesOn: true},
-		{name: "two at a time", on: stores.S3, fault: tamper.Fault{Do: tamper.Refuse, Status: http.StatusServiceUnavailable, Kind: tamper.Create, Above: takesAtOnce}, goesOn: true, line: tamper.Line{Latency: 700 * time.Millisecond}, flood: 1},
+		// Without hedges: they have their own budget instead of a place in a round, so refusedEarlyMax does not cover them.
+		{name: "two at a time", on: stores.S3, fault: tamper.Fault{Do: tamper.Refuse, Status: http.StatusServiceUnavailable, Kind: tamper.Create, Above: takesAtOnce}, goesOn: true, line: tamper.Line{Latency: 700 * time.Millisecond}, flood: 1, flags: []string{"--hedge-percent", "0"}},
 		{name: "1 MB/s", on: stores.S3, line: tamper.Line{BytesPerSecond: 1 << 20}, goesOn: true, flood: 1},
 		{name: "black hole", on: stores.S3, fault: tamper.Fault{Do: tamper.Hang}, flood: 3},
 		{name: "credentials expired", on: stores.S3, fault: refuse(http.StatusBadRequest, "ExpiredToken", tamper.Any)},

@@ -30,7 +30,6 @@ const (
 	adaptsWithin = 12
 	// refusedEarlyMax is how many requests the store may refuse in that time. Rounds that begin
 	// at 12 requests and shrink by 30 % add up to 40, and the limit also grows between them.
-	// Hedges come on top: the store turns slow too, and they have their own budget instead of a place in a round.
 	refusedEarlyMax = 48
 )
 
@@ -185,17 +184,13 @@ func (o *outage) suffer() error {
 	o.before, o.reached = o.ledger.Entries(testcluster.Acknowledged), o.proxy.Reached()
 	over := time.NewTimer(*outageLasts)
 	defer over.Stop()
-	hedgesBefore, err := o.hedges()
-	if err != nil {
-		return err
-	}
 	end, err := o.strike()
 	if err != nil {
 		return err
 	}
 	var refusedEarly int
 	if o.fault.Above > 0 {
-		if refusedEarly, err = o.refusedWhileAdapting(hedgesBefore); err != nil {
+		if refusedEarly, err = o.refusedWhileAdapting(); err != nil {
 			return err
 		}
 	}
@@ -225,26 +220,16 @@ func (o *outage) suffer() error {
 }
 
 // refusedWhileAdapting waits until the store has answered adaptsWithin requests since the fault
-// began, and returns how many it has refused in that time. More than refusedEarlyMax and the hedges are an error.
-func (o *outage) refusedWhileAdapting(hedgesBefore int) (int, error) {
+// began, and returns how many it has refused in that time. More than refusedEarlyMax are an error.
+func (o *outage) refusedWhileAdapting() (int, error) {
 	if err := o.await("requests are answered", o.proxy.Reached, o.reached+adaptsWithin); err != nil {
 		return 0, err
 	}
 	refused := o.rule.Count().Hits
-	hedges, err := o.hedges()
-	if err != nil {
-		return 0, err
-	}
-	if most := refusedEarlyMax + hedges - hedgesBefore; refused > most {
-		return 0, fmt.Errorf("the node adapts too slowly: the store refused %d requests during its first %d answers, want at most %d", refused, adaptsWithin, most)
+	if refused > refusedEarlyMax {
+		return 0, fmt.Errorf("the node adapts too slowly: the store refused %d requests during its first %d answers, want at most %d", refused, adaptsWithin, refusedEarlyMax)
 	}
 	return refused, nil
-}
-
-// hedges returns how many creates the node has sent a second time because they were slow.
-func (o *outage) hedges() (int, error) {
-	sum, _, err := o.node.metric("wpd_blobstore_hedges_total") // there is no series before the first
-	return int(sum), err
 }
 
 // silence waits until nothing has been acknowledged for a second: all that the store had

@@ -1,12 +1,9 @@
 package chaos
 
 import (
-	"fmt"
 	"io"
 	"os/exec"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -89,28 +86,4 @@ func (p *process) get(path string) (code int, text string, err error) {
 	defer resp.Body.Close() //nolint:errcheck // it is read to its end
 	b, err := io.ReadAll(resp.Body)
 	return resp.StatusCode, string(b), err
-}
-
-// metric returns the sum of the series that have this name, and these words in their labels.
-func (p *process) metric(name string, words ...string) (sum float64, found bool, err error) {
-	_, text, err := p.get("/metrics")
-	if err != nil {
-		return 0, false, err
-	}
-	for line := range strings.Lines(text) {
-		label, value, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if label != name && !strings.HasPrefix(label, name+"{") {
-			continue
-		}
-		if slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(label, w) }) {
-			continue
-		}
-		v, err := strconv.ParseFloat(value, 64)
-		if err != nil {
-			return 0, false, fmt.Errorf("%s: %w", line, err)
-		}
-		sum += v
-		found = true
-	}
-	return sum, found, nil
 }
