@@ -43,7 +43,7 @@ func TestReadmeCurl(t *testing.T) {
 		}
 	}
 	require.Len(t, commands, 3)
-	script := commands[0] + commands[1] + "curl -X POST -H 'Stream-Closed: true' " + url + "/v1/stream/orders\n" + commands[2]
+	script := commands[0] + commands[1] + "curl -X POST -H 'Stream-Closed: true' " + url + "/v1/stream/events\n" + commands[2]
 	out, err := exec.CommandContext(t.Context(), "sh", "-e", "-c", script).Output()
 	require.NoError(t, err)
 	require.Contains(t, string(out), "event: data\ndata:[{\"id\":1}]\n")
