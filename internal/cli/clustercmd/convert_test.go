@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
@@ -13,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -28,8 +30,14 @@ func TestConvertAndRepairCommands(t *testing.T) {
 	require.Contains(t, w.OK("cluster", "convert", "--to", "stateless", "-o", "json"), `"changed":false`)
 	w.Fails(exit.Conflict, "log", "list")
 
-	n, err := node.Open(t.Context(), node.Config{Bucket: w.Bucket, Stateless: true, Listen: "127.0.0.1:0"})
+	// A checkpoint would replace the record that is damaged below. So the node collects no garbage,
+	// and has written the checkpoint of its start before that record.
+	n, err := node.Open(t.Context(), node.Config{Bucket: w.Bucket, Stateless: true, Listen: "127.0.0.1:0", GC: node.GCConfig{Interval: -1}})
 	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		saved, err := filepath.Glob(filepath.Join(dir, "objects", checkpoint.InterimPrefix, checkpoint.Prefix, "*-*"))
+		return err == nil && len(saved) > 0
+	}, time.Minute, 10*time.Millisecond)
 	require.Contains(t, w.Fails(exit.Conflict, "cluster", "convert", "--to", "data-dir"), n.Addr().String())
 	_, err = n.Client().Create(t.Context(), "only-in-a-record", wpd.LogConfig{})
 	require.NoError(t, err)
