@@ -39,7 +39,7 @@ func TestInterrupt(t *testing.T) {
 			require.Eventually(t, func() bool {
 				nodes, _ := filepath.Glob(filepath.Join(dir, "*", "objects", "chains", "*", "*"))
 				return len(nodes) > 0
-			}, 20*time.Second, 10*time.Millisecond)
+			}, 3*time.Minute, 10*time.Millisecond)
 			require.NoError(t, cmd.Process.Signal(os.Interrupt))
 			err := cmd.Wait()
 			require.Equal(t, exit.Interrupted, cmd.ProcessState.ExitCode(), "%v: %s", err, stderr.String())

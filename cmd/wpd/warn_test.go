@@ -30,6 +30,7 @@ import (
 // worldOfNode serves a node, and closes it at the end of the test.
 func worldOfNode(t *testing.T, c node.Config) (*clitest.World, *node.Node) {
 	c.Listen = "127.0.0.1:0"
+	c.CloseTimeout = 5 * time.Minute // the last checkpoint of a full trash is slow under the race detector
 	n, err := node.Open(t.Context(), c)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
