@@ -209,9 +209,14 @@ func TestRandomRuns(t *testing.T) {
 				for i := range errs {
 					rnd := rand.New(rand.NewPCG(rnd.Uint64(), 0))
 					ctx, kill := context.WithCancel(t.Context())
+					var mu sync.Mutex // guards rnd, because a slow create is hedged
 					x := w.exporter(Config{fileBytes: 300 + rnd.Int64N(1000), To: w.hooked(func(string) error {
-						time.Sleep(time.Duration(rnd.IntN(1e9)))
-						if rnd.IntN(5) == 0 {
+						mu.Lock()
+						delay := time.Duration(rnd.IntN(1e9))
+						dies := rnd.IntN(5) == 0
+						mu.Unlock()
+						time.Sleep(delay)
+						if dies {
 							kill()
 						}
 						return ctx.Err()
