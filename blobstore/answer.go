@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -50,6 +51,18 @@ func throttled(err error) bool {
 	_, ok := errors.AsType[*ThrottledError](err)
 	return ok
 }
+
+// quotaError wraps a store's refusal to take more data. It matches syscall.EDQUOT, so that callers treat it as they
+// treat a full disk.
+type quotaError struct{ err error }
+
+func (e *quotaError) Error() string {
+	return fmt.Sprintf("the bucket has reached its quota, or the store is full: %v", e.err)
+}
+
+func (e *quotaError) Is(target error) bool { return target == syscall.EDQUOT }
+
+func (e *quotaError) Unwrap() error { return e.err }
 
 // answer is a store's HTTP response, as far as the error of its SDK shows it.
 type answer struct {
@@ -93,7 +106,12 @@ func classifyObject(err error) error {
 // classifyCreate is [classify] for a create. A store may check the right to overwrite before the condition, and then
 // refuses a create of an existing key as forbidden. That counts as fs.ErrExist only if the object can be read.
 func classifyCreate(ctx context.Context, raw Raw, key string, err error) error {
-	if a, ok := answerOf(err); !ok || !a.refusesOverwrite() {
+	a, ok := answerOf(err)
+	if ok && a.notImplemented() {
+		return fmt.Errorf("%w: the store does not implement conditional creates (If-None-Match), which wpd needs, or another header of a create: %w",
+			errors.ErrUnsupported, err)
+	}
+	if !ok || !a.refusesOverwrite() {
 		return classify(err)
 	}
 	_, _, rerr := raw.ReadRange(ctx, key, 0, 1)
@@ -119,8 +137,8 @@ func (a answer) refusesOverwrite() bool {
 	return a.status == http.StatusForbidden && strings.Contains(a.message, "storage.objects.delete")
 }
 
-// classify wraps an SDK's error with its class: fs.ErrExist, fs.ErrPermission, [ErrArchived] or [ThrottledError].
-// This file is the one place that knows the stores' error codes.
+// classify wraps an SDK's error with its class: fs.ErrExist, fs.ErrPermission, syscall.EDQUOT, [ErrArchived] or
+// [ThrottledError]. This file is the one place that knows the stores' error codes.
 //
 // The result is never fs.ErrNotExist, although an SDK's error wraps that if, for
 // example, the file with its token is gone.
@@ -137,6 +155,8 @@ func classify(err error) error {
 		return &ThrottledError{After: retryAfter(a.header, time.Now()), Err: err}
 	case a.archived(): // S3 says so with 403
 		return fmt.Errorf("%w: %w", ErrArchived, err)
+	case a.overQuota(): // Ceph says so with 403
+		return &quotaError{err}
 	case a.code == "NoSuchBucket", a.code == "ContainerNotFound":
 		return fmt.Errorf("%w: %w", errNoBucket, err)
 	case a.status == http.StatusNotFound && !a.missing():
@@ -155,6 +175,17 @@ func classify(err error) error {
 // archived reports whether the object is offline. GCS has no such class: it reads its Archive class at once.
 func (a answer) archived() bool {
 	return a.code == "InvalidObjectState" || a.code == "BlobArchived" || a.code == "BlobBeingRehydrated"
+}
+
+// overQuota reports whether the store refuses more data. Ceph and versitygw say QuotaExceeded. MinIO has a code of its
+// own for a quota, and answers 507 when its disks are full.
+func (a answer) overQuota() bool {
+	return a.code == "QuotaExceeded" || a.code == "XMinioAdminBucketQuotaExceeded" || a.status == http.StatusInsufficientStorage
+}
+
+// notImplemented reports whether the store lacks a feature that the request needs. Some say so with 400.
+func (a answer) notImplemented() bool {
+	return a.status == http.StatusNotImplemented || a.code == "NotImplemented"
 }
 
 // rightRegion is the bucket's region if S3 refuses a request as sent to, or signed

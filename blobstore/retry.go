@@ -192,7 +192,7 @@ func temporary(err error) bool {
 		return true
 	}
 	if a, answered := answerOf(err); answered && (a.status >= http.StatusInternalServerError || a.throttles()) {
-		return true
+		return !a.notImplemented() && !a.overQuota()
 	}
 	_, socket := errors.AsType[*net.OpError](err)
 	_, transport := errors.AsType[*url.Error](err)

@@ -68,7 +68,7 @@ func (s *s3Store) Create(ctx context.Context, key string, parts [][]byte) error 
 		}
 	}
 	if err != nil {
-		return classify(err)
+		return classifyCreate(ctx, s, key, err)
 	}
 	return got.confirm(ctx, s, key, parts)
 }
