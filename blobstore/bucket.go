@@ -18,6 +18,8 @@ type Bucket struct {
 	metrics *metrics
 	failing *failingCreates
 	contact *contact
+	// condition tests the store again after Probe.
+	condition *conditionWatch
 
 	// Stores throttle writes and reads by different rules.
 	writes, reads *limiter
@@ -37,6 +39,7 @@ func New(raw Raw, opts Options) *Bucket {
 	b.reads.background = m.limiter("background_reads")
 	b.failing = &failingCreates{calls: make(map[*attempts]failingCreate)}
 	b.contact = new(contact)
+	b.condition = new(conditionWatch)
 	b.hedges = newHedges(opts.HedgePercent)
 	return b
 }
@@ -97,6 +100,7 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 
 // Close closes the store. Calls under way may fail. It may be called again.
 func (b *Bucket) Close() error {
+	b.condition.stop()
 	if err := b.raw.Close(); err != nil {
 		return fmt.Errorf("close bucket: %w", err)
 	}

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
 // Create stores the concatenation of parts under key, if nothing is there.
@@ -17,7 +19,8 @@ import (
 //   - [ExistsError] (fs.ErrExist): a different object has the key, and nothing was stored.
 //   - [KeyError] ([ErrKey]), [ErrTooLarge]: nothing was done.
 //   - [UnknownError] ([ErrUnknown]): ctx ended first, or the outcome cannot be known until a restart
-//     ([filebucket.ErrPoisoned]). The object may exist, or may still appear.
+//     ([filebucket.ErrPoisoned], or a [ProbeError]). The object may exist, or may still appear.
+//   - [ProbeError] without [ErrUnknown]: the store has become unsafe since [Bucket.Probe]. Nothing was done.
 //   - any other error wraps the context's cause: ctx ended before the first attempt, for example while it waited for
 //     the concurrency limit. Nothing was done.
 //
@@ -49,16 +52,45 @@ func (b *Bucket) createWithin(ctx context.Context, limit int64, key string, part
 	if ctx.Err() != nil {
 		return fmt.Errorf("create %s: nothing was sent: %w", key, context.Cause(ctx))
 	}
+	if err := b.condition.failure(); err != nil {
+		return fmt.Errorf("create %s: nothing was sent: %w", key, err)
+	}
 	a := attempts{b: b, op: opCreate}
 	defer b.recovered(&a)
-	return b.create(ctx, &a, key, parts)
+	ctx, versions := watchVersionIDs(ctx)
+	if err := b.create(ctx, &a, key, parts); err != nil {
+		return err
+	}
+	return b.confirmCondition(ctx, &a, key, versions.seen())
 }
+
+// confirmCondition waits until a create that the store has accepted may count as conditional.
+func (b *Bucket) confirmCondition(ctx context.Context, a *attempts, key string, hasVersion bool) error {
+	for {
+		err := b.condition.confirm(ctx, hasVersion)
+		if err == nil {
+			return nil
+		}
+		if errs.Has[*ProbeError](err) {
+			return &UnknownError{Key: key, Attempts: a.made, Last: errMayHaveReplaced, Cause: err}
+		}
+		b.failed(a, key, err)
+		if cause := retry.Sleep(ctx, b.opts.BackoffMax); cause != nil {
+			return &UnknownError{Key: key, Attempts: a.made, Last: err, Cause: cause}
+		}
+	}
+}
+
+var errMayHaveReplaced = errors.New("the store accepted the create, which may have replaced an object")
 
 // create makes attempts until the outcome is known.
 func (b *Bucket) create(ctx context.Context, a *attempts, key string, parts [][]byte) error {
 	var last error
 	var writes keyWrites
 	for {
+		if err := b.condition.failure(); err != nil && a.made > 0 { // another attempt could replace an object
+			return &UnknownError{Key: key, Attempts: a.made, Last: last, Cause: err}
+		}
 		err := a.try(ctx, func(ctx context.Context) error { return b.createOnce(ctx, &writes, key, parts) })
 		switch {
 		case err == nil:

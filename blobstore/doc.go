@@ -23,7 +23,7 @@
 //   - A create or a read that is slow is sent again, and the first answer counts.
 //   - When a store throttles or times out, the Bucket lowers the number of
 //     concurrent requests, and raises it again later. Other calls wait in a queue.
-//   - All methods are safe for concurrent use, and none leaves a goroutine behind.
+//   - All methods are safe for concurrent use, and no goroutine outlives [Bucket.Close].
 //
 // # Limits
 //

@@ -84,7 +84,8 @@ func (e *UnknownError) Is(target error) bool { return target == ErrUnknown }
 // Unwrap returns Cause.
 func (e *UnknownError) Unwrap() error { return e.Cause }
 
-// ProbeError is returned by [Bucket.Probe] for a store that breaks a promise.
+// ProbeError is returned by [Bucket.Probe] for a store that breaks a promise, and by [Bucket.Create] for one that has
+// begun to do so since.
 type ProbeError struct {
 	Promise string // what the store should do
 	Saw     string // what it did

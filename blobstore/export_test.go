@@ -32,6 +32,9 @@ func OpenRawForTest(t *testing.T, url string) Raw {
 // RawForTest is the store below a bucket.
 func RawForTest(b *Bucket) Raw { return b.raw }
 
+// ReportVersionIDForTest is what a driver calls for an answer with a version id.
+func ReportVersionIDForTest(ctx context.Context, id string) { reportVersionID(ctx, &id) }
+
 // S3OptionsForTest are those of the client below a bucket of S3.
 func S3OptionsForTest(b *Bucket) s3.Options { return b.raw.(*s3Store).client.Options() }
 

@@ -39,8 +39,12 @@ func (f *failingCreates) forget(a *attempts) {
 }
 
 // CreateFailure returns the last error of the call of Create that has been failing for the longest time,
-// if that is 10 s or more. Otherwise it returns nil. Such a call does not return before its context ends.
+// if that is 10 s or more. Such a call does not return before its context ends. If the store has become unsafe
+// since [Bucket.Probe], CreateFailure returns that error. Otherwise it returns nil.
 func (b *Bucket) CreateFailure() error {
+	if err := b.condition.failure(); err != nil {
+		return err
+	}
 	b.failing.mu.Lock()
 	defer b.failing.mu.Unlock()
 	oldest := failingCreate{since: time.Now().Add(-failingQuiet)}

@@ -54,6 +54,8 @@ type Options struct {
 	// Registerer gets the metrics. Nil means that they are not exported. Buckets with the same Registerer share their
 	// metrics.
 	Registerer prometheus.Registerer
+
+	local bool // the store is a directory or memory
 }
 
 // withDefaults fills what is zero.
@@ -82,6 +84,7 @@ func (o Options) withDefaults() Options {
 
 // forLocalStore changes the defaults for a directory or memory. A second request would only compete with the first.
 func (o Options) forLocalStore() Options {
+	o.local = true
 	if o.HedgePercent == 0 {
 		o.HedgePercent = -1
 	}

@@ -36,10 +36,18 @@ const (
 //
 // It finds stores that ignore the condition, and most that get it wrong under load; package doctor tests more
 // thoroughly.
+//
+// Once a store other than a directory or mem:// has passed, the bucket keeps testing the condition: once a minute while
+// there are creates, and before it reports the first create that the store answers with a version id. If that test
+// fails, so does every create from then on.
 func (b *Bucket) Probe(ctx context.Context) error {
 	p := &probe{Bucket: b, prefix: probePrefix + rand.Text() + "-"}
+	ctx, versions := watchVersionIDs(ctx)
 	if err := p.run(ctx); err != nil {
-		return fmt.Errorf("probe bucket %s: %w", b.url, err)
+		return fmt.Errorf("probe bucket %s: %w", b.url, explainVersioning(err, versions.seen()))
+	}
+	if !b.opts.local {
+		b.condition.start(b, versions.seen())
 	}
 	return nil
 }
@@ -143,12 +151,16 @@ func (p *probe) content(ctx context.Context, key string, want []byte, promise st
 func (p *probe) second(ctx context.Context, key string, second []byte) error {
 	err := p.createBounded(ctx, key, second)
 	if err == nil {
-		return &ProbeError{"a conditional create fails if the object exists", "a second create succeeded"}
+		return errSecondCreate()
 	}
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
 	return fmt.Errorf("a second create was to be refused, but failed otherwise: %w", err)
+}
+
+func errSecondCreate() error {
+	return &ProbeError{"a conditional create fails if the object exists", "a second create succeeded"}
 }
 
 // race runs several concurrent creates of one key. A race without a winner because requests failed proves nothing, and

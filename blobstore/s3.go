@@ -104,6 +104,7 @@ func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 b
 	if err != nil {
 		return receiptBare, err
 	}
+	reportVersionID(ctx, out.VersionId)
 	res := s3Response(out.ResultMetadata)
 	if large {
 		s.hashes.Store(hashedBody(res.Request))
@@ -163,6 +164,7 @@ func (s *s3Store) ReadRange(ctx context.Context, key string, offset, length int6
 	if err := checkRead(out.Body, aws.ToString(out.ContentRange), aws.ToString(out.ETag)); err != nil {
 		return nil, 0, err
 	}
+	reportVersionID(ctx, out.VersionId)
 	bodyBytes := int64(-1)
 	if out.ContentLength != nil {
 		bodyBytes = *out.ContentLength

@@ -7,6 +7,7 @@ import (
 	mathrand "math/rand/v2"
 	"net"
 	"net/http"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -49,7 +50,8 @@ func tries(ctx context.Context, attempt func() error) error {
 func busy(err error) bool {
 	status, _, _ := blobstore.Told(err)
 	unreachable := errors.Is(err, context.DeadlineExceeded) || errs.Has[*net.OpError](err) && !hungUp(err)
-	return errs.Has[*blobstore.ThrottledError](err) || status >= http.StatusInternalServerError || unreachable
+	failsInside := status >= http.StatusInternalServerError && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, syscall.EDQUOT)
+	return errs.Has[*blobstore.ThrottledError](err) || failsInside || unreachable
 }
 
 // each does something for all keys, some at a time, until one fails.

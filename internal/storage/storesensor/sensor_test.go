@@ -100,6 +100,14 @@ func TestTrial(t *testing.T) {
 	require.Equal(t, []string{bootKey}, mem.Keys(""))
 }
 
+func TestTrialFailsIfTheStoreAcceptsTheCreate(t *testing.T) {
+	b, _, mem := newBucket(func() error { return nil })
+	trial := NewTrial(b, bootKey)
+	require.NoError(t, trial.Run(t.Context()))
+	require.True(t, mem.Lose(bootKey))
+	require.ErrorIs(t, trial.Run(t.Context()), errAccepted)
+}
+
 func TestTrialTellsAProxyFromAStoreThatThrottles(t *testing.T) {
 	var code string
 	b, _, _ := newBucket(func() error {
@@ -125,7 +133,7 @@ func TestTrialOnAStoreThatCannotBeInterrupted(t *testing.T) {
 		b, _, _ := newBucket(func() error {
 			started.Add(1)
 			<-release
-			return nil
+			return fs.ErrExist
 		})
 		trial := NewTrial(b, bootKey)
 		for range 2 * trialsMax {

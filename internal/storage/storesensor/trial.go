@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net/http"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
@@ -32,7 +33,7 @@ func NewTrial(b *blobstore.Bucket, key string) *Trial {
 	return &Trial{raw: b.Raw(), key: key, inFlight: make(chan struct{}, trialsMax)}
 }
 
-// Run makes one write request, and returns nil if the store handled or throttled it. The first
+// Run makes one write request, and returns nil if the store refused or throttled it. The first
 // time it reads the object before. It returns when ctx ends, even if the request does not.
 func (t *Trial) Run(ctx context.Context) error {
 	select {
@@ -71,17 +72,24 @@ func (t *Trial) request(ctx context.Context) error {
 		}
 		t.content.Store(&data)
 	}
-	return t.raw.Create(ctx, t.key, [][]byte{*t.content.Load()})
+	if err := t.raw.Create(ctx, t.key, [][]byte{*t.content.Load()}); err != nil {
+		return err
+	}
+	return errAccepted
 }
 
+var errAccepted = errors.New("the store accepted a create of an existing object: it ignores the condition, or had lost the object")
+
 // handled reports whether the result of a request shows that the way to the store works. Throttling
-// follows the load, so it would meet any node that took this one's logs.
+// follows the load, and a quota is the bucket's, so both would meet any node that took this one's logs.
 func handled(err error) bool {
 	status, code, _ := blobstore.Told(err)
 	switch {
-	case err == nil, errors.Is(err, fs.ErrExist):
+	case errors.Is(err, fs.ErrExist):
 		return true
 	case errors.Is(err, fs.ErrNotExist): // the store itself says so, and there is nothing to write
+		return true
+	case status != 0 && errors.Is(err, syscall.EDQUOT):
 		return true
 	case status == http.StatusConflict: // with another trial
 		return true

@@ -15,6 +15,9 @@ const (
 	// Ignores: If-None-Match is not looked at, every create succeeds. Many
 	// servers did, before S3 had it.
 	Ignores Flaw = "ignores the condition"
+	// Versioned: as Ignores, and each answer about an object has a version id.
+	// Ceph RGW 16 is so while a bucket has versioning.
+	Versioned Flaw = "ignores the condition, and has versioning"
 	// Races: the server looks whether there is an object, and writes then,
 	// without a lock between. Creates that come one after another are
 	// refused as they should be.
@@ -61,7 +64,7 @@ func (u *Unsafe) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPut && r.Header.Get("If-None-Match") == "*" {
 		name := strings.TrimPrefix(r.URL.Path, "/")
 		switch _, there := u.get(name); {
-		case u.flaw == Ignores:
+		case u.flaw == Ignores, u.flaw == Versioned:
 			r.Header.Del("If-None-Match")
 			if there {
 				u.replaced()
@@ -75,6 +78,9 @@ func (u *Unsafe) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				r.Header.Del("If-None-Match")
 			}
 		}
+	}
+	if u.flaw == Versioned {
+		w.Header().Set("X-Amz-Version-Id", "1")
 	}
 	u.Server.ServeHTTP(w, r)
 }
