@@ -1,5 +1,5 @@
 // Package localdisk tells how much space is free on a local disk, takes advisory locks on open files and
-// directories, and compares paths.
+// directories, compares paths, and notices when a directory in use is unmounted or replaced.
 package localdisk
 
 // MinFreeDefault is how many bytes a node keeps free in its data directory by default:
