@@ -17,9 +17,9 @@ import (
 // one machine or, where link(2) and fsync work over it, on a network file
 // system.
 type Bucket struct {
-	dirs   dirs
-	known  known
-	closer io.Closer // what the file system holds open; nil if nothing
+	dirs  dirs
+	known known
+	disk  *disk // nil on the file system of OpenFS
 }
 
 // OpenFS opens a bucket in the directory root of fsys, which must exist. It does
@@ -39,6 +39,10 @@ func (b *Bucket) Create(ctx context.Context, key string, parts [][]byte) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("create %q: %w", key, context.Cause(ctx))
 	}
+	return b.whileMounted(func() error { return b.create(ctx, key, parts) })
+}
+
+func (b *Bucket) create(ctx context.Context, key string, parts [][]byte) error {
 	rel, name := split(key)
 	d, err := b.dirs.get(rel, true)
 	if err != nil {
@@ -127,7 +131,7 @@ func (b *Bucket) openDurable(ctx context.Context, key string) (File, Info, error
 	if err != nil || b.known.has(info.ID) {
 		return f, info, err
 	}
-	if err := b.settle(key); err != nil {
+	if err := b.whileMounted(func() error { return b.settle(key) }); err != nil {
 		_ = f.Close() // read only, so the error does not matter
 		return nil, Info{}, fmt.Errorf("read %s: not known to be durable: %w", key, err)
 	}
@@ -144,15 +148,29 @@ func (b *Bucket) openFile(ctx context.Context, key string) (File, Info, error) {
 	if ctx.Err() != nil {
 		return nil, Info{}, fmt.Errorf("read %s: %w", key, context.Cause(ctx))
 	}
-	if b.dirs.isClosed() {
-		return nil, Info{}, fmt.Errorf("read %s: %w", key, ErrClosed)
+	var f File
+	var info Info
+	err := b.whileMounted(func() (err error) {
+		f, info, err = b.openRegular(key)
+		return err
+	})
+	if err != nil {
+		if f != nil {
+			_ = f.Close() // read only, so the error does not matter
+		}
+		return nil, Info{}, fmt.Errorf("read %s: %w", key, err)
 	}
+	return f, info, nil
+}
+
+// openRegular opens a key's file. Anything but a regular file counts as missing.
+func (b *Bucket) openRegular(key string) (File, Info, error) {
 	f, err := b.dirs.fs.Open(b.dirs.path(key))
 	if err != nil {
 		if notDir(err) {
 			err = fs.ErrNotExist
 		}
-		return nil, Info{}, fmt.Errorf("read %s: %w", key, err)
+		return nil, Info{}, err
 	}
 	info, err := f.Stat()
 	if err == nil && info.NotFile {
@@ -160,7 +178,7 @@ func (b *Bucket) openFile(ctx context.Context, key string) (File, Info, error) {
 	}
 	if err != nil {
 		_ = f.Close() // read only, so the error does not matter
-		return nil, Info{}, fmt.Errorf("read %s: %w", key, err)
+		return nil, Info{}, err
 	}
 	return f, info, nil
 }
@@ -185,6 +203,10 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("delete %q: %w", key, context.Cause(ctx))
 	}
+	return b.whileMounted(func() error { return b.delete(key) })
+}
+
+func (b *Bucket) delete(key string) error {
 	rel, name := split(key)
 	d, err := b.dirs.get(rel, false)
 	if err != nil {
@@ -210,8 +232,8 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 // ones fail with [ErrClosed]. It may be called again.
 func (b *Bucket) Close() error {
 	err := b.dirs.close()
-	if b.closer != nil {
-		err = errors.Join(err, b.closer.Close())
+	if b.disk != nil {
+		err = errors.Join(err, b.disk.close())
 	}
 	if err != nil {
 		return fmt.Errorf("close file bucket %s: %w", b.dirs.root, err)

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -23,7 +24,12 @@ type dirs struct {
 	clock  uint64           // counts releases, to find the directory idle for longest
 	poison map[string]error // by directory: its first fsync that failed; never cleared
 	closed bool
+
+	mounts atomic.Uint64 // counts the calls of forgetAll; changed under mu
 }
+
+// errRemounted fails an operation that opened a directory while the bucket moved to a new mount.
+var errRemounted = errors.New("the bucket's directory was mounted again during the operation")
 
 func (ds *dirs) path(rel string) string { return path.Join(ds.root, rel) }
 
@@ -38,11 +44,12 @@ func (ds *dirs) get(rel string, make bool) (*dir, error) {
 			return nil, err
 		}
 	}
+	mounts := ds.mounts.Load()
 	h, err := ds.fs.OpenDir(ds.path(rel))
 	if err != nil {
 		return nil, fmt.Errorf("open directory %q: %w", rel, err)
 	}
-	return ds.admit(rel, h)
+	return ds.admit(rel, h, mounts)
 }
 
 // settleParent makes the entry of rel in its parent durable, even if another process created it. With make it creates
@@ -90,12 +97,16 @@ func (ds *dirs) cached(rel string) (*dir, error) {
 	return d, nil
 }
 
-// admit adds a freshly opened directory, unless another goroutine has added it first.
-func (ds *dirs) admit(rel string, h Dir) (*dir, error) {
+// admit adds a freshly opened directory, unless another goroutine has added it first. mounts is the value of
+// dirs.mounts before it was opened.
+func (ds *dirs) admit(rel string, h Dir, mounts uint64) (*dir, error) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	if ds.closed {
 		return nil, errors.Join(ErrClosed, h.Close())
+	}
+	if mounts != ds.mounts.Load() {
+		return nil, errors.Join(errRemounted, h.Close())
 	}
 	if d := ds.open[rel]; d != nil {
 		d.refs++
@@ -156,6 +167,22 @@ func (ds *dirs) forget(d *dir) {
 	if ds.open[d.path] == d {
 		delete(ds.open, d.path)
 	}
+}
+
+// forgetAll drops the directories of an earlier mount. Those in use are closed by their last put.
+func (ds *dirs) forgetAll() {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	if ds.closed {
+		return
+	}
+	ds.mounts.Add(1)
+	for _, d := range ds.open {
+		if d.refs == 0 {
+			_ = d.h.Close() // of a directory: nothing can be lost
+		}
+	}
+	clear(ds.open)
 }
 
 // close closes all that is idle; what is in use is closed by its last put.

@@ -1,14 +1,18 @@
 package filebucket
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // diskDir is a directory of a real file system. Everything goes through its
@@ -18,14 +22,74 @@ type diskDir struct {
 	fd   int
 }
 
-func (d *disk) OpenDir(path string) (Dir, error) {
-	fd, err := retryFD(func() (int, error) {
-		return unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+// at runs a system call with the descriptor of the bucket's directory. It cannot use os.Root, which
+// refuses symbolic links that lead out of the directory.
+func at(h *localdisk.Handle, call func(dir int) error) error {
+	raw, err := h.File.SyscallConn()
+	if err != nil {
+		return err
+	}
+	if raw.Control(func(fd uintptr) { err = retry(func() error { return call(int(fd)) }) }) != nil {
+		return ErrClosed
+	}
+	return err
+}
+
+func (d *disk) openAt(path string, flags int) (fd int, err error) {
+	h := d.root.Held()
+	err = at(h, func(dir int) (err error) {
+		fd, err = unix.Openat(dir, relative(h, path), flags|unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		return err
 	})
 	if err != nil {
-		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+		return -1, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	return fd, nil
+}
+
+// relative returns the part of a path that lies below the bucket's directory.
+func relative(h *localdisk.Handle, path string) string {
+	below := strings.TrimPrefix(path, h.Root.Name())
+	return cmp.Or(strings.TrimPrefix(below, "/"), ".")
+}
+
+func (d *disk) OpenDir(path string) (Dir, error) {
+	fd, err := d.openAt(path, unix.O_DIRECTORY)
+	if err != nil {
+		return nil, err
 	}
 	return &diskDir{disk: d, fd: fd}, nil
+}
+
+func (d *disk) Mkdir(path string) error {
+	h := d.root.Held()
+	if err := at(h, func(dir int) error { return unix.Mkdirat(dir, relative(h, path), dirMode) }); err != nil {
+		return &fs.PathError{Op: "mkdir", Path: path, Err: err}
+	}
+	return nil
+}
+
+func (d *disk) openListing(path string) (*os.File, error) {
+	fd, err := d.openAt(path, unix.O_DIRECTORY)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), path), nil
+}
+
+// linkedKind returns the type of what a symbolic link in dir points to. A dangling link is irregular.
+func linkedKind(dir *os.File, name string) fs.FileMode {
+	var st unix.Stat_t
+	if retry(func() error { return unix.Fstatat(int(dir.Fd()), name, &st, 0) }) != nil {
+		return fs.ModeIrregular
+	}
+	switch st.Mode & unix.S_IFMT {
+	case unix.S_IFREG:
+		return 0
+	case unix.S_IFDIR:
+		return fs.ModeDir
+	}
+	return fs.ModeIrregular
 }
 
 // CreateTemp makes a file that has no name and vanishes with its descriptor.
@@ -45,7 +109,7 @@ func (d *diskDir) CreateTemp() (Temp, error) {
 func (d *diskDir) Link(t Temp, name string) (ID, error) {
 	switch t := t.(type) {
 	case *namedTemp:
-		if err := retry(func() error { return unix.Linkat(unix.AT_FDCWD, t.path, d.fd, name, 0) }); err != nil {
+		if err := at(t.dir, func(dir int) error { return unix.Linkat(dir, t.path, d.fd, name, 0) }); err != nil {
 			return ID{}, os.NewSyscallError("link", err)
 		}
 		// Remove the temporary name first, because that changes the inode's identity.
@@ -127,11 +191,9 @@ type diskFile struct{ fd int }
 
 // Open uses O_NONBLOCK, so that it does not hang if the path is a named pipe.
 func (d *disk) Open(path string) (File, error) {
-	fd, err := retryFD(func() (int, error) {
-		return unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-	})
+	fd, err := d.openAt(path, unix.O_NONBLOCK)
 	if err != nil {
-		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+		return nil, err
 	}
 	return diskFile{fd}, nil
 }

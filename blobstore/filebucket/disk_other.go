@@ -4,14 +4,15 @@ package filebucket
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
 	"time"
 )
 
-// diskDir is a directory of a real file system, by its path. It does not notice
-// when the path comes to mean another directory.
+// diskDir is a directory of a real file system, by its path. If the path changes
+// during an operation, a call may reach another directory. The operation then fails.
 type diskDir struct {
 	disk *disk
 	f    *os.File
@@ -26,6 +27,19 @@ func (d *disk) OpenDir(path string) (Dir, error) {
 	return &diskDir{disk: d, f: f, path: path}, nil
 }
 
+func (d *disk) Mkdir(path string) error { return os.Mkdir(path, dirMode) }
+
+func (d *disk) openListing(path string) (*os.File, error) { return os.Open(path) }
+
+// linkedKind returns the type of what a symbolic link in dir points to. A dangling link is irregular.
+func linkedKind(dir *os.File, name string) fs.FileMode {
+	info, err := os.Stat(filepath.Join(dir.Name(), name))
+	if err != nil {
+		return fs.ModeIrregular
+	}
+	return info.Mode().Type()
+}
+
 func (d *diskDir) CreateTemp() (Temp, error) {
 	if d.disk.named == nil {
 		return nil, errors.ErrUnsupported // there is no O_TMPFILE here
@@ -38,7 +52,7 @@ func (d *diskDir) Link(t Temp, name string) (ID, error) {
 	if !ok {
 		return ID{}, errors.New("link: a file of another file system")
 	}
-	if err := os.Link(n.path, filepath.Join(d.path, name)); err != nil {
+	if err := os.Link(filepath.Join(n.dir.Root.Name(), n.path), filepath.Join(d.path, name)); err != nil {
 		return ID{}, err
 	}
 	n.remove()

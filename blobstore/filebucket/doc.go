@@ -24,11 +24,17 @@
 // must not be a path prefix of another key. The top-level names ".wpd-*" and
 // "lost+found" are reserved.
 //
-// Directories are created on demand and never removed. Do not remove or replace
-// one while a process has the bucket open: objects created in it are not durable
-// until that process notices.
+// Subdirectories are created on demand and never removed. Do not remove, replace
+// or unmount one while a process has the bucket open: objects created in it are
+// not durable until that process notices.
 //
 // # Failures
+//
+// While the bucket's path does not lead to the directory that was opened, every
+// operation fails with an error that wraps syscall.ESTALE, and never
+// fs.ErrNotExist. That happens if the directory is unmounted, mounted over, moved
+// or replaced. The bucket works again once the directory is back. On Linux, all
+// calls are relative to the open directory, so that none can reach another one.
 //
 // A failed fsync of a file affects only that file, which has no name yet. The
 // next attempt writes a new one.

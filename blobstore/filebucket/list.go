@@ -66,7 +66,12 @@ func (w *walk) dir(rel string) error {
 		if w.ctx.Err() != nil {
 			return context.Cause(w.ctx)
 		}
-		page, more, err := w.read(rel, base, last)
+		var page []entry
+		var more bool
+		err := w.b.whileMounted(func() (err error) {
+			page, more, err = w.read(rel, base, last)
+			return err
+		})
 		if errors.Is(err, fs.ErrNotExist) || notDir(err) {
 			return nil
 		}

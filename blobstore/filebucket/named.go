@@ -9,34 +9,41 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // namedTemps makes named temporary files, in a hidden directory at the top of the bucket. While it is open it holds a
 // shared lock on a file there. A process that gets that lock exclusively knows that no other is writing, on any
 // machine, and may remove leftover files.
 type namedTemps struct {
-	dir string
+	root *localdisk.Dir
 
 	mu   sync.Mutex
 	lock *os.File // nil while closed
 }
 
-// lockName is the file in the hidden directory that is locked.
-const lockName = "lock"
+const (
+	// tempsName is the hidden directory.
+	tempsName = reserved + "tmp"
+	// lockName is the file in the hidden directory that is locked.
+	lockName = "lock"
+)
 
 // open makes the hidden directory, cleans it if no other process uses it, and keeps the lock.
 func (n *namedTemps) open() error {
-	if err := os.Mkdir(n.dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
+	root := n.root.Held().Root
+	if err := root.Mkdir(tempsName, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("cannot be written: %w", err)
 	}
-	f, err := os.OpenFile(filepath.Join(n.dir, lockName), os.O_CREATE|os.O_RDWR, fileMode)
+	f, err := root.OpenFile(filepath.Join(tempsName, lockName), os.O_CREATE|os.O_RDWR, fileMode)
 	if err != nil {
 		return fmt.Errorf("lock temporary files: %w", err)
 	}
 	if ok, err := tryLock(f); err != nil {
 		return errors.Join(fmt.Errorf("lock temporary files: %w", err), f.Close())
 	} else if ok {
-		if err := n.removeAll(); err != nil {
+		if err := removeTemps(root); err != nil {
 			return errors.Join(err, f.Close())
 		}
 	}
@@ -44,13 +51,15 @@ func (n *namedTemps) open() error {
 	if err := shareLock(f); err != nil {
 		return errors.Join(fmt.Errorf("lock temporary files: %w", err), f.Close())
 	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	n.lock = f
 	return nil
 }
 
 // clean removes what processes that are gone have left, if there is anything.
 func (n *namedTemps) clean() error {
-	if _, err := os.Stat(n.dir); errors.Is(err, fs.ErrNotExist) {
+	if _, err := n.root.Held().Root.Stat(tempsName); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err := n.open(); err != nil {
@@ -59,10 +68,10 @@ func (n *namedTemps) clean() error {
 	return n.Close()
 }
 
-// removeAll empties the hidden directory, but for the lock. The caller holds it
+// removeTemps empties the hidden directory, but for the lock. The caller holds it
 // exclusively.
-func (n *namedTemps) removeAll() error {
-	entries, err := os.ReadDir(n.dir)
+func removeTemps(root *os.Root) error {
+	entries, err := fs.ReadDir(root.FS(), tempsName)
 	if err != nil {
 		return fmt.Errorf("list temporary files: %w", err)
 	}
@@ -70,7 +79,7 @@ func (n *namedTemps) removeAll() error {
 		if e.Name() == lockName {
 			continue
 		}
-		if err := os.Remove(filepath.Join(n.dir, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := root.Remove(filepath.Join(tempsName, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove a left-over temporary file: %w", err)
 		}
 	}
@@ -92,17 +101,19 @@ func (n *namedTemps) Close() error {
 // namedTemp is a temporary file with a name.
 type namedTemp struct {
 	f    *os.File
-	path string // "" once removed
+	dir  *localdisk.Handle // the bucket's
+	path string            // relative to dir; "" once removed
 }
 
 func (n *namedTemps) create() (Temp, error) {
-	path := filepath.Join(n.dir, unique())
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode)
+	dir := n.root.Held()
+	path := filepath.Join(tempsName, unique())
+	f, err := dir.Root.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode)
 	if err != nil {
 		// Not wrapped: the caller would take fs.ErrExist or fs.ErrNotExist to be about the object.
-		return nil, fmt.Errorf("create %s: %v", path, err)
+		return nil, fmt.Errorf("create %s: %v", filepath.Join(dir.Root.Name(), path), err)
 	}
-	return &namedTemp{f: f, path: path}, nil
+	return &namedTemp{f: f, dir: dir, path: path}, nil
 }
 
 func (t *namedTemp) Write(parts [][]byte) error {
@@ -120,7 +131,7 @@ func (t *namedTemp) Sync() error { return t.f.Sync() }
 // bucket does it.
 func (t *namedTemp) remove() {
 	if t.path != "" {
-		_ = os.Remove(t.path)
+		_ = t.dir.Root.Remove(t.path)
 		t.path = ""
 	}
 }

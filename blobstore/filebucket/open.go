@@ -16,12 +16,6 @@ const (
 	dirMode  = 0o750
 )
 
-// disk is a real file system below one directory.
-type disk struct {
-	// named makes temporary files where O_TMPFILE cannot; nil where it can.
-	named *namedTemps
-}
-
 // Open opens the bucket in a directory of this machine's file systems. The
 // directory and its parents are made, durably, if missing; what a process that
 // died has left half-written is removed. It fails if the directory cannot be
@@ -46,19 +40,23 @@ func open(dir string, alwaysNamed bool) (*Bucket, error) {
 	if err := makeDurable(dir); err != nil {
 		return nil, err
 	}
-	d := &disk{}
-	temps := &namedTemps{dir: filepath.Join(dir, reserved+"tmp")}
-	if alwaysNamed || !unnamedWorks(d, dir) {
-		if err := temps.open(); err != nil {
-			return nil, err
-		}
-		d.named = temps
-	} else if err := temps.clean(); err != nil {
+	d, err := openDisk(dir)
+	if err != nil {
 		return nil, err
 	}
 	b := OpenFS(d, dir)
-	b.closer = temps
-	if err := errors.Join(probe(b), removeProbes(b)); err != nil {
+	b.disk = d
+	temps := &namedTemps{root: d.root}
+	if alwaysNamed || !unnamedWorks(d, dir) {
+		d.named = temps
+		err = temps.open()
+	} else {
+		err = temps.clean()
+	}
+	if err == nil {
+		err = errors.Join(probe(b), removeProbes(b))
+	}
+	if err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
 	return b, nil
@@ -168,10 +166,8 @@ func syncDir(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-func (d *disk) Mkdir(path string) error { return os.Mkdir(path, dirMode) }
-
 func (d *disk) ReadDir(path string, each func(name string, isDir bool) bool) error {
-	f, err := os.Open(path)
+	f, err := d.openListing(path)
 	if err != nil {
 		return err
 	}
@@ -181,11 +177,7 @@ func (d *disk) ReadDir(path string, each func(name string, isDir bool) bool) err
 		for _, e := range entries {
 			kind := e.Type()
 			if kind&fs.ModeSymlink != 0 {
-				info, err := os.Stat(filepath.Join(path, e.Name()))
-				if err != nil {
-					continue // dangling
-				}
-				kind = info.Mode().Type()
+				kind = linkedKind(f, e.Name())
 			}
 			if (kind.IsRegular() || kind.IsDir()) && !each(e.Name(), kind.IsDir()) {
 				return nil

@@ -3,9 +3,7 @@ package filebucket
 import (
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
-	"syscall"
 )
 
 var errReadOnly = fmt.Errorf("the bucket was opened read-only: %w", fs.ErrPermission)
@@ -17,17 +15,16 @@ func OpenReadOnly(dir string) (*Bucket, error) {
 	if err == nil {
 		err = supported()
 	}
-	var info fs.FileInfo
+	var d *disk
 	if err == nil {
-		info, err = os.Stat(abs)
-	}
-	if err == nil && !info.IsDir() {
-		err = fmt.Errorf("%s is not a directory but a file: %w", abs, syscall.ENOTDIR)
+		d, err = openDisk(abs)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open bucket directory %s: %w", dir, err)
 	}
-	return OpenFS(readOnlyFS{&disk{}}, abs), nil
+	b := OpenFS(readOnlyFS{d}, abs)
+	b.disk = d
+	return b, nil
 }
 
 type readOnlyFS struct{ FS }
