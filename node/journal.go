@@ -76,7 +76,7 @@ func (n *Node) openJournals() (*journal.Cluster, error) {
 			err = n.lockJournals(o.Dir)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("journal directory %s cannot be used: %w", c.JournalDir, err)
+			return nil, fmt.Errorf("journal directory %s cannot be used: %w", c.JournalDir, errors.Join(err, store.Close()))
 		}
 	}
 	if c.JournalCopies == 1 && n.peers != nil {

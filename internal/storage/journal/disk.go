@@ -6,12 +6,16 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // disk is an open journal file. It bypasses the page cache where the file system allows that,
 // which takes a fraction of the processor time. Buffers, offsets and lengths are multiples of blockBytes.
 type disk struct {
 	store  *Store
+	dir    *localdisk.Handle // through which f was opened
 	f      *os.File
 	direct bool
 }
@@ -25,13 +29,22 @@ func (s *Store) write(do func() error) error {
 	return s.opts.Write(do)
 }
 
-func (s *Store) openDisk(path string, flag int) (*disk, error) {
+// openExisting opens a journal's file. fs.ErrNotExist means that the store's own directory lacks it.
+func (s *Store) openExisting(epoch fragment.Epoch) (*disk, error) {
 	defer s.waits.Begin().End()
-	f, err := os.OpenFile(path, os.O_RDWR|flag, 0o600)
+	dir, err := s.dir.handle()
 	if err != nil {
 		return nil, err
 	}
-	return &disk{store: s, f: f, direct: !s.opts.NoSync && setDirect(f, true) == nil}, nil
+	return s.openDisk(dir, epoch, 0)
+}
+
+func (s *Store) openDisk(dir *localdisk.Handle, epoch fragment.Epoch, flag int) (*disk, error) {
+	f, err := dir.Root.OpenFile(fileName(epoch), os.O_RDWR|flag, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("in %s: %w", s.opts.Dir, err)
+	}
+	return &disk{store: s, dir: dir, f: f, direct: !s.opts.NoSync && setDirect(f, true) == nil}, nil
 }
 
 // fallBack turns direct I/O off if err is a refusal of it, and reports whether to try again.

@@ -18,7 +18,7 @@ type unfenced struct{ *Store }
 
 func (u unfenced) Fence(_ context.Context, epoch fragment.Epoch) (Held, error) {
 	path := u.path(epoch)
-	c, err := scanFile(path, epoch)
+	c, err := u.scanFile(epoch)
 	if err != nil {
 		return Held{}, err
 	}
@@ -28,10 +28,14 @@ func (u unfenced) Fence(_ context.Context, epoch fragment.Epoch) (Held, error) {
 	return c.held(), nil
 }
 
-func scanFile(path string, epoch fragment.Epoch) (contents, error) {
-	f, err := os.Open(path)
+func (u unfenced) scanFile(epoch fragment.Epoch) (contents, error) {
+	var f *os.File
+	dir, err := u.dir.handle()
+	if err == nil {
+		f, err = dir.Root.Open(fileName(epoch))
+	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return contents{damage: errors.New("the file is missing")}, nil
+		return contents{damage: errMissing}, nil
 	}
 	if err != nil {
 		return contents{}, err

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/waits"
 )
 
@@ -43,6 +44,7 @@ type Registry interface {
 // Options configure a Store.
 type Options struct {
 	// Dir holds the files. It is created with the first one, and no other store may use it.
+	// While it is unmounted, moved or replaced, all calls fail with a *localdisk.GoneError.
 	Dir string
 	// Registry may be nil for a store that is only fenced. Every missing journal then counts as lost.
 	Registry Registry
@@ -65,6 +67,7 @@ type Options struct {
 // Store is one node's journals. It implements Member, and is safe for concurrent use.
 type Store struct {
 	opts    Options
+	dir     *directory
 	metrics *metrics
 	waits   waits.Tracker // the operations that wait for the disk
 
@@ -86,6 +89,8 @@ type journal struct {
 	lock lock  // held during I/O; guards what follows
 	file *file // nil: not read yet, or err is set
 	err  error // why it takes no more records: ErrDamaged, ErrClosed, or ErrFenced once it is deleted
+
+	synced uint64 // the last record that was synced through a file that is closed now
 }
 
 // lock is a mutex that a context can interrupt. Unlike sync.Mutex it lets fake time advance.
@@ -127,9 +132,21 @@ func Open(o Options) (*Store, error) {
 			s.journalLocked(epoch)
 		}
 	}
-	entries, err := os.ReadDir(o.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	var err error
+	if s.dir, err = openDirectory(o.Dir); err != nil {
 		return nil, fmt.Errorf("list the journals: %w", err)
+	}
+	if err := s.findFiles(); err != nil {
+		return nil, errors.Join(fmt.Errorf("list the journals in %s: %w", o.Dir, err), s.dir.close())
+	}
+	return s, nil
+}
+
+// findFiles adds the journals that have a file.
+func (s *Store) findFiles() error {
+	entries, err := s.dir.list()
+	if err != nil {
+		return err
 	}
 	for _, e := range entries {
 		n, err := strconv.ParseUint(strings.TrimSuffix(e.Name(), suffix), 16, 64)
@@ -138,11 +155,11 @@ func Open(o Options) (*Store, error) {
 		}
 		info, err := e.Info()
 		if err != nil {
-			return nil, fmt.Errorf("list the journals: %w", err)
+			return err
 		}
 		s.journalLocked(fragment.Epoch(n)).bytes.Store(info.Size())
 	}
-	return s, nil
+	return nil
 }
 
 func fileName(epoch fragment.Epoch) string { return fmt.Sprintf("%016x%s", uint64(epoch), suffix) }
@@ -217,10 +234,17 @@ func (s *Store) append(ctx context.Context, j *journal, b Batch) (last uint64, e
 		return 0, err
 	}
 	defer j.lock.release()
-	if j.file == nil && j.err == nil {
-		if _, err := s.load(ctx, j, false); err != nil {
+	if j.err == nil {
+		if err := s.checkDir(j); err != nil {
 			return 0, err
 		}
+	}
+	if j.file == nil && j.err == nil {
+		c, err := s.load(ctx, j, false)
+		if err != nil {
+			return 0, err
+		}
+		s.checkComplete(j, &c)
 	}
 	switch {
 	case j.err != nil:
@@ -233,7 +257,49 @@ func (s *Store) append(ctx context.Context, j *journal, b Batch) (last uint64, e
 	if err != nil {
 		return 0, s.failed(j, err)
 	}
+	// The next start would not find records in a directory that has left its path.
+	if err := s.checkHandle(j.file.disk.dir); err != nil {
+		return 0, err
+	}
 	return j.file.last, nil
+}
+
+// checkDir returns an error while the directory is not at its path. It is ErrDamaged if the journal's
+// file was deleted with it. After a remount, checkDir closes the file, so that it is read again.
+func (s *Store) checkDir(j *journal) error {
+	defer s.waits.Begin().End()
+	h, err := s.dir.handle()
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err == nil:
+		if j.file != nil && j.file.disk.dir != h {
+			_ = j.close() // all that was acknowledged is synced, and its device may be dead
+		}
+		return nil
+	}
+	wasOpened := j.file != nil || j.synced > 0 || j.err != nil
+	if !wasOpened || !s.dir.lacks(fileName(j.epoch)) {
+		return err
+	}
+	if j.err == nil {
+		_ = s.failed(j, fmt.Errorf("%w: %s: %w", ErrDamaged, s.path(j.epoch), errMissing)) // j.err has it
+	}
+	return j.err
+}
+
+func (s *Store) checkHandle(h *localdisk.Handle) error {
+	defer s.waits.Begin().End()
+	return h.Check()
+}
+
+var errMissing = errors.New("the file is missing")
+
+// checkComplete marks a journal as damaged if its file has lost records that this process synced.
+func (s *Store) checkComplete(j *journal, c *contents) {
+	if j.err == nil && c.last < j.synced {
+		_ = s.failed(j, fmt.Errorf("%w: %s ends at record %d, but record %d was synced", ErrDamaged, s.path(j.epoch), c.last, j.synced))
+	}
 }
 
 // Fence implements Member. A journal that never existed is created, fenced and empty.
@@ -249,9 +315,12 @@ func (s *Store) Fence(ctx context.Context, epoch fragment.Epoch) (Held, error) {
 	if j.err != nil && !errors.Is(j.err, ErrDamaged) {
 		return Held{}, j.err
 	}
-	var acknowledged uint64
+	if err := s.checkDir(j); errors.Is(err, ErrDamaged) {
+		return (&contents{damage: err}).held(), nil
+	} else if err != nil {
+		return Held{}, err
+	}
 	if j.file != nil {
-		acknowledged = j.file.last
 		if h := j.file.header; !h.fenced {
 			h.fenced = true
 			_ = s.failed(j, j.file.setHeader(h)) // j.err has it
@@ -265,9 +334,12 @@ func (s *Store) Fence(ctx context.Context, epoch fragment.Epoch) (Held, error) {
 	if err != nil {
 		return Held{}, err
 	}
-	if j.err == nil && c.last < acknowledged {
-		_ = s.failed(j, fmt.Errorf("%w: %s ends at record %d, but record %d was synced", ErrDamaged, s.path(epoch), c.last, acknowledged))
+	if j.file != nil {
+		if err := s.checkHandle(j.file.disk.dir); err != nil {
+			return Held{}, err
+		}
 	}
+	s.checkComplete(j, &c)
 	c.damage = j.err
 	return c.held(), nil
 }
@@ -280,10 +352,10 @@ func (s *Store) load(ctx context.Context, j *journal, fence bool) (c contents, e
 		return c, err
 	}
 	path := s.path(j.epoch)
-	d, err := s.openDisk(path, 0)
+	d, err := s.openExisting(j.epoch)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		c.damage = errors.New("the file is missing")
+		c.damage = errMissing
 	case err != nil:
 		return c, err
 	default:
@@ -306,7 +378,7 @@ func (s *Store) load(ctx context.Context, j *journal, fence bool) (c contents, e
 	case c.damage != nil && !known && c.chunks == 0:
 		// No record is accepted before the journal is registered. What is here is half created at most.
 		c = contents{header: header{epoch: j.epoch, start: firstPosition, first: 1}, tail: firstPosition}
-		created, err := s.create(path)
+		created, err := s.create(j.epoch)
 		if err != nil {
 			return c, err
 		}
@@ -325,15 +397,16 @@ func (s *Store) load(ctx context.Context, j *journal, fence bool) (c contents, e
 }
 
 // create makes an empty file with a durable name.
-func (s *Store) create(path string) (d *disk, err error) {
+func (s *Store) create(epoch fragment.Epoch) (d *disk, err error) {
 	err = s.write(func() error {
-		if err := s.MakeDir(); err != nil {
+		dir, err := s.dir.make(s.syncDir)
+		if err != nil {
 			return err
 		}
-		if d, err = s.openDisk(path, os.O_CREATE|os.O_TRUNC); err != nil {
+		if d, err = s.openDisk(dir, epoch, os.O_CREATE|os.O_TRUNC); err != nil || s.opts.NoSync {
 			return err
 		}
-		return s.syncDir(s.opts.Dir)
+		return dir.File.Sync()
 	})
 	if err != nil && d != nil {
 		err = errors.Join(err, d.f.Close())
@@ -342,21 +415,9 @@ func (s *Store) create(path string) (d *disk, err error) {
 }
 
 // MakeDir creates the store's directory now, so that a bad one is noticed before it is needed.
-func (s *Store) MakeDir() error { return s.makeDir(s.opts.Dir) }
-
-// makeDir creates a directory and its parents. It syncs the name of one that exists too: the
-// process that created it may have died before it could.
-func (s *Store) makeDir(dir string) error {
-	parent := filepath.Dir(dir)
-	if _, err := os.Stat(parent); errors.Is(err, fs.ErrNotExist) && parent != dir {
-		if err := s.makeDir(parent); err != nil {
-			return err
-		}
-	}
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return s.syncDir(parent)
+func (s *Store) MakeDir() error {
+	_, err := s.dir.make(s.syncDir)
+	return err
 }
 
 // resume syncs and registers a file, and sets j.file.
@@ -392,6 +453,7 @@ func (j *journal) close() error {
 		return nil
 	}
 	f := j.file.disk.f
+	j.synced = max(j.synced, j.file.last)
 	j.file = nil
 	return f.Close()
 }
@@ -445,7 +507,7 @@ func (s *Store) Delete(ctx context.Context, epoch fragment.Epoch) error {
 		return err
 	}
 	// The name is not synced. If the file comes back, Open finds it, and it is deleted again.
-	err = s.write(func() error { return os.Remove(s.path(epoch)) })
+	err = s.write(func() error { return s.remove(epoch) })
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -457,6 +519,18 @@ func (s *Store) Delete(ctx context.Context, epoch fragment.Epoch) error {
 	delete(s.journals, epoch)
 	s.deleted[epoch] = true
 	return nil
+}
+
+// remove deletes a journal's file.
+func (s *Store) remove(epoch fragment.Epoch) error {
+	dir, err := s.dir.handle()
+	if err == nil {
+		return dir.Root.Remove(fileName(epoch))
+	}
+	if s.dir.lacks(fileName(epoch)) {
+		return nil
+	}
+	return err
 }
 
 // Close waits for the writes in progress and closes the files. It does not close Senders.
@@ -472,5 +546,5 @@ func (s *Store) Close() error {
 		errs = append(errs, j.close())
 		j.lock.release()
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, s.dir.close())...)
 }
