@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/waits"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
@@ -58,8 +59,9 @@ type Config struct {
 // Cache is an open cache directory. Safe for concurrent use.
 type Cache struct {
 	cfg      Config
-	lock     *os.File // the directory; nil if it could not be made
-	unusable error    // why lock is nil
+	dir      *localdisk.Dir // nil if it could not be made
+	lock     *os.File       // dir, opened for its lock
+	unusable error          // why dir is nil
 	disk     disk
 	filesMax int
 
@@ -105,7 +107,7 @@ func open(cfg Config, d disk) (*Cache, error) {
 		c.unusable, err = err, nil
 		cfg.Logger.Warn("the disk cache is off until the next start, because its directory cannot be made", "err", c.unusable)
 	case err == nil:
-		err = c.lockAndList()
+		err = c.openDir()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cache directory %s: %w", cfg.Dir, err)
@@ -114,9 +116,30 @@ func open(cfg Config, d disk) (*Cache, error) {
 	return c, nil
 }
 
+func (c *Cache) openDir() (err error) {
+	if c.dir, err = localdisk.OpenDir(c.cfg.Dir); err != nil {
+		return err
+	}
+	if err := c.lockAndList(); err != nil {
+		return errors.Join(err, c.dir.Close())
+	}
+	return nil
+}
+
+// inDir runs do on the directory that was opened, unless it has been unmounted, moved or replaced.
+func (c *Cache) inDir(do func(dir *os.Root) error) error {
+	return c.cfg.IO(func() error {
+		h, err := c.dir.Handle()
+		if err != nil {
+			return err
+		}
+		return do(h.Root)
+	})
+}
+
 // lockAndList locks the directory itself, which also works on a read-only disk.
 func (c *Cache) lockAndList() error {
-	dir, err := os.Open(c.cfg.Dir)
+	dir, err := c.dir.Held().Root.Open(".")
 	if err != nil {
 		return err
 	}
@@ -143,7 +166,7 @@ func (c *Cache) unlock() error {
 		return nil
 	}
 	defer c.changes.Begin().End()
-	return errors.Join(localdisk.Unlock(c.lock), c.lock.Close())
+	return errors.Join(localdisk.Unlock(c.lock), c.lock.Close(), c.dir.Close())
 }
 
 // Delay returns for how long the oldest unfinished operation has waited for the disk, or 0.
@@ -199,6 +222,8 @@ func (s Scope) Get(key string, accept func(data []byte) error) bool {
 			return true
 		case errors.Is(err, errHangs):
 			c.warn(&c.readLog, "the disk of the cache does not answer; reading from the bucket until it does", "dir", c.cfg.Dir)
+		case errs.Has[*localdisk.GoneError](err):
+			c.warn(&c.readLog, "the directory of the disk cache is gone; reading from the bucket until it is back", "err", err)
 		case c.invalidate(e):
 			c.metrics.readErrors.Inc()
 			c.warn(&c.readLog, "a file of the disk cache is unusable; reading from the bucket", "file", e.id.path(c.cfg.Dir), "key", key, "err", err)
@@ -221,8 +246,8 @@ func (c *Cache) read(e *entry) ([]byte, error) {
 	result := make(chan error, 1)
 	op := c.reads.Begin()
 	go func() {
-		err := c.cfg.IO(func() (err error) {
-			data, err = readFile(c.cfg.Dir, e)
+		err := c.inDir(func(dir *os.Root) (err error) {
+			data, err = readFile(dir, e)
 			return err
 		})
 		op.End()

@@ -194,21 +194,21 @@ func TestDiskFullOrReadOnly(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			var failing atomic.Bool
 			d := osDisk
-			d.create = func(path string) (io.WriteCloser, error) {
+			d.create = func(dir *os.Root, name string) (io.WriteCloser, error) {
 				if failing.Load() && fault == syscall.EROFS {
 					return nil, fault
 				}
-				f, err := osDisk.create(path)
+				f, err := osDisk.create(dir, name)
 				if failing.Load() {
 					f = fullFile{f}
 				}
 				return f, err
 			}
-			d.remove = func(path string) error {
+			d.remove = func(dir *os.Root, name string) error {
 				if failing.Load() && fault == syscall.EROFS {
 					return fault
 				}
-				return osDisk.remove(path)
+				return osDisk.remove(dir, name)
 			}
 			r := start(t, t.TempDir(), blocks, d)
 			r.put("ab")
@@ -237,6 +237,25 @@ func TestDirectoryOnReadOnlyDisk(t *testing.T) {
 	})
 }
 
+func TestDirectoryReplaced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "cache")
+		r := start(t, dir, 4, osDisk)
+		r.put("ab")
+		require.NoError(t, os.Rename(dir, dir+".away"))
+		require.NoError(t, os.Mkdir(dir, 0o700))
+		r.put("c")
+		require.Empty(t, r.served("abc"))
+		require.Zero(t, r.files())
+		require.Contains(t, r.log.String(), dir+" was unmounted, moved or replaced")
+
+		require.NoError(t, os.Remove(dir))
+		require.NoError(t, os.Rename(dir+".away", dir))
+		r.put("d")
+		require.Equal(t, "abd", r.served("abcd"))
+	})
+}
+
 func TestShrinksWhenTheDiskHasNoSpaceToSpare(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := start(t, t.TempDir(), 100, osDisk)
@@ -258,7 +277,7 @@ func TestHangingWriteBlocksNothing(t *testing.T) {
 		r.put("a")
 		release := make(chan struct{})
 		defer close(release)
-		r.disk.create = func(string) (io.WriteCloser, error) { <-release; return nil, syscall.EIO }
+		r.disk.create = func(*os.Root, string) (io.WriteCloser, error) { <-release; return nil, syscall.EIO }
 		data := make([]byte, 1<<20-headerLen)
 		for i := range queueBytesMax>>20 + 5 {
 			r.Scope("s").Put(fmt.Sprint(i), data)

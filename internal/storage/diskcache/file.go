@@ -84,11 +84,11 @@ func listFiles(dir *os.File) ([]*entry, error) {
 }
 
 // readFile returns the verified data of an entry.
-func readFile(dir string, e *entry) ([]byte, error) {
+func readFile(dir *os.Root, e *entry) ([]byte, error) {
 	if e.size < headerLen || e.size > queueBytesMax {
 		return nil, fmt.Errorf("no entry has %d bytes", e.size)
 	}
-	f, err := os.Open(e.id.path(dir))
+	f, err := dir.Open(e.id.name())
 	if err != nil {
 		return nil, err
 	}
@@ -106,22 +106,21 @@ func readFile(dir string, e *entry) ([]byte, error) {
 // disk holds the calls that change the directory, so that tests can make them fail.
 type disk struct {
 	mkdir  func(path string, perm fs.FileMode) error
-	create func(path string) (io.WriteCloser, error)
-	remove func(path string) error
+	create func(dir *os.Root, name string) (io.WriteCloser, error)
+	remove func(dir *os.Root, name string) error
 }
 
 var osDisk = disk{
 	mkdir:  os.MkdirAll,
-	remove: os.Remove,
-	create: func(path string) (io.WriteCloser, error) {
-		return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	remove: (*os.Root).Remove,
+	create: func(dir *os.Root, name string) (io.WriteCloser, error) {
+		return dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	},
 }
 
 // writeFile writes a new file. After an error, created says whether a part of it exists.
-func (d disk) writeFile(dir string, p pending) (created bool, err error) {
-	path := p.id.path(dir)
-	f, err := d.create(path)
+func (d disk) writeFile(dir *os.Root, p pending) (created bool, err error) {
+	f, err := d.create(dir, p.id.name())
 	if err != nil {
 		return false, err
 	}
@@ -132,10 +131,10 @@ func (d disk) writeFile(dir string, p pending) (created bool, err error) {
 }
 
 // removeFile deletes a regular file. Anything else under its name is not the cache's.
-func (d disk) removeFile(path string) error {
-	info, err := os.Lstat(path)
+func (d disk) removeFile(dir *os.Root, name string) error {
+	info, err := dir.Lstat(name)
 	if err == nil && info.Mode().IsRegular() {
-		err = d.remove(path)
+		err = d.remove(dir, name)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -3,6 +3,7 @@ package diskcache
 import (
 	"errors"
 	"fmt"
+	"os"
 )
 
 // pending is an entry that waits to be written.
@@ -61,8 +62,8 @@ func (c *Cache) write(p pending) error {
 		return err
 	}
 	created := false
-	err := c.change(func() (err error) {
-		created, err = c.disk.writeFile(c.cfg.Dir, p)
+	err := c.change(func(dir *os.Root) (err error) {
+		created, err = c.disk.writeFile(dir, p)
 		return err
 	})
 	if created {
@@ -76,9 +77,9 @@ func (c *Cache) write(p pending) error {
 }
 
 // change runs one change to the directory.
-func (c *Cache) change(do func() error) error {
+func (c *Cache) change(do func(dir *os.Root) error) error {
 	defer c.changes.Begin().End()
-	return c.cfg.IO(do)
+	return c.inDir(do)
 }
 
 // spare is Config.Spare, which asks the disk too.
@@ -124,7 +125,7 @@ func (c *Cache) remove(id id) error {
 	e.invalid = true
 	c.mu.Unlock()
 
-	err := c.change(func() error { return c.disk.removeFile(id.path(c.cfg.Dir)) })
+	err := c.change(func(dir *os.Root) error { return c.disk.removeFile(dir, id.name()) })
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
