@@ -210,7 +210,7 @@ func (g *raftBackend) claimBoot(ctx context.Context) (err error) {
 func (g *raftBackend) startRaft() error {
 	conf := g.raftConfig()
 	g.openTransport()
-	watched := raftstore.NewFailStop(g.stores, g.config.Write, g.logBusy.begin, g.fail, g.closing)
+	watched := raftstore.NewFailStop(g.stores, g.writeInDir, g.logBusy.begin, g.fail, g.closing)
 	if err := raftstore.Guard(func() error { return g.bootstrap(conf) }); err != nil {
 		return fmt.Errorf("bootstrap raft: %w", err)
 	}

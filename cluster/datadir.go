@@ -31,6 +31,10 @@ const (
 type dataDir struct {
 	path string
 	lock *os.File
+
+	// These are nil in a dry run, which changes nothing in the directory.
+	held   *localdisk.Dir
+	opened fs.FileInfo
 }
 
 // openDataDir creates the directory if it is missing, locks it, and checks that it is a wpd
@@ -57,6 +61,10 @@ func openDataDir(path string) (_ *dataDir, err error) {
 			err = errors.Join(err, d.close())
 		}
 	}()
+	if d.held, err = localdisk.OpenDir(path); err != nil {
+		return nil, &DataDirError{Dir: path, Reason: "can't be opened", Err: err}
+	}
+	d.opened = d.held.Held().Info
 	if err := checkOurs(path); err != nil {
 		return nil, err
 	}
@@ -201,7 +209,7 @@ func openStores(d *dataDir, noSync bool, logger hclog.Logger) (*raftstore.Stores
 	if err != nil {
 		return nil, err
 	}
-	s, err := raftstore.Open(dir, raftstore.Options{NoSync: noSync, Logger: logger, CheckCommand: checkEnvelope, SyncDir: syncDir})
+	s, err := raftstore.Open(dir, raftstore.Options{NoSync: noSync, Logger: logger, CheckCommand: checkEnvelope, SyncDir: syncDir, CheckDir: d.check})
 	if errors.Is(err, raftstore.ErrLocked) {
 		return nil, &LockedError{Dir: d.path}
 	}
@@ -211,7 +219,13 @@ func openStores(d *dataDir, noSync bool, logger hclog.Logger) (*raftstore.Stores
 	return s, err
 }
 
-func (d *dataDir) close() error { return errors.Join(localdisk.Unlock(d.lock), d.lock.Close()) }
+func (d *dataDir) close() error {
+	err := errors.Join(localdisk.Unlock(d.lock), d.lock.Close())
+	if d.held != nil {
+		err = errors.Join(err, d.held.Close())
+	}
+	return err
+}
 
 // syncDir makes the names in a directory durable.
 func syncDir(path string) error {

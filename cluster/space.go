@@ -28,12 +28,16 @@ func (e *SpaceError) Error() string {
 // space is the result of the last check of the data directory's disk.
 type space struct {
 	low     atomic.Pointer[SpaceError] // nil while there is enough space
+	gone    atomic.Pointer[error]      // nil while the directory is at its path
 	unknown bool                       // the last check failed; only checkSpace uses it
 }
 
-// Space returns a *SpaceError while the data directory's disk is nearly full, and otherwise
-// nil. A failed check leaves the result unchanged.
+// Space returns a *SpaceError while the data directory's disk is nearly full, another error while the
+// directory is unmounted, moved or replaced, and otherwise nil. A failed check leaves the result unchanged.
 func (m *Member) Space() error {
+	if err := m.space.gone.Load(); err != nil {
+		return *err
+	}
 	if e := m.space.low.Load(); e != nil {
 		return e
 	}
@@ -62,9 +66,13 @@ func (m *Member) watchSpace() {
 		case <-m.closing:
 			return
 		}
-		m.checkSpace()
+		reason := "this leader's data directory is gone"
+		if m.checkDir() {
+			m.checkSpace()
+			reason = "this leader's disk is nearly full"
+		}
 		if m.Space() != nil && m.config.networked() && m.leads() {
-			m.stepAside("this leader's disk is nearly full")
+			m.stepAside(reason)
 		}
 	}
 }

@@ -53,6 +53,9 @@ type Options struct {
 	CheckCommand func(data []byte) error
 	// SyncDir makes the names in a directory durable. Its errors are passed on.
 	SyncDir func(dir string) error
+	// CheckDir returns an error while the directory's path does not lead to the directory that was
+	// opened. Raft reaches its snapshots by their paths. It may be nil.
+	CheckDir func() error
 }
 
 // ErrLocked means that another process has the stores open.
@@ -71,6 +74,9 @@ func (e *OpenError) Unwrap() error { return e.Err }
 // that damage is an error here and not a panic in raft's goroutines. It returns
 // ErrLocked, an *OpenError or an error of Options.SyncDir.
 func Open(dir string, o Options) (*Stores, error) {
+	if o.CheckDir == nil {
+		o.CheckDir = func() error { return nil }
+	}
 	s := &Stores{dir: dir, options: o, Close: func() error { return nil }, writeFailed: new(atomic.Bool)}
 	if err := checkSums(dir); err != nil {
 		return nil, &OpenError{Reason: "has damaged raft files", Err: err}
@@ -114,7 +120,8 @@ func (s *Stores) open() error {
 	if err != nil {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
-	s.Snapshots = snapshotStore{snaps, filepath.Join(s.dir, "snapshots"), s.writeFailed, s.options.SyncDir}
+	synced := snapshotStore{snaps, filepath.Join(s.dir, "snapshots"), s.writeFailed, s.options.SyncDir}
+	s.Snapshots = inDirStore{synced, s.options.CheckDir}
 	return nil
 }
 
@@ -124,7 +131,8 @@ func (s *Stores) CloseClean() error {
 	if err := Guard(s.Close); err != nil || s.dir == "" || s.writeFailed.Load() {
 		return err
 	}
-	if err := writeSums(s.dir, s.options.NoSync, s.options.SyncDir); err != nil {
+	err := inDir(s.options.CheckDir, func() error { return writeSums(s.dir, s.options.NoSync, s.options.SyncDir) })
+	if err != nil {
 		s.options.Logger.Warn("could not note how raft's files were left", "error", err)
 	}
 	return nil
