@@ -8,20 +8,22 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/url"
 	"os"
 	"strconv"
 	"strings"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
-	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"gocloud.dev/blob/azureblob"
+
+	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
 )
 
 // openAzure takes the parameters and the environment of gocloud's azureblob.
-func openAzure(_ context.Context, u *url.URL, _ *slog.Logger) (Raw, error) {
+func openAzure(_ context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 	fromEnv := azureblob.NewDefaultServiceURLOptions()
 	service := *fromEnv
 	if err := azureParams(&service, u.Query()); err != nil {
@@ -56,7 +58,7 @@ func openAzure(_ context.Context, u *url.URL, _ *slog.Logger) (Raw, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.client, err = s.open(containerURL, service.AccountName, key, service.SASToken); err != nil {
+	if s.client, err = s.open(containerURL, service.AccountName, key, service.SASToken, log); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -139,7 +141,7 @@ func (s *azureStore) openConnection(connection, account, name string) (err error
 
 // open opens a container with the account's key, a SAS token, or the credentials of
 // azidentity's default chain, in this order.
-func (s *azureStore) open(at, account, key, sasToken string) (*container.Client, error) {
+func (s *azureStore) open(at, account, key, sasToken string, log *slog.Logger) (*container.Client, error) {
 	options := s.clientOptions()
 	switch {
 	case key != "":
@@ -151,11 +153,12 @@ func (s *azureStore) open(at, account, key, sasToken string) (*container.Client,
 	case sasToken != "":
 		return container.NewClientWithNoCredential(at, options)
 	}
-	o := options.ClientOptions
-	o.Retry = policy.RetryOptions{} // let the SDK retry requests for tokens
-	cred, err := azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: o})
-	if err != nil {
+	tokens := &azureTokens{store: s.transport}
+	if err := tokens.find(); err != nil {
 		return nil, fmt.Errorf("credentials: %w", err)
 	}
-	return container.NewClient(at, cred, options)
+	// The SDK's policy for tokens would make a request wait for each renewal.
+	authorized := &renewal.Transport{Source: renewal.New("Azure", tokens.fetch, log), Refused: azureRefusesToken}
+	options.Transport = &http.Client{Transport: tlsOnly{authorized}, CheckRedirect: noRedirect}
+	return container.NewClientWithNoCredential(at, options)
 }

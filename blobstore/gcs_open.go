@@ -12,11 +12,10 @@ import (
 	"strconv"
 	"strings"
 
-	"cloud.google.com/go/auth/credentials"
-	"cloud.google.com/go/auth/httptransport"
 	"google.golang.org/api/option"
 	gcs "google.golang.org/api/storage/v1"
 
+	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
 	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
@@ -75,7 +74,7 @@ func (s *gcsStore) options(ctx context.Context, universe string, anonymous bool,
 // authorize makes s.http send the default credentials. It returns universe, or if that is empty, the credentials' own.
 func (s *gcsStore) authorize(ctx context.Context, universe string, log *slog.Logger) (string, error) {
 	load := func([][]byte) (http.RoundTripper, error) {
-		creds, err := credentials.DetectDefault(&credentials.DetectOptions{Scopes: []string{gcs.DevstorageReadWriteScope}})
+		creds, err := findGoogleCredentials(nil)
 		if err != nil {
 			return nil, err
 		}
@@ -84,13 +83,8 @@ func (s *gcsStore) authorize(ctx context.Context, universe string, log *slog.Log
 				return nil, err
 			}
 		}
-		client, err := httptransport.NewClient(&httptransport.Options{
-			Credentials: creds, UniverseDomain: universe, BaseRoundTripper: s.transport, DisableTelemetry: true,
-		})
-		if err != nil {
-			return nil, err
-		}
-		return client.Transport, nil
+		tokens := &googleTokens{store: s.transport, universe: universe, found: creds}
+		return &renewal.Transport{Source: renewal.New("Google Cloud", tokens.fetch, log), Refused: googleRefusesToken}, nil
 	}
 	// The SDK reads a key file only once. One that is half written is not JSON, and leaves the previous key in use.
 	file := os.Getenv("GOOGLE_APPLICATION_CREDENTIALS")

@@ -22,7 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/cloudcreds"
 )
 
-// s3Params are the parameters of gocloud's s3blob and aws.V2ConfigFromURLParams.
+// s3Params are the parameters of gocloud's s3blob, and unsigned_payload.
 const s3Params = "region endpoint hostname_immutable use_path_style s3ForcePathStyle disable_https accelerate dualstack fips " +
 	"profile role anonymous ssetype kmskeyid rate_limiter_capacity request_checksum_calculation response_checksum_validation awssdk " +
 	"unsigned_payload"

@@ -1,23 +1,20 @@
-// Package cloudcreds loads the configuration of AWS's clients, and follows a credentials file that is replaced.
-// The SDK reads that file only once.
+// Package cloudcreds loads the configuration of AWS's clients. It renews their credentials, and follows a credentials
+// file that is replaced. The SDK reads that file only once.
 package cloudcreds
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"maps"
 	"net/url"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
-	gcaws "gocloud.dev/aws"
+	"github.com/aws/smithy-go/middleware"
 
 	"github.com/wpd-io/wpd/internal/security/certs"
 )
@@ -25,56 +22,69 @@ import (
 // AWS loads the SDK's configuration. params are those of gocloud's URLs. They override the environment, which
 // overrides the profile. logger may be nil.
 func AWS(ctx context.Context, params url.Values, logger *slog.Logger) (aws.Config, error) {
-	hasRole, role := params.Has("role"), params.Get("role")
-	if hasRole && !strings.HasPrefix(role, "arn:") {
-		return aws.Config{}, fmt.Errorf("role=%q: want an ARN, like arn:aws:iam::123456789012:role/NAME", role)
-	}
-	// gocloud would drop all other settings when it assumes a role.
-	params = maps.Clone(params)
-	params.Del("role")
-	cfg, err := gcaws.V2ConfigFromURLParams(ctx, params)
+	s, err := parseSettings(params)
 	if err != nil {
 		return aws.Config{}, err
 	}
-	signing := cfg.Copy()
-	if files, ok := sharedFiles(); ok && keysAreInFile(cfg) {
-		r, err := follow(context.WithoutCancel(ctx), params, files, logger)
+	cfg, err := s.load(ctx)
+	if err != nil {
+		return aws.Config{}, err
+	}
+	signing := cfg
+	switch files, rereadable := sharedFiles(); {
+	case aws.IsCredentialsProvider(cfg.Credentials, aws.AnonymousCredentials{}):
+	case rereadable && keysAreInFile(cfg):
+		r, err := follow(context.WithoutCancel(ctx), s, files, logger)
 		if err != nil {
 			return aws.Config{}, err
 		}
-		signing.Credentials = r
-		signing.APIOptions = append(slices.Clip(cfg.APIOptions), r.install)
+		signing = signedBy(cfg, r)
+	default:
+		signing = signedBy(cfg, newRenewing(cfg.Credentials, logger))
 	}
-	if !hasRole {
-		return signing, nil
+	if s.role != "" {
+		role := stscreds.NewAssumeRoleProvider(sts.NewFromConfig(signing), s.role)
+		signing = signedBy(cfg, newRenewing(role, logger))
 	}
-	//lint:ignore SA1019 gocloud puts endpoint= there, which is not that of STS
-	signing.EndpointResolverWithOptions = nil
-	cfg.Credentials = aws.NewCredentialsCache(stscreds.NewAssumeRoleProvider(sts.NewFromConfig(signing), role))
-	return cfg, nil
+	return s.withEndpoint(signing), nil
+}
+
+// signer chooses the credentials of each request, and sees the response.
+type signer interface {
+	aws.CredentialsProvider
+	send(context.Context, middleware.FinalizeInput, middleware.FinalizeHandler) (middleware.FinalizeOutput, middleware.Metadata, error)
+}
+
+// signedBy returns cfg with s before the steps of a request that get the credentials and sign.
+func signedBy(cfg aws.Config, s signer) aws.Config {
+	cfg.Credentials = s
+	cfg.APIOptions = append(slices.Clip(cfg.APIOptions), func(stack *middleware.Stack) error {
+		return stack.Finalize.Add(middleware.FinalizeMiddlewareFunc("wpd:credentials", s.send), middleware.Before)
+	})
+	return cfg
 }
 
 // keysAreInFile reports whether the credentials are a profile's keys, or a role that is assumed with such keys.
-// The SDK renews all other kinds itself, except those of the environment, which cannot change.
+// All other kinds come from a token service, except those of the environment, which cannot change.
 func keysAreInFile(cfg aws.Config) bool {
 	provider, ok := cfg.Credentials.(aws.CredentialProviderSource)
 	return ok && slices.Contains(provider.ProviderSources(), aws.CredentialSourceProfile)
 }
 
 // follow returns credentials that are loaded again whenever one of the SDK's files changes.
-func follow(ctx context.Context, params url.Values, files []string, logger *slog.Logger) (*rotation, error) {
+func follow(ctx context.Context, s *settings, files []string, logger *slog.Logger) (*rotation, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	load := func([][]byte) (*version, error) {
-		cfg, err := gcaws.V2ConfigFromURLParams(ctx, params)
+	load := func([][]byte) (*renewing, error) {
+		cfg, err := s.load(ctx)
 		if err != nil {
 			return nil, err
 		}
 		if !keysAreInFile(cfg) { // the SDK would go on to the machine's role, which is another identity
 			return nil, errors.New("the AWS profile has no access key and secret")
 		}
-		return &version{cfg.Credentials}, nil
+		return newRenewing(cfg.Credentials, logger), nil
 	}
 	newest, err := certs.Follow(logger, load, files...)
 	if err != nil {

@@ -17,35 +17,27 @@ import (
 // become valid a little later.
 const retryRefusedAfter = time.Minute
 
-// version is the credentials of one content of the files.
-type version struct{ aws.CredentialsProvider }
-
 // rotation signs requests with the newest keys of the files, and keeps the previous ones until the service has
-// accepted the new. Only the service can tell: a file that is cut off inside a secret looks whole.
+// accepted the new. Only the service can tell: a file that is cut off inside a secret looks whole. A version is the
+// credentials of one content of the files.
 type rotation struct {
-	newest func() *version
+	newest func() *renewing
 	logger *slog.Logger
 
 	mu        sync.Mutex
-	working   *version // the last that the service accepted, or the first
-	refused   *version // the last that the service refused while it accepted working
+	working   *renewing // the last that the service accepted, or the first
+	refused   *renewing // the last that the service refused while it accepted working
 	refusedAt time.Time
 }
 
-// versionKey holds the version that a request is signed with.
-type versionKey struct{}
-
 // Retrieve implements aws.CredentialsProvider.
 func (r *rotation) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	v, chosen := ctx.Value(versionKey{}).(*version)
-	if !chosen {
-		v, _ = r.choose()
-	}
-	return v.Retrieve(ctx)
+	first, _ := r.choose()
+	return first.Retrieve(ctx)
 }
 
 // choose returns the version to try first, and the one to try if that is refused; nil if there is no other.
-func (r *rotation) choose() (first, second *version) {
+func (r *rotation) choose() (first, second *renewing) {
 	newest := r.newest()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -59,7 +51,7 @@ func (r *rotation) choose() (first, second *version) {
 }
 
 // accepted records that the service has accepted v. refused is the version that it refused for the same request, if any.
-func (r *rotation) accepted(v, refused *version) {
+func (r *rotation) accepted(v, refused *renewing) {
 	newest := r.newest()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -75,29 +67,22 @@ func (r *rotation) accepted(v, refused *version) {
 	}
 }
 
-// install puts the rotation before the steps of a request that get the credentials and sign.
-func (r *rotation) install(stack *middleware.Stack) error {
-	return stack.Finalize.Add(middleware.FinalizeMiddlewareFunc("wpd:rotation", r.send), middleware.Before)
-}
-
 // send sends a request, and once more with the other keys if it is refused. A refused request has had no effect, so
 // that is safe for a create too.
 func (r *rotation) send(ctx context.Context, in middleware.FinalizeInput, next middleware.FinalizeHandler) (middleware.FinalizeOutput, middleware.Metadata, error) {
 	first, second := r.choose()
 	request, isHTTP := in.Request.(*smithyhttp.Request)
 	if second == nil || !isHTTP {
-		return next.HandleFinalize(context.WithValue(ctx, versionKey{}, first), in)
+		return first.send(ctx, in, next)
 	}
-	in.Request = request.Clone()
-	out, metadata, err := next.HandleFinalize(context.WithValue(ctx, versionKey{}, first), in)
+	out, metadata, err := first.send(ctx, in, next)
 	if keysAccepted(err) {
 		r.accepted(first, nil)
 	}
 	if !keysRefused(err) || request.RewindStream() != nil {
 		return out, metadata, err
 	}
-	in.Request = request
-	out, metadata, err = next.HandleFinalize(context.WithValue(ctx, versionKey{}, second), in)
+	out, metadata, err = second.send(ctx, in, next)
 	if keysAccepted(err) {
 		r.accepted(second, first)
 	}

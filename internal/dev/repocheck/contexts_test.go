@@ -28,7 +28,7 @@ var contextValues = map[string]struct {
 	// A library passes nothing else on.
 	"blobstore/azure_list.go":              {1, "through Azure's SDK to a policy of its pipeline"},
 	"blobstore/transport.go":               {1, "through the SDKs to the HTTP transport"},
-	"internal/base/cloudcreds/rotation.go": {3, "through AWS's SDK to the provider of credentials"},
+	"internal/base/cloudcreds/renewing.go": {1, "through AWS's SDK to the provider of credentials"},
 	"internal/frontend/httpapi/pace.go":    {1, "through net/http to the handlers"},
 	"internal/tools/mirror/source/sasl.go": {1, "package oauth2 takes its HTTP client this way"},
 	"node/tls.go":                          {1, "net/http hands over the connection this way"},

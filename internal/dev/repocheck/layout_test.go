@@ -240,7 +240,7 @@ var known = map[string]struct {
 	// testcluster's network is gRPC's own, in memory. Google's key service returns gRPC's codes.
 	"google.golang.org/grpc":    {"rpc", []string{"testcluster", "internal/security/keys/services"}},
 	"github.com/hashicorp/raft": {"cluster", nil},
-	"gocloud.dev":               {"blobstore", []string{"internal/security/keys", "internal/base/cloudcreds"}}, // for key services, and the AWS settings that both share
+	"gocloud.dev":               {"blobstore", []string{"internal/security/keys"}}, // for key services
 	"cel.dev/cel-go":            {"internal/contract/filter", nil},
 }
 
