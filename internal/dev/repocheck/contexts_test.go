@@ -26,14 +26,15 @@ var contextValues = map[string]struct {
 	"internal/security/keys/keystore/objects.go": {1, "a deadline for each of a call's requests to the key store"},
 
 	// A library passes nothing else on.
-	"blobstore/azure_list.go":              {1, "through Azure's SDK to a policy of its pipeline"},
-	"blobstore/transport.go":               {1, "through the SDKs to the HTTP transport"},
-	"internal/base/cloudcreds/renewing.go": {1, "through AWS's SDK to the provider of credentials"},
-	"internal/frontend/httpapi/pace.go":    {1, "through net/http to the handlers"},
-	"internal/tools/mirror/source/sasl.go": {1, "package oauth2 takes its HTTP client this way"},
-	"node/tls.go":                          {1, "net/http hands over the connection this way"},
-	"rpc/server/call.go":                   {1, "through gRPC to the handlers"},
-	"rpc/server/invoke.go":                 {1, "the same, for a call within the process"},
+	"blobstore/azure_list.go":                   {1, "through Azure's SDK to a policy of its pipeline"},
+	"blobstore/transport.go":                    {1, "through the SDKs to the HTTP transport"},
+	"internal/base/cloudcreds/renewing.go":      {1, "through AWS's SDK to the provider of credentials"},
+	"internal/frontend/httpapi/pace.go":         {1, "through net/http to the handlers"},
+	"internal/tools/mirror/source/sasl.go":      {1, "package oauth2 takes its HTTP client this way"},
+	"internal/security/keys/services/google.go": {1, "package oauth2 takes its HTTP client this way"},
+	"node/tls.go":          {1, "net/http hands over the connection this way"},
+	"rpc/server/call.go":   {1, "through gRPC to the handlers"},
+	"rpc/server/invoke.go": {1, "the same, for a call within the process"},
 
 	// A released signature lies between the two ends.
 	"blobstore/internal/arrival/arrival.go":         {2, "a read's progress, from behind blobstore.Raw"},

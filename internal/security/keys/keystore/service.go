@@ -74,6 +74,15 @@ func parseServiceURL(raw string) (*url.URL, error) {
 }
 
 func openService(ctx context.Context, u *url.URL) (Service, error) {
+	open := func(ctx context.Context) (Service, error) { return openClient(ctx, u) }
+	client, err := open(ctx)
+	if err == nil && (u.Scheme == "gcpkms" || u.Scheme == "azurekeyvault") {
+		client = &reopening{open: open, client: client}
+	}
+	return client, err
+}
+
+func openClient(ctx context.Context, u *url.URL) (Service, error) {
 	if open := Openers[u.Scheme]; open != nil {
 		return open(ctx, u)
 	}
@@ -128,6 +137,8 @@ func (w *wrapping) masterVersion() string {
 
 // serviceTimeout bounds one call to a key service, with the search for credentials.
 const serviceTimeout = 30 * time.Second
+
+var errNoAnswer = fmt.Errorf("no answer within %v, from it or from the token service of its credentials", serviceTimeout)
 
 type service struct {
 	name string
@@ -201,7 +212,7 @@ func (m *service) unwrap(ctx context.Context, w *wrapping) ([]byte, error) {
 // call guards against the driver for Vault, which ignores its context, and panics if the
 // server at the address is not Vault.
 func call[T any](ctx context.Context, f func(context.Context) (T, error)) (none T, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, serviceTimeout, errNoAnswer)
 	defer cancel()
 	type result struct {
 		out T

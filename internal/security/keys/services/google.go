@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"net/http"
 	"net/url"
 	"path"
 	"strings"
@@ -12,13 +13,18 @@ import (
 	"cloud.google.com/go/kms/apiv1/kmspb"
 	"gocloud.dev/gcp"
 	"gocloud.dev/secrets/gcpkms"
+	"golang.org/x/oauth2"
+	"google.golang.org/api/option"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 )
 
-func init() { keystore.Openers[gcpkms.Scheme] = openGoogle }
+func init() {
+	keystore.Openers[gcpkms.Scheme] = func(ctx context.Context, u *url.URL) (keystore.Service, error) { return openGoogle(ctx, u) }
+}
 
 // Google is a key in Google Cloud KMS. Unlike the driver of gocloud.dev, it tells which version has
 // encrypted: for a while after a rotation, that may still be the previous one.
@@ -28,7 +34,7 @@ type Google struct {
 	Data   []byte // additional authenticated data
 }
 
-func openGoogle(ctx context.Context, u *url.URL) (_ keystore.Service, err error) {
+func openGoogle(ctx context.Context, u *url.URL, options ...option.ClientOption) (_ keystore.Service, err error) {
 	const dataParam = "additional_authenticated_data"
 	k := &Google{Name: path.Join(u.Host, u.Path)}
 	for param, values := range u.Query() {
@@ -40,11 +46,13 @@ func openGoogle(ctx context.Context, u *url.URL) (_ keystore.Service, err error)
 		}
 	}
 	ctx = context.WithoutCancel(ctx) // the credentials keep it, and a locked node calls again later
+	// A request for a token ignores the context of its call, and all later calls wait for it.
+	ctx = context.WithValue(ctx, oauth2.HTTPClient, &http.Client{Timeout: renewal.Timeout})
 	credentials, err := gcp.DefaultCredentials(ctx)
 	if err != nil {
 		return nil, err
 	}
-	k.Client, _, err = gcpkms.Dial(ctx, credentials.TokenSource)
+	k.Client, err = kms.NewKeyManagementClient(ctx, append(options, option.WithTokenSource(credentials.TokenSource))...)
 	return k, err
 }
 
