@@ -220,6 +220,7 @@ func (c *appendCommand) run(cmd *cobra.Command) error {
 		_ = done() // its error would say the same once more
 		return err
 	}
+	o.GCStatus = client.GCStatus
 	if c.format == valueFormat {
 		return appendrun.ValueToLog(ctx, log, in, done, o)
 	}

@@ -143,6 +143,7 @@ func (c *topicAppendCommand) run(cmd *cobra.Command) error {
 		_ = done() // its error would say the same once more
 		return err
 	}
+	o.GCStatus = client.GCStatus
 	return appendrun.ToTopic(ctx, topic, admin, in, done, appendrun.TopicOptions{
 		Options:        o,
 		Config:         config,

@@ -25,6 +25,8 @@ type Options struct {
 	WriterOptions []wpd.WriterOption
 	Patience      time.Duration // how long to go on without an acknowledgement; 0: for ever
 	Streams       output.Streams
+	// GCStatus is asked why acknowledgements stay away; nil: nobody is.
+	GCStatus func(context.Context) (wpd.GCStatus, error)
 
 	// Only for a log.
 	Producer string // the same as in the writer's options

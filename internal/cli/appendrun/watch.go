@@ -1,8 +1,11 @@
 package appendrun
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -20,10 +23,18 @@ func (a *appending) watch(over <-chan struct{}) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	noticed := time.Time{} // the change after which nothing came for long
+	causes := make(chan string)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	for {
 		select {
 		case <-over:
 			return
+		case cause := <-causes:
+			say.Clear()
+			fmt.Fprintln(a.Streams.Err, cause)
 		case <-tick.C:
 		}
 		c := a.tally.snapshot()
@@ -38,7 +49,27 @@ func (a *appending) watch(over <-chan struct{}) {
 			noticed = c.changed
 			say.Clear()
 			fmt.Fprintf(a.Streams.Err, "no acknowledgement for %s; trying on\n", output.Duration(patience.NoticeAfter))
+			asking.Go(func() { a.findFullBucket(ctx, causes) })
 		}
+	}
+}
+
+// findFullBucket sends a notice if a node has no space in the bucket. Such a node keeps its appends waiting,
+// so no error says that.
+func (a *appending) findFullBucket(ctx context.Context, causes chan<- string) {
+	if a.GCStatus == nil {
+		return
+	}
+	s, err := a.GCStatus(ctx)
+	if err != nil {
+		return // it is only a hint, and the token may not be allowed to ask
+	}
+	if !slices.ContainsFunc(s.Nodes, func(n wpd.GCNode) bool { return n.BucketFull }) {
+		return
+	}
+	select {
+	case causes <- "the bucket's disk or quota is full; wpd gc status says what to do":
+	case <-ctx.Done():
 	}
 }
 
