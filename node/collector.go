@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -195,12 +196,12 @@ func (c *collector) GCStatus(ctx context.Context) (s api.GCStatus, err error) {
 			s.Nodes = []api.GCNode{c.self()}
 			return nil
 		}
-		if err := c.n.gc.Confirm(ctx); err != nil {
+		if err := c.confirmUnlessFull(ctx); err != nil {
 			return err
 		}
 		// The nodes first: if none runs a cycle, the totals include what the last one did.
 		s.Nodes = c.nodes(ctx)
-		if err := c.n.gc.Confirm(ctx); err != nil {
+		if err := c.confirmUnlessFull(ctx); err != nil {
 			return err
 		}
 		var x fsm.Collection
@@ -218,6 +219,15 @@ func (c *collector) GCStatus(ctx context.Context) (s api.GCStatus, err error) {
 		return err
 	})
 	return s, err
+}
+
+// confirmUnlessFull lets a stateless node give its status while a full bucket blocks its metadata.
+func (c *collector) confirmUnlessFull(ctx context.Context) error {
+	err := c.n.gc.Confirm(ctx)
+	if errors.Is(err, reserve.ErrFull) {
+		return nil // the status says so
+	}
+	return err
 }
 
 func (c *collector) self() api.GCNode {

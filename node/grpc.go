@@ -36,7 +36,7 @@ func (n *Node) serveGRPC() (err error) {
 	}
 	c.Previews = &preview.Service{
 		Meta: m, Router: n.router, Topics: c.Topics, Cursors: n.cursors, Groups: n.groups.Admin(), ReadOnly: n.cfg.ReadOnly,
-		DiskFull: func() bool { return n.gc.Full() != nil },
+		DiskFull: func() bool { return n.gc.TrashYields() },
 		Keys:     func() keys.Store { return n.keys },
 	}
 	if n.peers != nil {

@@ -26,6 +26,7 @@ func (n *Node) admit() error {
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	b, n.reserve = reserve.Wrap(b, reserve.Config{
 		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Logger: n.cfg.Logger,
+		DataDirFull: func() error { return n.member.Space() }, // the member opens later
 	})
 	n.closers = append(n.closers, func(context.Context) error { return n.reserve.Release() })
 	return b

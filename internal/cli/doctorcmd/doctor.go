@@ -165,7 +165,7 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	case cmd.Context().Err() != nil:
 		return errors.Join(cmd.Context().Err(), err)
 	case err != nil:
-		return exit.Advise(exit.WithCode(exit.Unavailable, err), exit.CheckAccess)
+		return exit.AdviseAccess(err)
 	}
 	result := struct {
 		*doctor.Report

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 )
 
 // Advice of the table that names a flag or an action which only some commands have.
@@ -79,6 +80,8 @@ func AdviseCycle(err error) error {
 		return Advise(WithCode(DataLoss, err), tryLostEnd)
 	case strings.Contains(text, "data loss: "):
 		return Advise(WithCode(DataLoss, err), `wpd verify says what is lost; docs/operations/repair.md, "Go on past lost LSNs", has the steps`)
+	case strings.Contains(text, reserve.ErrQuota.Error()):
+		return Advise(err, reserve.QuotaAdvice+"; then run it again")
 	case strings.Contains(text, wpd.ErrErased.Error()):
 		return Advise(err, "wpd key status names the log whose key is erased; delete that log")
 	case strings.Contains(text, wpd.ErrKey.Error()):

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -20,6 +21,7 @@ func TestAnotherCycleIsAdvisedOnlyIfItCanHelp(t *testing.T) {
 		{errors.New("the store is slow"), Unavailable, "try again"},
 		{&wpd.DataLossError{From: 1, To: 2, Err: errors.New("gone")}, DataLoss, "wpd verify"},
 		{indexstore.ErrEndLost, DataLoss, "wpd cluster recover"},
+		{reserve.ErrQuota, Unavailable, "raise the bucket's quota by at least"},
 		{wpd.ErrErased, Unavailable, "delete that log"},
 		{wpd.ErrKey, Unavailable, "checks the key store"},
 	} {

@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/auth/oidc"
 	"github.com/wpd-io/wpd/internal/security/keys"
@@ -147,6 +148,8 @@ var kinds = []kind{
 	{anyOf(keys.ErrNoStore), Usage, ""},
 	{anyOf(keys.ErrUnreachable), Unavailable, "check the URL, the credentials and the network, and try again"},
 	{isKeySetting, Usage, "docs/operations/encryption.md explains key stores and master keys"},
+	{isOverQuota, Unavailable, reserve.QuotaAdvice},
+	{isBucketWithoutSpace, Unavailable, "free space on the bucket's disk, or raise its quota"},
 	{errs.Has[*node.BucketError], Unavailable, CheckAccess},
 	{errs.Has[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
 	{anyOf(wpd.ErrUnauthenticated), NotAllowed, "give a valid token with --token-file or WPD_TOKEN; an admin makes one with wpd token create"},
@@ -237,6 +240,16 @@ func isOverWithoutDataDir(err error) bool {
 func deniedByStore(err error) bool {
 	_, _, answered := blobstore.Told(err)
 	return answered && errors.Is(err, fs.ErrPermission)
+}
+
+// isOverQuota tells a cloud's quota from a file system's.
+func isOverQuota(err error) bool {
+	_, _, answered := blobstore.Told(err)
+	return answered && errors.Is(err, syscall.EDQUOT) || errors.Is(err, reserve.ErrQuota)
+}
+
+func isBucketWithoutSpace(err error) bool {
+	return errs.Has[*node.BucketError](err) && anyOf(syscall.ENOSPC, syscall.EDQUOT)(err)
 }
 
 func isKeySetting(err error) bool {
@@ -360,6 +373,15 @@ var ErrPartial = errors.New("a part of the input is stored")
 
 // CheckAccess is what to try where a store does not let us in.
 const CheckAccess = "check the bucket's name, its region and endpoint, the credentials, and the network"
+
+// AdviseAccess says what to try after a store has refused a request.
+func AdviseAccess(err error) error {
+	try := CheckAccess
+	if isOverQuota(err) {
+		try = reserve.QuotaAdvice
+	}
+	return Advise(WithCode(Unavailable, err), try)
+}
 
 // UnsafeError is a store that breaks a promise.
 type UnsafeError struct {

@@ -68,6 +68,19 @@ func TestClassify(t *testing.T) {
 	require.Equal(t, "something else", try)
 }
 
+func TestFullBucketIsNotBlamedOnTheCredentials(t *testing.T) {
+	quota := fmt.Errorf("%w: %w", syscall.EDQUOT, &googleapi.Error{Code: 403})
+	for err, want := range map[error]string{
+		&node.BucketError{Err: quota}:          "raise the bucket's quota by at least",
+		AdviseAccess(quota):                    "raise the bucket's quota by at least",
+		&node.BucketError{Err: syscall.ENOSPC}: "free space on the bucket's disk",
+	} {
+		code, try := Classify(err)
+		require.Equal(t, Unavailable, code, err)
+		require.Contains(t, try, want, err)
+	}
+}
+
 func TestDefaultAdviceDoesNotHideOtherAdvice(t *testing.T) {
 	_, try := Classify(AdviseByDefault(wpd.ErrUncertain, "general"))
 	require.Equal(t, "general", try)

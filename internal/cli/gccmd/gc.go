@@ -168,7 +168,7 @@ func (s *Status) print(w io.Writer, ink output.Ink) error {
 			state = "a cycle is running"
 		}
 		if n.BucketFull {
-			state += ink.Red("; the bucket's disk is full")
+			state += ink.Red("; the bucket's disk or quota is full")
 		}
 		if n.LastError != "" {
 			state += ink.Red("; the last cycle failed: " + n.LastError)

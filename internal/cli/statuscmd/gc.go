@@ -42,7 +42,7 @@ func (p *gcProblems) lines(ink output.Ink) (lines []string) {
 		lines = append(lines, ink.Dim("not known: "+p.Unknown))
 	}
 	if p.BucketFull {
-		lines = append(lines, ink.Red("the bucket's disk is full"))
+		lines = append(lines, ink.Red("the bucket's disk or quota is full"))
 	}
 	for l := range strings.Lines(p.LastError) {
 		lines = append(lines, ink.Red("failed: "+strings.TrimSpace(l)))

@@ -74,7 +74,7 @@ func TestStatusShowsFailedCollection(t *testing.T) {
 	a.gc = &adminv1.GetGCStatusResponse{Nodes: []*adminv1.GCNode{{NodeId: "n1", LastError: "another node's"}, {NodeId: "n2"}}}
 	require.NotContains(t, printed(), "\ngc ")
 	a.gc.Nodes[1] = &adminv1.GCNode{NodeId: "n2", LastError: "delete: denied\ncheckpoint: denied", BucketFull: true}
-	require.Regexp(t, `\ngc +the bucket's disk is full\ngc +failed: delete: denied\ngc +failed: checkpoint: denied\n`, printed())
+	require.Regexp(t, `\ngc +the bucket's disk or quota is full\ngc +failed: delete: denied\ngc +failed: checkpoint: denied\n`, printed())
 	a.gc, a.gcErr = nil, wpd.ErrUnavailable
 	require.Regexp(t, `\ngc +not known: `, printed())
 }

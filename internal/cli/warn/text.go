@@ -160,7 +160,7 @@ func (p *Preview) trashLines() (lines []string) {
 		lines = append(lines, "further items that the trash loses for ever: "+output.Count(more))
 	}
 	if a.GetDiskFull() && (p.releases() || p.deletes()) {
-		lines = append(lines, "do not count on an undo: the bucket's disk is full, so the trash may lose this within seconds")
+		lines = append(lines, "do not count on an undo: the bucket's disk is full or nearly so, and the trash may lose this within seconds")
 	}
 	return lines
 }

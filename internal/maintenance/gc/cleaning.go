@@ -53,7 +53,11 @@ func (s *Service) clean(ctx context.Context, r *Report, cycle trashcall.Cycle, e
 			return context.Cause(ctx)
 		}
 		pass := keycompact.Pass{Eager: eager, OnReserve: s.staysFull()}
-		stats, err := s.cfg.Cleaner.Run(ctx, pass)
+		var stats keycompact.Stats
+		err := unlessStalled(ctx, s.cfg.Space, func(ctx context.Context) (err error) {
+			stats, err = s.cfg.Cleaner.Run(ctx, pass)
+			return err
+		})
 		<-s.cleaning
 		r.Cleaning.Add(stats)
 

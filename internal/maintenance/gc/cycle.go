@@ -62,7 +62,7 @@ func (s *Service) collectPending(ctx context.Context, r *Report) error {
 // cleanAndFree is the cycle that an operator asks for. Other cycles can run while it cleans.
 func (s *Service) cleanAndFree(ctx context.Context, r *Report, cycle trashcall.Cycle) error {
 	var noRoom error
-	if s.isFull() {
+	if s.needsRoom() {
 		noRoom = s.makeRoomInTurn(ctx, r, cycle)
 	}
 	errs := []error{s.inTurn(ctx, r, s.expireAll)}
@@ -70,7 +70,7 @@ func (s *Service) cleanAndFree(ctx context.Context, r *Report, cycle trashcall.C
 		errs = append(errs, s.inTurn(ctx, r, s.withRoom(cycle, s.whole)))
 	}
 	errs = append(errs, s.clean(ctx, r, cycle, true))
-	if noRoom != nil && s.isFull() {
+	if noRoom != nil && s.Full() != nil {
 		errs = append(errs, noRoom)
 	} else {
 		errs = append(errs, s.inTurn(ctx, r, s.withRoom(cycle, s.whole)))
@@ -116,9 +116,11 @@ func (s *Service) expire(ctx context.Context, r *Report, all bool) error {
 	if s.cfg.Retention == nil {
 		return nil
 	}
-	trims, err := s.cfg.Retention(ctx, all)
-	r.Trimmed += uint64(len(trims))
-	return err
+	return unlessStalled(ctx, s.cfg.Space, func(ctx context.Context) error {
+		trims, err := s.cfg.Retention(ctx, all)
+		r.Trimmed += uint64(len(trims))
+		return err
+	})
 }
 
 // CutOpenChains has every writer cut what is durable, so that it can be compacted.

@@ -17,16 +17,20 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 )
 
-// Space is the bucket's disk. The contracts are those of reserve.Store.
+// Space is the bucket's disk or quota. The contracts are those of reserve.Store.
 type Space interface {
 	Full() error
+	NearlyFull() bool
+	Stalled() error
 	Spare() int64
 	Headroom() int64
 }
 
 const (
-	// fullCheck is how often the background looks whether the disk is full.
-	fullCheck = 15 * time.Second
+	// spaceCheck is how often the background looks at the space. That makes no request.
+	spaceCheck = time.Second
+	// fullPause is the least time from a cycle that left the bucket full to one for a change of the metadata.
+	fullPause = 15 * time.Second
 	// fullPatience is how long a cycle on a full disk waits for the writers' cuts.
 	fullPatience = 10 * time.Second
 	// retryPatience is how long it waits for their next attempt once there is space. They make one every 2 s.
@@ -63,37 +67,82 @@ func (s *Service) headroom() int64 {
 	return s.cfg.Space.Headroom()
 }
 
-// isFull reports whether the disk is full. If it is not, earlier attempts to make room no longer count.
-func (s *Service) isFull() bool {
-	full := s.Full() != nil
-	if !full {
-		s.stayedFull.Store(0)
+// TrashYields reports whether a cycle purges the trash if it finds no other space.
+//
+// It does not at a quota. The store may count a deletion minutes later, or keep the object as an old version.
+// A cycle could not tell whether it has purged enough, and would lose all items.
+func (s *Service) TrashYields() bool {
+	if full := s.Full(); full != nil {
+		return !errors.Is(full, reserve.ErrQuota)
 	}
-	return full
+	return s.nearlyFull()
+}
+
+func (s *Service) nearlyFull() bool { return s.cfg.Space != nil && s.cfg.Space.NearlyFull() }
+
+// shortage is what an attempt to make room has left.
+type shortage struct {
+	changed  uint64 // Collection.Changed before its last round began; 0: it has spared the trash
+	headroom int64
+	full     bool
+	starved  bool // the collector itself could not write
+}
+
+// needsRoom reports whether a cycle must begin with makeRoom. A collector that could not write must, even if
+// there is space now: an ordinary cycle would fill that with copies before it deletes anything.
+func (s *Service) needsRoom() bool {
+	last := s.shortage.Load()
+	starved := last != nil && last.starved
+	if starved || s.Full() != nil || s.nearlyFull() {
+		return true
+	}
+	s.shortage.CompareAndSwap(last, nil) // earlier attempts no longer count
+	return false
 }
 
 // staysFull reports whether the disk is full although a cycle has tried to make room.
-func (s *Service) staysFull() bool { return s.stayedFull.Load() != 0 && s.isFull() }
+func (s *Service) staysFull() bool {
+	full := s.Full()
+	return s.shortage.Load() != nil && full != nil && !errors.Is(full, reserve.ErrQuota)
+}
 
-// sleep waits for the next background cycle. That begins early if the disk is full, unless an
-// attempt to make room has failed and the metadata have not changed since.
+// sleep waits for the next background cycle. That begins early if roomDue says so.
 func (s *Service) sleep(ctx context.Context, pause time.Duration) error {
-	for ; pause > fullCheck && s.cfg.Space != nil; pause -= fullCheck {
-		if err := retry.Sleep(ctx, fullCheck); err != nil {
+	began := time.Now()
+	for ; pause > spaceCheck && s.cfg.Space != nil; pause -= spaceCheck {
+		if err := retry.Sleep(ctx, spaceCheck); err != nil {
 			return err
 		}
-		if c := s.collection(); s.isFull() && !c.Paused && c.Changed > s.stayedFull.Load() {
+		if s.roomDue(time.Since(began)) {
 			return nil
 		}
 	}
 	return retry.Sleep(ctx, pause)
 }
 
-// withRoom returns a cycle that makes room first if the disk is full, or as soon as it turns out to be.
+// roomDue reports whether space is short, and an attempt to make room may achieve more than the last one.
+func (s *Service) roomDue(rested time.Duration) bool {
+	if !s.needsRoom() || s.unlessPaused() != nil {
+		return false
+	}
+	last := s.shortage.Load()
+	full := s.Full() != nil
+	switch {
+	case last == nil:
+		return true
+	case full != last.full: // appends have stopped, or an operator has added space that they would take
+		return true
+	case full:
+		return rested >= fullPause && s.collection().Changed > last.changed
+	}
+	return s.headroom() < last.headroom/2 // retention may free what was appended since
+}
+
+// withRoom returns a cycle that makes room first if space is short, or as soon as it turns out to be.
 func (s *Service) withRoom(cycle trashcall.Cycle, steps func(context.Context, *Report) error) func(context.Context, *Report) error {
 	return func(ctx context.Context, r *Report) error {
 		needsRoom := func(err error) bool {
-			return (errors.Is(err, reserve.ErrFull) || s.isFull()) && s.unlessPaused() == nil
+			return (errors.Is(err, reserve.ErrFull) || s.needsRoom()) && s.unlessPaused() == nil
 		}
 		if !needsRoom(nil) {
 			if err := steps(ctx, r); !needsRoom(err) {
@@ -104,7 +153,8 @@ func (s *Service) withRoom(cycle trashcall.Cycle, steps func(context.Context, *R
 			return err
 		}
 		err := steps(ctx, r)
-		if needsRoom(err) { // the packs of a failed job must not keep the disk full
+		filled := errors.Is(err, reserve.ErrFull) || s.Full() != nil
+		if filled && s.unlessPaused() == nil { // the packs of a failed job must not keep the disk full
 			err = errors.Join(err, s.makeRoom(ctx, r, cycle))
 		}
 		return err
@@ -117,29 +167,32 @@ func (s *Service) makeRoomInTurn(ctx context.Context, r *Report, cycle trashcall
 }
 
 // makeRoom frees space for the whole cluster. The fragments that have waited may fill the disk again, and
-// may be dead too, so it goes on as long as it deletes fragments. It fails only if the disk stays full: the
-// cycle that follows meets and reports other problems.
+// may be dead too, so it goes on as long as it deletes fragments. It fails only if the bucket stays full,
+// for appends or for the collector: the cycle that follows meets and reports other problems.
 //
 // When nothing else is left to delete, it purges the trash from its oldest item on. It takes twice as many
 // items each time, so that it loses few more than it must, and needs few rounds.
 func (s *Service) makeRoom(ctx context.Context, r *Report, cycle trashcall.Cycle) error {
-	expired := s.expireAll(ctx, r)
 	atOnce := 1
 	for {
+		// Read first, so that a deletion which comes too late for this round wakes the next cycle.
+		changed := s.collection().Changed
 		deleted := s.store.deletedFragments.Load()
 		recorded := s.recorded
-		changed, err := s.freeSparingly(ctx, r)
+		expired := s.expireAll(ctx, r)
+		err := s.freeSparingly(ctx, r)
 		full := s.awaitRoom(ctx)
+		starved := s.recorded == recorded && errors.Is(err, reserve.ErrFull)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case full == nil:
-			s.stayedFull.Store(0)
+		case !starved && full == nil && !s.nearlyFull():
+			s.shortage.Store(nil)
 			return nil
-		case s.store.deletedFragments.Load() != deleted:
+		case full != nil && s.store.deletedFragments.Load() != deleted: // while appends go on, every round may delete some
 			continue
 		}
-		if s.recorded != recorded { // without a new checkpoint, a purge would free nothing
+		if s.recorded != recorded && s.TrashYields() { // without a new checkpoint, a purge would free nothing
 			purged, failed := s.purgeForRoom(ctx, r, cycle, atOnce)
 			if purged > 0 {
 				atOnce = 2 * purged
@@ -147,23 +200,47 @@ func (s *Service) makeRoom(ctx context.Context, r *Report, cycle trashcall.Cycle
 			}
 			err = errors.Join(err, failed)
 		}
-		s.stayedFull.Store(changed)
-		return errors.Join(fmt.Errorf("%w; delete or trim logs, or free space on the disk", full), err, expired)
+		left := &shortage{changed: changed, headroom: s.headroom(), full: full != nil, starved: errors.Is(err, reserve.ErrFull)}
+		if cycle.KeepTrash {
+			left.changed = 0
+		}
+		s.shortage.Store(left)
+		switch {
+		case full != nil:
+			return errors.Join(adviseDisk(full), err, expired)
+		case starved:
+			return errors.Join(adviseDisk(err), expired)
+		}
+		return nil
 	}
 }
 
+// adviseDisk adds what an operator can do about a full disk.
+func adviseDisk(full error) error {
+	if errors.Is(full, reserve.ErrQuota) {
+		return full
+	}
+	return fmt.Errorf("%w; delete or trim logs, or free space on the disk", full)
+}
+
+// adviseQuota adds what an operator can do to the error of a cycle, if any of its steps has met a quota.
+func adviseQuota(err error) error {
+	if !errors.Is(err, reserve.ErrQuota) {
+		return err
+	}
+	return fmt.Errorf("%w\n%s; then delete or trim logs, and purge the trash; the store may count freed space only minutes later", err, reserve.QuotaAdvice)
+}
+
 // freeSparingly frees what is dead in the bucket, and writes as little as it can for that. Each round copies
-// only what fits into half of the spare space, and deletes the originals before the next. changed is
-// Collection.Changed at the last round.
-func (s *Service) freeSparingly(ctx context.Context, r *Report) (changed uint64, _ error) {
+// only what fits into half of the spare space, and deletes the originals before the next.
+func (s *Service) freeSparingly(ctx context.Context, r *Report) error {
 	ctx = reserve.ForPacks(ctx)
 	errs := []error{s.cutOpenChains(ctx, fullPatience)}
 	var err error
 	for first := true; ctx.Err() == nil; first = false {
 		before := *r
-		s.compactor.Limit(s.cfg.Space.Spare() / 2)
+		s.compactor.Limit(s.spare() / 2)
 		errs = append(errs, s.retire(ctx, r), s.compact(ctx, r, true, func(*fsm.Chain) bool { return true }))
-		changed = s.collection().Changed
 		if err = s.checkpoint(ctx); err == nil {
 			err = s.collect(ctx, r, true)
 		}
@@ -171,7 +248,15 @@ func (s *Service) freeSparingly(ctx context.Context, r *Report) (changed uint64,
 			break
 		}
 	}
-	return changed, errors.Join(err, errors.Join(errs...))
+	return errors.Join(err, errors.Join(errs...))
+}
+
+// spare returns how many bytes makeRoom may write. While appends go on, it must not stop them.
+func (s *Service) spare() int64 {
+	if s.Full() != nil {
+		return s.cfg.Space.Spare()
+	}
+	return min(s.cfg.Space.Spare(), s.headroom())
 }
 
 // awaitRoom is Full, after the writers have had the time to try again.

@@ -13,6 +13,7 @@ type metrics struct {
 	cycles, failures              prometheus.Counter
 	jobs, readBytes, writtenBytes prometheus.Counter
 	deletedObjects, deletedBytes  prometheus.Counter
+	purgedEarly                   prometheus.Counter
 }
 
 func newMetrics() *metrics {
@@ -24,6 +25,7 @@ func newMetrics() *metrics {
 	m.writtenBytes = m.Counter("compaction_written_bytes_total", "Bytes of packs and indexes that compaction has written.")
 	m.deletedObjects = m.Counter("deleted_objects_total", "Objects that this node has deleted as garbage.")
 	m.deletedBytes = m.Counter("deleted_bytes_total", "Bytes of those objects.")
+	m.purgedEarly = m.Counter("trash_purged_early_total", "Items that this node has removed from the trash before their time, because the bucket's disk was full or nearly so. They can no longer be restored.")
 	return m
 }
 

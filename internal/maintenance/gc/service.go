@@ -112,8 +112,8 @@ type Service struct {
 	guarded   bool              // and this: the guard is in the bucket
 	purged    time.Time         // and this: see purgeDue
 
-	// stayedFull is Collection.Changed at the last attempt to make room, if the disk is full ever since; otherwise 0.
-	stayedFull atomic.Uint64
+	// shortage is what the last attempt to make room has left, if space is short ever since; otherwise nil.
+	shortage atomic.Pointer[shortage]
 
 	mu      sync.Mutex
 	lastErr error
@@ -124,6 +124,7 @@ func New(c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	store := &countingStore{Store: reserve.FailFast(c.Store)}
 	c.Store = store
+	c.Meta = failFastMeta{c.Meta, c.Space}
 	c.Compaction.Store, c.Compaction.Meta, c.Compaction.Logger = c.Store, c.Meta, c.Logger
 	limit := rate.Inf
 	if c.DeletesPerSec > 0 {
@@ -164,7 +165,7 @@ func (s *Service) Run(ctx context.Context) {
 		err := s.inTurn(ctx, &Report{}, s.withRoom(trashcall.Cycle{}, s.background))
 		s.record(ctx, err)
 		if err != nil && ctx.Err() == nil {
-			s.cfg.Logger.Warn("garbage collection", "err", err)
+			s.cfg.Logger.Warn("garbage collection", "err", adviseQuota(err))
 		}
 		if s.staysFull() && len(wake) == 0 {
 			wake <- struct{}{}
@@ -177,12 +178,12 @@ func (s *Service) Run(ctx context.Context) {
 // Errors: *fsm.LevelError, ErrPaused, and what went wrong on the way; the report is valid then too.
 func (s *Service) Collect(ctx context.Context, cycle trashcall.Cycle) (Report, error) {
 	if err := s.CanCollect(ctx); err != nil {
-		return Report{}, err
+		return Report{}, s.recordIfFull(ctx, err)
 	}
 	var r Report
 	err := s.cleanAndFree(ctx, &r, cycle)
 	s.record(ctx, err)
-	return r, err
+	return r, adviseQuota(err)
 }
 
 // CanCollect returns the error with which Collect would refuse to begin.
@@ -248,7 +249,15 @@ func (s *Service) record(ctx context.Context, err error) {
 	s.metrics.ended(err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastErr = err
+	s.lastErr = adviseQuota(err)
+}
+
+// recordIfFull counts a cycle as failed that cannot even begin for lack of space. It returns the error for the caller.
+func (s *Service) recordIfFull(ctx context.Context, err error) error {
+	if errors.Is(err, reserve.ErrFull) {
+		s.record(ctx, err)
+	}
+	return adviseQuota(err)
 }
 
 func (s *Service) require() (err error) {

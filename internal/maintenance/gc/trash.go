@@ -18,13 +18,14 @@ import (
 // It removes none if Collect would refuse to begin, and leaves those that the cycle keeps.
 func (s *Service) EmptyTrash(ctx context.Context, cycle trashcall.Cycle) (uint64, error) {
 	if err := s.CanCollect(ctx); err != nil {
-		return 0, err
+		return 0, s.recordIfFull(ctx, err)
 	}
 	items := s.trashItems()
 	if cycle.KeepTrash {
 		items = slices.DeleteFunc(items, func(item *fsm.TrashItem) bool { return uint64(item.ID) > cycle.PurgeThrough })
 	}
-	return s.purgeTrash(ctx, s.finishRestores(ctx, items), "a cycle was asked for", changelog.Caller(ctx)...)
+	n, err := s.purgeTrash(ctx, s.finishRestores(ctx, items), "a cycle was asked for", changelog.Caller(ctx)...)
+	return n, s.recordIfFull(ctx, err)
 }
 
 // expireTrash removes the items that have outlived the window.
@@ -75,7 +76,7 @@ func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
 	return expired
 }
 
-// purgeForRoom removes the oldest items because the disk is full, at most so many. It returns their number.
+// purgeForRoom removes the oldest items because the disk is short, at most so many. It returns their number.
 // The items of unfinished restores go last.
 func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle trashcall.Cycle, most int) (int, error) {
 	items := s.trashItems()
@@ -88,8 +89,10 @@ func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle trashcall.C
 		s.cfg.Logger.Warn("an unfinished restore loses its item, so the restored log may lack producers, commits and positions", "name", items[0].Name(), "item", items[0].ID)
 	}
 	oldest := candidates[:min(most, len(candidates))]
-	s.cfg.Logger.Warn("the bucket's disk is full, so the trash loses its oldest items early", "items", len(oldest), "left", len(items)-len(oldest))
-	n, err := s.purgeTrash(ctx, oldest, "the bucket's disk is full")
+	s.cfg.Logger.Warn("the bucket's disk is short of space, so the trash loses its oldest items early",
+		"items", len(oldest), "left", len(items)-len(oldest), "oldest", oldest[0].Name())
+	n, err := s.purgeTrash(ctx, oldest, "the bucket's disk is short of space")
+	s.metrics.purgedEarly.Add(float64(n))
 	r.PurgedItems += n
 	if err != nil {
 		return 0, err

@@ -120,8 +120,10 @@ func (d *diskOfFragments) Full() error {
 	return nil
 }
 
-func (*diskOfFragments) Spare() int64    { return math.MaxInt32 }
-func (*diskOfFragments) Headroom() int64 { return math.MaxInt32 }
+func (*diskOfFragments) NearlyFull() bool { return false }
+func (*diskOfFragments) Stalled() error   { return nil }
+func (*diskOfFragments) Spare() int64     { return math.MaxInt32 }
+func (*diskOfFragments) Headroom() int64  { return math.MaxInt32 }
 
 func TestFullDiskPurgesTheOldestItems(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

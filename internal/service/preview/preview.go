@@ -57,7 +57,7 @@ type Service struct {
 	Cursors  Cursors
 	Groups   Groups
 	ReadOnly bool // the node refuses all changes
-	// DiskFull reports whether the bucket's disk is full. It is called only once Router has its logs.
+	// DiskFull reports whether the trash yields to a full disk. It is called only once Router has its logs.
 	DiskFull func() bool
 	// Keys returns the node's key store, and is called like DiskFull.
 	Keys func() keys.Store

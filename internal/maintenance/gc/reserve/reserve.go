@@ -3,6 +3,9 @@
 // Collection must write before it may delete: a cut, an index and two checkpoints. So each node
 // holds some of the disk in a file without a name, and gives parts of it up for those objects.
 // Space that becomes free fills the reserve again before any entries are written.
+//
+// A store with a quota has no reserve. Its free space is not known, and a deletion may count late
+// or, with versioning, never. There the package only tells that the quota is reached.
 package reserve
 
 import (
@@ -11,27 +14,17 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"maps"
-	"math"
 	"net/url"
 	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
-
-// ErrFull is wrapped by the errors of this package that report a full disk.
-var ErrFull = errors.New("the bucket's disk is full")
-
-// refusalAge is how long a refused create counts. The bucket repeats one every 2 s at most.
-const refusalAge = 5 * time.Second
 
 // Config is what a Store works with.
 type Config struct {
@@ -42,7 +35,9 @@ type Config struct {
 	// The node takes no appends while DataDir has less than MinFree bytes free. It may be on the bucket's disk.
 	DataDir string
 	MinFree int64
-	Logger  *slog.Logger
+	// DataDirFull returns an error while the node refuses appends for that reason.
+	DataDirFull func() error
+	Logger      *slog.Logger
 }
 
 // Store is a bucket's store with a reserve. Safe for concurrent use.
@@ -54,11 +49,6 @@ type Store struct {
 
 	mu      sync.Mutex
 	refused map[string]refusal // by key: the creates that are being repeated
-}
-
-type refusal struct {
-	at  time.Time
-	err error
 }
 
 // Wrap returns a view of b that keeps a reserve, if b is a directory, and notices a full disk in any
@@ -82,50 +72,6 @@ func (s *Store) Release() error {
 	return s.ballast.close()
 }
 
-// Full returns an error that wraps ErrFull while entries cannot be written for lack of space.
-func (s *Store) Full() error {
-	if s.ballast != nil {
-		if err := s.ballast.check(); err != nil {
-			return fmt.Errorf("%w: %w", ErrFull, err)
-		}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.refused, func(_ string, r refusal) bool { return time.Since(r.at) > refusalAge })
-	for _, r := range s.refused {
-		return fmt.Errorf("%w: %w", ErrFull, r.err)
-	}
-	return nil
-}
-
-// Spare returns how many bytes a collector can write, those of the reserve included.
-func (s *Store) Spare() int64 {
-	if s.ballast == nil {
-		return 0
-	}
-	return s.ballast.spare()
-}
-
-// ForBases returns how many bytes a cleaning can write on a full disk, to a chain of its own.
-func (s *Store) ForBases() int64 {
-	if s.ballast == nil {
-		return 0
-	}
-	return s.ballast.forBases()
-}
-
-// Headroom returns how many bytes can be written before appends stop; math.MaxInt64 if that is not known.
-func (s *Store) Headroom() int64 {
-	if s.ballast == nil {
-		return math.MaxInt64
-	}
-	bytes := s.ballast.headroom()
-	if bytes != math.MaxInt64 && localdisk.SameDevice(s.ballast.dir, s.cfg.DataDir) {
-		return max(bytes-s.cfg.MinFree, 0)
-	}
-	return bytes
-}
-
 // Create implements blobstore.Raw.
 func (s *Store) Create(ctx context.Context, key string, parts [][]byte) (err error) {
 	create := func() error { return s.Raw.Create(ctx, key, parts) }
@@ -137,15 +83,11 @@ func (s *Store) Create(ctx context.Context, key string, parts [][]byte) (err err
 	}
 	if c != nil {
 		if noSpace(err) {
-			c.refuse(fmt.Errorf("%w: %w", ErrFull, err))
+			c.refuse(s.explain(err))
 		}
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if delete(s.refused, key); noSpace(err) {
-		s.refused[key] = refusal{time.Now(), err}
-	}
+	s.noteCreate(key, err)
 	return err
 }
 
