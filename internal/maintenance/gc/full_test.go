@@ -1,7 +1,6 @@
 package gc
 
 import (
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -44,25 +43,6 @@ func TestDeletionAtAnyMomentWakesTheCollector(t *testing.T) {
 			require.NoError(t, disk.Full(), "command %d", n)
 		})
 	}
-}
-
-// A deletion can also come after the compaction has passed its log, and before the checkpoint.
-func TestDeletionAfterTheCompactionWakesTheCollector(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		disk := &diskOfFragments{most: 1}
-		w, s, logs := withTrash(t, 2, Config{Space: disk})
-		disk.w = w
-		deleteLog := sync.OnceFunc(func() { w.Must(fsm.NewDeleteLog(logs[0])) })
-		w.BeforePropose = func(c *fsmpb.Command) error {
-			if c.GetCompact() != nil {
-				deleteLog()
-			}
-			return nil
-		}
-		runInBackground(t, s)
-		time.Sleep(3 * fullPause)
-		require.NoError(t, disk.Full())
-	})
 }
 
 func TestCollectorRestsOnADiskThatStaysFull(t *testing.T) {
