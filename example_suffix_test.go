@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/node"
@@ -49,9 +51,13 @@ func liveRecords(ctx context.Context, log *wpd.Log) (live []record, _ error) {
 	return live, nil
 }
 
+// ownName matches what follows the store's name in the names of its logs.
+var ownName = regexp.MustCompile(`^/(first|fork-[A-Z2-7]{26,})$`)
+
 type forkingStore struct {
 	client  *wpd.Client
 	name    string
+	term    uint64      // this primary's own
 	pointer *wpd.Writer // of the log whose last entry names the current log
 	log     *wpd.Log
 	writer  *wpd.Writer
@@ -61,11 +67,11 @@ func (s *forkingStore) dropFrom(ctx context.Context, lsn wpd.LSN) error {
 	if err := s.writer.Close(); err != nil {
 		return err
 	}
-	fork, err := s.log.Fork(ctx, s.name+"/"+rand.Text(), wpd.ForkOptions{At: lsn})
+	fork, err := s.log.Fork(ctx, s.name+"/fork-"+rand.Text(), wpd.ForkOptions{At: lsn})
 	if err != nil {
 		return err
 	}
-	if s.writer, err = fork.Writer(ctx, wpd.Exclusive()); err != nil {
+	if s.writer, err = fork.Writer(ctx, wpd.ExclusiveAt64(s.term)); err != nil { // a fork begins without a term
 		return err
 	}
 	if _, err := s.pointer.Append(ctx, []byte(fork.Name())); err != nil { // this step decides
@@ -80,7 +86,7 @@ func (s *forkingStore) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.pointer, err = pointers.Writer(ctx, wpd.Exclusive()); err != nil {
+	if s.pointer, err = pointers.Writer(ctx, wpd.ExclusiveAt64(s.term)); err != nil {
 		return err
 	}
 	current := ""
@@ -98,7 +104,7 @@ func (s *forkingStore) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.writer, err = s.log.Writer(ctx, wpd.Exclusive()); err != nil {
+	if s.writer, err = s.log.Writer(ctx, wpd.ExclusiveAt64(s.term)); err != nil {
 		return err
 	}
 	return s.deleteOthers(ctx)
@@ -110,7 +116,7 @@ func (s *forkingStore) deleteOthers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if info.Name != s.log.Name() {
+		if info.Name != s.log.Name() && ownName.MatchString(strings.TrimPrefix(info.Name, s.name)) {
 			others = append(others, info.Name)
 		}
 	}
@@ -160,7 +166,7 @@ func Example_dropSuffixWithAFork() {
 		panic(err)
 	}
 	defer n.Close()
-	s := &forkingStore{client: n.Client(), name: "raft"}
+	s := &forkingStore{client: n.Client(), name: "raft", term: 1}
 	if err := s.open(ctx); err != nil {
 		panic(err)
 	}

@@ -3,6 +3,7 @@ package wpd_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"runtime"
 	"strings"
@@ -108,13 +109,16 @@ func (s *forkingStore) contents(t *testing.T) string {
 
 // A program starts on "a b c", and drops "b c". At each step it dies, or pauses while a successor drops and appends.
 func TestDropASuffixWithAFork(t *testing.T) {
-	for _, fault := range []string{"crash", "pause"} {
-		t.Run(fault, func(t *testing.T) {
+	for _, x := range []struct {
+		fault string
+		term  uint64 // of the program. Its successor has twice that
+	}{{"crash", 0}, {"pause", 0}, {"pause", 5}} {
+		t.Run(fmt.Sprint(x.fault, " at term ", x.term), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := testcluster.New(t, 1)
 				found := map[string]bool{}
 				for at := 1; ; at++ {
-					state, struck := dropSuffixWithFault(t, c, fault, at)
+					state, struck := dropSuffixWithFault(t, c, x.fault, x.term, at)
 					if !struck {
 						break
 					}
@@ -127,22 +131,22 @@ func TestDropASuffixWithAFork(t *testing.T) {
 }
 
 // dropSuffixWithFault returns what the successor has found, and whether the program had so many steps.
-func dropSuffixWithFault(t *testing.T, c *testcluster.Cluster, fault string, at int) (found string, struck bool) {
+func dropSuffixWithFault(t *testing.T, c *testcluster.Cluster, fault string, term uint64, at int) (found string, struck bool) {
 	ctx := t.Context()
 	name := fault + strings.Repeat("x", at)
-	start := func() *forkingStore {
-		s := &forkingStore{client: c.Client(), name: name}
+	start := func(term uint64) *forkingStore {
+		s := &forkingStore{client: c.Client(), name: name, term: term}
 		require.NoError(t, s.open(ctx))
 		return s
 	}
-	_, err := start().writer.AppendBatch(ctx, []wpd.Entry{{Data: []byte("a")}, {Data: []byte("b")}, {Data: []byte("c")}})
+	_, err := start(term).writer.AppendBatch(ctx, []wpd.Entry{{Data: []byte("a")}, {Data: []byte("b")}, {Data: []byte("c")}})
 	require.NoError(t, err)
 
 	steps := 0
 	reached, resume, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	service, err := client.Dial(ctx, client.Config{Addrs: []string{c.Node(0).Addr()}, Dialer: c.Net.Host("program").Dial})
 	require.NoError(t, err)
-	program := &forkingStore{name: name, client: wpd.NewClient(stepped{service, func() {
+	program := &forkingStore{name: name, term: term, client: wpd.NewClient(stepped{service, func() {
 		if steps++; steps != at {
 			return
 		}
@@ -164,11 +168,11 @@ func dropSuffixWithFault(t *testing.T, c *testcluster.Cluster, fault string, at 
 	case <-reached:
 	case <-ended:
 		require.NoError(t, failure)
-		require.Equal(t, "a", start().contents(t))
+		require.Equal(t, "a", start(2*term).contents(t))
 		return "", false
 	}
 
-	successor := start()
+	successor := start(2 * term)
 	found = successor.contents(t)
 	require.NoError(t, successor.dropFrom(ctx, 2))
 	_, err = successor.writer.Append(ctx, []byte("x"))
@@ -176,11 +180,16 @@ func dropSuffixWithFault(t *testing.T, c *testcluster.Cluster, fault string, at 
 	close(resume)
 	<-ended
 
+	if term > 0 {
+		require.NoError(t, successor.writer.Confirm(ctx), "step %d: the program has fenced its successor", at)
+		_, err := successor.log.Writer(ctx, wpd.ExclusiveAt64(term))
+		require.ErrorAs(t, err, new(*wpd.FencedError), "step %d: the fork lacks the term", at)
+	}
 	want := "a x"
-	if fault == "pause" && at == 1 { // it had not begun, so it is the successor's successor
+	if fault == "pause" && term == 0 && at == 1 { // it had not begun, so it is the successor's successor
 		want = "a"
 	}
-	require.Equal(t, want, start().contents(t), "step %d", at)
+	require.Equal(t, want, start(2*term).contents(t), "step %d", at)
 	logs := 0
 	for _, err := range c.Client().Logs(ctx, name+"/") {
 		require.NoError(t, err)
@@ -188,4 +197,29 @@ func dropSuffixWithFault(t *testing.T, c *testcluster.Cluster, fault string, at 
 	}
 	require.Equal(t, 1, logs, "step %d", at)
 	return found, true
+}
+
+func TestDropASuffixDeletesOnlyItsOwnLogs(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := testcluster.New(t, 1).Client()
+		neighbours := []string{"raft/first-copy", "raft/fork-notes", "raft/snapshots"}
+		for _, name := range neighbours {
+			_, err := c.Create(ctx, name, wpd.LogConfig{})
+			require.NoError(t, err)
+		}
+		nested := &forkingStore{client: c, name: "raft/2"}
+		outer := &forkingStore{client: c, name: "raft"}
+		for _, s := range []*forkingStore{nested, outer} {
+			require.NoError(t, s.open(ctx))
+			require.NoError(t, s.dropFrom(ctx, 1))
+			require.NoError(t, s.dropFrom(ctx, 1))
+		}
+		var left []string
+		for info, err := range c.Logs(ctx, "raft/") {
+			require.NoError(t, err)
+			left = append(left, info.Name)
+		}
+		require.ElementsMatch(t, append(neighbours, nested.name, nested.log.Name(), outer.log.Name()), left)
+	})
 }
