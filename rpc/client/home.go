@@ -101,7 +101,7 @@ func (e *homeSearch) run(p *pool) {
 	ask := func(n *node) {
 		open++
 		p.wg.Go(func() {
-			reached, err := n.hello(ctx)
+			reached, err := n.timedHello(ctx)
 			results <- helloResult{n, reached, err}
 		})
 	}

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/wpd-io/wpd/internal/contract/membership/silence"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -159,14 +160,23 @@ func (p *pool) foreign(n *node, err error) error {
 // unreachable returns an error that says for each address why it does not answer. err is the call's own error.
 func (p *pool) unreachable(ctx context.Context, err error) error {
 	var all []string
+	silent := false
 	for _, n := range p.candidates() {
-		all = append(all, fmt.Sprintf("%s: %v", n.addr, n.why(ctx, err)))
+		why := n.why(ctx, err)
+		if n.gaveNoAnswer(ctx) {
+			why = errNoAnswer
+			silent = true
+		}
+		all = append(all, fmt.Sprintf("%s: %v", n.addr, why))
 	}
-	text := strings.Join(all, "; ")
+	failure := fmt.Errorf("%w: %s", api.ErrUnavailable, strings.Join(all, "; "))
+	if silent {
+		failure = fmt.Errorf("%w (%w)", failure, silence.Err)
+	}
 	if ctx.Err() != nil {
-		return fmt.Errorf("%w: %s: %w", api.ErrUnavailable, text, ctx.Err())
+		return fmt.Errorf("%w: %w", failure, ctx.Err())
 	}
-	return fmt.Errorf("%w: %s", api.ErrUnavailable, text)
+	return failure
 }
 
 // outgoing returns the context of a call: ctx with its metadata.

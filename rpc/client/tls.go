@@ -45,7 +45,17 @@ func (c *Config) dialSecured(ctx context.Context, addr string) (net.Conn, error)
 	if c.TLS == nil {
 		return c.Dialer(ctx, addr)
 	}
-	return certs.DialTLS(c.Dialer, c.TLS, "h2")(ctx, addr)
+	accepted := false
+	dial := func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := c.Dialer(ctx, addr)
+		accepted = err == nil
+		return conn, err
+	}
+	conn, err := certs.DialTLS(dial, c.TLS, "h2")(ctx, addr)
+	if accepted && errors.Is(err, context.DeadlineExceeded) {
+		return nil, fmt.Errorf("%w: %w", errNoAnswer, err)
+	}
+	return conn, err
 }
 
 // refusedHandshake returns why the node was not reached, if dialing it again would
