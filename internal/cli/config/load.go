@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
@@ -107,18 +107,13 @@ func configPath(cmd *cobra.Command, environ []string) (string, error) {
 	return "", nil
 }
 
-// foreign are variables that others make: those of other commands, of wpd's own
-// tests, and those that Kubernetes gives every container for a service whose
-// name begins with wpd.
-var foreign = regexp.MustCompile(`^WPD_(ADDR|CONFIG|CONTEXT|CONTEXTS_FILE|TLS|TOKEN|TOKEN_FILE|TEST_.*|(.*_)?SERVICE_(HOST|PORT(_.*)?)|(.*_)?PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
-
 // readEnvironment takes our variables out of the environment. An empty one
 // counts as not there.
 func readEnvironment(environ []string) map[string]string {
 	variables := make(map[string]string)
 	for _, v := range environ {
 		name, value, _ := strings.Cut(v, "=")
-		if key, ours := strings.CutPrefix(name, envPrefix); ours && key != "" && value != "" && !foreign.MatchString(name) {
+		if key, ours := strings.CutPrefix(name, envPrefix); ours && key != "" && value != "" && connect.IsSetting(name) {
 			variables[strings.ToLower(key)] = value
 		}
 	}
@@ -130,7 +125,7 @@ func readEnvironment(environ []string) map[string]string {
 func WithoutSettings(environ []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return name == configEnv || strings.HasPrefix(name, envPrefix) && !foreign.MatchString(name)
+		return name == configEnv || connect.IsSetting(name)
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
+	"github.com/wpd-io/wpd/internal/contract/membership/silence"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/node"
@@ -62,6 +63,7 @@ type Target struct {
 	journalDir      string                // of that node
 	unsafeBucket    bool                  // that it works on all the same
 	keys            node.EncryptionConfig // of that node
+	requireExisting bool                  // that node founds no deployment
 	timeout         time.Duration
 
 	credentials Credentials
@@ -116,7 +118,9 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 	var err error
 	switch {
 	case t.Bucket != "":
-		t.keys, err = KeysOf(cmd)
+		if t.keys, err = KeysOf(cmd); err == nil {
+			err = t.readGuards(cmd)
+		}
 	case cmd.Annotations[UsesKeys] != "":
 	case f.Lookup("data-dir") != nil: // with AddServerFlags, the command itself may use the keys
 		err = RefuseKeyFlags(cmd)
@@ -163,6 +167,7 @@ func connect(cmd *cobra.Command, dial func(Target, context.Context) (*wpd.Client
 	ctx, cancel := t.Context(cmd.Context())
 	var closer func() error
 	if t.Bucket != "" {
+		warnOfIgnoredSettings(cmd)
 		var n *node.Node
 		if n, closer, err = open(t, ctx); err == nil {
 			c = n.Client()
@@ -213,9 +218,18 @@ func OfflineBucket(cmd *cobra.Command, url string) (ctx context.Context, store *
 func (t Target) open(ctx context.Context, cfg node.Config) (*node.Node, error) {
 	cfg.Bucket, cfg.DataDir, cfg.UnsafeBucket = t.Bucket, t.dataDir, t.unsafeBucket
 	cfg.JournalDir, cfg.Encryption = t.journalDir, t.keys
+	cfg.RequireExisting = t.requireExisting
 	cfg.TracerProvider = tracing.ProviderOf(ctx)
 	memory.Prepare(&cfg.Log)
-	return node.Open(ctx, cfg)
+	n, err := node.Open(ctx, cfg)
+	if errors.Is(err, node.ErrNoDeployment) {
+		return nil, adviseNoDeployment(err)
+	}
+	return n, err
+}
+
+func adviseNoDeployment(err error) error {
+	return exit.Advise(err, "check the bucket's URL and prefix; to found a new deployment, unset "+requireExistingEnv)
 }
 
 // Dial connects to a server.
@@ -243,6 +257,9 @@ func (t Target) dial(ctx context.Context) (_ *wpd.Client, cluster string, _ erro
 func (t Target) unreachable(err error) error {
 	if !errors.Is(err, wpd.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) {
 		return AdviseTLS(err)
+	}
+	if errors.Is(err, silence.Err) {
+		return exit.Advise(err, "if the node waits for its peers, start them, and run wpd cluster wait; the node's log says what it waits for")
 	}
 	return exit.Advise(err, "start a server: wpd dev; or say where one is: --addr HOST:PORT, or "+AddrEnv)
 }

@@ -3,12 +3,14 @@ package connect
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -32,6 +34,9 @@ func (t Target) openUnchanged(ctx context.Context, cfg node.Config) (_ *node.Nod
 	existing.Encryption = t.keys
 	n, done, err := t.openSandbox(ctx, existing)
 	noCluster := errors.Is(err, errNoCluster) || errors.Is(err, fs.ErrNotExist)
+	if noCluster && t.requireExisting {
+		return nil, nil, adviseNoDeployment(fmt.Errorf("%s: %w", blobstore.Redact(t.Bucket), node.ErrNoDeployment))
+	}
 	if !noCluster || !isEmptyDir(t.dataDir) {
 		return n, done, t.explain(err)
 	}

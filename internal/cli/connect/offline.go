@@ -48,6 +48,10 @@ func WithOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f f
 	if err != nil {
 		return RunError(err)
 	}
+	if b.Cluster() == "" && len(b.Logs()) == 0 {
+		err := fmt.Errorf("%s %w: no object names one", store.URL(), errNoCluster)
+		return exit.Advise(exit.WithCode(exit.NotFound, err), "check the bucket's URL and prefix")
+	}
 	if damage := b.Checkpoint().Damage; damage != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", damage)
 	}

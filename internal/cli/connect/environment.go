@@ -1,0 +1,80 @@
+package connect
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+// The settings that guard data hold for an embedded node too.
+const (
+	requireExistingEnv = "WPD_REQUIRE_EXISTING"
+	encryptNewLogsEnv  = "WPD_ENCRYPT_NEW_LOGS"
+)
+
+// foreign are variables that others make: those of other commands, of wpd's own
+// tests, and those that Kubernetes gives every container for a service whose
+// name begins with wpd.
+var foreign = regexp.MustCompile(`^WPD_(ADDR|CONFIG|CONTEXT|CONTEXTS_FILE|TLS|TOKEN|TOKEN_FILE|TEST_.*|(.*_)?SERVICE_(HOST|PORT(_.*)?)|(.*_)?PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
+
+// IsSetting reports whether wpd serve takes the variable for one of its settings.
+func IsSetting(variable string) bool {
+	return strings.HasPrefix(variable, "WPD_") && !foreign.MatchString(variable)
+}
+
+// commandsRead are the settings whose variables mean something to commands other than wpd serve.
+var commandsRead = []string{
+	requireExistingEnv, encryptNewLogsEnv, zoneEnv,
+	"WPD_KEY_STORE", "WPD_MASTER_KEY_FILE", "WPD_MASTER_KEY_URL", "WPD_TLS_CA", "WPD_TLS_CERT", "WPD_TLS_KEY",
+}
+
+// readGuards reads the variables that keep an embedded node from founding a deployment, and from creating a plain log.
+func (t *Target) readGuards(cmd *cobra.Command) (err error) {
+	if t.requireExisting, err = boolVariable(cmd, requireExistingEnv); err != nil {
+		return err
+	}
+	if t.keys.NewLogs, err = boolVariable(cmd, encryptNewLogsEnv); err != nil {
+		return err
+	}
+	if t.keys.NewLogs && t.keys.KeyStore == "" {
+		return exit.Usagef(cmd, "%s is set, but no key store: add --key-store URL and a master key, or unset the variable", encryptNewLogsEnv)
+	}
+	return nil
+}
+
+func boolVariable(cmd *cobra.Command, name string) (bool, error) {
+	text := os.Getenv(name)
+	if text == "" {
+		return false, nil
+	}
+	on, err := cmdline.ParseBool(text)
+	if err != nil {
+		return false, exit.Usagef(cmd, "%s is %q; want true or false", name, text)
+	}
+	return on, nil
+}
+
+// warnOfIgnoredSettings names the variables that wpd serve would read, and that an embedded node does not.
+// A variable that a flag overrides would not count there either.
+func warnOfIgnoredSettings(cmd *cobra.Command) {
+	var ignored []string
+	for _, v := range os.Environ() {
+		name, value, _ := strings.Cut(v, "=")
+		ofServer := IsSetting(name) || name == "WPD_CONFIG"
+		flag := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, "WPD_"), "_", "-"))
+		if ofServer && value != "" && !slices.Contains(commandsRead, name) && !cmd.Flags().Changed(flag) {
+			ignored = append(ignored, name)
+		}
+	}
+	if len(ignored) > 0 {
+		slices.Sort(ignored)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: an embedded node ignores %s; to use such settings, run wpd serve and give its --addr\n", strings.Join(ignored, ", "))
+	}
+}
