@@ -79,6 +79,9 @@ func ToError(err error) *logv1.Error {
 	if x, ok := errors.AsType[resumable](err); ok {
 		e.Resume = x.Resume()
 	}
+	if x, ok := errors.AsType[sequenced](err); ok {
+		e.LastSequence = new(x.LastSequence())
+	}
 	text := err.Error()
 	if e.Reason == logv1.ErrorReason_ERROR_REASON_UNSPECIFIED {
 		text = "internal error; the node's log has the reason"
@@ -96,6 +99,12 @@ func ToError(err error) *logv1.Error {
 type resumable interface {
 	error
 	Resume() string
+}
+
+// sequenced is an error that says how far a streaming append is stored.
+type sequenced interface {
+	error
+	LastSequence() uint64
 }
 
 // whatCompacted marks api.ErrCompacted among the errors with the reason INVALID.

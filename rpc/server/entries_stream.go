@@ -7,6 +7,8 @@ import (
 	"io"
 	"time"
 
+	"google.golang.org/grpc/status"
+
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/appendstream"
 	"github.com/wpd-io/wpd/internal/contract/fencing"
@@ -52,7 +54,11 @@ func (x *entryService) AppendStream(stream logv1.EntryService_AppendStreamServer
 	if err := client.sendOpened(opened.Opened); err != nil {
 		return err
 	}
-	return opened.Run(ctx, leave, client)
+	err = opened.Run(ctx, leave, client)
+	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok || err == nil { // a wrapped status would lose its code
+		return err
+	}
+	return opened.WithLastStored(err)
 }
 
 func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*appendstream.Stream, error) {

@@ -61,10 +61,14 @@ func (a *streamActor) run(ctx context.Context, over *atomic.Bool) {
 		if resume != "" {
 			a.resume = resume
 		}
+		for _, b := range a.unanswered {
+			b.acked = b.acked || b.sequence <= detailOf(err).GetLastSequence()
+		}
 		switch code := status.Code(err); {
 		case err == nil, code == codes.Unavailable, code == codes.Unknown, code == codes.Canceled:
 		case reason == "TAIL" && resume != "":
-			a.next = a.unanswered[0].sequence
+			a.next = detailOf(err).GetLastSequence() + 1
+			assert.Equal(a.t, a.unanswered[0].sequence, a.next, a.name)
 			a.tail = detailOf(err).GetTail()
 			a.giveUp(func(*sentBatch) bool { return true })
 		case reason == "FENCED":

@@ -114,6 +114,7 @@ func (s *Stream) answerStoredLocked() {
 		s.flight[0] = nil
 		s.flight = s.flight[1:]
 		s.acked = b.last
+		s.lastStored = max(s.lastStored, b.last)
 		s.progress = time.Now()
 		s.answers = append(s.answers, Answer{Sequence: b.first, Ack: b.ack, cost: b.cost})
 		s.streams.budget.Free(b.cost)
@@ -212,6 +213,9 @@ func (s *Stream) endAt(ctx context.Context, sequence uint64, cause error) error 
 		return &api.SequenceError{Have: sequence, Last: o.Last, Conflict: true}
 	}
 	next.raisedAt = o.Last
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastStored = o.Last
 	return &resumableError{cause, s.streams.encode(next)}
 }
 

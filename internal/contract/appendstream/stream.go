@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/inflight"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
@@ -66,6 +67,7 @@ type Stream struct {
 	outstanding int      // attempts without an answer
 	failed      bool     // an attempt has failed, so no new batch is taken until that is mended
 	acked       uint64   // the last sequence before flight; 0: none yet
+	lastStored  uint64   // the producer's last sequence that is known to be stored
 	doubtful    uint64   // the last sequence of any attempt whose outcome is unknown
 	progress    time.Time
 	answers     []Answer // to be sent
@@ -95,6 +97,7 @@ func (x *Streams) newStream(s Session, o Opened, resumed bool) *Stream {
 	return &Stream{
 		Opened: o, streams: x, session: s, resumed: resumed, window: inflight.NewBudget(x.cfg.StreamBytes),
 		incoming: make(chan *batch), attempts: make(chan struct{}, 1), answered: make(chan struct{}, 1), progress: time.Now(),
+		lastStored: o.Last,
 	}
 }
 
@@ -138,6 +141,28 @@ func (s *Stream) Run(ctx, leave context.Context, c Client) error {
 	}
 	return outcome
 }
+
+// WithLastStored adds the last stored sequence to an error of Run. Some gRPC libraries drop the answers that their
+// program has not read when an error arrives, so the client cannot tell that sequence from its answers.
+func (s *Stream) WithLastStored(err error) error {
+	if errs.Has[*api.SequenceError](err) { // the client and the log disagree on which entries a sequence stands for
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return &lastStoredError{err, s.lastStored}
+}
+
+// lastStoredError ends a stream whose producer's entries are stored at least up to a sequence.
+type lastStoredError struct {
+	error
+	sequence uint64
+}
+
+func (e *lastStoredError) Unwrap() error { return e.error }
+
+// LastSequence is for rpc.ToError.
+func (e *lastStoredError) LastSequence() uint64 { return e.sequence }
 
 func (s *Stream) sendAnswers(c Client) error {
 	s.mu.Lock()

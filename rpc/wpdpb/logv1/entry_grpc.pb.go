@@ -46,20 +46,25 @@ type EntryServiceClient interface {
 	// of the log, and stops receiving while too much is in flight. Close your side to get the
 	// remaining answers and the status OK. Any other end is one of these:
 	//
-	// Broken: the code is UNAVAILABLE, UNKNOWN, INTERNAL, CANCELLED or DEADLINE_EXCEEDED. Unanswered
-	// batches may be stored or not. Pause, open a stream with resume at any node, and send all of
-	// them again, unchanged. The same works after UNAUTHENTICATED, with a new token.
+	// Broken: the code is UNAVAILABLE, UNKNOWN, INTERNAL, CANCELLED or DEADLINE_EXCEEDED, or the error
+	// has no reason. Unanswered batches may be stored or not. Pause, open a stream with resume at any
+	// node, and send all of them again, unchanged. The same works after UNAUTHENTICATED, with a new
+	// token. A message above 1 MiB gets RESOURCE_EXHAUSTED without a reason: split that batch.
 	//
-	// Refused: the reason is TAIL, LIMIT or INVALID. All earlier batches were answered. The first
-	// unanswered one and all after it are not stored, and never will be. To go on, open a stream with
-	// the error's resume, and send any entries from the refused sequence on. An error without resume
-	// is about the open or the stream, such as a message above 1 MiB, and leaves the outcome open.
-	// If a stream breaks just as a refusal is on its way, the resume may fail with FENCED.
+	// Refused: the reason is TAIL, LIMIT or INVALID, and the error has resume. The batches up to the
+	// error's last_sequence are stored. The next one and all after it are not, and never will be. To go
+	// on, open a stream with that resume, and send any entries from last_sequence + 1 on. If the error
+	// lacks last_sequence, take that of the new stream's opened. An error without resume is about the
+	// open or the stream, and leaves the outcome open. If a stream breaks just as a refusal is on its
+	// way, the resume may fail with FENCED.
 	//
 	// Over: any other reason, such as FENCED. An idle stream gets that too, within about a second.
-	// Do not resume. After FENCED nothing more is stored, but a batch that you also sent on an
-	// earlier stream may have been stored before. SEQUENCE means that you have miscounted or, if its
-	// last is below an answered sequence, that an operator has accepted the loss of entries.
+	// Do not resume. After FENCED nothing more is stored, but a batch after last_sequence that you also
+	// sent on an earlier stream may have been. SEQUENCE means that you have miscounted or, if its last
+	// is below an answered sequence, that an operator has accepted the loss of entries.
+	//
+	// Never conclude from a missing answer that a batch is not stored. The node sends its answers
+	// before the error, but some libraries, such as grpc-js, drop those that you have not read yet.
 	//
 	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
 	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error)
@@ -168,20 +173,25 @@ type EntryServiceServer interface {
 	// of the log, and stops receiving while too much is in flight. Close your side to get the
 	// remaining answers and the status OK. Any other end is one of these:
 	//
-	// Broken: the code is UNAVAILABLE, UNKNOWN, INTERNAL, CANCELLED or DEADLINE_EXCEEDED. Unanswered
-	// batches may be stored or not. Pause, open a stream with resume at any node, and send all of
-	// them again, unchanged. The same works after UNAUTHENTICATED, with a new token.
+	// Broken: the code is UNAVAILABLE, UNKNOWN, INTERNAL, CANCELLED or DEADLINE_EXCEEDED, or the error
+	// has no reason. Unanswered batches may be stored or not. Pause, open a stream with resume at any
+	// node, and send all of them again, unchanged. The same works after UNAUTHENTICATED, with a new
+	// token. A message above 1 MiB gets RESOURCE_EXHAUSTED without a reason: split that batch.
 	//
-	// Refused: the reason is TAIL, LIMIT or INVALID. All earlier batches were answered. The first
-	// unanswered one and all after it are not stored, and never will be. To go on, open a stream with
-	// the error's resume, and send any entries from the refused sequence on. An error without resume
-	// is about the open or the stream, such as a message above 1 MiB, and leaves the outcome open.
-	// If a stream breaks just as a refusal is on its way, the resume may fail with FENCED.
+	// Refused: the reason is TAIL, LIMIT or INVALID, and the error has resume. The batches up to the
+	// error's last_sequence are stored. The next one and all after it are not, and never will be. To go
+	// on, open a stream with that resume, and send any entries from last_sequence + 1 on. If the error
+	// lacks last_sequence, take that of the new stream's opened. An error without resume is about the
+	// open or the stream, and leaves the outcome open. If a stream breaks just as a refusal is on its
+	// way, the resume may fail with FENCED.
 	//
 	// Over: any other reason, such as FENCED. An idle stream gets that too, within about a second.
-	// Do not resume. After FENCED nothing more is stored, but a batch that you also sent on an
-	// earlier stream may have been stored before. SEQUENCE means that you have miscounted or, if its
-	// last is below an answered sequence, that an operator has accepted the loss of entries.
+	// Do not resume. After FENCED nothing more is stored, but a batch after last_sequence that you also
+	// sent on an earlier stream may have been. SEQUENCE means that you have miscounted or, if its last
+	// is below an answered sequence, that an operator has accepted the loss of entries.
+	//
+	// Never conclude from a missing answer that a batch is not stored. The node sends its answers
+	// before the error, but some libraries, such as grpc-js, drop those that you have not read yet.
 	//
 	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
 	AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error

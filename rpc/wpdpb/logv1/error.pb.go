@@ -210,7 +210,11 @@ type Error struct {
 	// Name of a hold.
 	Hold string `protobuf:"bytes,22,opt,name=hold,proto3" json:"hold,omitempty"`
 	// Set if EntryService.AppendStream can go on with this value in the place of the earlier one.
-	Resume        string `protobuf:"bytes,23,opt,name=resume,proto3" json:"resume,omitempty"`
+	Resume string `protobuf:"bytes,23,opt,name=resume,proto3" json:"resume,omitempty"`
+	// Of an opened EntryService.AppendStream: its producer's entries up to this sequence are stored,
+	// even if their answers did not reach you. Whether later ones are, the reason says. If it is absent,
+	// any unanswered batch may be stored: gRPC's own errors, SEQUENCE and earlier releases lack it.
+	LastSequence  *uint64 `protobuf:"varint,24,opt,name=last_sequence,json=lastSequence,proto3,oneof" json:"last_sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,12 +410,19 @@ func (x *Error) GetResume() string {
 	return ""
 }
 
+func (x *Error) GetLastSequence() uint64 {
+	if x != nil && x.LastSequence != nil {
+		return *x.LastSequence
+	}
+	return 0
+}
+
 var File_wpd_log_v1_error_proto protoreflect.FileDescriptor
 
 const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\n" +
 	"\x16wpd/log/v1/error.proto\x12\n" +
-	"wpd.log.v1\"\xb5\x04\n" +
+	"wpd.log.v1\"\xf1\x04\n" +
 	"\x05Error\x12/\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x17.wpd.log.v1.ErrorReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
@@ -437,7 +448,9 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"age_micros\x18\x14 \x01(\x04R\tageMicros\x12$\n" +
 	"\x0emax_lag_micros\x18\x15 \x01(\x04R\fmaxLagMicros\x12\x12\n" +
 	"\x04hold\x18\x16 \x01(\tR\x04hold\x12\x16\n" +
-	"\x06resume\x18\x17 \x01(\tR\x06resume*\x84\x06\n" +
+	"\x06resume\x18\x17 \x01(\tR\x06resume\x12(\n" +
+	"\rlast_sequence\x18\x18 \x01(\x04H\x00R\flastSequence\x88\x01\x01B\x10\n" +
+	"\x0e_last_sequence*\x84\x06\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ERROR_REASON_NOT_FOUND\x10\x01\x12\x18\n" +
@@ -501,6 +514,7 @@ func file_wpd_log_v1_error_proto_init() {
 	if File_wpd_log_v1_error_proto != nil {
 		return
 	}
+	file_wpd_log_v1_error_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
