@@ -23,7 +23,10 @@ import (
 
 const (
 	logName    = "counters"
+	exitFailed = 1
 	exitFenced = 4
+	// entryBytesMax is the log's limit.
+	entryBytesMax = 16 << 10
 	// patience bounds each wait. A client's first start may install packages.
 	patience = 2 * time.Minute
 )
@@ -49,6 +52,7 @@ type status struct {
 	ready    bool
 	given    int // lines of input
 	acked    int
+	refused  int // the number of the line of input; 0: none
 	lsn      int // of the last entry that its state includes
 	restores int // of snapshots that include an entry
 }
@@ -106,6 +110,8 @@ func (c *client) record(line string) {
 	case "acked":
 		c.status.acked++
 		c.status.lsn = lsn
+	case "refused":
+		c.status.refused = lsn
 	case "applied":
 		c.status.lsn = lsn
 	case "restored":

@@ -5,6 +5,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -19,6 +21,7 @@ var faults = []struct {
 }{
 	{"lose answers", withoutFence((*run).loseAnswers)},
 	{"kill the node that writes the log", withoutFence((*run).killWriterNode)},
+	{"refuse a line in a full pipeline", (*run).refuseLine},
 	{"kill the primary", (*run).killPrimary},
 	{"trim the log past the replica", (*run).overtakeReplica},
 	{"kill the node of the primary's stream", withoutFence((*run).killStreamNode)},
@@ -77,6 +80,27 @@ func (r *run) loseAnswers() error {
 		}
 	}
 	return r.primary.blame("it never had two stored entries without an answer; want it to send without waiting")
+}
+
+// refuseLine lets an error follow a burst of answers, of which the client's library may drop some.
+func (r *run) refuseLine() error {
+	const before, after = 60, 3
+	old := r.primary
+	r.stopFeeding()
+	given := old.now().given
+	if err := old.awaitAcked(r.ctx, given); err != nil {
+		return err
+	}
+	old.give(slices.Concat(randomWords(before), []string{strings.Repeat("x", entryBytesMax)}, randomWords(after)))
+	if err := old.awaitExit(r.ctx, exitFailed); err != nil {
+		return err
+	}
+	s := old.now()
+	if want := given + before + 1; s.refused != want {
+		return old.blame("it reported line %d as refused (0: none), after %d acknowledgements; want line %d", s.refused, s.acked, want)
+	}
+	r.counts["stored entries whose answers a refusal overtook"] += given + before - s.acked
+	return r.startSuccessor()
 }
 
 func (r *run) killWriterNode() error {

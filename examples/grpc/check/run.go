@@ -88,7 +88,7 @@ func (r *run) begin() (err error) {
 	if _, err := r.cluster.Settled(r.ctx); err != nil {
 		return r.cluster.Blame(err)
 	}
-	if r.log, err = r.cluster.Client.Create(r.ctx, logName, wpd.LogConfig{}); err != nil {
+	if r.log, err = r.cluster.Client.Create(r.ctx, logName, wpd.LogConfig{EntryBytesMax: entryBytesMax}); err != nil {
 		return err
 	}
 	if err := r.readLog(); err != nil {

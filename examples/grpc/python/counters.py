@@ -64,8 +64,11 @@ class Counters:
         head.incarnation = self.incarnation
         pieces = [transfer_pb2.WriteSnapshotRequest(data=data[i : i + PIECE_BYTES]) for i in range(0, len(data), PIECE_BYTES)]
         pieces[-1].last = True
-        transfer_pb2_grpc.TransferServiceStub(channel).WriteSnapshot(iter([head, *pieces]))
         self.snapshot_lsn = self.next_lsn
+        try:
+            transfer_pb2_grpc.TransferServiceStub(channel).WriteSnapshot(iter([head, *pieces]))
+        except grpc.RpcError as failure:  # no repeat, which a proxy's limit could break for ever: the next snapshot replaces it
+            print(f"the snapshot of {len(data)} bytes may not be saved: {cast(grpc.Call, failure).details()}", file=sys.stderr)
 
     def follow(self, channel: grpc.Channel, to_lsn: int = 0) -> None:
         """Applies the entries before to_lsn or, without that, all entries for ever."""
@@ -91,6 +94,7 @@ class Primary:
         self.counters = counters
         self.open = entry_pb2.StreamOpen(log=counters.log, producer="primary", exclusive=True, term=term)
         self.ready = False
+        self.sequence_before = 0  # plus a line's number is that line's sequence
         self.window = threading.Semaphore(UNANSWERED_MAX)
         self.lock = threading.Lock()  # keeps the batches in order when the outbox is replaced
         self.unanswered: collections.deque[entry_pb2.AppendStreamRequest] = collections.deque()
@@ -102,12 +106,20 @@ class Primary:
             self.unanswered.append(request)
             self.outbox.put(request)
 
-    def send_input(self, first_sequence: int) -> None:
+    def send_input(self) -> None:
         with open(0, "rb", closefd=False) as lines:  # a thread that waits in sys.stdin would abort the exit
-            for sequence, line in enumerate(lines, first_sequence):
+            for sequence, line in enumerate(lines, self.sequence_before + 1):
                 entry = entry_pb2.Entry(data=line.removesuffix(b"\n"))
                 self.send(entry_pb2.AppendStreamRequest(batch=entry_pb2.StreamBatch(sequence=sequence, entries=[entry])))
         self.send(END)
+
+    def report_unanswered(self, error: error_pb2.Error) -> None:
+        """Says what became of the unanswered lines. Only the error tells: an answer may be lost although its batch is stored."""
+        stored = max(error.last_sequence, self.unanswered[0].batch.sequence - 1) - self.sequence_before
+        if error.resume and error.HasField("last_sequence"):
+            print(f"refused {stored + 1}", flush=True)
+        else:
+            print(f"the first {stored} lines are stored, and later ones may be", file=sys.stderr)
 
     def run(self, channel: grpc.Channel) -> None:
         if not self.open.resume:
@@ -122,7 +134,8 @@ class Primary:
                 self.counters.follow(channel, opened.tail_lsn)
                 self.ready = True
                 print("ready", flush=True)
-                threading.Thread(target=self.send_input, args=[opened.last_sequence + 1], daemon=True).start()
+                self.sequence_before = opened.last_sequence
+                threading.Thread(target=self.send_input, daemon=True).start()
             with self.lock:
                 self.outbox = outbox
                 for request in self.unanswered:
@@ -134,7 +147,10 @@ class Primary:
                 if self.counters.next_lsn >= self.counters.snapshot_lsn + SNAPSHOT_EVERY:
                     self.counters.save(channel, opened.generation)
         except grpc.RpcError as failure:
-            self.open.resume = details_of(failure).resume or self.open.resume
+            error = details_of(failure)
+            self.open.resume = error.resume or self.open.resume
+            if self.unanswered and cast(grpc.Call, failure).code().name not in RETRYABLE:
+                self.report_unanswered(error)
             raise
         finally:
             outbox.put(END)  # ends the thread in which gRPC waits for the outbox

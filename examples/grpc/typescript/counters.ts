@@ -64,8 +64,9 @@ class Counters {
 
   async save(node: Node, generation: bigint): Promise<void> {
     const data = Buffer.from(JSON.stringify(Object.fromEntries(this.counts)));
-    await new Promise<void>((resolve, reject) => {
-      const call = node.transfers.writeSnapshot((failure) => (failure ? reject(failure) : resolve()));
+    this.snapshotLsn = this.nextLsn;
+    const failure = await new Promise<ServiceError | null>((resolve) => {
+      const call = node.transfers.writeSnapshot(resolve);
       const { logId, nextLsn, incarnation } = this;
       call.write(transfer.WriteSnapshotRequest.create({ logId, nextLsn, incarnation, generation, keep: 2, trim: true }));
       for (let from = 0; from < data.length; from += pieceBytes) {
@@ -74,7 +75,8 @@ class Counters {
       }
       call.end();
     });
-    this.snapshotLsn = this.nextLsn;
+    // No repeat, which a proxy's limit could break for ever: the next snapshot replaces this one.
+    if (failure) console.error(`the snapshot of ${data.length} bytes may not be saved: ${failure.message}`);
   }
 
   /** Applies the entries before toLsn or, without that, all entries for ever. */
@@ -95,14 +97,16 @@ class Counters {
 class Primary {
   resume = "";
   input: "unread" | "reading" | "ended" = "unread";
+  sequenceBefore = 0n; // plus a line's number is that line's sequence
   unanswered: entry.StreamBatch[] = [];
   events = new EventEmitter();
   stream?: ClientDuplexStream<entry.AppendStreamRequest, entry.AppendStreamResponse>; // only while it is open
 
   constructor(readonly counters: Counters, readonly term: bigint) {}
 
-  async sendInput(sequence: bigint): Promise<void> {
+  async sendInput(): Promise<void> {
     this.input = "reading";
+    let sequence = this.sequenceBefore + 1n;
     for await (const line of createInterface({ input: process.stdin })) {
       if (this.unanswered.length === unansweredMax) await once(this.events, "answered");
       const batch = entry.StreamBatch.create({ sequence: sequence++, entries: [{ data: Buffer.from(line) }] });
@@ -111,6 +115,14 @@ class Primary {
     }
     this.input = "ended";
     this.stream?.end();
+  }
+
+  /** Says what became of the unanswered lines. Only the error tells: grpc-js drops unread answers when it arrives. */
+  reportUnanswered({ resume, lastSequence }: Details): void {
+    const answered = this.unanswered[0].sequence - 1n;
+    const stored = (lastSequence && lastSequence > answered ? lastSequence : answered) - this.sequenceBefore;
+    if (resume && lastSequence !== undefined) console.log(`refused ${stored + 1n}`);
+    else console.error(`the first ${stored} lines are stored, and later ones may be`);
   }
 
   async run(node: Node): Promise<void> {
@@ -127,7 +139,8 @@ class Primary {
           if (this.input === "unread") {
             await counters.follow(node, opened.tailLsn);
             console.log("ready");
-            void this.sendInput(opened.lastSequence + 1n);
+            this.sequenceBefore = opened.lastSequence;
+            void this.sendInput();
           }
           this.stream = stream;
           for (const batch of this.unanswered) stream.write({ batch });
@@ -177,8 +190,12 @@ for (let attempt = 0; ; attempt++) {
     const error = detailsOf(failure);
     console.error(`${address}: ${failure.message}`);
     if (primary && error.resume) primary.resume = error.resume;
-    if (error.reason === ErrorReason.ERROR_REASON_TRIMMED) counters.nextLsn = 0n;
-    else if (!retryable.includes(failure.code)) process.exit(error.reason === ErrorReason.ERROR_REASON_FENCED ? 4 : 1);
+    if (error.reason === ErrorReason.ERROR_REASON_TRIMMED) {
+      counters.nextLsn = 0n;
+    } else if (!retryable.includes(failure.code)) {
+      if (primary?.unanswered.length) primary.reportUnanswered(error);
+      process.exit(error.reason === ErrorReason.ERROR_REASON_FENCED ? 4 : 1);
+    }
     node.logs.close();
     await sleep(Math.max(200, Number(error.retryMicros) / 1000));
   }

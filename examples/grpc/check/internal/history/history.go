@@ -114,6 +114,13 @@ func (h History) checkOutput(c Client, counts []int) error {
 			}
 			continue
 		}
+		var refused int
+		if _, err := fmt.Sscanf(line, "refused %d", &refused); err == nil {
+			if stored := h.storedOf(c); refused != stored+1 {
+				return fmt.Errorf("it printed %q, but the log has %d of its lines", line, stored)
+			}
+			continue
+		}
 		if next > len(h.Log) {
 			return fmt.Errorf("it printed %.80q, but the log ends before LSN %d", line, next)
 		}
@@ -130,6 +137,17 @@ func (h History) checkOutput(c Client, counts []int) error {
 		next++
 	}
 	return nil
+}
+
+// storedOf returns how many lines of a client's input the log has. checkLog has shown that they are a prefix.
+func (h History) storedOf(c Client) int {
+	stored := 0
+	for _, data := range h.Log {
+		if stored < len(c.Input) && data == c.Input[stored] {
+			stored++
+		}
+	}
+	return stored
 }
 
 func (h History) checkSnapshot(s Snapshot) error {

@@ -27,6 +27,12 @@ func good() History {
 
 func TestGoodHistoryPasses(t *testing.T) { require.NoError(t, good().Check()) }
 
+func TestRefusalAfterALostAnswerPasses(t *testing.T) {
+	h := good()
+	h.Clients[0].Output = append(h.Clients[0].Output, "refused 4")
+	require.NoError(t, h.Check())
+}
+
 func TestBadHistoriesAreRejected(t *testing.T) {
 	const old, successor, replica = 0, 1, 2
 	for _, c := range []struct {
@@ -43,6 +49,9 @@ func TestBadHistoriesAreRejected(t *testing.T) {
 		{"a primary takes its successor's entry for its own", func(h *History) {
 			h.Clients[old].Output = append(h.Clients[old].Output, "acked 3 a 2", "acked 4 a 3")
 		}, "its line 4 at LSN 4, which has another entry"},
+		{"a primary takes a stored line for refused", func(h *History) {
+			h.Clients[old].Output = append(h.Clients[old].Output, "refused 3")
+		}, "the log has 3 of its lines"},
 		{"a primary is ready too early", func(h *History) {
 			h.Clients[successor].Output = []string{"restored 3", "ready", "acked 4 a 2"}
 		}, `want "acked 3 a 2"`},
