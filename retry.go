@@ -185,6 +185,9 @@ func (w *Writer) reopenedLocked(o api.Opened) {
 			p.renumber(b)
 		}
 	}
+	if len(p.flight) == 0 { // otherwise an acknowledgement ends the backoff
+		p.retries = 0
+	}
 }
 
 // endLocked ends the writer. It takes no more appends, and every batch that is certainly not

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -122,5 +123,23 @@ func TestLandsAfterRefusal(t *testing.T) {
 		}
 		w.wantLSN(w.async(writer, "y"), 3)
 		w.wantContents("o", "x", "y")
+	})
+}
+
+// An outage that ends with a refusal has had no acknowledgement, but is over too.
+func TestBackoffBeginsAnewAfterARefusal(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		writer := w.writer(wpd.Linger(0))
+		w.first(slices.Repeat([]fault{turnedAway}, 12)...)
+		if _, err := writer.Append(t.Context(), []byte("x"), wpd.IfTail(9)); !errors.As(err, new(*wpd.TailError)) {
+			t.Errorf("Append: %v, want a TailError", err)
+		}
+		time.Sleep(time.Minute)
+		w.first(turnedAway)
+		began := time.Now()
+		w.wantLSN(w.async(writer, "a"), 1)
+		if took := time.Since(began); took >= 500*time.Millisecond {
+			t.Errorf("one retry took %v, which is a pause of the earlier outage", took)
+		}
 	})
 }

@@ -35,7 +35,7 @@ type filterStream struct {
 	r      api.FilterRequest // the remaining request: From is where to resume, Limit is what is left
 	call   *filterCall       // nil: it has ended
 	counts api.FilterCounts
-	pause  pauses // since the last page
+	outage outage
 	ended  bool
 	closed bool
 
@@ -164,7 +164,7 @@ func (st *filterStream) Incarnation() uint64 { return st.r.Level.Incarnation }
 
 // Next implements api.FilterStream.
 func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
-	var until time.Time // deadline for all attempts of this call to resume
+	st.outage.renewDeadline()
 	for {
 		switch {
 		case st.closed:
@@ -172,10 +172,7 @@ func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
 		case st.ended:
 			return api.FilterPage{}, io.EOF
 		case st.call == nil:
-			if until.IsZero() {
-				until = time.Now().Add(resumeWait)
-			}
-			if err := st.pool.resume(ctx, &st.pause, until, st.open); err != nil {
+			if err := st.outage.resume(ctx, st.pool, st.open); err != nil {
 				return api.FilterPage{}, err
 			}
 		}
@@ -226,7 +223,8 @@ func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, er
 		st.cancelCall()
 		return api.FilterPage{}, protocolErrorf("%d matches up to LSN %d do not continue a read at LSN %d", matched, page.Next, st.Position())
 	}
-	st.pause, st.counts, st.warnings = pauses{}, page.Counts, page.Warnings
+	st.outage = outage{}
+	st.counts, st.warnings = page.Counts, page.Warnings
 	st.moved(page.Next)
 	if st.r.Limit != 0 {
 		st.r.Limit -= matched
@@ -246,7 +244,8 @@ func (st *filterStream) callEnded() (again bool, err error) {
 	again, err = st.pool.streamEnded(call.used, call.err)
 	if loss, ok := errors.AsType[*api.DataLossError](err); ok && loss.To > st.Position() {
 		st.moved(loss.To)
-		st.pause, st.ended = pauses{}, st.r.To != 0 && loss.To >= st.r.To
+		st.outage = outage{}
+		st.ended = st.r.To != 0 && loss.To >= st.r.To
 	}
 	return again, err
 }

@@ -192,6 +192,7 @@ func (n *node) greeted(self string) {
 	defer n.pool.mu.Unlock()
 	n.known, n.self, n.down, n.pause, n.other = true, self, time.Time{}, 0, false
 	n.accepted = true
+	n.pool.refusedSince = time.Time{}
 }
 
 // failed marks the node as down, for longer after each failure.

@@ -12,9 +12,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// resumeWait is how long one call of Next tries to resume a broken stream. It outlasts a node's restart or a failover.
-const resumeWait = 2 * time.Minute
-
 // stream reads a log, from one connection to the next. It implements
 // api.Stream.
 type stream struct {
@@ -22,8 +19,8 @@ type stream struct {
 	r      api.ReadRequest // the remaining request: From is where to resume, Limit is what is left
 	feed   *feed           // nil: broken, or not opened yet
 	back   <-chan struct{} // closed when a feed in the client's zone can replace this one
-	pause  pauses          // since the last chunk
-	ended  bool            // there is no more
+	outage outage
+	ended  bool // there is no more
 	closed bool
 }
 
@@ -95,7 +92,7 @@ func (st *stream) Incarnation() uint64 { return st.r.Level.Incarnation }
 
 // Next implements api.Stream.
 func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
-	var until time.Time // deadline for all attempts of this call to resume
+	st.outage.renewDeadline()
 	for {
 		switch {
 		case st.closed:
@@ -103,10 +100,7 @@ func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
 		case st.ended:
 			return api.Chunk{}, io.EOF
 		case st.feed == nil:
-			if until.IsZero() {
-				until = time.Now().Add(resumeWait)
-			}
-			if err := st.pool.resume(ctx, &st.pause, until, st.open); err != nil {
+			if err := st.outage.resume(ctx, st.pool, st.open); err != nil {
 				return api.Chunk{}, err
 			}
 		}
@@ -132,7 +126,7 @@ func (st *stream) take(x item) (again bool, err error) {
 	loss, lost := errors.AsType[*api.DataLossError](x.err)
 	switch {
 	case x.err == nil:
-		st.pause = pauses{}
+		st.outage = outage{}
 		st.moved(x.chunk.To)
 		if st.r.Limit != 0 {
 			st.r.Limit -= x.chunk.Count() // the feed has checked that it is within the limit
@@ -140,6 +134,7 @@ func (st *stream) take(x item) (again bool, err error) {
 		}
 		return false, nil
 	case lost && !x.last:
+		st.outage = outage{}
 		st.moved(loss.To)
 		return false, loss
 	}
@@ -165,45 +160,6 @@ func (p *pool) streamEnded(used credentials, failure error) (again bool, err err
 		return true, nil
 	default: // the node is up but cannot read now; let the caller decide whether to wait
 		return false, err
-	}
-}
-
-// unreachedPauseMax bounds the pauses while no node is reachable, so that a node that is up only briefly is not missed
-// each time.
-const unreachedPauseMax = 100 * time.Millisecond
-
-// resume opens a stream to replace one that broke.
-func (p *pool) resume(ctx context.Context, pause *pauses, until time.Time, open func(context.Context, *node) error) error {
-	limited, cancel := context.WithDeadline(ctx, until)
-	defer cancel()
-	var why error
-	for {
-		// The first attempt is immediate. The pause grows after each feed that can't be opened, or that breaks before
-		// it delivers anything.
-		if pause.last == 0 || pause.wait(limited, why) {
-			pause.last = max(pause.last, 1)
-			n, _, err := p.reach(limited)
-			if err == nil {
-				err = open(limited, n)
-			} else {
-				pause.last = min(pause.last, unreachedPauseMax)
-			}
-			if !errors.Is(err, api.ErrUnavailable) {
-				return err
-			}
-			if limited.Err() == nil {
-				why = err
-			}
-		}
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case limited.Err() == nil:
-			continue
-		case why == nil: // no attempt completed before the deadline
-			why = p.unreachable(ctx, errors.New("no answer"))
-		}
-		return fmt.Errorf("the stream broke, and could not go on for %v: %w", resumeWait, why)
 	}
 }
 

@@ -197,7 +197,11 @@ func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 			}
 			continue
 		}
+		began := time.Now()
 		c, err := st.next(ctx)
+		if time.Since(began) > writerTimeout { // the source has worked, and the log was quiet
+			try = 0
+		}
 		switch {
 		case err == nil && st.r.Limit != 0:
 			st.r.Limit -= c.Count()
