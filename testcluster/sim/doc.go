@@ -30,6 +30,9 @@
 // recovers each copy, with and without its journals; see package recoveries. A quiet run has no storms
 // and no load. It takes one step at a time, such as a move or a cycle, and makes its copies between steps.
 //
+// A run with lulls restarts all nodes several times, with minutes between the faults in which nothing is appended.
+// Its followers and Writers stay open throughout, and must get no error: see lulls.go.
+//
 // A stateless run has the instances of one stateless node in place of a cluster, on a cloud's store, with
 // the same clients and store faults. Its instances start while others are dead, paused, busy, closing or
 // starting: see stateless_takeovers.go. Each runs clients of its own, and read-only instances follow.
