@@ -18,7 +18,7 @@ func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (
 	var ack api.Ack
 	span := x.s.traceCall(ctx, "EntryService")
 	defer func() { span.Answer(ack, err) }()
-	appender, ok := x.s.logs.Logs.(conditional.Appender)
+	appender, ok := x.s.logs.Logs.(conditional.NamedAppender)
 	if !ok {
 		return nil, fmt.Errorf("%w: this service does not have AppendIf", api.ErrInvalid)
 	}
@@ -41,9 +41,9 @@ func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (
 		return nil, errTooManyEntries
 	}
 	defer x.appending.Release(int64(size))
-	ack, err = appender.AppendIf(span.Into(ctx), r)
+	log, ack, err := appender.AppendIfNamed(span.Into(ctx), r)
 	return &logv1.AppendIfResponse{
 		FromLsn: uint64(ack.From), ToLsn: uint64(ack.To), TimeMicros: int64(ack.Time), Durability: logv1.Durability(ack.Durability),
-		Incarnation: x.s.logs.incarnation(),
+		Incarnation: x.s.logs.incarnation(), LogId: uint64(log),
 	}, err
 }

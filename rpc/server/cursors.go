@@ -17,7 +17,7 @@ type cursorService struct {
 }
 
 func (x *cursorService) OpenCursor(ctx context.Context, r *logv1.OpenCursorRequest) (*logv1.OpenCursorResponse, error) {
-	log, err := x.s.logOf(ctx, r)
+	log, err := x.s.exactLogOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func (x *cursorService) OpenCursor(ctx context.Context, r *logv1.OpenCursorReque
 }
 
 func (x *cursorService) CommitCursor(ctx context.Context, r *logv1.CommitCursorRequest) (*logv1.CommitCursorResponse, error) {
-	log, err := x.s.logOf(ctx, r)
+	log, err := x.s.exactLogOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func (x *cursorService) CommitCursor(ctx context.Context, r *logv1.CommitCursorR
 }
 
 func (x *cursorService) SetCursor(ctx context.Context, r *logv1.SetCursorRequest) (*logv1.SetCursorResponse, error) {
-	log, err := x.s.logOf(ctx, r)
+	log, err := x.s.exactLogOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (x *cursorService) SetCursor(ctx context.Context, r *logv1.SetCursorRequest
 }
 
 func (x *cursorService) DeleteCursor(ctx context.Context, r *logv1.DeleteCursorRequest) (*logv1.DeleteCursorResponse, error) {
-	log, err := x.s.logOf(ctx, r)
+	log, err := x.s.exactLogOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (x *cursorService) DeleteCursor(ctx context.Context, r *logv1.DeleteCursorR
 }
 
 func (x *cursorService) GetCursor(ctx context.Context, r *logv1.GetCursorRequest) (*logv1.GetCursorResponse, error) {
-	log, err := x.s.logOf(ctx, r)
+	log, err := x.s.exactLogOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (x *cursorService) GetCursor(ctx context.Context, r *logv1.GetCursorRequest
 }
 
 func (x *cursorService) ListCursors(ctx context.Context, r *logv1.ListCursorsRequest) (*logv1.ListCursorsResponse, error) {
-	log, err := x.s.logOf(ctx, r)
+	log, err := x.s.exactLogOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}

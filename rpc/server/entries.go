@@ -35,11 +35,7 @@ func (x *entryService) AppendEntries(ctx context.Context, r *logv1.AppendEntries
 	if err != nil {
 		return nil, err
 	}
-	logOf := x.s.logOf
-	if r.GetProducer() != nil { // a later log of that name gives out the same producers and generations
-		logOf = x.s.exactLogOf
-	}
-	log, err := logOf(ctx, r)
+	log, err := x.s.exactLogOf(ctx, r)
 	if err != nil {
 		return nil, err
 	}

@@ -32,13 +32,9 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 		open, convert = filter.OpenValues, valuesTo
 	}
 	return x.s.scan(stream, open, api.FilterRequest{ReadRequest: r}, func(p api.FilterPage) proto.Message {
-		// A reader that waits for the tail must learn that it has passed the chunks of an unfinished value.
-		if first := p.Tail == 0; !first && len(p.Matches) == 0 && !m.GetLargeValues() {
-			return nil
-		}
 		return &logv1.ReadEntriesResponse{
 			Entries: convert(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.incarnation(),
-			Cleaned: rpc.CleanedTo(p.Cleaned), LargeValues: m.GetLargeValues(),
+			Cleaned: rpc.CleanedTo(p.Cleaned), LargeValues: m.GetLargeValues(), LogId: uint64(r.Log),
 		}
 	})
 }
@@ -92,14 +88,15 @@ func (s *Server) readOf(ctx context.Context, m entriesRequest, timeAllowed bool)
 	if r.From != api.FromLSN && r.From != api.FromLast && r.Value != 0 || r.From != api.FromTime && r.Time != 0 && !timeAllowed {
 		return r, fmt.Errorf("%w: value needs from READ_FROM_LSN or READ_FROM_LAST, and time_micros needs READ_FROM_TIME", api.ErrInvalid)
 	}
-	r.Log, err = s.logOf(ctx, m)
+	r.Log, err = s.exactLogOf(ctx, m)
 	return r, err
 }
 
 type openScan func(context.Context, filter.Logs, api.FilterRequest) (*filter.Scan, error)
 
-// scan sends one response per page of a scan, skipping nil responses. The first page has only the position. Like a Read
-// stream, it sends copies, and frees what it has fetched if the client stalls.
+// scan sends one response per page of a scan. The first page has only the position. A later page without matches is
+// sent too, because it moves the client's position past markers and aborted entries. Like a Read stream, scan sends
+// copies, and frees what it has fetched if the client stalls.
 func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterRequest, response func(api.FilterPage) proto.Message) (err error) {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
@@ -116,9 +113,7 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 			scan.SetQuota(auth.From(ctx).ReadQuota())
 		}
 		for page := (api.FilterPage{Next: scan.Position()}); err == nil; {
-			if m := response(page); m != nil {
-				err = s.sendPage(stream, m, scan)
-			}
+			err = s.sendPage(stream, response(page), scan)
 			if err == nil {
 				page, err = scan.Next(ctx)
 			}

@@ -2,48 +2,25 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// logRequest is a request that identifies its log by name or by id.
+// logRequest is a request that identifies its log by name, by id, or by both.
 type logRequest interface {
 	GetLog() string
 	GetLogId() uint64
 }
 
-// logOf finds the log of a request. The name takes precedence, as in the call's rule.
-func (s *Server) logOf(ctx context.Context, r logRequest) (fragment.LogID, error) {
-	switch {
-	case r.GetLog() != "":
-		return s.logs.Lookup(ctx, r.GetLog())
-	case r.GetLogId() == 0:
-		return 0, fmt.Errorf("%w: the request has neither log nor log_id", api.ErrInvalid)
-	}
-	return fragment.LogID(r.GetLogId()), nil
-}
-
-// exactLogOf is logOf for the calls in which a name and an id must belong to the same log.
+// exactLogOf finds the log of a request. A name and an id must belong to the same log, so the call's rule may check
+// the name alone.
 func (s *Server) exactLogOf(ctx context.Context, r logRequest) (fragment.LogID, error) {
-	log, err := s.logOf(ctx, r)
-	id := fragment.LogID(r.GetLogId())
-	switch {
-	case id == 0 || err == nil && log == id:
-		return log, err
-	case err != nil && !errors.Is(err, api.ErrNotFound):
-		return 0, err
-	case err == nil && log < id: // ids grow, so this node may not know yet that the name has a newer log
-		_, err := s.logs.Tail(ctx, log, api.Level{Linearizable: true})
-		if err != nil && !errors.Is(err, api.ErrReadOnly) {
-			return 0, fmt.Errorf("%w: look up log %q: %v", api.ErrUnavailable, r.GetLog(), err)
-		}
-	}
-	return 0, fmt.Errorf("log %d does not have the name %q: %w", id, r.GetLog(), api.ErrDeleted)
+	return logcall.Find(ctx, s.logs, r.GetLog(), fragment.LogID(r.GetLogId()))
 }
 
 // visible refuses an internal log as if it did not exist, unless a node makes the call.

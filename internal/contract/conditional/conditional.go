@@ -51,6 +51,11 @@ type Appender interface {
 	AppendIf(ctx context.Context, r Request) (api.Ack, error)
 }
 
+// NamedAppender is an Appender inside a node, which can also tell the log that had the name.
+type NamedAppender interface {
+	AppendIfNamed(ctx context.Context, r Request) (fragment.LogID, api.Ack, error)
+}
+
 // Creator is implemented by every streams.Local, which as a released interface cannot gain a method.
 type Creator interface {
 	// CreateAttached is api.Service.Create for a log whose first append follows at once.

@@ -22,17 +22,26 @@ const appendIfTimeout = 30 * time.Second
 
 var errNotEncrypted = fmt.Errorf("%w: only a new log can be encrypted", api.ErrInvalid)
 
-var _ conditional.Appender = (*Router)(nil)
+var (
+	_ conditional.Appender      = (*Router)(nil)
+	_ conditional.NamedAppender = (*Router)(nil)
+)
 
-// AppendIf implements conditional.Appender. The entries go to the log's writer as a post without a producer.
-func (s *Router) AppendIf(ctx context.Context, r conditional.Request) (ack api.Ack, err error) {
+// AppendIf implements conditional.Appender.
+func (s *Router) AppendIf(ctx context.Context, r conditional.Request) (api.Ack, error) {
+	_, ack, err := s.AppendIfNamed(ctx, r)
+	return ack, err
+}
+
+// AppendIfNamed implements conditional.NamedAppender. The entries go to the log's writer as a post without a producer.
+func (s *Router) AppendIfNamed(ctx context.Context, r conditional.Request) (_ fragment.LogID, ack api.Ack, err error) {
 	if err := r.Check(); err != nil {
-		return api.Ack{}, err
+		return 0, api.Ack{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, appendIfTimeout)
 	defer cancel()
 	if _, err := s.AwaitLocal(ctx); err != nil {
-		return api.Ack{}, err
+		return 0, api.Ack{}, err
 	}
 	a := &conditionalAppend{Request: r, router: s, post: postOf(r)}
 	policy := logcall.RepeatablePost
@@ -49,9 +58,9 @@ func (s *Router) AppendIf(ctx context.Context, r conditional.Request) (ack api.A
 	case a.doubt:
 		err = conditional.AfterDoubt(err)
 	case errors.Is(err, api.ErrMoved), errors.Is(err, api.ErrUncertain): // only the log's creation can be uncertain
-		err = fmt.Errorf("%w: nothing was appended: %v", api.ErrUnavailable, err)
+		err = fmt.Errorf("%w: this call has appended nothing: %v", api.ErrUnavailable, err)
 	}
-	return ack, s.Explain(err)
+	return a.log, ack, s.Explain(err)
 }
 
 func postOf(r conditional.Request) *streams.Post {
@@ -69,7 +78,8 @@ type conditionalAppend struct {
 	conditional.Request
 	router *Router
 	post   *streams.Post
-	doubt  bool // an attempt may have stored the entries
+	log    fragment.LogID // of the last attempt
+	doubt  bool           // an attempt may have stored the entries
 }
 
 // try makes an attempt. If outdated metadata could explain its error, it makes a second one with current metadata.
@@ -97,6 +107,7 @@ func (a *conditionalAppend) attempt(ctx context.Context) (api.Ack, error) {
 	if err := a.router.checkPosition(ctx, log, a.IfTail, a.Incarnation); err != nil {
 		return api.Ack{}, err
 	}
+	a.log = log
 	tracing.From(ctx).Describe(log, len(a.Entries), a.Bytes())
 	// Streams.Do would lend the post a producer, which the log would then remember.
 	result, err := a.router.streams.repeat(ctx, streams.Request{Log: log, Post: a.post})

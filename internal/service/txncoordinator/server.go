@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/contract/txn/upload"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -157,12 +158,22 @@ func (v *Server) authorizeAppend(ctx context.Context, q *logv1.AppendAtomicReque
 		if err := caller.Allow(auth.Append, name); err != nil {
 			return r, err
 		}
-		r.Parts[i].Log, err = v.s.cfg.Router.Lookup(ctx, name)
+		r.Parts[i].Log, err = v.findPart(ctx, name, r.Parts[i].Log)
 		if err != nil {
 			return r, err
 		}
 	}
 	return r, nil
+}
+
+// findPart is logcall.Find, except that it returns the id of a deleted log. The coordinator refuses that too, but first
+// tells a repeat that it was committed, and so is stored in the other logs.
+func (v *Server) findPart(ctx context.Context, name string, id fragment.LogID) (fragment.LogID, error) {
+	log, err := logcall.Find(ctx, v.s.cfg.Router, name, id)
+	if errors.Is(err, api.ErrDeleted) && v.s.shards.Deleted(id) {
+		return id, nil
+	}
+	return log, err
 }
 
 // ListTransactions implements logv1.TransactionServiceServer.

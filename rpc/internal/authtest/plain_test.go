@@ -233,8 +233,8 @@ func TestPlainCallsUnderTokens(t *testing.T) {
 		p.world.log("b")
 		other := with(p.world.ctx, p.token("other", wpd.TokenConfig{}, "admin:b"))
 		_, err := p.entries.AppendEntries(other, &logv1.AppendEntriesRequest{Log: "b", LogId: uint64(p.log.ID()), Entries: texts("x")})
-		require.NoError(t, err)
-		require.Empty(t, p.text(&logv1.ReadEntriesRequest{Level: &logv1.Level{Linearizable: true}}), "the log that was checked is the one that is used")
+		require.ErrorIs(t, rpc.FromStatus(err, true), api.ErrDeleted)
+		require.Empty(t, p.text(&logv1.ReadEntriesRequest{Level: &logv1.Level{Linearizable: true}}), "the permission on one log does not reach another")
 
 		p.ctx = with(p.world.ctx, p.token("slow", wpd.TokenConfig{AppendBytesPerSec: 1000}, "read,append:a"))
 		began := time.Now()

@@ -34,7 +34,7 @@ const (
 // CursorService keeps named, durable positions of consumers. It needs feature level 3. Any
 // node takes any call. Metadata and errors are those of LogService.
 //
-// Each request names the log by log or, if that is empty, by log_id. A cursor's name has
+// Each request names the log by log, log_id or both, as in EntryService. A cursor's name has
 // 1 to 128 characters of A-Z a-z 0-9 . _ -, and does not begin with a dot.
 type CursorServiceClient interface {
 	// OpenCursor returns the cursor under a new epoch, which fences earlier readers. Read from
@@ -128,7 +128,7 @@ func (c *cursorServiceClient) ListCursors(ctx context.Context, in *ListCursorsRe
 // CursorService keeps named, durable positions of consumers. It needs feature level 3. Any
 // node takes any call. Metadata and errors are those of LogService.
 //
-// Each request names the log by log or, if that is empty, by log_id. A cursor's name has
+// Each request names the log by log, log_id or both, as in EntryService. A cursor's name has
 // 1 to 128 characters of A-Z a-z 0-9 . _ -, and does not begin with a dot.
 type CursorServiceServer interface {
 	// OpenCursor returns the cursor under a new epoch, which fences earlier readers. Read from

@@ -999,7 +999,9 @@ type AppendIfResponse struct {
 	// What the acknowledgement rests on.
 	Durability Durability `protobuf:"varint,4,opt,name=durability,proto3,enum=wpd.log.v1.Durability" json:"durability,omitempty"`
 	// For the request that has to_lsn as its if_tail.
-	Incarnation   uint64 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// For that request's if_log_id. A node of an earlier release leaves it 0.
+	LogId         uint64 `protobuf:"varint,6,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1069,6 +1071,13 @@ func (x *AppendIfResponse) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *AppendIfResponse) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
 type ReadEntriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -1088,8 +1097,7 @@ type ReadEntriesRequest struct {
 	Follow bool   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level  *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
 	// Return each large value as one entry with value_bytes, and leave out its chunks, whose LSNs are then
-	// gaps; a response may then have no entries. Otherwise the chunks come as entries, also those of values
-	// that were never finished.
+	// gaps. Otherwise the chunks come as entries, also those of values that were never finished.
 	LargeValues   bool `protobuf:"varint,11,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1206,7 +1214,8 @@ func (x *ReadEntriesRequest) GetLargeValues() bool {
 type ReadEntriesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Entries []*Entry               `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// LSN of the entry that comes next: resume there, or commit it to a cursor.
+	// The LSN that comes next: resume there, or commit it to a cursor. Take it from every response,
+	// also from one without entries.
 	NextLsn uint64 `protobuf:"varint,2,opt,name=next_lsn,json=nextLsn,proto3" json:"next_lsn,omitempty"`
 	// The durable tail that the node knew; 0 in the first response.
 	TailLsn uint64 `protobuf:"varint,3,opt,name=tail_lsn,json=tailLsn,proto3" json:"tail_lsn,omitempty"`
@@ -1215,7 +1224,9 @@ type ReadEntriesResponse struct {
 	// Set if compaction by key has passed these entries.
 	Cleaned *CleanedPart `protobuf:"bytes,5,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
 	// As in the request. A node of an earlier release ignores that field, and leaves this one unset.
-	LargeValues   bool `protobuf:"varint,6,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
+	LargeValues bool `protobuf:"varint,6,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
+	// Pass it when you resume at next_lsn. A node of an earlier release leaves it 0.
+	LogId         uint64 `protobuf:"varint,7,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1290,6 +1301,13 @@ func (x *ReadEntriesResponse) GetLargeValues() bool {
 		return x.LargeValues
 	}
 	return false
+}
+
+func (x *ReadEntriesResponse) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
 }
 
 var File_wpd_log_v1_entry_proto protoreflect.FileDescriptor
@@ -1378,7 +1396,7 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x02id\x18\x04 \x01(\tR\x02id\x12-\n" +
 	"\x06create\x18\x05 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06create\x12\x1a\n" +
 	"\tif_log_id\x18\x06 \x01(\x04R\aifLogId\x12 \n" +
-	"\vincarnation\x18\a \x01(\x04R\vincarnation\"\xbf\x01\n" +
+	"\vincarnation\x18\a \x01(\x04R\vincarnation\"\xd6\x01\n" +
 	"\x10AppendIfResponse\x12\x19\n" +
 	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
 	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x12\x1f\n" +
@@ -1387,7 +1405,8 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
 	"durability\x12 \n" +
-	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\"\xd2\x02\n" +
+	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12\x15\n" +
+	"\x06log_id\x18\x06 \x01(\x04R\x05logId\"\xd2\x02\n" +
 	"\x12ReadEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -1401,14 +1420,15 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x06follow\x18\t \x01(\bR\x06follow\x12'\n" +
 	"\x05level\x18\n" +
 	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\x12!\n" +
-	"\flarge_values\x18\v \x01(\bR\vlargeValues\"\xf0\x01\n" +
+	"\flarge_values\x18\v \x01(\bR\vlargeValues\"\x87\x02\n" +
 	"\x13ReadEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
 	"\btail_lsn\x18\x03 \x01(\x04R\atailLsn\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x121\n" +
 	"\acleaned\x18\x05 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\x12!\n" +
-	"\flarge_values\x18\x06 \x01(\bR\vlargeValues2\xd4\x02\n" +
+	"\flarge_values\x18\x06 \x01(\bR\vlargeValues\x12\x15\n" +
+	"\x06log_id\x18\a \x01(\x04R\x05logId2\xd4\x02\n" +
 	"\fEntryService\x12T\n" +
 	"\rAppendEntries\x12 .wpd.log.v1.AppendEntriesRequest\x1a!.wpd.log.v1.AppendEntriesResponse\x12U\n" +
 	"\fAppendStream\x12\x1f.wpd.log.v1.AppendStreamRequest\x1a .wpd.log.v1.AppendStreamResponse(\x010\x01\x12E\n" +

@@ -32,8 +32,8 @@ const (
 // EntryService appends and reads entries as ordinary messages, so a client needs no knowledge
 // of the batch format. Any node takes any call. Metadata and errors are those of LogService.
 //
-// Each request names the log by log or, if that is empty, by log_id. StreamOpen, and AppendEntries
-// with a producer, refuse a log_id that is not that of the named log.
+// A request names the log by log, by log_id, or by both. With both, it fails with
+// ERROR_REASON_DELETED unless that log has the name.
 type EntryServiceClient interface {
 	// AppendEntries appends entries, all or none, and returns once they are durable. The node
 	// retries through a take-over of the log. After ERROR_REASON_UNCERTAIN, or an error without
@@ -87,8 +87,8 @@ type EntryServiceClient interface {
 	AppendIf(ctx context.Context, in *AppendIfRequest, opts ...grpc.CallOption) (*AppendIfResponse, error)
 	// ReadEntries returns entries in order, without a gap except for those that compaction by key
 	// has removed, aborted entries and the markers of transactions. The first response has none, and
-	// tells where the read starts. Lost entries end the call with ERROR_REASON_DATA_LOSS; a
-	// new call can go on at the error's "to".
+	// tells where the read starts. A later one has none if it only moves next_lsn past such a gap.
+	// Lost entries end the call with ERROR_REASON_DATA_LOSS; a new call can go on at the error's "to".
 	ReadEntries(ctx context.Context, in *ReadEntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEntriesResponse], error)
 }
 
@@ -159,8 +159,8 @@ type EntryService_ReadEntriesClient = grpc.ServerStreamingClient[ReadEntriesResp
 // EntryService appends and reads entries as ordinary messages, so a client needs no knowledge
 // of the batch format. Any node takes any call. Metadata and errors are those of LogService.
 //
-// Each request names the log by log or, if that is empty, by log_id. StreamOpen, and AppendEntries
-// with a producer, refuse a log_id that is not that of the named log.
+// A request names the log by log, by log_id, or by both. With both, it fails with
+// ERROR_REASON_DELETED unless that log has the name.
 type EntryServiceServer interface {
 	// AppendEntries appends entries, all or none, and returns once they are durable. The node
 	// retries through a take-over of the log. After ERROR_REASON_UNCERTAIN, or an error without
@@ -214,8 +214,8 @@ type EntryServiceServer interface {
 	AppendIf(context.Context, *AppendIfRequest) (*AppendIfResponse, error)
 	// ReadEntries returns entries in order, without a gap except for those that compaction by key
 	// has removed, aborted entries and the markers of transactions. The first response has none, and
-	// tells where the read starts. Lost entries end the call with ERROR_REASON_DATA_LOSS; a
-	// new call can go on at the error's "to".
+	// tells where the read starts. A later one has none if it only moves next_lsn past such a gap.
+	// Lost entries end the call with ERROR_REASON_DATA_LOSS; a new call can go on at the error's "to".
 	ReadEntries(*ReadEntriesRequest, grpc.ServerStreamingServer[ReadEntriesResponse]) error
 	mustEmbedUnimplementedEntryServiceServer()
 }

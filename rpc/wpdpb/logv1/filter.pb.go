@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// FilterEntriesRequest names the log by log or, if that is empty, by log_id.
+// FilterEntriesRequest names the log by log, log_id or both, as in EntryService.
 type FilterEntriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`

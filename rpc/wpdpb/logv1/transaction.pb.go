@@ -86,7 +86,7 @@ func (x *AppendAtomicRequest) GetParts() []*AtomicPart {
 	return nil
 }
 
-// AtomicPart is the entries for one log, which it names by log or, if that is empty, by log_id.
+// AtomicPart is the entries for one log, which it names by log, log_id or both, as in EntryService.
 type AtomicPart struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Log     string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
