@@ -295,6 +295,9 @@ var errMissing = errors.New("the answer left it out")
 // fetch asks for the next chunk.
 func (r *Reader) fetch(ctx context.Context) error {
 	r.freeChunk()
+	if notify := r.warner.options.BeforeFetch; notify != nil {
+		(*notify)(r.pos)
+	}
 	c, err := whileOpen(ctx, r.client, r.stream.Next)
 	r.noteIncarnation()
 	switch {

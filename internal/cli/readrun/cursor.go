@@ -20,12 +20,13 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/entryformat"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 )
 
 const (
 	// groupBytes ends a group of entries, whatever --batch allows.
 	groupBytes = 4 << 20
-	// commitEvery is how often a read to stdout commits.
+	// commitEvery is how often a read commits, besides after each run of a command.
 	commitEvery = 250 * time.Millisecond
 	// lastCommitPatience bounds the commit of what was done before an interrupt or an error.
 	lastCommitPatience = 10 * time.Second
@@ -50,6 +51,8 @@ type cursorRead struct {
 	done      atomic.Uint64 // the entries before this LSN are handed over, or do not match
 	commits   sync.Mutex    // guards committed
 	committed wpd.LSN
+
+	gathering bool // the reader has returned entries that are not handed over yet
 }
 
 // FromCursor hands over the entries of a log from a cursor on, and moves the cursor behind them.
@@ -59,7 +62,7 @@ func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (e
 	if cursor.Exec == "" { // a command could not tell a value that breaks off from a whole one
 		c.out.takeValuesFrom(ctx, log)
 	}
-	opts := s.readerOptions(c.out)
+	opts := append(s.readerOptions(c.out), readopts.BeforeFetch(c.notePassed))
 	if cursor.SkipLost {
 		opts = append(opts, wpd.SkipLost())
 		c.out.values.skipsLost = true
@@ -89,15 +92,13 @@ func (c *cursorRead) run(ctx context.Context) error {
 	if c.cursor.Exec == "" && c.options.Follow {
 		defer watchReaderOf(c.options.Streams.Out, cancel)()
 	}
-	if c.cursor.Exec == "" || c.options.Where != "" {
-		background.Go(func() {
-			for retry.Sleep(reading, commitEvery) == nil {
-				if err := c.commit(reading); err != nil {
-					cancel(err)
-				}
+	background.Go(func() {
+		for retry.Sleep(reading, commitEvery) == nil {
+			if err := c.commit(reading); err != nil {
+				cancel(err)
 			}
-		})
-	}
+		}
+	})
 	err := c.copy(reading)
 	cancel(nil)
 	background.Wait()
@@ -179,6 +180,7 @@ func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error)
 		c.out.counts, c.out.warnings = c.r.Counts(), c.r.Warnings()
 		return entries, err
 	}
+	defer func() { c.gathering = false }()
 	rest := ctx
 	for size := 0; uint64(len(entries)) < c.cursor.Batch && size < groupBytes; {
 		e, err := c.r.Next(rest)
@@ -192,6 +194,7 @@ func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error)
 			rest, cancel = context.WithTimeout(ctx, 250*time.Millisecond)
 			defer cancel()
 		}
+		c.gathering = true
 		entries = append(entries, e)
 		size += len(e.Data)
 		if atTail(c.r.Reader) {
@@ -199,6 +202,13 @@ func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error)
 		}
 	}
 	return entries, nil
+}
+
+// notePassed lets the cursor pass markers and aborted entries while the reader waits for the first entry of a group.
+func (c *cursorRead) notePassed(next wpd.LSN) {
+	if !c.gathering {
+		c.done.Store(uint64(next))
+	}
 }
 
 func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err error) {

@@ -25,6 +25,8 @@ type Options struct {
 
 	Deletions   *Deletions // see WithDeletions; may be nil
 	Incarnation *uint64    // see WithIncarnation; may be nil
+
+	BeforeFetch *func(fragment.LSN) // see BeforeFetch; may be nil
 }
 
 // Filters reports whether the read needs a filter.
@@ -44,4 +46,11 @@ func WithDeletions(d *Deletions) func(*Options) {
 // So a restore from a backup between two readers is noticed.
 func WithIncarnation(at *uint64) func(*Options) {
 	return func(o *Options) { o.Incarnation = at }
+}
+
+// BeforeFetch is a wpd.ReadOption for a reader without a filter. Next calls f with the reader's position before it asks
+// for more, and perhaps waits. All entries before that position were returned. So a follower learns that it has passed
+// markers and aborted entries, although no entry comes.
+func BeforeFetch(f func(next fragment.LSN)) func(*Options) {
+	return func(o *Options) { o.BeforeFetch = &f }
 }
