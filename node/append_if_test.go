@@ -163,6 +163,16 @@ var appendIfCases = map[string]func(s eventStore, name string){
 			require.Equal(s, s.stores(name, a), s.stores(name, a))
 		}
 	},
+	"lowered": func(s eventStore, name string) {
+		large := strings.Repeat("x", 2000)
+		ack := s.stores(name, events("one", 1, large))
+		require.NoError(s, s.log(name).Configure(s.Context(), func(c *wpd.LogConfig) { c.EntryBytesMax = 1000 }))
+		time.Sleep(time.Second) // every node learns of it
+		require.ErrorAs(s, s.refusal(name, events("two", 2, large)), new(*wpd.LimitError))
+		require.Equal(s, ack, s.stores(name, events("one", 1, large)))
+		require.Equal(s, &wpd.TailError{Want: 1, Tail: 2}, s.refusal(name, events("rival", 1, large)))
+		require.Len(s, s.entries(name), 1)
+	},
 	"trimmed": func(s eventStore, name string) {
 		s.stores(name, events("one", 1, "a"))
 		ack := s.stores(name, events("two", 2, "b"))

@@ -171,9 +171,9 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 	sw.s.meta.View(func(st *fsm.State) { level = st.Cluster().Feature })
 	settled := make(chan error, 1)
 	w := &write{log: l, done: func(_ api.Ack, err error) { settled <- err }}
-	if w.batches, err = p.CompressedBatches(limits, codec, generation); err != nil {
-		return streams.Result{}, err
-	}
+	// The limit may have been lowered since an earlier attempt was stored, so it refuses only a post that would be stored.
+	var tooLarge error
+	w.batches, tooLarge = p.CompressedBatches(limits, codec, generation)
 	w.check = func(w *write) verdict {
 		// This comes first, because a successor may use the same producer. Its requests would make this one look like a repeat.
 		if p.Generation != 0 && (p.Generation != l.generation || l.released) {
@@ -185,6 +185,8 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 		case result.Verdict != streams.Stored:
 			w.ack.To = l.assigned // so that the answer says how durable that is
 			return verdictAnswer
+		case tooLarge != nil:
+			w.err = tooLarge
 		case l.exclusive() && p.Generation == 0:
 			w.err = &api.FencedError{What: "generation", Want: uint64(l.generation)}
 		case p.Close && len(l.protocols.Txns().AllOpen()) > 0:

@@ -118,7 +118,7 @@ func (s *Server) batchBytesMax(b *incoming) int {
 func (r *receiver) open(b *incoming) (fragment.Batch, error) {
 	header, _, err := fragment.SplitBatch(b.data)
 	if err != nil || header.Importer() == 0 {
-		return b.intake.Open(b.data, b.limits)
+		return b.openOfProducer()
 	}
 	var turn largebatch.Turn
 	defer turn.Release()

@@ -9,7 +9,9 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
@@ -30,6 +32,7 @@ type incoming struct {
 	id        batchID
 	ifTail    fragment.LSN
 	limits    fragment.Limits
+	over      logcall.Oversized
 	bytes     int             // of the whole
 	ready     int             // see api.AppendRequest
 	have      int             // <= bytes
@@ -195,7 +198,7 @@ const discardBytesPerSecond = 64 << 20
 
 // discard throttles the skipping of n bytes of a refused batch, if the batch exceeds every log's limit.
 func (r *receiver) discard(b *incoming, n int) error {
-	if most := (fragment.Limits{EntryBytesMax: fragment.EntryBytesMax}); b.bytes <= most.BatchBytesMax() {
+	if b.bytes <= logcall.Widest.BatchBytesMax() {
 		return nil
 	}
 	s := r.a.s
@@ -252,14 +255,31 @@ func (r *receiver) complete(b *incoming) {
 	}
 	a.logTaken(id, batch)
 	span := b.trace.start(id.log, batch)
-	err = a.s.logs.Append(span.Into(a.ctx), api.AppendRequest{Log: id.log, Batch: batch, IfTail: b.ifTail, ReadyBytes: b.ready}, func(ack api.Ack, err error) {
+	over := b.over // a copy, so that the callback does not keep b
+	err = a.s.logs.Append(span.Into(a.ctx), api.AppendRequest{Log: id.log, Batch: batch, IfTail: over.IfTail(b.ifTail), ReadyBytes: b.ready}, func(ack api.Ack, err error) {
+		err = over.Explain(err)
 		span.Answer(ack, err)
 		a.answer(id, ack, err, true)
 	})
 	if err != nil {
+		err = over.Explain(err)
 		span.End(err)
 		a.answer(id, api.Ack{}, err, true)
 	}
+}
+
+// openOfProducer verifies a batch that is no importer's.
+func (b *incoming) openOfProducer() (fragment.Batch, error) {
+	batch, refused := b.intake.Open(b.data, b.limits)
+	if !errs.Has[*fragment.LimitError](refused) {
+		return batch, refused
+	}
+	batch, err := b.intake.Open(b.data, logcall.Widest)
+	if err != nil {
+		return fragment.Batch{}, refused
+	}
+	b.over.Refusal = refused
+	return batch, nil
 }
 
 // refusal converts the error for a malformed batch to an error of wal/api.

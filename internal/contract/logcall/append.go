@@ -66,13 +66,17 @@ func Send(ctx context.Context, logs Logs, r Request, meta fragment.BatchMeta, li
 	meta.Codec = r.Codec
 	doubt := false // an attempt may have stored the batch
 	err = resend.Do(func(int) error {
-		b := fragment.BatchBuilder{Limits: limits} // anew, because the service keeps and stamps the bytes
-		for _, e := range r.Entries {
-			if err := b.Add(e.Headers, e.Data); err != nil {
-				return Final(err)
-			}
+		var over Oversized
+		b, err := encode(r.Entries, meta, limits) // anew, because the service keeps and stamps the bytes
+		if err != nil {
+			over.Refusal = err
+			b, err = encode(r.Entries, meta, Widest)
 		}
-		a, taken, err := attempt(ctx, logs, api.AppendRequest{Log: r.Log, Batch: b.Finish(meta), IfTail: r.IfTail})
+		if err != nil {
+			return Final(over.Refusal)
+		}
+		a, taken, err := attempt(ctx, logs, api.AppendRequest{Log: r.Log, Batch: b, IfTail: over.IfTail(r.IfTail)})
+		err = over.Explain(err)
 		c := classOf(err)
 		ack, doubt = a, doubt || taken && c&busy == 0 && c&(resend.retry|closed) != 0
 		tail, _ := errors.AsType[*api.TailError](err)
@@ -96,6 +100,16 @@ func Send(ctx context.Context, logs Logs, r Request, meta fragment.BatchMeta, li
 		err = fmt.Errorf("%w: %v", api.ErrUnavailable, err)
 	}
 	return ack, err
+}
+
+func encode(entries []fragment.Entry, meta fragment.BatchMeta, limits fragment.Limits) (fragment.Batch, error) {
+	b := fragment.BatchBuilder{Limits: limits}
+	for _, e := range entries {
+		if err := b.Add(e.Headers, e.Data); err != nil {
+			return fragment.Batch{}, err
+		}
+	}
+	return b.Finish(meta), nil
 }
 
 func attempt(ctx context.Context, logs Logs, r api.AppendRequest) (_ api.Ack, taken bool, _ error) {

@@ -142,16 +142,14 @@ func answerPost(w http.ResponseWriter, st stream, p *streams.Post, r streams.Res
 		number("Producer-Received-Seq", p.Sequence)
 		return conflict("Producer-Seq is %d, but %d comes next", p.Sequence, r.Next)
 	case streams.Forgotten:
-		return Errorf(http.StatusPreconditionFailed, "Producer-Seq is %d, but the stream does not know producer %q, so nothing was stored. "+
-			"The stream has forgotten it or was created anew, or its first request is missing: begin again with Producer-Seq 0", p.Sequence, p.Producer)
+		return Errorf(http.StatusPreconditionFailed, "Producer-Seq is %d, but the stream does not know producer %q, so this request stored nothing. "+
+			"The stream has forgotten it or was created anew, or its first request is missing: begin again with Producer-Seq 0. "+
+			"If the request is a repeat, an earlier attempt may be stored", p.Sequence, p.Producer)
 	case streams.SeqBehind:
 		return conflict("Stream-Seq %q does not sort after the stream's last one", p.Seq)
 	case streams.TailMoved:
 		st.setTail(h, r.Tail, r.Closed)
-		if p.IfTail == noTail {
-			return Errorf(http.StatusPreconditionFailed, "If-Match is no offset or strong ETag of this stream, so nothing was stored; the stream ends at offset %s", st.offset(r.Tail))
-		}
-		return Errorf(http.StatusPreconditionFailed, "the stream ends at offset %s, and not at the %s of If-Match, so nothing was stored", st.offset(r.Tail), st.offset(p.IfTail))
+		return st.unmatched(p, r.Tail)
 	default:
 		return errors.New("the log's writer gave an unknown verdict")
 	}

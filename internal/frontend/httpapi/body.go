@@ -56,13 +56,13 @@ func (s *Server) readBody(_ http.ResponseWriter, r *http.Request) (body []byte, 
 	case errAborted:
 		return nil, hold.Release, &api.BusyError{What: err.Error()}
 	}
-	return nil, hold.Release, badRequest("the body is incomplete, and nothing was stored: %v", err)
+	return nil, hold.Release, badRequest("the body is incomplete, and this request stored nothing: %v", err)
 }
 
 // checkWhole refuses the rest of an interrupted upload, which would be stored as if it were the whole.
 func checkWhole(r *http.Request) error {
 	if len(r.Header.Values("Content-Range")) > 0 {
-		return badRequest("Content-Range is not supported, so nothing was stored: send the whole body")
+		return badRequest("Content-Range is not supported, so this request stored nothing: send the whole body")
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func charge(ctx context.Context, n int) error {
 	defer cancel()
 	err := call.Charge(ctx, n)
 	if errs.Has[*api.BusyError](err) {
-		return errors.Join(err, Errorf(http.StatusTooManyRequests, "nothing was stored"))
+		return errors.Join(err, Errorf(http.StatusTooManyRequests, "this request stored nothing"))
 	}
 	return err
 }

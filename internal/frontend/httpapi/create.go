@@ -60,7 +60,7 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request) error {
 		switch {
 		case err == nil && q.onlyNew:
 			st.setTail(w.Header(), state.Tail, state.Closed)
-			return Errorf(http.StatusPreconditionFailed, "stream %q exists, and If-None-Match is *, so nothing was changed", name)
+			return Errorf(http.StatusPreconditionFailed, "stream %q exists, and If-None-Match is *, so this request changed nothing", name)
 		case err == nil:
 			state, err = s.repeat(ctx, st, state, q, body)
 		case errors.Is(err, streams.ErrGone):

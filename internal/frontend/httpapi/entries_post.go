@@ -50,12 +50,12 @@ func (s *Server) postEntries(w http.ResponseWriter, r *http.Request) error {
 		}
 		for i, data := range post.Messages {
 			if st.isJSON() && !(json.Valid(data) && utf8.Valid(data)) {
-				return s.refuse(ctx, w, st, badRequest("line %d: the log's content type is %s, and the entry's data is not valid JSON; nothing was stored", numbers[i], jsonType))
+				return s.refuse(ctx, w, st, badRequest("line %d: the log's content type is %s, and the entry's data is not valid JSON; this request stored nothing", numbers[i], jsonType))
 			}
 		}
 		result, err := s.sendIf(ctx, st, post, ifMatch)
 		if i := refusedEntry(err, post, st); i >= 0 {
-			return fmt.Errorf("line %d: %w; nothing was stored", numbers[i], err)
+			return fmt.Errorf("line %d: %w; this request stored nothing", numbers[i], err)
 		} else if err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func parseEntries(body []byte, post *streams.Post, hold *budget.Hold) (numbers [
 		}
 		e, err := jsonlines.Parse(line)
 		if err != nil {
-			return nil, badRequest("line %d is no entry, so nothing was stored: %.500v", number, err)
+			return nil, badRequest("line %d is no entry, so this request stored nothing: %.500v", number, err)
 		}
 		owed += parsedEntryBytes
 		for _, h := range e.Headers {

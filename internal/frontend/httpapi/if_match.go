@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 )
 
@@ -15,7 +16,7 @@ import (
 
 // noTail is an IfTail that no log reaches. The writer still answers such a post, so that its 412
 // has the present offset, and a closed or deleted stream gets its usual status.
-const noTail fragment.LSN = 1 << 63
+const noTail = logcall.NoTail
 
 // ifMatch reads the header of an append; "": it is absent, or is *, which any stream that exists meets.
 func (h *headers) ifMatch() string {
@@ -103,6 +104,18 @@ func checkRepeat(p *streams.Post, r streams.Result) streams.Result {
 		r.Closed = false
 	}
 	return r
+}
+
+// unmatched returns the error for a post whose If-Match is not the stream's tail.
+func (st stream) unmatched(p *streams.Post, tail fragment.LSN) error {
+	if p.IfTail == noTail {
+		return Errorf(http.StatusPreconditionFailed, "If-Match is no offset or strong ETag of this stream, so this request stored nothing; the stream ends at offset %s", st.offset(tail))
+	}
+	advice := ""
+	if p.Producer == "" && tail > p.IfTail { // without a producer, the writer cannot tell a repeat from a rival
+		advice = ". If it is a repeat, an earlier attempt may be stored: read from the offset of If-Match to find out"
+	}
+	return Errorf(http.StatusPreconditionFailed, "the stream ends at offset %s, and not at the %s of If-Match, so this request stored nothing%s", st.offset(tail), st.offset(p.IfTail), advice)
 }
 
 // setTail tells where the stream ends. The ETag is what the protocol's clients pass to If-Match.

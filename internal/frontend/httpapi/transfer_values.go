@@ -65,7 +65,7 @@ type valuePost struct {
 
 func (v *valuePost) append(ctx context.Context, e fragment.Entry, ifTail fragment.LSN) (_ fragment.LSN, err error) {
 	if v.stream.isJSON() && !(json.Valid(e.Data) && utf8.Valid(e.Data)) {
-		return 0, badRequest("the log's content type is %s, and the value is not valid JSON; nothing was stored", jsonType)
+		return 0, badRequest("the log's content type is %s, and the value is not valid JSON; this request stored nothing", jsonType)
 	}
 	post := *v.post
 	post.Messages = [][]byte{e.Data}

@@ -28,7 +28,7 @@ const (
 var ifWriter = Condition{Header: writerHeader}
 
 // errOtherWriter makes Server.on look for a newer log, like errOtherLife.
-var errOtherWriter = Errorf(http.StatusGone, "%s belongs to another stream, for example one of this name that was deleted, so nothing was changed", writerHeader)
+var errOtherWriter = Errorf(http.StatusGone, "%s belongs to another stream, for example one of this name that was deleted, so this request changed nothing", writerHeader)
 
 // Writers is the node as the routes of exclusive writers need it.
 type Writers interface {

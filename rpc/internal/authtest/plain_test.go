@@ -123,6 +123,26 @@ func TestProducerOfADeletedLogDoesNotAppendByName(t *testing.T) {
 	})
 }
 
+func TestRepeatAfterTheEntryLimitWasLowered(t *testing.T) {
+	inPlain(t, func(t *testing.T, p *plain) {
+		o, err := logv1.NewLogServiceClient(p.cc).OpenProducer(p.ctx, &logv1.OpenProducerRequest{LogId: uint64(p.log.ID()), Name: "p"})
+		require.NoError(t, err)
+		request := func(sequence uint64, data string) *logv1.AppendEntriesRequest {
+			producer := &logv1.ProducerSequence{ProducerId: o.GetProducerId(), Epoch: o.GetEpoch(), Sequence: sequence}
+			return &logv1.AppendEntriesRequest{Entries: texts(data), Producer: producer}
+		}
+		large := strings.Repeat("x", 2000)
+		p.stores(1, request(1, large))
+		require.NoError(t, p.log.Configure(p.world.ctx, func(c *wpd.LogConfig) { c.EntryBytesMax = 1000 }))
+		time.Sleep(time.Second) // every node learns of it
+		p.refuses(logv1.ErrorReason_ERROR_REASON_LIMIT, request(2, large))
+		p.refuses(logv1.ErrorReason_ERROR_REASON_LIMIT, &logv1.AppendEntriesRequest{Entries: texts(large)})
+		p.stores(1, request(1, large))
+		p.refuses(logv1.ErrorReason_ERROR_REASON_SEQUENCE, request(1, large+"y"))
+		p.stores(2, request(2, "small"))
+	})
+}
+
 func TestPlainAppendAndRead(t *testing.T) {
 	inPlain(t, func(t *testing.T, p *plain) {
 		type request = logv1.AppendEntriesRequest

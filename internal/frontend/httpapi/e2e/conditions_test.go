@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -83,6 +84,28 @@ func TestIfMatchWithAProducer(t *testing.T) {
 	post(200, "1", "3", end)
 	text, _ := a.want(200, "GET", "stream/a", "")
 	require.Equal(t, "123", text)
+}
+
+func TestRepeatIsNotToldThatNothingWasStored(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	large := `{"data":"` + strings.Repeat("x", 2000) + `"}`
+	for _, route := range []struct {
+		name   string
+		stored int
+	}{{"stream", 204}, {"entries", 200}} {
+		log := a.create(route.name, wpd.LogConfig{})
+		path := route.name + "/" + route.name
+		producer := []string{"Producer-Id", "p", "Producer-Epoch", "0", "Producer-Seq", "0"}
+		a.want(route.stored, "POST", path, large, "If-Match", "-1")
+		a.want(200, "POST", path, large, producer...)
+		require.NoError(t, log.Configure(t.Context(), func(c *wpd.LogConfig) { c.EntryBytesMax = 1000 }))
+
+		a.want(413, "POST", path, large)
+		a.want(204, "POST", path, large, producer...)
+		text, _ := a.want(412, "POST", path, large, "If-Match", "-1")
+		require.Contains(t, text, "an earlier attempt may be stored")
+		require.NotContains(t, text, "nothing was stored")
+	}
 }
 
 // TestIfMatchAfterMarkersAndValues: a read ends at the tail, whatever is there.
