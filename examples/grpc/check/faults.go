@@ -82,15 +82,16 @@ func (r *run) loseAnswers() error {
 	return r.primary.blame("it never had two stored entries without an answer; want it to send without waiting")
 }
 
-// refuseLine lets an error follow a burst of answers, of which the client's library may drop some.
+// refuseLine lets an error follow a burst of answers, while the primary is likely to be busy with a snapshot. Its
+// library may then drop some of the answers.
 func (r *run) refuseLine() error {
 	const before, after = 60, 3
 	old := r.primary
 	r.stopFeeding()
-	given := old.now().given
-	if err := old.awaitAcked(r.ctx, given); err != nil {
+	if err := r.approachSnapshot(); err != nil {
 		return err
 	}
+	given := old.now().given
 	old.give(slices.Concat(randomWords(before), []string{strings.Repeat("x", entryBytesMax)}, randomWords(after)))
 	if err := old.awaitExit(r.ctx, exitFailed); err != nil {
 		return err
@@ -101,6 +102,20 @@ func (r *run) refuseLine() error {
 	}
 	r.counts["stored entries whose answers a refusal overtook"] += given + before - s.acked
 	return r.startSuccessor()
+}
+
+// approachSnapshot gives the primary lines until a snapshot is due after one more, and waits for their answers.
+func (r *run) approachSnapshot() error {
+	const snapshotEvery = 1000 // entries, as in the contract
+	if err := r.primary.awaitAcked(r.ctx, r.primary.now().given); err != nil {
+		return err
+	}
+	if err := r.readSnapshot(); err != nil {
+		return err
+	}
+	sinceSnapshot := r.primary.now().lsn + 1 - max(int(r.snapshotLSN()), 1)
+	r.primary.give(randomWords(snapshotEvery - 1 - sinceSnapshot%snapshotEvery))
+	return r.primary.awaitAcked(r.ctx, r.primary.now().given)
 }
 
 func (r *run) killWriterNode() error {
