@@ -7,10 +7,13 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
+	"reflect"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
 )
 
 // errNoBucket is wrapped by the errors of a store that has no such bucket.
@@ -79,7 +82,20 @@ type answer struct {
 // request was not sent, or the reply was lost.
 func answerOf(err error) (a answer, ok bool) {
 	a, ok = sdkAnswer(err)
-	return a, ok && a.status != 0
+	if !ok || a.status == 0 || a.ofTokenService(err) {
+		return answer{}, false
+	}
+	return a, true
+}
+
+// ofTokenService reports whether the answer that was found in err came to a request for credentials.
+func (a answer) ofTokenService(err error) bool {
+	failure, ok := errors.AsType[*renewal.Error](err)
+	if !ok {
+		return false
+	}
+	theirs, _ := sdkAnswer(failure)
+	return reflect.DeepEqual(a, theirs)
 }
 
 // unanswered reports whether the AWS SDK could not send a request, or got no response to it.

@@ -211,6 +211,17 @@ func TestLastingRefusalSparesTheTokenService(t *testing.T) {
 	})
 }
 
+func TestAnswerOfTheTokenServiceIsNotTheStores(t *testing.T) {
+	withIdentities(t, time.Hour, "", func(t *testing.T, id *identity) {
+		id.failWith.Store(http.StatusNotImplemented)
+		err := id.Raw().Create(t.Context(), "key", [][]byte{[]byte("x")})
+		require.ErrorContains(t, err, "cannot get credentials for")
+		require.NotContains(t, err.Error(), "If-None-Match")
+		_, _, answered := blobstore.Told(err)
+		require.False(t, answered)
+	})
+}
+
 func TestRefusedTokenAndFailingTokenService(t *testing.T) {
 	withIdentities(t, time.Hour, "", func(t *testing.T, id *identity) {
 		id.create(t, "1")

@@ -13,7 +13,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
 	"github.com/wpd-io/wpd/internal/base/eof"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
@@ -186,9 +188,9 @@ func markUnavailable(err error) error {
 }
 
 // temporary reports whether a failure may end without an operator: the store throttles, fails inside, or cannot be
-// reached.
+// reached, or the credentials cannot be renewed.
 func temporary(err error) bool {
-	if throttled(err) {
+	if throttled(err) || errs.Has[*renewal.Error](err) {
 		return true
 	}
 	if a, answered := answerOf(err); answered && (a.status >= http.StatusInternalServerError || a.throttles()) {
