@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -26,7 +28,7 @@ func (n *Node) admit() error {
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	b, n.reserve = reserve.Wrap(b, reserve.Config{
 		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Logger: n.cfg.Logger,
-		DataDirFull: func() error { return n.member.Space() }, // the member opens later
+		DataDirFull: n.dataDirFull,
 	})
 	n.closers = append(n.closers, func(context.Context) error { return n.reserve.Release() })
 	return b
@@ -57,4 +59,12 @@ func (n *Node) awaitedByCut(e fragment.Epoch, object uint64) (awaited bool) {
 		awaited = ok && c.CutsDone < m.Collection().CutsRequested && len(c.Cuts) > 0 && c.Cuts[len(c.Cuts)-1].To == object
 	})
 	return awaited
+}
+
+// dataDirFull leaves out a data directory that is unmounted, for which the trash must not yield.
+func (n *Node) dataDirFull() error {
+	if err := n.member.Space(); errs.Has[*cluster.SpaceError](err) {
+		return err
+	}
+	return nil
 }
