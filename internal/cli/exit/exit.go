@@ -116,6 +116,7 @@ func heldByCursors(err error) bool {
 // what they wrap.
 var kinds = []kind{
 	{anyOf(node.ErrSuperseded), Superseded, "do not start this instance again while that one runs: it would take the bucket back"},
+	{becameUnsafe, DataLoss, tryBecameUnsafe},
 	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
 	{errs.Has[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
 	{anyOf(offline.ErrBackupDamaged), DataLoss, "take another run: wpd backup list --bucket COPY shows them, and --at with the exact time of one chooses it"},
@@ -148,6 +149,7 @@ var kinds = []kind{
 	{anyOf(keys.ErrNoStore), Usage, ""},
 	{anyOf(keys.ErrUnreachable), Unavailable, "check the URL, the credentials and the network, and try again"},
 	{isKeySetting, Usage, "docs/operations/encryption.md explains key stores and master keys"},
+	{notImplementedByStore, Unavailable, tryAnotherStore},
 	{isOverQuota, Unavailable, reserve.QuotaAdvice},
 	{isBucketWithoutSpace, Unavailable, "free space on the bucket's disk, or raise its quota"},
 	{errs.Has[*node.BucketError], Unavailable, CheckAccess},
@@ -240,6 +242,21 @@ func isOverWithoutDataDir(err error) bool {
 func deniedByStore(err error) bool {
 	_, _, answered := blobstore.Told(err)
 	return answered && errors.Is(err, fs.ErrPermission)
+}
+
+const (
+	tryBecameUnsafe = `correct the bucket's settings; docs/operations/stores.md, "When a store becomes unsafe", has the steps`
+	tryAnotherStore = "use a store with conditional creates; docs/operations/stores.md says which are known"
+)
+
+// becameUnsafe matches a write to a store that has broken a promise since its check.
+func becameUnsafe(err error) bool {
+	return errors.Is(err, blobstore.ErrUnknown) && errs.Has[*blobstore.ProbeError](err)
+}
+
+func notImplementedByStore(err error) bool {
+	_, _, answered := blobstore.Told(err)
+	return answered && errors.Is(err, errors.ErrUnsupported)
 }
 
 // isOverQuota tells a cloud's quota from a file system's.
@@ -377,8 +394,11 @@ const CheckAccess = "check the bucket's name, its region and endpoint, the crede
 // AdviseAccess says what to try after a store has refused a request.
 func AdviseAccess(err error) error {
 	try := CheckAccess
-	if isOverQuota(err) {
+	switch {
+	case isOverQuota(err):
 		try = reserve.QuotaAdvice
+	case notImplementedByStore(err):
+		try = tryAnotherStore
 	}
 	return Advise(WithCode(Unavailable, err), try)
 }

@@ -48,6 +48,7 @@ func TestClassify(t *testing.T) {
 		{fs.ErrPermission, 1},
 		{fmt.Errorf("%w: %w", fs.ErrPermission, &googleapi.Error{Code: 403}), 5},
 		{&blobstore.ProbeError{}, 7},
+		{&blobstore.UnknownError{Cause: &blobstore.ProbeError{}}, 7},
 		{&wpd.BusyError{}, 5},
 		{context.DeadlineExceeded, 5},
 		{api.ErrForbidden, 1},
@@ -78,6 +79,14 @@ func TestFullBucketIsNotBlamedOnTheCredentials(t *testing.T) {
 		code, try := Classify(err)
 		require.Equal(t, Unavailable, code, err)
 		require.Contains(t, try, want, err)
+	}
+}
+
+func TestStoreWithoutConditionsIsNotBlamedOnTheNetwork(t *testing.T) {
+	refusal := fmt.Errorf("%w: %w", errors.ErrUnsupported, &googleapi.Error{Code: 501})
+	for _, err := range []error{&node.BucketError{Err: refusal}, AdviseAccess(refusal)} {
+		_, try := Classify(err)
+		require.Contains(t, try, "conditional creates", err)
 	}
 }
 
