@@ -62,6 +62,13 @@ tool_prometheus() {
   export PATH="$dir/usr/bin:$PATH"
 }
 
+# tool_ceph installs Debian's Ceph. Without a configuration, its packages start no server.
+tool_ceph() {
+  if command -v radosgw >/dev/null && command -v ceph-mon >/dev/null && command -v ceph-osd >/dev/null; then return; fi
+  apt-get update -qq
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends radosgw ceph-mon ceph-osd >/dev/null
+}
+
 check_alerts() {
   step "the alerts and their tests"
   tool_prometheus

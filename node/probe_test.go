@@ -1,6 +1,8 @@
 package node_test
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -8,9 +10,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
@@ -106,4 +111,53 @@ func TestUnsafeVerdictIsKept(t *testing.T) {
 	n, err = node.Open(t.Context(), c)
 	require.NoError(t, err)
 	require.NoError(t, n.Close())
+}
+
+func TestNodeStopsAcknowledgingWhenVersioningBreaksTheCondition(t *testing.T) {
+	fakes3.Setenv(t)
+	for _, stateless := range []bool{false, true} {
+		t.Run(fmt.Sprint("stateless: ", stateless), func(t *testing.T) {
+			store := fakes3.NewUnsafe(fakes3.Versioned)
+			var versioning atomic.Bool
+			h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if versioning.Load() {
+					store.ServeHTTP(w, r)
+				} else {
+					store.Server.ServeHTTP(w, r)
+				}
+			}))
+			defer h.Close()
+			c := node.Config{Bucket: fakes3.URL(h.Listener.Addr().String(), "wpd"), Stateless: stateless}
+			if !stateless {
+				c.DataDir = t.TempDir()
+			}
+			n, err := node.Open(t.Context(), c)
+			require.NoError(t, err)
+			appendAt := func(ctx context.Context, tail wpd.LSN, data string) error {
+				a := wpd.Conditional{Entries: []wpd.Entry{{Data: []byte(data)}}, IfTail: tail, ID: data, Create: &wpd.LogConfig{}}
+				_, err := n.Client().AppendIf(ctx, "orders", a)
+				return err
+			}
+			require.NoError(t, appendAt(t.Context(), 1, "first"))
+
+			versioning.Store(true)
+			ctx, cancel := context.WithCancel(t.Context())
+			appended := make(chan error, 1)
+			go func() { appended <- appendAt(ctx, 2, "second") }()
+			require.EventuallyWithT(t, func(c *assert.CollectT) {
+				assert.ErrorContains(c, n.Ready(t.Context()), "suspend versioning")
+			}, time.Minute, 10*time.Millisecond)
+			require.Positive(t, store.Broken())
+			cancel()
+			require.Error(t, <-appended)
+			_ = n.Close() // it cannot seal its chain
+
+			versioning.Store(false)
+			n, err = node.Open(t.Context(), c)
+			require.NoError(t, err)
+			defer n.Close()
+			require.NoError(t, appendAt(t.Context(), 2, "second"), "a repeat settles the outcome")
+			require.NoError(t, appendAt(t.Context(), 3, "third"))
+		})
+	}
 }
