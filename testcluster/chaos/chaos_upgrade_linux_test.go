@@ -15,11 +15,14 @@ import (
 )
 
 // TestUpgradeFromLatestRelease upgrades a cluster of the latest release node by node, and then raises its
-// feature level, while all clients of TestChaos run. Each version also takes over from a killed node of the other.
+// feature level if there is a higher one, while all clients of TestChaos run.
+// Each version also takes over from a killed node of the other.
 func TestUpgradeFromLatestRelease(t *testing.T) {
 	testlevel.FullOnly(t, "builds the released binary, and restarts real processes")
 	releases := compat.Releases()
-	released := releases[len(releases)-1].Binary(t)
+	latest := releases[len(releases)-1]
+	released := latest.Binary(t)
+	levelRises := latest.Level(t) < fsm.FeatureLevel
 	present := clitest.Built(t)
 	c := newChaos(t, func(cl *cluster) {
 		cl.binary = released
@@ -44,7 +47,9 @@ func TestUpgradeFromLatestRelease(t *testing.T) {
 		restart(0, kill, released) // the way back
 		restart(0, c.stop, present)
 		restart(1, kill, present)
-		require.Contains(c, first.Fails(exit.Conflict, "cluster", "upgrade"), c.nodes[2].name)
+		if levelRises {
+			require.Contains(c, first.Fails(exit.Conflict, "cluster", "upgrade"), c.nodes[2].name)
+		}
 		restart(2, c.stop, present)
 
 		var result map[string]any
@@ -53,6 +58,10 @@ func TestUpgradeFromLatestRelease(t *testing.T) {
 		c.awaitProgress(kafka)
 		first.OK("gc", "run", "--wait", "--keep-trash")
 		restart(0, kill, present)
+		if !levelRises {
+			restart(0, kill, released) // the way back stays open
+			return
+		}
 
 		c.binary = released
 		late := c.add()

@@ -28,7 +28,7 @@ var samples = map[string]string{
 	"dollars": "100", "directory": "some/dir", "TOPIC": "clicks:0,2", "KEY": "retention.ms", "KEY=VALUE": "retention.ms=1", "position": "1/A0000000",
 	"ratio": "0.5", "LOG": "orders~1", "setting": "wpd", "TIME": "-5m", "OLD=NEW": "/old=/new", "ID": "10000000000000000000",
 	"BROKERS": "127.0.0.1:1,127.0.0.1:2", "NAME": "orders/new", "PATTERN": "orders*", "PERIOD": "30d", "claim": "groups=Data Analysts",
-	"listeners": "external=127.0.0.1:2", "names": "external", "subject": "Order Service",
+	"listeners": "external=127.0.0.1:2", "names": "external", "subject": "Order Service", "text": "some text", "type": "at+jwt",
 	"word": "journal", // of --durability; the other words are settings
 }
 
@@ -37,6 +37,7 @@ var settingSamples = map[string]string{
 	"master_key_url":        "hashivault://name",
 	"key_store":             "file:///some/keys", // it must lie outside the bucket
 	"kafka_listen":          samples["address"],  // an advertised address needs a listener
+	"oidc_audience_claim":   "client_id",
 	"oidc_keys":             "https://127.0.0.1:1/keys",
 	"oidc_issuer":           "https://127.0.0.1:1/realm",
 	"transaction_retention": "15m",

@@ -121,7 +121,7 @@ type Log struct {
 	ForkOf    string
 	ForkAt    wpd.LSN
 	Stream    *Stream   // nil unless the log was created over HTTP
-	Term      uint32    // of its exclusive writer
+	Term      uint64    // of its exclusive writer
 	Skipped   uint64    // LSNs from First on that have no entry: markers, and what cleaning has removed
 	Atomic    []wpd.LSN // of the entries that the atomic appends of one id have stored, by their sequence
 

@@ -49,7 +49,13 @@ func TestStoredObjects(t *testing.T) {
 				"fork of an import", "sparse batch", "absent LSNs in a fragment", "positions for the trash")
 			require.NotEmpty(t, glob(t, data.Bucket, "interim/checkpoints/*"))
 			require.Len(t, glob(t, data.Backup, "backup/runs/*", "backup/summary"), 2)
-			fields := append(fieldsOfLevel6(), "Head.last_backup", "Node.kafka_listeners")
+			fields := append(fieldsOfLevel6(data.Level), "Head.last_backup", "Node.kafka_listeners")
+			require.Subset(t, metadataFields(t, data.Snapshot), fields)
+		}
+		if data.Level >= 7 {
+			want = append(want, "level of a chain", "term above 32 bits", "batch of a deep pipeline", "deep pipeline in a fragment")
+			require.NotEmpty(t, glob(t, data.KeyStore, "copies/*/from/*"))
+			fields := append(fieldsOfLevel7(), "Head.backup_targets")
 			require.Subset(t, metadataFields(t, data.Snapshot), fields)
 		}
 		require.Subset(t, slices.Collect(maps.Keys(formatParts(t, data))), want)
@@ -60,25 +66,41 @@ func TestStoredObjects(t *testing.T) {
 func TestStoredStatelessObjects(t *testing.T) {
 	eachStatelessData(t, func(t *testing.T, _ compat.Release, data compat.Data) {
 		want := []string{"index root", "compacted index root", "index part", "absent LSNs in a pack", "part of a shard's entry", "positions for the trash"}
+		fields := append(fieldsOfLevel6(data.Level), "Head.trash_since_micros", "Record.extent_run", "Log.recovered_ends")
+		if data.Level >= 7 {
+			want = append(want, "level of a chain", "term above 32 bits", "batch of a deep pipeline")
+			fields = append(fields, fieldsOfLevel7()...)
+		}
 		require.Subset(t, slices.Collect(maps.Keys(formatParts(t, data))), want)
 		require.NotEmpty(t, glob(t, data.Bucket, "takeovers/*"))
 		require.Len(t, glob(t, data.Bucket, "incarnations/*"), 3, "two conversions and a recovery")
 
 		checkpoints := glob(t, data.Bucket, "checkpoint-parts/*")
 		newest := checkpoints[len(checkpoints)-1]
-		fields := append(fieldsOfLevel6(), "Head.trash_since_micros", "Record.extent_run", "Log.recovered_ends")
 		require.Subset(t, metadataFields(t, newest), fields)
 		records := glob(t, data.Bucket, "metadata/*")
 		require.Greater(t, filepath.Base(records[len(records)-1]), filepath.Base(newest), "some changes are only in records")
 	})
 }
 
-// fieldsOfLevel6 are the fields of the metadata that recorder.addLevel6 uses.
-func fieldsOfLevel6() []string {
-	return []string{
+// fieldsOfLevel6 are the fields of the metadata that recorder.addLevel6 uses at a feature level.
+func fieldsOfLevel6(level uint64) []string {
+	fields := []string{
 		"Head.trash_window_micros", "Head.topic_defaults", "Record.cut_run", "Record.log_snapshot", "Record.trash_item",
-		"Log.import", "Log.importer", "Log.trash_tail", "Log.former_id", "LogConfig.producer_expiry_micros", "LogSnapshot.key_id", "LogSnapshot.keep_from",
+		"Log.import", "Log.importer", "Log.former_id", "LogConfig.producer_expiry_micros", "LogSnapshot.key_id", "LogSnapshot.keep_from",
 		"Import.promoted", "Import.cleaned", "Token.changes", "Token.subject", "Token.user", "Token.verifier", "Token.decoy_key", "Token.claim",
+	}
+	if level == 6 { // later items follow their logs, and have no fixed tail
+		fields = append(fields, "Log.trash_tail")
+	}
+	return fields
+}
+
+// fieldsOfLevel7 are the fields of feature level 7 that a cluster and a stateless node both have.
+func fieldsOfLevel7() []string {
+	return []string{
+		"Log.term64", "LogSnapshot.metadata", "LogSnapshot.pinned_until_micros", "Record.value_span", "Record.trash_commit",
+		"MirrorState.overrides", "MirrorState.stop_cause", "MirrorState.stop_reason",
 	}
 }
 
@@ -132,6 +154,7 @@ func formatParts(t *testing.T, data compat.Data) map[string]string {
 				has("commit marker", batch.Marker() && batch.Commits())
 				has("abort marker", batch.Marker() && !batch.Commits())
 				has("sparse batch", batch.Sparse())
+				has("batch of a deep pipeline", batch.DeepPipeline())
 				has("part of a shard's entry", shardVersion(t, batch) == 128)
 				has("positions for the trash", shardVersion(t, batch) == 129)
 			}
@@ -150,6 +173,7 @@ func formatParts(t *testing.T, data compat.Data) map[string]string {
 		has("stream state in an index", d.Index != nil && slices.ContainsFunc(d.Index.States, hasStream))
 		has("record times", d.HasRecordTimes())
 		for _, a := range d.Attached {
+			has("term above 32 bits", a.Term64 != 0)
 			has("cleaning settings", a.Cleaning != nil)
 			has("fork with a base", a.Cleaning != nil && a.Cleaning.Base != nil)
 			if i := a.Import; i != nil {
@@ -159,6 +183,8 @@ func formatParts(t *testing.T, data compat.Data) map[string]string {
 				has("fork of an import", i.Source == "")
 			}
 		}
+		has("level of a chain", d.Level > 0)
+		has("deep pipeline in a fragment", slices.ContainsFunc(d.States, hasDeepPipeline))
 		has("number of journals", d.Journals > 0)
 		has("index root", d.Root != nil && strings.Contains(path, "/index/"))
 		has("compacted index root", d.Root != nil && strings.Contains(path, "/packs/"))
@@ -189,6 +215,10 @@ func shardVersion(t *testing.T, batch fragment.Batch) byte {
 
 func hasKafka(s fragment.LogState) bool  { return s.Kafka != nil }
 func hasStream(s fragment.LogState) bool { return s.Stream != nil }
+
+func hasDeepPipeline(s fragment.LogState) bool {
+	return slices.ContainsFunc(s.Producers, func(p fragment.ProducerState) bool { return p.DeepPipeline })
+}
 
 // TestStoredCluster proves that the data of a released cluster has what the other tests rely on.
 func TestStoredCluster(t *testing.T) {

@@ -52,6 +52,9 @@ func TestStoredData(t *testing.T) {
 			upgrade(t, s, data)
 			continueLevel6(t, s, &data)
 		}
+		if data.Level >= 7 {
+			continueLevel7(t, s, data)
+		}
 		s.wpd(t, "gc", "run", "--wait")
 		useData(t, s, data)
 		s.stop()
@@ -66,10 +69,19 @@ func TestStoredData(t *testing.T) {
 // continueLevel6 goes on with the trash, the mirror and the defaults for new topics, and notes the changes in data.
 func continueLevel6(t *testing.T, s server, data *compat.Data) {
 	t.Helper()
-	restoreTrash(t, s, data.Trash)
+	restoreTrash(t, s, *data)
 	data.Trash = nil
 	continueMirror(t, s, *data)
 	requireTopicDefaults(t, s)
+}
+
+// continueLevel7 uses what reads do not show: the id of an append, the span of a large value, and a mirror's stop.
+func continueLevel7(t *testing.T, s server, data compat.Data) {
+	t.Helper()
+	client := s.dial(t)
+	repeatConditional(t, client, logNamed(data.Logs, "conditional"))
+	trimInterleaved(t, client, logNamed(data.Logs, "interleaved"))
+	requireStop(t, s)
 }
 
 // upgrade raises the feature level, which must still be the release's.

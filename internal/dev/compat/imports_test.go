@@ -38,7 +38,13 @@ func continueMirror(t *testing.T, s server, data compat.Data) {
 	topic.Mirrored = false
 }
 
-// importFromSource starts a second node. It mirrors two topics from there, and restores two logs from that node's backup.
+// requireStop requires that the copy "stopped" still says why its mirror has stopped.
+func requireStop(t *testing.T, s server) {
+	t.Helper()
+	require.Contains(t, s.wpd(t, "topic", "show", "stopped", "-o", "json"), `"mirror_stopped":"partition 0: `)
+}
+
+// importFromSource starts a second node. It mirrors topics from there, and restores two logs from that node's backup.
 func (r *recorder) importFromSource() {
 	source := recorder{t: r.t, logs: map[string]*compat.Log{}}
 	source.server = serveAt(r.t, host, compat.Data{Bucket: "file://" + here + "source", Stateless: true})
@@ -46,7 +52,7 @@ func (r *recorder) importFromSource() {
 	source.client = source.dial(r.t)
 
 	source.create("plain", wpd.LogConfig{})
-	source.append("plain", 2, "")
+	source.append("plain", 2, "importer")
 	source.commit("plain", "reader", 2)
 	source.create("table", wpd.LogConfig{Compaction: wpd.Compaction{Enabled: true, TombstoneAge: century, MaxLag: time.Microsecond}})
 	appendKeyed(r.t, source.log("table"), source.logs["table"],
@@ -61,6 +67,7 @@ func (r *recorder) importFromSource() {
 		r.wpd(r.t, "restore", name, "--from", backup, "--as", as, "--pause-retention=false")
 		l := r.note(as)
 		l.Entries = source.logs[name].Entries
+		l.Producers = source.logs[name].Producers
 		l.Skipped = source.logs[name].Skipped
 		l.ImportSource = r.info(as).ImportSource
 	}
@@ -68,17 +75,31 @@ func (r *recorder) importFromSource() {
 	r.fork("restored-plain", "restored-fork", 5)
 	r.append("restored-fork", 1, "")
 
-	source.fillMirrorSource("mirrored", "promoted")
-	r.wpd(r.t, "mirror", "--from", source.kafka, "--topic=mirrored", "--topic=promoted")
+	source.fillMirrorSource("mirrored", "promoted", "stopped", "deleted-copy")
+	r.wpd(r.t, "mirror", "--from", source.kafka, "--topic=mirrored", "--config=max.message.bytes=2097152")
+	r.wpd(r.t, "mirror", "--from", source.kafka, "--topic=promoted", "--topic=stopped", "--topic=deleted-copy")
+	r.stopMirror(&source)
 	r.wpd(r.t, "mirror", "promote", "--from", source.kafka, "--topic=promoted")
 	client := r.kafkaClient(r.t)
 	defer client.Close()
 	for _, topic := range source.acknowledged.Topics {
 		topic.Settings = topicSettings(r.t, client, topic.Name)
-		topic.Mirrored = topic.Name == "mirrored"
+		topic.Mirrored = topic.Name != "promoted"
 		r.acknowledged.Topics = append(r.acknowledged.Topics, topic)
 	}
 	r.acknowledged.Groups = append(r.acknowledged.Groups, source.acknowledged.Groups...)
+	r.trashLastTopic()
+}
+
+// stopMirror has the source trim records of the topic "stopped" that its copy lacks.
+func (r *recorder) stopMirror(source *recorder) {
+	client := source.kafkaClient(r.t)
+	defer client.Close()
+	require.NoError(r.t, client.ProduceSync(r.t.Context(), &kgo.Record{Topic: "stopped", Value: []byte("never copied")}).FirstErr())
+	require.NoError(r.t, source.log("stopped~0").Trim(r.t.Context(), source.info("stopped~0").Tail))
+	said, err := command(current(r.t), []string{"WPD_ADDR=" + r.grpc}, "mirror", "--from", source.kafka, "--topic=stopped").CombinedOutput()
+	require.Error(r.t, err, "%s", said)
+	requireStop(r.t, r.server)
 }
 
 // fillMirrorSource creates topics with a group each. Markers and aborted records leave gaps in their copies.

@@ -151,9 +151,9 @@ func appendEntries(t *testing.T, log *wpd.Log, l *compat.Log) {
 			options = append(options, wpd.Exclusive())
 		}
 		if l.Term != 0 {
-			_, err := log.Writer(t.Context(), wpd.ExclusiveAt(l.Term-1))
+			_, err := log.Writer(t.Context(), wpd.ExclusiveAt64(l.Term-1))
 			require.ErrorAs(t, err, new(*wpd.FencedError))
-			options = append(options, wpd.ExclusiveAt(l.Term))
+			options = append(options, wpd.ExclusiveAt64(l.Term))
 		}
 		w, err := log.Writer(t.Context(), options...)
 		require.NoError(t, err)

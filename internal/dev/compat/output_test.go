@@ -194,6 +194,9 @@ func (o *output) ofLevel6(data compat.Data) {
 	o.observe("token list")
 	o.observe("restore", "plain", "--from", data.SourceBackup, "--as=restored-again", "--cursors")
 	o.observe("backup list", "--bucket", data.SourceBackup)
+	if data.Level >= 7 {
+		o.ofLevel7()
+	}
 
 	source := serveSource(o.t, data)
 	from := []string{"--from", source.kafka, "--topic=mirrored"}
@@ -211,6 +214,17 @@ func (o *output) ofLevel6(data compat.Data) {
 	reader.stop()
 	o.env = nil
 	o.observe("cluster convert", "--bucket", data.Bucket, "--to=data-dir", "--data-dir", filepath.Join(dir, "node"))
+}
+
+// ofLevel7 runs the commands that show the metadata of snapshots, the state of mirrors, and the targets of backups.
+func (o *output) ofLevel7() {
+	o.observe("log snapshot list", "pinned")
+	o.observe("topic show", "mirrored")
+	o.observe("topic show", "stopped")
+	target := o.t.TempDir()
+	o.observe("backup", "--to", target)
+	o.observe("status")
+	o.observe("backup forget", target)
 }
 
 // ofCluster runs the commands that need several nodes.

@@ -43,6 +43,8 @@ func TestRecordStateless(t *testing.T) {
 	r.create("exclusive", wpd.LogConfig{})
 	r.append("restarted", 1, "importer")
 	r.append("exclusive", 1, "", wpd.Exclusive())
+	r.createTerm64()
+	r.appendAtTerm("term64")
 	r.takeOverFromBusy(start)
 	r.stop()
 
@@ -61,6 +63,7 @@ func TestRecordStateless(t *testing.T) {
 	require.NoError(t, err)
 	recovered.Origin = &compat.Origin{Text: origin, End: end(recovered)}
 	r.addLevel6()
+	r.addLevel7()
 	r.addCrowd()
 	r.stop()
 	run(t, current(t), nil, "cluster", "recover", "--bucket", data.Bucket, "--stateless", "--yes")
@@ -83,6 +86,7 @@ func TestRecordStateless(t *testing.T) {
 	start()
 	r.create("late", wpd.LogConfig{})
 	r.append("late", 1, "")
+	r.appendAtTerm("term64")
 	r.append("restarted", 1, "importer")
 	r.token("late", wpd.TokenConfig{Allow: []string{"read:late"}})
 	r.stop()

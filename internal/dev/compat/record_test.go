@@ -62,6 +62,7 @@ func TestRecordData(t *testing.T) {
 	r.create("secret-deleted", wpd.LogConfig{Encrypt: true})
 	r.create("term", wpd.LogConfig{})
 	r.logs["term"].Term = 7
+	r.createTerm64()
 	r.createTopics()
 	r.createStream("events", "Stream-Expires-At: 2200-01-01T00:00:00Z")
 	r.configure("events", func(c *wpd.LogConfig) { c.Durability = wpd.DurabilityJournal })
@@ -123,6 +124,7 @@ func TestRecordData(t *testing.T) {
 	r.finishTopics()
 	r.joinIncremental()
 	r.addLevel6()
+	r.addLevel7()
 	r.finishTransactions()
 	r.hold("trimmed", "late", 8)
 	r.token("revoked", wpd.TokenConfig{Allow: []string{"admin"}})
@@ -248,10 +250,21 @@ func (r *recorder) appendToAll(batches int) {
 	r.append("secret", 2, "doctor")
 	r.append("secret", 2, "", wpd.Compress(wpd.CodecZstd))
 	r.append("secret-journal", 2, "commits")
-	r.append("term", 1, "", wpd.ExclusiveAt(r.logs["term"].Term))
+	r.appendAtTerm("term")
+	r.appendAtTerm("term64")
 	r.post("events")
 	r.post("events")
 	r.produceToAll()
+}
+
+// createTerm64 creates a log whose writers have a term above 32 bits. The bucket gets it with the log's next chain.
+func (r *recorder) createTerm64() {
+	r.create("term64", wpd.LogConfig{})
+	r.logs["term64"].Term = 1<<40 + 7
+}
+
+func (r *recorder) appendAtTerm(name string) {
+	r.append(name, 1, "", wpd.ExclusiveAt64(r.logs[name].Term))
 }
 
 // append appends batches of three entries.
@@ -288,6 +301,31 @@ func (r *recorder) addLevel6() {
 	r.importFromSource()
 	r.addLogins()
 	r.setTopicDefaults()
+}
+
+// addLevel7 uses what a cluster and a stateless node both store from feature level 7 on.
+func (r *recorder) addLevel7() {
+	r.appendConditional()
+	r.pipelineDeeply()
+	r.pinSnapshot()
+	r.interleaveValue()
+	r.commitInTrash()
+}
+
+// pipelineDeeply has more than 64 batches of a named producer in flight.
+func (r *recorder) pipelineDeeply() {
+	const name, batches = "deep", 300
+	r.create(name, wpd.LogConfig{})
+	w, err := r.log(name).Writer(r.t.Context(), wpd.ProducerID("pipeline"))
+	require.NoError(r.t, err)
+	for i := range batches {
+		w.AppendBatchAsync(r.t.Context(), []wpd.Entry{{Data: fmt.Append(nil, i)}})
+	}
+	require.NoError(r.t, w.Close())
+	l := r.logs[name]
+	l.Entries = readAll(r.t, r.log(name))
+	l.Producers["pipeline"] = batches
+	require.Len(r.t, l.Entries, batches)
 }
 
 // deleteProducer leaves one of two named producers, in a log that lets them expire.

@@ -62,7 +62,7 @@ func TestReleasedClient(t *testing.T) {
 		if data.Level < 4 {
 			run(t, r.Binary(t), []string{"WPD_ADDR=" + s.grpc}, save...)
 		}
-		if data.Level < 3 {
+		if data.Level < 3 || data.Level == fsm.FeatureLevel {
 			return
 		}
 		// The upgraded metadata must look newer to the release, and not damaged.
@@ -121,7 +121,8 @@ func TestReleasedClientOnEncryptedLog(t *testing.T) {
 func observeHTTP(t *testing.T, s server, level uint64) (lines []string) {
 	t.Helper()
 	const second = "0000000000000000_0000000000000001"
-	observe := func(status int, route string, headers ...string) {
+	usersBytes := regexp.MustCompile(`/v1/stream/|GET /v1/(snapshot|value)/`)
+	observe := func(status int, route string, headers ...string) http.Header {
 		header, body := s.request(t, status, route, headers...)
 		name := strings.Join(strings.Fields(route)[:2], " ") + ": "
 		for key := range header {
@@ -129,9 +130,10 @@ func observeHTTP(t *testing.T, s server, level uint64) (lines []string) {
 				lines = append(lines, name+key)
 			}
 		}
-		if !strings.Contains(route, "/v1/stream") {
+		if !usersBytes.MatchString(route) {
 			lines = appendJSON(t, lines, name, body)
 		}
+		return header
 	}
 	observe(http.StatusCreated, "PUT /v1/stream/web", jsonType, "Stream-TTL: 3600")
 	observe(http.StatusOK, `POST /v1/stream/web [{"n":1},{"n":2}]`, postHeaders(0)...)
@@ -155,6 +157,20 @@ func observeHTTP(t *testing.T, s server, level uint64) (lines []string) {
 	}
 	if level >= 5 {
 		observe(http.StatusOK, "GET /v1/entries/table?from=1")
+	}
+	if level >= 7 {
+		observe(http.StatusOK, "GET /v1/snapshots/pinned")
+		observe(http.StatusOK, "GET /v1/snapshot/pinned")
+		observe(http.StatusOK, "GET /v1/value/orders?lsn=1")
+		observe(http.StatusOK, "POST /v1/value/empty text")
+		observe(http.StatusOK, "PUT /v1/snapshot/pinned?through=5&metadata=m state")
+		header, _ := s.request(t, http.StatusOK, "GET /v1/snapshot/pinned")
+		s.request(t, http.StatusNoContent, "DELETE /v1/snapshot/pinned?id="+header.Get("Snapshot-Id"))
+		observe(http.StatusCreated, "PUT /v1/stream/web-primary", jsonType)
+		writer := "Wpd-Writer: " + observe(http.StatusNoContent, "POST /v1/writer/web-primary?term=7").Get("Wpd-Writer")
+		observe(http.StatusNoContent, `POST /v1/stream/web-primary {"n":1}`, jsonType, writer)
+		observe(http.StatusNoContent, "GET /v1/writer/web-primary", writer)
+		observe(http.StatusNoContent, "POST /v1/trim/web-primary?offset="+second, writer)
 	}
 	observe(http.StatusNoContent, "POST /v1/stream/web", "Stream-Closed: true")
 	observe(http.StatusOK, "GET /v1/stream/web?offset=-1&live=sse")

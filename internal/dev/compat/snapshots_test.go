@@ -6,10 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/dev/compat"
 )
 
 // readSnapshot returns the bytes of a log's newest snapshot, or nil.
@@ -96,4 +98,62 @@ func (r *recorder) appendValue() {
 	l.Values = map[wpd.LSN][]byte{lsn: value}
 	r.append(name, 1, "")
 	r.saveSnapshot(name, first+1, "the state before the value")
+}
+
+// pinSnapshot leaves two snapshots with metadata in a log that keeps one, because a reader has pinned the first.
+func (r *recorder) pinSnapshot() {
+	const name = "pinned"
+	r.create(name, wpd.LogConfig{})
+	r.append(name, 2, "")
+	log, l := r.log(name), r.logs[name]
+	save := func(next wpd.LSN, data string) {
+		info, err := log.SaveSnapshot(r.t.Context(), wpd.Before(next), strings.NewReader(data), wpd.SnapshotOptions{Metadata: "about " + data})
+		require.NoError(r.t, err)
+		l.Snapshots = append(l.Snapshots, info)
+		l.Snapshot = []byte(data)
+	}
+	save(2, "the pinned state")
+	pinned, err := log.OpenSnapshot(r.t.Context())
+	require.NoError(r.t, err)
+	save(4, "the newer state")
+	require.NoError(r.t, pinned.Close())
+	require.Len(r.t, r.info(name).Snapshots, 2)
+}
+
+// interleaveValue begins a log with a large value that has a batch of another writer between its chunks.
+func (r *recorder) interleaveValue() {
+	const name = "interleaved"
+	r.create(name, wpd.LogConfig{EntryBytesMax: 4096})
+	half := []byte(strings.Repeat("a large value ", 1000))
+	between := emptyReader(func() {
+		require.Eventually(r.t, func() bool { return r.info(name).Tail > 1 }, time.Minute, 10*time.Millisecond, "no chunk is stored")
+		r.append(name, 1, "")
+	})
+	w, err := r.log(name).Writer(r.t.Context())
+	require.NoError(r.t, err)
+	lsn, err := w.AppendValue(r.t.Context(), io.MultiReader(bytes.NewReader(half), between, bytes.NewReader(half)), nil)
+	require.NoError(r.t, err)
+	require.NoError(r.t, w.Close())
+
+	l := r.logs[name]
+	l.Entries = readAll(r.t, r.log(name))
+	l.Skipped = uint64(lsn) - uint64(len(l.Entries))
+	l.Values = map[wpd.LSN][]byte{lsn: slices.Concat(half, half)}
+}
+
+// emptyReader has no bytes, and calls the function when it is read.
+type emptyReader func()
+
+func (f emptyReader) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+// trimInterleaved trims between two entries of the other writer. Only the span tells that a value lies around them.
+func trimInterleaved(t *testing.T, client *wpd.Client, l *compat.Log) {
+	t.Helper()
+	log, err := client.Log(t.Context(), l.Name)
+	require.NoError(t, err)
+	require.NoError(t, log.Trim(t.Context(), l.Entries[1].LSN))
+	requireLog(t, log, l)
 }

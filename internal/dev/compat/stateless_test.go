@@ -39,6 +39,9 @@ func TestStoredStateless(t *testing.T) {
 		useData(t, s, data)
 		requireTokens(t, s.dial(t), data.Tokens)
 		continueLevel6(t, s, &data)
+		if data.Level >= 7 {
+			continueLevel7(t, s, data)
+		}
 		s.wpd(t, "gc", "run", "--wait")
 		upgrade(t, s, data)
 		s.wpd(t, "gc", "run", "--wait")
@@ -79,6 +82,9 @@ func TestReleasedInstanceAfterAnUpgrade(t *testing.T) {
 		released := startSingle(t, r.Binary(t), true, args)
 		requireLogs(t, released.dial(t), data.Logs)
 		released.stop()
+		if data.Level == fsm.FeatureLevel { // there is no higher level yet
+			return
+		}
 
 		s = serve(t, data)
 		upgrade(t, s, data)

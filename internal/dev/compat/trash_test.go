@@ -44,11 +44,11 @@ func requireTrash(t *testing.T, client *wpd.Client, trash []compat.Trashed) {
 }
 
 // restoreTrash restores each item with its positions. It removes the results, and leaves the trash empty.
-func restoreTrash(t *testing.T, s server, trash []compat.Trashed) {
+func restoreTrash(t *testing.T, s server, data compat.Data) {
 	t.Helper()
-	require.NotEmpty(t, trash)
+	require.NotEmpty(t, data.Trash)
 	client := s.dial(t)
-	for _, item := range trash {
+	for _, item := range data.Trash {
 		name := item.Name + "-restored"
 		_, err := client.RestoreTrash(t.Context(), wpd.TrashRestore{Name: item.Name, ID: item.ID, As: name})
 		require.NoError(t, err, item.Name)
@@ -63,7 +63,7 @@ func restoreTrash(t *testing.T, s server, trash []compat.Trashed) {
 		}
 		log, err := client.Log(t.Context(), name)
 		require.NoError(t, err)
-		require.Empty(t, cmp.Diff(item.Log.Entries, readAll(t, log), cmp.Comparer(bytes.Equal)), name)
+		require.Empty(t, cmp.Diff(trashedEntries(data, item.Log), readAll(t, log), cmp.Comparer(bytes.Equal)), name)
 		for _, want := range item.Log.Cursors {
 			got, err := log.Cursor(t.Context(), want.Name)
 			require.NoError(t, err, name)
@@ -73,6 +73,17 @@ func restoreTrash(t *testing.T, s server, trash []compat.Trashed) {
 	}
 	_, err := client.EmptyTrash(t.Context())
 	require.NoError(t, err)
+}
+
+// trashedEntries returns the entries that an item has of a log. From feature level 7 on, they include those
+// that the log has got since the change.
+func trashedEntries(data compat.Data, trashed *compat.Log) []wpd.Entry {
+	living := slices.IndexFunc(data.Logs, func(l compat.Log) bool { return l.ID == trashed.ID })
+	if data.Level < 7 || living < 0 {
+		return trashed.Entries
+	}
+	later := slices.DeleteFunc(slices.Clone(data.Logs[living].Entries), func(e wpd.Entry) bool { return e.LSN < end(trashed) })
+	return slices.Concat(trashed.Entries, later)
 }
 
 // fillTrash leaves an item for each reason, and restores a topic under its own name.
@@ -86,6 +97,7 @@ func (r *recorder) fillTrash() {
 	})
 	r.trashLog("limited-log", func(name string) {
 		r.configure(name, func(c *wpd.LogConfig) { c.RetentionAge = century })
+		r.append(name, 1, "")
 	})
 	r.trashLog("compacted-log", func(name string) {
 		r.configure(name, func(c *wpd.LogConfig) { c.Compaction.Enabled = true })
@@ -101,12 +113,37 @@ func (r *recorder) fillTrash() {
 	r.wpd(r.t, "topic", "delete", "undeleted", "--yes")
 	r.wpd(r.t, "trash", "restore", "undeleted")
 
-	topic := *r.addReadTopic(client, "deleted-topic")
-	r.wpd(r.t, "topic", "delete", topic.Name, "--yes")
+	r.addReadTopic(client, "deleted-topic")
+	r.trashLastTopic()
+}
+
+// trashLastTopic deletes the topic that was noted last, whose group was noted last too.
+func (r *recorder) trashLastTopic() {
 	k := &r.acknowledged
+	topic := k.Topics[len(k.Topics)-1]
+	r.wpd(r.t, "topic", "delete", topic.Name, "--yes")
 	r.noteTrash(compat.Trashed{Topic: &topic, Group: k.Groups[len(k.Groups)-1]})
 	k.Topics = k.Topics[:len(k.Topics)-1]
 	k.Groups = k.Groups[:len(k.Groups)-1]
+}
+
+// commitInTrash commits a transaction whose two topics were deleted meanwhile, and restores one of them.
+func (r *recorder) commitInTrash() {
+	client := r.kafkaClient(r.t, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer client.Close()
+	producer := r.transactionalClient(r.t)
+	defer producer.Close()
+	restored := r.addReadTopic(client, "committed-restored")
+	restored.Gaps = true
+	restored.Partitions = beginTransaction(r.t, producer, restored, "committed after the deletion")
+	trashed := r.addReadTopic(client, "committed-in-trash")
+	trashed.Gaps = true
+	produce(r.t, producer, trashed, 0, compat.Record{Millis: 1e12, Value: []byte("committed after the deletion")})
+
+	r.trashLastTopic()
+	r.wpd(r.t, "topic", "delete", "committed-restored", "--yes")
+	require.NoError(r.t, producer.EndTransaction(r.t.Context(), kgo.TryCommit))
+	r.wpd(r.t, "trash", "restore", "committed-restored")
 }
 
 // trashLog creates a log with a cursor, and notes the item that a change leaves.
