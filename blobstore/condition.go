@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
@@ -140,7 +139,7 @@ func (w *conditionWatch) beginLocked() {
 		ctx, versions := watchVersionIDs(w.ctx)
 		err := p.refuses(ctx, key)
 		w.end(test, explainVersioning(err, versions.seen()), versions.seen())
-		if errs.Has[*ProbeError](test.err) {
+		if brokenPromise(test.err) {
 			p.opts.Logger.Error("UNSAFE BUCKET", "bucket", p.url, "err", test.err)
 		}
 		w.remove(p, key)
@@ -152,7 +151,7 @@ func (w *conditionWatch) end(test *conditionTest, err error, withVersions bool) 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case errs.Has[*ProbeError](err):
+	case brokenPromise(err):
 		w.broken = fmt.Errorf("the bucket has become unsafe, so nothing more is written to it until a restart: %w", err)
 		test.err = w.broken
 	case err != nil:

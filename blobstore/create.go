@@ -7,7 +7,6 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
@@ -71,7 +70,7 @@ func (b *Bucket) confirmCondition(ctx context.Context, a *attempts, key string, 
 		if err == nil {
 			return nil
 		}
-		if errs.Has[*ProbeError](err) {
+		if brokenPromise(err) {
 			return &UnknownError{Key: key, Attempts: a.made, Last: errMayHaveReplaced, Cause: err}
 		}
 		b.failed(a, key, err)

@@ -95,3 +95,8 @@ type ProbeError struct {
 func (e *ProbeError) Error() string {
 	return fmt.Sprintf("the store does not keep a promise that wpd rests on: %s; saw: %s", e.Promise, e.Saw)
 }
+
+func brokenPromise(err error) bool {
+	_, ok := errors.AsType[*ProbeError](err)
+	return ok
+}

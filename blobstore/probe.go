@@ -92,7 +92,7 @@ func (p *probe) run(ctx context.Context) error {
 	}
 	// A broken promise takes precedence over other errors.
 	for _, e := range append(errs, err, order) {
-		if _, broken := errors.AsType[*ProbeError](e); broken {
+		if brokenPromise(e) {
 			return e
 		}
 	}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
 	"github.com/wpd-io/wpd/internal/base/eof"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
@@ -190,7 +189,7 @@ func markUnavailable(err error) error {
 // temporary reports whether a failure may end without an operator: the store throttles, fails inside, or cannot be
 // reached, or the credentials cannot be renewed.
 func temporary(err error) bool {
-	if throttled(err) || errs.Has[*renewal.Error](err) {
+	if _, noCredentials := errors.AsType[*renewal.Error](err); noCredentials || throttled(err) {
 		return true
 	}
 	if a, answered := answerOf(err); answered && (a.status >= http.StatusInternalServerError || a.throttles()) {

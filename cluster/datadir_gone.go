@@ -56,8 +56,8 @@ func (g *raftBackend) awaitDir() error {
 	}
 }
 
-// checkDir reports whether the data directory is at its path, and updates Member.space.
-func (m *Member) checkDir() bool {
+// checkDataDir reports whether the member's data directory is at its path, and updates Member.space.
+func checkDataDir(m *Member) bool {
 	var err error
 	if m.group != nil {
 		err = m.group.dir.check()

@@ -67,7 +67,7 @@ func (m *Member) watchSpace() {
 			return
 		}
 		reason := "this leader's data directory is gone"
-		if m.checkDir() {
+		if checkDataDir(m) {
 			m.checkSpace()
 			reason = "this leader's disk is nearly full"
 		}

@@ -28,7 +28,7 @@ func (n *Node) admit() error {
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	b, n.reserve = reserve.Wrap(b, reserve.Config{
 		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Logger: n.cfg.Logger,
-		DataDirFull: n.dataDirFull,
+		DataDirFull: func() error { return dataDirFull(n.member) }, // the member opens later
 	})
 	n.closers = append(n.closers, func(context.Context) error { return n.reserve.Release() })
 	return b
@@ -62,8 +62,8 @@ func (n *Node) awaitedByCut(e fragment.Epoch, object uint64) (awaited bool) {
 }
 
 // dataDirFull leaves out a data directory that is unmounted, for which the trash must not yield.
-func (n *Node) dataDirFull() error {
-	if err := n.member.Space(); errs.Has[*cluster.SpaceError](err) {
+func dataDirFull(m *cluster.Member) error {
+	if err := m.Space(); errs.Has[*cluster.SpaceError](err) {
 		return err
 	}
 	return nil
