@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -58,6 +59,24 @@ func TestAppendStreamRefusalHasLastSequence(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAppendStreamRepeatOutlastsALoweredLimit(t *testing.T) {
+	inStreamWorld(t, func(t *testing.T, w *streamWorld) {
+		large := strings.Repeat("x", 4<<10)
+		first := w.open(resuming(""))
+		first.send(1, 0, large)
+		first.stored(t, 1, 1)
+		require.NoError(t, w.log.Configure(t.Context(), func(c *wpd.LogConfig) { c.EntryBytesMax = 1 << 10 }))
+
+		s := w.open(resuming(first.opened.GetResume()))
+		s.send(1, 0, large)
+		s.stored(t, 1, 1)
+		s.send(2, 0, large)
+		s.send(3, 0, "after the refused one")
+		require.Equal(t, new(uint64(1)), s.endsUnread(t, "LIMIT").LastSequence)
+		require.Len(t, textsOf(t, w.log), 1)
+	})
 }
 
 // TestAppendStreamEndClaimsOnlyWhatIsKnown: two entries are answered before each end.

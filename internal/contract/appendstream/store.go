@@ -91,6 +91,7 @@ func (s *Stream) settle(b *batch, ack api.Ack, err error, taken bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.outstanding--
+	err = b.over.Explain(err)
 	if err == nil || errors.Is(err, api.ErrStored) {
 		b.stored = true
 		b.ack = ack

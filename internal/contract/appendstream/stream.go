@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/inflight"
+	"github.com/wpd-io/wpd/internal/contract/logcall"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -77,6 +78,7 @@ type Stream struct {
 type batch struct {
 	first, last uint64 // sequences
 	ifTail      fragment.LSN
+	over        logcall.Oversized
 	cost        int
 	span        *tracing.Span
 
@@ -230,18 +232,16 @@ func (s *Stream) encode(in Batch) (*batch, error) {
 	if err != nil {
 		return nil, err
 	}
-	builder := fragment.BatchBuilder{Limits: limits}
-	for _, e := range in.Entries {
-		if err := builder.Add(e.Headers, e.Data); err != nil {
-			return nil, err
-		}
-	}
-	data := builder.Finish(fragment.BatchMeta{
+	meta := fragment.BatchMeta{
 		Producer: s.session.Producer, ProducerEpoch: s.session.epochOf(in.Sequence), Generation: s.session.Generation,
 		FirstSeq:  in.Sequence,
 		LowestSeq: 1, // the node cannot know which answers have reached the client
-	})
-	return &batch{first: in.Sequence, last: data.LastSeq(), ifTail: in.IfTail, cost: max(data.Len(), costMin), data: data}, nil
+	}
+	data, over, err := logcall.Encode(in.Entries, meta, limits)
+	if err != nil {
+		return nil, err
+	}
+	return &batch{first: in.Sequence, last: data.LastSeq(), ifTail: over.IfTail(in.IfTail), over: over, cost: max(data.Len(), costMin), data: data}, nil
 }
 
 // admit waits until store takes a batch. The memory that all streams share comes last.

@@ -66,14 +66,9 @@ func Send(ctx context.Context, logs Logs, r Request, meta fragment.BatchMeta, li
 	meta.Codec = r.Codec
 	doubt := false // an attempt may have stored the batch
 	err = resend.Do(func(int) error {
-		var over Oversized
-		b, err := encode(r.Entries, meta, limits) // anew, because the service keeps and stamps the bytes
+		b, over, err := Encode(r.Entries, meta, limits) // anew, because the service keeps and stamps the bytes
 		if err != nil {
-			over.Refusal = err
-			b, err = encode(r.Entries, meta, Widest)
-		}
-		if err != nil {
-			return Final(over.Refusal)
+			return Final(err)
 		}
 		a, taken, err := attempt(ctx, logs, api.AppendRequest{Log: r.Log, Batch: b, IfTail: over.IfTail(r.IfTail)})
 		err = over.Explain(err)
@@ -100,16 +95,6 @@ func Send(ctx context.Context, logs Logs, r Request, meta fragment.BatchMeta, li
 		err = fmt.Errorf("%w: %v", api.ErrUnavailable, err)
 	}
 	return ack, err
-}
-
-func encode(entries []fragment.Entry, meta fragment.BatchMeta, limits fragment.Limits) (fragment.Batch, error) {
-	b := fragment.BatchBuilder{Limits: limits}
-	for _, e := range entries {
-		if err := b.Add(e.Headers, e.Data); err != nil {
-			return fragment.Batch{}, err
-		}
-	}
-	return b.Finish(meta), nil
 }
 
 func attempt(ctx context.Context, logs Logs, r api.AppendRequest) (_ api.Ack, taken bool, _ error) {

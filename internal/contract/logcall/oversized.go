@@ -34,3 +34,26 @@ func (o Oversized) Explain(err error) error {
 	}
 	return err
 }
+
+// Encode builds a producer's batch. It fails only if the entries could never have been stored.
+func Encode(entries []fragment.Entry, meta fragment.BatchMeta, limits fragment.Limits) (fragment.Batch, Oversized, error) {
+	b, refusal := encode(entries, meta, limits)
+	if refusal == nil {
+		return b, Oversized{}, nil
+	}
+	b, err := encode(entries, meta, Widest)
+	if err != nil {
+		return fragment.Batch{}, Oversized{}, refusal
+	}
+	return b, Oversized{Refusal: refusal}, nil
+}
+
+func encode(entries []fragment.Entry, meta fragment.BatchMeta, limits fragment.Limits) (fragment.Batch, error) {
+	b := fragment.BatchBuilder{Limits: limits}
+	for _, e := range entries {
+		if err := b.Add(e.Headers, e.Data); err != nil {
+			return fragment.Batch{}, err
+		}
+	}
+	return b.Finish(meta), nil
+}
