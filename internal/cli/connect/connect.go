@@ -64,6 +64,7 @@ type Target struct {
 	unsafeBucket    bool                  // that it works on all the same
 	keys            node.EncryptionConfig // of that node
 	requireExisting bool                  // that node founds no deployment
+	lacksKeyStore   bool                  // that node is asked to encrypt new logs, and cannot
 	timeout         time.Duration
 
 	credentials Credentials
@@ -167,7 +168,7 @@ func connect(cmd *cobra.Command, dial func(Target, context.Context) (*wpd.Client
 	ctx, cancel := t.Context(cmd.Context())
 	var closer func() error
 	if t.Bucket != "" {
-		warnOfIgnoredSettings(cmd)
+		t.warnOfIgnoredSettings(cmd)
 		var n *node.Node
 		if n, closer, err = open(t, ctx); err == nil {
 			c = n.Client()

@@ -40,12 +40,13 @@ func (t *Target) readGuards(cmd *cobra.Command) (err error) {
 	if t.requireExisting, err = boolVariable(cmd, requireExistingEnv); err != nil {
 		return err
 	}
-	if t.keys.NewLogs, err = boolVariable(cmd, encryptNewLogsEnv); err != nil {
+	encrypt, err := boolVariable(cmd, encryptNewLogsEnv)
+	if err != nil {
 		return err
 	}
-	if t.keys.NewLogs && t.keys.KeyStore == "" {
-		return exit.Usagef(cmd, "%s is set, but no key store: add --key-store URL and a master key, or unset the variable", encryptNewLogsEnv)
-	}
+	// A server may have its key store in a file of settings. Commands beside it must still run.
+	t.keys.NewLogs = encrypt && t.keys.KeyStore != ""
+	t.lacksKeyStore = encrypt && t.keys.KeyStore == ""
 	return nil
 }
 
@@ -63,7 +64,10 @@ func boolVariable(cmd *cobra.Command, name string) (bool, error) {
 
 // warnOfIgnoredSettings names the variables that wpd serve would read, and that an embedded node does not.
 // A variable that a flag overrides would not count there either.
-func warnOfIgnoredSettings(cmd *cobra.Command) {
+func (t Target) warnOfIgnoredSettings(cmd *cobra.Command) {
+	if t.lacksKeyStore {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: new logs are NOT encrypted, although %s is set; add --key-store URL and a master key\n", encryptNewLogsEnv)
+	}
 	var ignored []string
 	for _, v := range os.Environ() {
 		name, value, _ := strings.Cut(v, "=")

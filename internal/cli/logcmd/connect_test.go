@@ -62,7 +62,7 @@ func TestEmbeddedNodeEncryptsNewLogs(t *testing.T) {
 	dir := t.TempDir()
 	w := clitest.EmbeddedWorld(t, dir)
 	t.Setenv("WPD_ENCRYPT_NEW_LOGS", "true")
-	require.Contains(t, w.Fails(exit.Usage, "log", "create", "a"), "key store")
+	require.Contains(t, w.Said("log", "create", "plain"), "NOT encrypted")
 
 	master := filepath.Join(dir, "master.key")
 	code, _, said := clitest.Run("key", "generate", master)
