@@ -58,7 +58,7 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 				Scanned: p.Counts.Scanned, ScannedBytes: p.Counts.ScannedBytes, Matched: p.Counts.Matched,
 				MissingField: p.Counts.MissingField, NotJson: p.Counts.NotJSON, Failed: p.Counts.Failed,
 			},
-			Warnings: p.Warnings, Incarnation: x.s.logs.incarnation(), Cleaned: rpc.CleanedTo(p.Cleaned),
+			Warnings: p.Warnings, Incarnation: x.s.logs.incarnation(), Cleaned: rpc.CleanedTo(p.Cleaned), LogId: uint64(r.Log),
 		}
 	})
 }

@@ -30,5 +30,5 @@ func Find(ctx context.Context, logs api.Service, name string, id fragment.LogID)
 			return 0, fmt.Errorf("%w: look up log %q: %v", api.ErrUnavailable, name, err)
 		}
 	}
-	return 0, fmt.Errorf("log %d does not have the name %q: %w", id, name, api.ErrDeleted)
+	return 0, fmt.Errorf("log %d does not have the name %q, so it was deleted or is another log: %w", id, name, api.ErrDeleted)
 }

@@ -213,5 +213,11 @@ func TestResponsesHaveTheLogID(t *testing.T) {
 			require.NoError(t, err)
 			require.EqualValues(t, log.ID(), response.GetLogId())
 		}
+
+		filtered, err := logv1.NewFilterServiceClient(p.cc).FilterEntries(p.ctx, &logv1.FilterEntriesRequest{Log: "new", Where: "true"})
+		require.NoError(t, err)
+		page, err := filtered.Recv()
+		require.NoError(t, err)
+		require.EqualValues(t, log.ID(), page.GetLogId())
 	})
 }

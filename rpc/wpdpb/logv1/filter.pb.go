@@ -183,7 +183,9 @@ type FilterEntriesResponse struct {
 	// Of the cluster. Pass it in Level when you resume at next_lsn.
 	Incarnation uint64 `protobuf:"varint,7,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Set if compaction by key has passed these entries.
-	Cleaned       *CleanedPart `protobuf:"bytes,8,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
+	Cleaned *CleanedPart `protobuf:"bytes,8,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
+	// Pass it when you resume at next_lsn. A node of an earlier release leaves it 0.
+	LogId         uint64 `protobuf:"varint,9,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -272,6 +274,13 @@ func (x *FilterEntriesResponse) GetCleaned() *CleanedPart {
 		return x.Cleaned
 	}
 	return nil
+}
+
+func (x *FilterEntriesResponse) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
 }
 
 // FilterCounts says what became of the scanned entries. Each is in at most one of matched,
@@ -385,7 +394,7 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\x12\x14\n" +
 	"\x05where\x18\v \x01(\tR\x05where\x12\x1d\n" +
 	"\n" +
-	"count_only\x18\f \x01(\bR\tcountOnly\"\xbc\x02\n" +
+	"count_only\x18\f \x01(\bR\tcountOnly\"\xd3\x02\n" +
 	"\x15FilterEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -395,7 +404,8 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"age_micros\x18\x05 \x01(\x04R\tageMicros\x12\x1a\n" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12 \n" +
 	"\vincarnation\x18\a \x01(\x04R\vincarnation\x121\n" +
-	"\acleaned\x18\b \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\"\xbf\x01\n" +
+	"\acleaned\x18\b \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\x12\x15\n" +
+	"\x06log_id\x18\t \x01(\x04R\x05logId\"\xbf\x01\n" +
 	"\fFilterCounts\x12\x18\n" +
 	"\ascanned\x18\x01 \x01(\x04R\ascanned\x12#\n" +
 	"\rscanned_bytes\x18\x02 \x01(\x04R\fscannedBytes\x12\x18\n" +
