@@ -155,13 +155,13 @@ func (a *largeAppend) end(ctx context.Context, lsn LSN, err error) {
 	}
 }
 
-// notStored explains an error from before the final entry. The value is then certainly absent,
-// whatever became of its chunks, so the result is neither ErrUncertain nor ErrStored.
+// notStored explains an error from before the final entry. The call has then certainly not stored the value,
+// whatever became of its chunks, so the result is neither ErrUncertain nor ErrStored. A remote client's earlier call may have.
 func notStored(err error) error {
 	if errors.Is(err, ErrUncertain) || errors.Is(err, ErrStored) {
-		return fmt.Errorf("the value is not stored: %w: a part of it got this answer: %v", ErrUnavailable, err)
+		return fmt.Errorf("this call has not stored the value: %w: a part of it got this answer: %v", ErrUnavailable, err)
 	}
-	return fmt.Errorf("the value is not stored: %w", err)
+	return fmt.Errorf("this call has not stored the value: %w", err)
 }
 
 // checkValue refuses what is wrong whatever the value's size.
