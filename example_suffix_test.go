@@ -124,7 +124,9 @@ func (s *forkingStore) deleteOthers(ctx context.Context) error {
 		return err
 	}
 	for _, name := range others {
-		if err := s.client.Delete(ctx, name); err != nil && !errors.Is(err, wpd.ErrNotFound) {
+		err := s.client.Delete(ctx, name)
+		_, held := errors.AsType[*wpd.HeldError](err) // a later start deletes it, once its holds are released
+		if err != nil && !held && !errors.Is(err, wpd.ErrNotFound) {
 			return err
 		}
 	}

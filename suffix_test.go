@@ -199,6 +199,21 @@ func dropSuffixWithFault(t *testing.T, c *testcluster.Cluster, fault string, ter
 	return found, true
 }
 
+func TestDropASuffixOfAHeldLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		s := &forkingStore{client: testcluster.New(t, 1).Client(), name: "raft"}
+		require.NoError(t, s.open(ctx))
+		held := s.log
+		_, err := held.Hold(ctx, "audit", 1)
+		require.NoError(t, err)
+		require.NoError(t, s.dropFrom(ctx, 1))
+		require.NoError(t, s.open(ctx))
+		_, err = held.Info(ctx)
+		require.NoError(t, err)
+	})
+}
+
 func TestDropASuffixDeletesOnlyItsOwnLogs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
