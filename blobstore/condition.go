@@ -18,6 +18,9 @@ const (
 	// conditionCreates is how many creates of one key a test sends before it fails. Two would be too few, because
 	// anybody may delete the objects of a probe.
 	conditionCreates = 3
+	// unversionedFor is how long a create waits while tests pass without version ids, unlike its own answer.
+	// Answers are mixed for a while after versioning is enabled on S3.
+	unversionedFor = time.Minute
 	// conditionGrace is how long Close waits for a test to remove its object.
 	conditionGrace = time.Second
 )
@@ -36,17 +39,19 @@ type conditionWatch struct {
 	cancel context.CancelFunc
 	tests  sync.WaitGroup
 
-	running      *conditionTest // nil: none
-	endedAt      time.Time      // of the last test, or of Probe
-	withVersions bool           // a test has passed whose answers had version ids
-	broken       error          // of the test that failed
-	key          string         // of the next test
+	running       *conditionTest // nil: none
+	endedAt       time.Time      // of the last test, or of Probe
+	withVersions  bool           // a test has passed whose answers had version ids
+	unversionedAt time.Time      // when the first test that a create waited for passed without version ids
+	broken        error          // of the test that failed
+	key           string         // of the next test
 }
 
 // conditionTest is one run of the test.
 type conditionTest struct {
-	done chan struct{}
-	err  error // set before done is closed
+	done    chan struct{}
+	err     error // set before done is closed
+	awaited bool  // by a create whose answer had a version id; guarded by conditionWatch.mu
 }
 
 // start begins to watch a bucket that has passed Probe.
@@ -84,25 +89,18 @@ func (w *conditionWatch) failure() error {
 }
 
 // confirm returns nil if a create that the store has accepted may count as conditional. If its answer had a version id,
-// and no test has passed with such answers, confirm waits for a test that begins after this call. A [*ProbeError] is
-// final; after another error the caller may try again.
+// a test must have passed with such answers too: one without says nothing about that create. A [*ProbeError] is final;
+// after another error the caller may try again.
 func (w *conditionWatch) confirm(ctx context.Context, hasVersion bool) error {
-	w.mu.Lock()
-	earlier := w.running
-	w.mu.Unlock()
-	for {
-		test, err := w.testFor(hasVersion)
-		if test == nil {
-			return err
-		}
-		select {
-		case <-test.done:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-		if test != earlier {
-			return test.err
-		}
+	test, err := w.testFor(hasVersion)
+	if test == nil {
+		return err
+	}
+	select {
+	case <-test.done:
+		return test.err
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }
 
@@ -125,6 +123,7 @@ func (w *conditionWatch) testFor(hasVersion bool) (*conditionTest, error) {
 	case w.running == nil:
 		return nil, errors.New("the bucket is closed")
 	}
+	w.running.awaited = true
 	return w.running, nil
 }
 
@@ -132,13 +131,18 @@ func (w *conditionWatch) testFor(hasVersion bool) (*conditionTest, error) {
 func (w *conditionWatch) beginLocked() {
 	p := &probe{Bucket: w.bucket}
 	key := w.key
+	confirmed := w.withVersions
 	w.key = newConditionKey()
 	test := &conditionTest{done: make(chan struct{})}
 	w.running = test
 	w.tests.Go(func() {
 		ctx, versions := watchVersionIDs(w.ctx)
 		err := p.refuses(ctx, key)
-		w.end(test, explainVersioning(err, versions.seen()), versions.seen())
+		withVersions := versions.seen()
+		if err == nil && withVersions && !confirmed {
+			withVersions, err = p.stillVersioned(w.ctx)
+		}
+		w.end(test, explainVersioning(err, withVersions), withVersions)
 		if brokenPromise(test.err) {
 			p.opts.Logger.Error("UNSAFE BUCKET", "bucket", p.url, "err", test.err)
 		}
@@ -150,6 +154,9 @@ func (w *conditionWatch) beginLocked() {
 func (w *conditionWatch) end(test *conditionTest, err error, withVersions bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if err == nil && test.awaited && !withVersions {
+		err = w.passedWithoutVersions()
+	}
 	switch {
 	case brokenPromise(err):
 		w.broken = fmt.Errorf("the bucket has become unsafe, so nothing more is written to it until a restart: %w", err)
@@ -164,6 +171,17 @@ func (w *conditionWatch) end(test *conditionTest, err error, withVersions bool) 
 	close(test.done)
 }
 
+// passedWithoutVersions returns the result of a test that cannot confirm the creates that wait for it.
+func (w *conditionWatch) passedWithoutVersions() error {
+	if w.unversionedAt.IsZero() {
+		w.unversionedAt = time.Now()
+	}
+	if time.Since(w.unversionedAt) < unversionedFor {
+		return errors.New("a create was answered with a version id, and the test was not")
+	}
+	return &ProbeError{promiseRefuses, "versioning was enabled too briefly to test that, and a create of that time may have replaced an object"}
+}
+
 // remove deletes the object of a test. If that fails, the next test uses the same key. So the objects do not pile up
 // in a bucket that refuses deletes.
 func (w *conditionWatch) remove(p *probe, key string) {
@@ -175,6 +193,20 @@ func (w *conditionWatch) remove(p *probe, key string) {
 		defer w.mu.Unlock()
 		w.key = key
 	}
+}
+
+// stillVersioned reports whether a new object gets a version id. A refusal has none, so only a create on each side of
+// it shows that versioning was enabled at its time.
+func (p *probe) stillVersioned(ctx context.Context) (bool, error) {
+	key := newConditionKey()
+	ctx, versions := watchVersionIDs(ctx)
+	if err := p.createBounded(ctx, key, []byte(key)); err != nil {
+		return false, err
+	}
+	if err := p.Delete(ctx, key); err != nil {
+		p.opts.Logger.Debug("the object of a check of the bucket could not be removed", "key", key, "err", err)
+	}
+	return versions.seen(), nil
 }
 
 // refuses creates a key until the store refuses that.

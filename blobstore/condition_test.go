@@ -29,6 +29,7 @@ import (
 type changingStore struct {
 	*blobtest.Mem
 	versioned, overwrites     atomic.Bool
+	suspendsAfter             atomic.Int64 // so many more creates
 	testsFail, refusesDeletes atomic.Bool
 	testCreates, otherCreates atomic.Int64
 }
@@ -47,6 +48,10 @@ func (s *changingStore) Create(ctx context.Context, key string, parts [][]byte) 
 	}
 	if s.versioned.Load() {
 		blobstore.ReportVersionIDForTest(ctx, "1")
+	}
+	if s.suspendsAfter.Add(-1) == 0 {
+		s.versioned.Store(false)
+		s.overwrites.Store(false)
 	}
 	return nil
 }
@@ -112,11 +117,65 @@ func TestConditionIsTestedBeforeAVersionedCreateSucceeds(t *testing.T) {
 	})
 }
 
+func TestVersioningThatIsSuspendedMeanwhileConfirmsNothing(t *testing.T) {
+	for name, creates := range map[string]int64{"before the test": 1, "during the test": 2} {
+		t.Run(name, func(t *testing.T) {
+			withProbedBucket(t, func(t *testing.T, b *blobstore.Bucket, s *changingStore) {
+				require.NoError(t, b.Create(t.Context(), "seal", []byte("seal")))
+				s.versioned.Store(true)
+				s.overwrites.Store(true)
+				s.suspendsAfter.Store(creates)
+				err := b.Create(t.Context(), "seal", []byte("fragment"))
+				stored, _ := s.Object("seal")
+				require.Equal(t, "fragment", string(stored))
+				require.ErrorIs(t, err, blobstore.ErrUnknown)
+				requireUnsafe(t, err)
+			})
+		})
+	}
+}
+
+// TestSuspendedVersioningOnS3: as on Ceph, older objects keep their version ids, and a deleted key stays taken.
+func TestSuspendedVersioningOnS3(t *testing.T) {
+	fakes3.Setenv(t)
+	store := fakes3.New()
+	var deleted sync.Map
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, wasDeleted := deleted.Load(r.URL.Path)
+		switch {
+		case r.Method == http.MethodPut && wasDeleted:
+			w.WriteHeader(http.StatusPreconditionFailed)
+			return
+		case r.Method == http.MethodDelete:
+			deleted.Store(r.URL.Path, true)
+			w.Header().Set("X-Amz-Delete-Marker", "true")
+		case r.Method == http.MethodGet && r.URL.Path == "/wal/old":
+			w.Header().Set("X-Amz-Version-Id", "1")
+		}
+		store.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	options := blobstore.Options{HedgePercent: -1, BackoffMin: time.Millisecond, BackoffMax: time.Millisecond}
+	b, err := blobstore.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "wal"), options)
+	require.NoError(t, err)
+	defer b.Close()
+	require.NoError(t, b.Probe(t.Context()))
+	for range 2 {
+		require.NoError(t, b.Create(t.Context(), "old", []byte("x")))
+	}
+
+	require.NoError(t, b.Delete(t.Context(), "old"))
+	err = b.Create(t.Context(), "old", []byte("x"))
+	require.ErrorContains(t, err, "has had versioning")
+	require.NotErrorIs(t, err, fs.ErrExist)
+	require.NoError(t, b.Create(t.Context(), "new", []byte("x")))
+}
+
 func TestConditionThatHoldsWithVersioningIsTestedOnce(t *testing.T) {
 	withProbedBucket(t, func(t *testing.T, b *blobstore.Bucket, s *changingStore) {
 		s.versioned.Store(true)
 		require.NoError(t, createEachSecond(t.Context(), b, 30*time.Second))
-		require.EqualValues(t, 2, s.testCreates.Load())
+		require.EqualValues(t, 3, s.testCreates.Load())
 	})
 }
 

@@ -20,8 +20,8 @@ import (
 //   - [UnknownError] ([ErrUnknown]): ctx ended first, or the outcome cannot be known until a restart
 //     ([filebucket.ErrPoisoned], or a [ProbeError]). The object may exist, or may still appear.
 //   - [ProbeError] without [ErrUnknown]: the store has become unsafe since [Bucket.Probe]. Nothing was done.
-//   - any other error wraps the context's cause: ctx ended before the first attempt, for example while it waited for
-//     the concurrency limit. Nothing was done.
+//   - any other error: nothing was done. It wraps the context's cause if ctx ended before the first attempt, for example
+//     while it waited for the concurrency limit. Otherwise the store cannot create a deleted key again.
 //
 // Every other failure is retried with the same bytes until ctx ends. That includes denied access and a full disk,
 // because an operator may fix them. The logger, the metric wpd_blobstore_creates_failing and
@@ -86,6 +86,7 @@ var errMayHaveReplaced = errors.New("the store accepted the create, which may ha
 func (b *Bucket) create(ctx context.Context, a *attempts, key string, parts [][]byte) error {
 	var last error
 	var writes keyWrites
+	absent := 0 // attempts that the store has refused although it has no such object
 	for {
 		if err := b.condition.failure(); err != nil && a.made > 0 { // another attempt could replace an object
 			return &UnknownError{Key: key, Attempts: a.made, Last: last, Cause: err}
@@ -106,9 +107,20 @@ func (b *Bucket) create(ctx context.Context, a *attempts, key string, parts [][]
 		case throttled(err) && !keyBusy(err):
 			// Reading back would add load to the store. The next attempt reveals the outcome.
 		default:
-			settled, rerr := b.settle(ctx, a, key, parts, err)
+			taken := errors.Is(err, fs.ErrExist)
+			reading := ctx
+			if taken && writes.unrefused.Load() == 1 { // the only request was refused, so the object's version is older
+				reading, _ = watchVersionIDs(ctx)
+			}
+			settled, rerr := b.settle(reading, a, key, parts, err)
 			if settled {
 				return rerr
+			}
+			if taken && rerr == nil {
+				absent++
+			}
+			if absent >= attemptsMin && b.contact.deleteMarkers.Load() {
+				return deletedKeyError(key, a.made, absent)
 			}
 			if rerr != nil {
 				a.readBack(rerr)
@@ -121,6 +133,17 @@ func (b *Bucket) create(ctx context.Context, a *attempts, key string, parts [][]
 			return &UnknownError{Key: key, Attempts: a.made, Last: err, Cause: cause}
 		}
 	}
+}
+
+var errDeletedKey = errors.New("the store refuses to create a key that was deleted, as Ceph RGW 16 does once a bucket has had versioning: " +
+	"use a bucket that has never had it")
+
+// deletedKeyError ends a create whose key has a delete marker that the store takes for an object.
+func deletedKeyError(key string, attempts, refused int) error {
+	if refused < attempts {
+		return &UnknownError{Key: key, Attempts: attempts, Last: errDeletedKey, Cause: errDeletedKey}
+	}
+	return fmt.Errorf("create %s: %w", key, errDeletedKey)
 }
 
 // settle reads back the key after a failed create. The outcome is settled if it holds these bytes (a nil error) or

@@ -46,6 +46,7 @@ func (b *Bucket) Probe(ctx context.Context) error {
 	if err := p.run(ctx); err != nil {
 		return fmt.Errorf("probe bucket %s: %w", b.url, explainVersioning(err, versions.seen()))
 	}
+	b.contact.deleteMarkers.Store(versions.deleteMarker.Load())
 	if !b.opts.local {
 		b.condition.start(b, versions.seen())
 	}
@@ -159,8 +160,10 @@ func (p *probe) second(ctx context.Context, key string, second []byte) error {
 	return fmt.Errorf("a second create was to be refused, but failed otherwise: %w", err)
 }
 
+const promiseRefuses = "a conditional create fails if the object exists"
+
 func errSecondCreate() error {
-	return &ProbeError{"a conditional create fails if the object exists", "a second create succeeded"}
+	return &ProbeError{promiseRefuses, "a second create succeeded"}
 }
 
 // race runs several concurrent creates of one key. A race without a winner because requests failed proves nothing, and

@@ -220,6 +220,9 @@ func (s *s3Store) Delete(ctx context.Context, key string) error {
 	if err != nil {
 		return classifyObject(err)
 	}
+	if aws.ToBool(out.DeleteMarker) {
+		reportDeleteMarker(ctx)
+	}
 	return confirmDelete(ctx, s, key, s3Response(out.ResultMetadata).StatusCode)
 }
 

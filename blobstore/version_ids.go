@@ -8,7 +8,10 @@ import (
 
 // versionIDs records whether an answer of the store had a version id, which shows that the bucket has versioning.
 // A create that is settled by reading its object back finds the id in the answer to that read.
-type versionIDs struct{ found atomic.Bool }
+type versionIDs struct {
+	found        atomic.Bool
+	deleteMarker atomic.Bool // a deletion has left one, as it also does while versioning is suspended
+}
 
 type versionIDsKey struct{}
 
@@ -28,6 +31,13 @@ func reportVersionID(ctx context.Context, id *string) {
 	}
 	if v, watched := ctx.Value(versionIDsKey{}).(*versionIDs); watched {
 		v.found.Store(true)
+	}
+}
+
+// reportDeleteMarker is what a driver calls if the answer to a deletion names a delete marker.
+func reportDeleteMarker(ctx context.Context) {
+	if v, watched := ctx.Value(versionIDsKey{}).(*versionIDs); watched {
+		v.deleteMarker.Store(true)
 	}
 }
 

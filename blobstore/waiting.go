@@ -16,7 +16,8 @@ const (
 
 // contact is what a bucket and all its views know of the store's state.
 type contact struct {
-	answered atomic.Bool // the store has answered at least once
+	answered      atomic.Bool // the store has answered at least once
+	deleteMarkers atomic.Bool // Probe has seen that deletions leave delete markers
 
 	mu         sync.Mutex
 	reportedAt time.Time
