@@ -92,6 +92,23 @@ func TestDirectoryReplacedDuringAWrite(t *testing.T) {
 	require.EqualValues(t, 3, mustWrite(t, s, batch(0, 2, 3)))
 }
 
+func TestDiskThatIsMountedAfterTheStartIsNotALoss(t *testing.T) {
+	o := journaltest.Options(t)
+	o.Dir = filepath.Join(o.Dir, "journal")
+	s := journaltest.Open(t, o)
+	mustWrite(t, s, batch(0, 1, 1))
+	require.NoError(t, s.Close())
+	back := replace(t, o.Dir)
+	s = journaltest.Open(t, o)
+	_, err := write(t, s, batch(0, 2, 2))
+	require.ErrorIs(t, err, journal.ErrDamaged)
+
+	back()
+	_, err = s.Fence(t.Context(), epoch)
+	requireOutage(t, err)
+	require.ErrorContains(t, err, "restart the node")
+}
+
 func TestDeletedDirectoryAcknowledgesNothing(t *testing.T) {
 	o := journaltest.Options(t)
 	s := journaltest.Open(t, o)

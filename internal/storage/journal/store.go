@@ -282,6 +282,9 @@ func (s *Store) checkDir(j *journal) error {
 	if !wasOpened || !s.dir.lacks(fileName(j.epoch)) {
 		return err
 	}
+	if _, missing := os.Stat(s.path(j.epoch)); missing == nil { // its disk was mounted after the start
+		return fmt.Errorf("%w; the directory that is there now has %s: restart the node to use it", err, fileName(j.epoch))
+	}
 	if j.err == nil {
 		_ = s.failed(j, fmt.Errorf("%w: %s: %w", ErrDamaged, s.path(j.epoch), errMissing)) // j.err has it
 	}
