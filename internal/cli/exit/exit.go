@@ -130,7 +130,7 @@ var kinds = []kind{
 	{errs.Has[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
 	{errs.Has[*UnsafeError], DataLoss, "use another store; docs/operations/stores.md says which are known, and what to set"},
 	{errs.Has[*node.UnsafeBucketError], DataLoss, tryUnsafe},
-	{errs.Has[*blobstore.ProbeError], DataLoss, "use another store; docs/operations/stores.md says which are known"},
+	{errs.Has[*blobstore.ProbeError], DataLoss, "use another store, or correct the bucket's settings; docs/operations/stores.md says which stores are known"},
 	{anyOf(wpd.ErrArchived, blobstore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/providers.md has the steps"},
 	{anyOf(node.ErrNoDeployment), NotFound, "check the bucket's URL and prefix; for the first start of a new deployment, leave out --require-existing"},
 	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
