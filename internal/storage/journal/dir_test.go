@@ -105,8 +105,12 @@ func TestDiskThatIsMountedAfterTheStartIsNotALoss(t *testing.T) {
 
 	back()
 	_, err = s.Fence(t.Context(), epoch)
-	requireOutage(t, err)
+	require.NotErrorIs(t, err, journal.ErrDamaged)
 	require.ErrorContains(t, err, "restart the node")
+	members := journal.Cluster{Running: func(string) (string, bool) { return "", true }}
+	refusal := members.CheckGone([]string{"n1"}, &journal.TooFewError{Problems: []error{err}})
+	require.ErrorContains(t, refusal, "restart the node")
+	require.NotContains(t, refusal.Error(), "port")
 }
 
 func TestDeletedDirectoryAcknowledgesNothing(t *testing.T) {

@@ -122,6 +122,9 @@ func (c *Cluster) CheckGone(identities []string, err error) error {
 	if !ok || c.Running == nil {
 		return nil
 	}
+	if errors.Is(errors.Join(short.Problems...), errMountedLate) {
+		return fmt.Errorf("a journal that exists is not given up: %w", short)
+	}
 	found := make([]string, len(identities))
 	var wg sync.WaitGroup
 	for i, problem := range short.Problems {

@@ -282,8 +282,8 @@ func (s *Store) checkDir(j *journal) error {
 	if !wasOpened || !s.dir.lacks(fileName(j.epoch)) {
 		return err
 	}
-	if _, missing := os.Stat(s.path(j.epoch)); missing == nil { // its disk was mounted after the start
-		return fmt.Errorf("%w; the directory that is there now has %s: restart the node to use it", err, fileName(j.epoch))
+	if _, missing := os.Stat(s.path(j.epoch)); missing == nil {
+		return fmt.Errorf("%s: %w", s.path(j.epoch), errMountedLate)
 	}
 	if j.err == nil {
 		_ = s.failed(j, fmt.Errorf("%w: %s: %w", ErrDamaged, s.path(j.epoch), errMissing)) // j.err has it
@@ -296,7 +296,10 @@ func (s *Store) checkHandle(h *localdisk.Handle) error {
 	return h.Check()
 }
 
-var errMissing = errors.New("the file is missing")
+var (
+	errMissing     = errors.New("the file is missing")
+	errMountedLate = errors.New("the file is in a directory that was mounted or put there after the node's start: restart the node to use it")
+)
 
 // checkComplete marks a journal as damaged if its file has lost records that this process synced.
 func (s *Store) checkComplete(j *journal, c *contents) {
