@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
 	"github.com/wpd-io/wpd/internal/cli/child"
 	"github.com/wpd-io/wpd/internal/cli/config"
@@ -114,8 +115,11 @@ func (s *Service) Run(ctx context.Context) error {
 		log.Info("stopping: answering accepted requests, flushing, sealing", "within", c.CloseTimeout)
 		start := time.Now()
 		if err := closeWithin(n, c.CloseTimeout); err != nil {
-			code, _ := exit.Classify(err)
-			return exit.Advise(exit.WithCode(code, fmt.Errorf("stop in good order: %w", err)), "start it again: what is missing is done first")
+			code, try := exit.Classify(err)
+			if !errs.Has[*blobstore.ProbeError](err) { // otherwise the next start would be refused
+				try = "start it again: what is missing is done first"
+			}
+			return exit.Advise(exit.WithCode(code, fmt.Errorf("stop in good order: %w", err)), try)
 		}
 		log.Info("stopped", "took", time.Since(start).Round(time.Millisecond))
 		return nil
