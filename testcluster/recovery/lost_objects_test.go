@@ -143,7 +143,7 @@ func (d *damaged) survive(kind lostKind) {
 		require.True(d, d.mem.Lose(key), key)
 	}
 
-	failures := d.startAndUse()
+	failures := withoutConsequences(d.startAndUse())
 	require.Equal(d, kind.recovers, len(failures) > 0, "%v", failures)
 	for _, err := range failures {
 		_, advice := exit.Classify(err)
@@ -276,12 +276,26 @@ func (d *damaged) packs() []string {
 	return slices.DeleteFunc(d.mem.Keys(fragment.PackPrefix(d.last.Epoch)), func(key string) bool { return strings.Contains(key, "index") })
 }
 
+// withoutConsequences drops the errors that only follow from another node's failure, if there is one. When the leader
+// stops for the damage, a second node's start can lose the outcome of a proposal. The third then has no majority.
+func withoutConsequences(failures []error) []error {
+	causes := slices.DeleteFunc(slices.Clone(failures), func(err error) bool {
+		return errors.Is(err, cluster.ErrUncertain) || errors.Is(err, context.DeadlineExceeded)
+	})
+	if len(causes) == 0 {
+		return failures
+	}
+	return causes
+}
+
 // startAndUse starts all nodes, and returns their errors and those of calls at the last one.
 func (d *damaged) startAndUse() (failures []error) {
 	started := make([]error, len(d.All()))
+	starting, stop := context.WithTimeout(d.Context(), 2*time.Minute)
+	defer stop()
 	var wg sync.WaitGroup
 	for _, i := range d.All() {
-		wg.Go(func() { started[i] = d.Node(i).Start(d.Context()) })
+		wg.Go(func() { started[i] = d.Node(i).Start(starting) })
 	}
 	wg.Wait()
 	failures = slices.DeleteFunc(started, func(err error) bool { return err == nil })
