@@ -43,3 +43,12 @@ func Pick[T any](quick, full T) T {
 	}
 	return quick
 }
+
+// Scale returns gate under the build tag slow and in the full run, and plain otherwise. It sizes a test that
+// plain "go test" runs with fewer seeds, rounds or bytes. Call it inside a test, as [Pick].
+func Scale[T any](plain, gate T) T {
+	if slow || Full() {
+		return gate
+	}
+	return plain
+}
