@@ -104,7 +104,9 @@ func (n *Node) openService() {
 	n.server.Ready()
 	n.wg.Go(func() { n.reach.Run(n.stopping) })
 	n.wg.Go(func() { n.reach.releaseWhileCutOff(n.stopping, n.logs) })
-	n.wg.Go(func() { n.mover.balance(n.stopping, n.cfg.Cluster.MovesPerSecond) })
+	if rate := n.cfg.Cluster.MovesPerSecond; rate >= 0 {
+		n.wg.Go(n.cfg.Jobs.Add(n.stopping, n.mover.balance(rate)))
+	}
 }
 
 // report is what the node tells with each renewal of its lease.

@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
@@ -61,7 +62,7 @@ type Config struct {
 	Store *blobstore.Bucket
 
 	// Log tunes writing and reading. Its Store, ScrubStore, Meta, Identity, Peers, Stateless, ReadOnly, Admit, Budget,
-	// DiskCache, Keys, EncryptByDefault, SpareBytes, Logger and Registerer are filled in by Open.
+	// DiskCache, Keys, EncryptByDefault, SpareBytes, Jobs, Logger and Registerer are filled in by Open.
 	Log wal.Config
 	// GC tunes retention, compaction and garbage collection.
 	GC GCConfig
@@ -108,6 +109,8 @@ type Config struct {
 	CacheIO func(do func() error) error
 	// Wall, in tests, is the wall clock that the node judges leases by.
 	Wall func() time.Time
+	// Jobs lets wpd's own tests hold and step the periodic jobs. Leave it nil.
+	Jobs *jobs.Set
 
 	// RequestTimeout bounds one request to the object store; default that of
 	// package blobstore.

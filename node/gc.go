@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
@@ -66,13 +67,12 @@ func (n *Node) openGC() error {
 	if err := n.register(append(n.gc.Collectors(), cleaner.Collectors()...)...); err != nil || c.Interval < 0 {
 		return err
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		n.gc.Run(n.draining)
-	}()
+	var running sync.WaitGroup
+	for _, job := range n.gc.Jobs() {
+		running.Go(n.cfg.Jobs.Add(n.draining, job))
+	}
 	n.closers = append(n.closers, func(context.Context) error {
-		<-done
+		running.Wait()
 		return nil
 	})
 	return nil

@@ -81,7 +81,7 @@ func (k writerKind) superviseWrites() {
 }
 
 func (k writerKind) startServices() {
-	k.n.wg.Go(k.n.router.Streams().Sweep)
+	k.n.wg.Go(k.n.cfg.Jobs.Add(k.n.draining, k.n.router.Streams().Sweep()))
 	k.n.txns.Start()
 }
 
@@ -121,9 +121,8 @@ func (k raftKind) prepareLogs(logs *wal.Config) (err error) {
 func (k raftKind) superviseLogs() error {
 	n := k.n
 	n.wg.Go(func() { n.watch(n.draining) })
-	n.wg.Go(func() {
-		watchForRecovery(n.draining, n.store.Background(), n.member, recoveryCheckEvery, &n.outages, n.cfg.Logger)
-	})
+	recovery := watchForRecovery(n.store.Background(), n.member, recoveryCheckEvery, &n.outages, n.cfg.Logger)
+	n.wg.Go(n.cfg.Jobs.Add(n.draining, recovery))
 	k.superviseWrites()
 	return nil
 }

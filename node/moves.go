@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
@@ -30,26 +31,17 @@ type mover struct {
 // moveEvery is how often the leader looks whether logs had better be elsewhere.
 const moveEvery = time.Second
 
-// balance has logs handed over so that all nodes have their share, while this
-// node leads, until ctx ends. rate is in moves per second; negative: none.
-func (mv *mover) balance(ctx context.Context, rate float64) {
-	if rate < 0 {
-		return
-	}
-	t := time.NewTicker(moveEvery)
-	defer t.Stop()
-	for left := 0.0; ; {
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
+// balance returns the job that has logs handed over so that all nodes have their share, while this
+// node leads. rate is in moves per second.
+func (mv *mover) balance(rate float64) jobs.Job {
+	left := 0.0
+	round := func(ctx context.Context) {
 		if left = min(left+rate, max(rate, 1)); left < 1 || !mv.member.Leads() {
-			continue
+			return
 		}
 		moves, err := mv.member.Moves(ctx, int(left))
 		if err != nil {
-			continue // this node leads no more; the next one looks
+			return // this node leads no more; the next one looks
 		}
 		for _, m := range moves {
 			left--
@@ -58,6 +50,7 @@ func (mv *mover) balance(ctx context.Context, rate float64) {
 			}
 		}
 	}
+	return jobs.Job{Name: jobs.Balance, Wait: jobs.Every(moveEvery), Round: round}
 }
 
 // handOver makes m.To the writer of a log. This node must be the leader. A crash between release

@@ -218,6 +218,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	logs.Keys = n.keys
 	logs.Store = n.store
 	logs.Meta = n.member
+	logs.Jobs = c.Jobs
 	logs.Logger = c.Logger
 	logs.Registerer = c.Registerer
 	logs.Identity = wal.Identity{Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(), Node: n.member.Identity()}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -27,7 +28,7 @@ func (n *Node) startOverdue() {
 		case <-n.stopping.Done():
 		}
 		if n.Err() == nil && !errors.Is(n.logs.Ready(), api.ErrClosed) {
-			n.catchUp(n.draining)
+			n.cfg.Jobs.Try(jobs.Collection, func() { n.catchUp(n.draining) })
 		}
 	}()
 	n.closers = append(n.closers, func(context.Context) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -12,12 +13,13 @@ import (
 func (n *Node) withSaver(closeLogs func(context.Context) error) func(context.Context) error {
 	saver := n.saver
 	ran := make(chan struct{})
+	run := n.cfg.Jobs.Add(n.draining, saver.Job())
 	n.wg.Go(func() {
 		select {
 		case <-n.served:
-			saver.Run(n.draining)
 		case <-n.draining.Done():
 		}
+		run()
 		close(ran)
 	})
 	return func(ctx context.Context) error {
@@ -45,9 +47,11 @@ func (n *Node) saveWhileOpening() {
 	ended := make(chan struct{})
 	n.wg.Go(func() {
 		defer close(ended)
-		if err := n.saver.SaveUrgent(n.draining); err != nil {
-			n.cfg.Logger.Debug("the first checkpoint is not written yet", "err", err) // the saver tries again, and reports
-		}
+		n.cfg.Jobs.Try(jobs.Checkpoint, func() {
+			if err := n.saver.SaveUrgent(n.draining); err != nil {
+				n.cfg.Logger.Debug("the first checkpoint is not written yet", "err", err) // the saver tries again, and reports
+			}
+		})
 	})
 	n.closers = append(n.closers, func(context.Context) error {
 		<-ended

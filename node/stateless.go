@@ -8,8 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/outage"
-	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -80,12 +80,10 @@ func (k statelessKind) superviseLogs() error {
 	n := k.n
 	ctx, stop := context.WithCancel(context.Background())
 	n.wg.Go(func() { n.watch(ctx) })
-	n.wg.Go(func() {
-		watchForSuccessor(ctx, n.member, n.logs.Creates, n.store.CreateFailure, &n.outages, n.cfg.Logger)
-	})
-	n.wg.Go(func() {
-		watchForRecovery(ctx, n.store.Background(), n.member, statelessRecoveryCheckEvery, &n.outages, n.cfg.Logger)
-	})
+	successor := watchForSuccessor(n.member, n.logs.Creates, n.store.CreateFailure, &n.outages, n.cfg.Logger)
+	n.wg.Go(n.cfg.Jobs.Add(ctx, successor))
+	recovery := watchForRecovery(n.store.Background(), n.member, statelessRecoveryCheckEvery, &n.outages, n.cfg.Logger)
+	n.wg.Go(n.cfg.Jobs.Add(ctx, recovery))
 	n.closers = append(n.closers, func(context.Context) error {
 		stop()
 		return nil
@@ -94,15 +92,15 @@ func (k statelessKind) superviseLogs() error {
 	return nil
 }
 
-// watchForSuccessor makes a stateless member fail when its log is fenced, by another instance or
-// by a recovery. creates counts the node's fragments.
-func watchForSuccessor(ctx context.Context, m *cluster.Member, creates func() uint64, createFailure func() error, outages *outage.Tracker, logger *slog.Logger) {
+// watchForSuccessor returns the job that makes a stateless member fail when its log is fenced, by another
+// instance or by a recovery. creates counts the node's fragments.
+func watchForSuccessor(m *cluster.Member, creates func() uint64, createFailure func() error, outages *outage.Tracker, logger *slog.Logger) jobs.Job {
 	created := creates()
 	failing := false
-	for retry.Sleep(ctx, successorCheckEveryBusy) == nil && m.Err() == nil {
+	return confirmationJob(m, jobs.After(successorCheckEveryBusy), func(ctx context.Context) {
 		idle := creates() == created
 		if idle && time.Since(cluster.LastConfirm(m)) < successorCheckEvery {
-			continue
+			return
 		}
 		checked := time.Now()
 		created = creates()
@@ -117,5 +115,5 @@ func watchForSuccessor(ctx context.Context, m *cluster.Member, creates func() ui
 			logger.Warn("this node cannot check whether a newer instance has taken over its bucket", "err", err)
 		}
 		failing = err != nil
-	}
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -24,22 +25,12 @@ const (
 	statelessRecoveryCheckEvery = 30 * time.Second
 )
 
-// watchForRecovery makes the member fail when a recovery has claimed the next incarnation. Only
-// the bucket tells: the recovery may be unable to reach this node, or to overtake its writes with
-// a seal. It returns when the member has failed or ctx ends. Its reads are the only requests of
-// an idle node, so it reports their outcomes to outages.
-func watchForRecovery(ctx context.Context, store *blobstore.Bucket, m *cluster.Member, every time.Duration, outages *outage.Tracker, logger *slog.Logger) {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
+// watchForRecovery returns the job that makes the member fail when a recovery has claimed the next
+// incarnation. Only the bucket tells: the recovery may be unable to reach this node, or to overtake its
+// writes with a seal. Its reads are the only requests of an idle node, so it reports their outcomes to outages.
+func watchForRecovery(store *blobstore.Bucket, m *cluster.Member, every time.Duration, outages *outage.Tracker, logger *slog.Logger) jobs.Job {
 	failing := false
-	for {
-		select {
-		case <-tick.C:
-		case <-m.Failed():
-			return
-		case <-ctx.Done():
-			return
-		}
+	return confirmationJob(m, jobs.Every(every), func(ctx context.Context) {
 		began := time.Now()
 		err := checkForRecovery(ctx, store, m)
 		if ctx.Err() != nil || m.Err() != nil {
@@ -50,7 +41,18 @@ func watchForRecovery(ctx context.Context, store *blobstore.Bucket, m *cluster.M
 			logger.Warn("this node cannot check whether its bucket was recovered elsewhere", "err", err)
 		}
 		failing = err != nil
+	})
+}
+
+// confirmationJob returns a job that ends once the member has failed.
+func confirmationJob(m *cluster.Member, wait func(context.Context) error, round func(context.Context)) jobs.Job {
+	waitUnlessFailed := func(ctx context.Context) error {
+		if err := wait(ctx); err != nil {
+			return err
+		}
+		return m.Err()
 	}
+	return jobs.Job{Name: jobs.Confirmation, Wait: waitUnlessFailed, Round: round}
 }
 
 // checkForRecovery is Member.CheckIncarnation for the price of a read, a tenth of that of a listing.

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
@@ -102,6 +103,8 @@ type Config struct {
 	// ScrubInterval is the minimum time between the starts of two passes over the bucket; default 24 h. The first pass
 	// starts after this interval or after 10 minutes, whichever is shorter.
 	ScrubInterval time.Duration
+	// Jobs lets wpd's own tests hold and step the periodic jobs. Leave it nil.
+	Jobs *jobs.Set
 
 	Logger     *slog.Logger          // nil: silent
 	Registerer prometheus.Registerer // nil: metrics are not exported

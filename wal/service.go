@@ -77,6 +77,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		},
 		Journals: cfg.Journals, Window: cfg.Window, UploadInterval: cfg.UploadInterval, BufferBytes: cfg.BufferBytes, ChainsMax: cfg.ChainsMax,
 		JournalBufferBytes: given.journalBufferBytes(), OnJournalBuffer: cfg.OnJournalBuffer, Alone: cfg.Peers == nil, Stateless: cfg.Stateless, Sealed: s.logs.sealed,
+		Jobs: cfg.Jobs,
 	})
 	s.logs.chains = s.chains
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
@@ -103,7 +104,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.tasks.Go(s.watchLogs)
 	s.tasks.Go(s.watchFallback)
 	if cfg.ScrubBytesPerSec > 0 {
-		s.tasks.Go(func() { s.scrub.Run(s.tasks.Context()) })
+		s.tasks.Go(cfg.Jobs.Add(s.tasks.Context(), s.scrub.Job()))
 	}
 	return s, nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -15,21 +16,13 @@ const (
 	sweepTimeout = 20 * time.Second // for one log
 )
 
-// Sweep deletes expired logs that no request comes for, until ctx ends. expiring returns the
+// Sweep returns the job that deletes expired logs that no request comes for. expiring returns the
 // logs with an expiry that this node looks after. A log's writer deletes it when it is asked
-// for its state, so Sweep only asks, and not before the time that the last answer gave.
-func Sweep(ctx context.Context, w Writer, expiring func() []Log, logger *slog.Logger) {
-	tick := time.NewTicker(sweepEvery)
-	defer tick.Stop()
+// for its state, so the job only asks, and not before the time that the last answer gave.
+func Sweep(w Writer, expiring func() []Log, logger *slog.Logger) jobs.Job {
 	var due map[fragment.LogID]fragment.Micros
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-		due = sweep(ctx, w, expiring(), due, logger)
-	}
+	round := func(ctx context.Context) { due = sweep(ctx, w, expiring(), due, logger) }
+	return jobs.Job{Name: jobs.Expiry, Wait: jobs.Every(sweepEvery), Round: round}
 }
 
 // SweepNow is one round of Sweep.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/trash"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
@@ -23,21 +24,26 @@ const (
 	purgeEveryMax = 24 * time.Hour
 )
 
-// runCleaner cleans beside the cycles, until ctx ends. wake starts a pass at once.
-func (s *Service) runCleaner(ctx context.Context, wake <-chan struct{}) {
+// cleanerJob cleans beside the cycles. wake starts a pass at once.
+func (s *Service) cleanerJob(wake <-chan struct{}) jobs.Job {
 	var warned time.Time
-	for s.cfg.Cleaner != nil {
-		select {
-		case <-time.After(min(s.cfg.Interval, cleanEvery)):
-		case <-wake:
-		case <-ctx.Done():
-			return
-		}
-		err := s.clean(ctx, &Report{}, trashcall.Cycle{}, false)
-		if err != nil && ctx.Err() == nil && time.Since(warned) >= s.cfg.Interval {
-			warned = time.Now()
-			s.cfg.Logger.Warn("garbage collection", "err", err)
-		}
+	return jobs.Job{
+		Name: jobs.Cleaning,
+		Wait: func(ctx context.Context) error {
+			select {
+			case <-time.After(min(s.cfg.Interval, cleanEvery)):
+			case <-wake:
+			case <-ctx.Done():
+			}
+			return context.Cause(ctx)
+		},
+		Round: func(ctx context.Context) {
+			err := s.clean(ctx, &Report{}, trashcall.Cycle{}, false)
+			if err != nil && ctx.Err() == nil && time.Since(warned) >= s.cfg.Interval {
+				warned = time.Now()
+				s.cfg.Logger.Warn("garbage collection", "err", err)
+			}
+		},
 	}
 }
 

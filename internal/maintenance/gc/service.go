@@ -31,6 +31,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/trash"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
@@ -119,7 +120,7 @@ type Service struct {
 	lastErr error
 }
 
-// New returns a Service. It does nothing in the background before Run.
+// New returns a Service. The caller runs its [Service.Jobs].
 func New(c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	store := &countingStore{Store: reserve.FailFast(c.Store)}
@@ -152,25 +153,32 @@ func (s *Service) Collectors() []prometheus.Collector {
 	return set.All
 }
 
-// Run does a cycle every Interval, until ctx ends.
-func (s *Service) Run(ctx context.Context) {
-	var cleaner sync.WaitGroup
-	defer cleaner.Wait()
-	wake := make(chan struct{}, 1)
-	cleaner.Go(func() { s.runCleaner(ctx, wake) })
-	for pause := min(s.cfg.Interval, firstCycle); s.sleep(ctx, pause) == nil; pause = s.cfg.Interval {
-		if s.require() != nil {
-			continue
-		}
-		err := s.inTurn(ctx, &Report{}, s.withRoom(trashcall.Cycle{}, s.background))
-		s.record(ctx, err)
-		if err != nil && ctx.Err() == nil {
-			s.cfg.Logger.Warn("garbage collection", "err", adviseQuota(err))
-		}
-		if s.staysFull() && len(wake) == 0 {
-			wake <- struct{}{}
-		}
+// Jobs returns the work of the background: a cycle every Interval, and beside it the Cleaner.
+func (s *Service) Jobs() []jobs.Job {
+	wakeCleaner := make(chan struct{}, 1)
+	pause := min(s.cfg.Interval, firstCycle)
+	cycles := jobs.Job{
+		Name: jobs.Collection,
+		Wait: func(ctx context.Context) error { return s.sleep(ctx, pause) },
+		Round: func(ctx context.Context) {
+			pause = s.cfg.Interval
+			if s.require() != nil {
+				return
+			}
+			err := s.inTurn(ctx, &Report{}, s.withRoom(trashcall.Cycle{}, s.background))
+			s.record(ctx, err)
+			if err != nil && ctx.Err() == nil {
+				s.cfg.Logger.Warn("garbage collection", "err", adviseQuota(err))
+			}
+			if s.staysFull() && len(wakeCleaner) == 0 {
+				wakeCleaner <- struct{}{}
+			}
+		},
 	}
+	if s.cfg.Cleaner == nil {
+		return []jobs.Job{cycles}
+	}
+	return []jobs.Job{cycles, s.cleanerJob(wakeCleaner)}
 }
 
 // Collect does a whole cycle for the whole cluster now, and returns when the space is free. It leaves the items

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -32,7 +33,9 @@ func sealed(t *testing.T, c Config) (*chaintest.World, *Service, fragment.LogID)
 
 func runInBackground(t *testing.T, s *Service) {
 	var wg sync.WaitGroup
-	wg.Go(func() { s.Run(t.Context()) })
+	for _, job := range s.Jobs() {
+		wg.Go(new(jobs.Set).Add(t.Context(), job))
+	}
 	t.Cleanup(wg.Wait)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logcall"
 	"github.com/wpd-io/wpd/internal/contract/membership/callee"
@@ -236,9 +237,9 @@ func (s *Streams) waitHere(ctx context.Context, r streams.Request) {
 	}
 }
 
-// Sweep deletes expired logs that this node writes, or that no node does.
-func (s *Streams) Sweep() {
-	streams.Sweep(s.router.cfg.Draining, s, s.expiring, s.router.cfg.Logger)
+// Sweep returns the job that deletes expired logs that this node writes, or that no node does.
+func (s *Streams) Sweep() jobs.Job {
+	return streams.Sweep(s, s.expiring, s.router.cfg.Logger)
 }
 
 // SweepNow is one round of Sweep.

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -52,7 +53,7 @@ func (s *Set) tendCuts(c *Chain) {
 			case request > m.CutsDone:
 				err = s.serveCuts(s.tasks.Context(), c, request)
 			case idle:
-				err = c.Writer.CutIdle(s.tasks.Context())
+				s.cfg.Jobs.Try(jobs.IdleCut, func() { err = c.Writer.CutIdle(s.tasks.Context()) })
 			}
 			if err != nil && c.Alive() && c.Writer.Err() == nil && !errors.Is(err, context.Canceled) {
 				s.cfg.Logger.Warn("cut a chain for compaction", "chain", c.Epoch, "err", err)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -45,6 +46,7 @@ type Config struct {
 	JournalBufferBytes int64
 	// Sealed is called once a chain's seal is committed and its appends are answered.
 	Sealed func(*Chain)
+	Jobs   *jobs.Set // may hold the cuts of idle chains; nil: nothing does
 }
 
 // Set is the chains of one node. Safe for concurrent use.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -50,7 +51,7 @@ type Config struct {
 	// Stateless says that the bucket holds the node's metadata, which are then checked too.
 	Stateless bool
 
-	BytesPerSec int64         // the read rate; Run needs a positive one
+	BytesPerSec int64         // the read rate; Job needs a positive one
 	Interval    time.Duration // from the start of one pass to the start of the next
 
 	// Chain returns the identity that the objects of a chain must carry.
@@ -60,14 +61,14 @@ type Config struct {
 	Written func(fragment.Epoch) uint64
 }
 
-// Scrubber scrubs one node's share of the bucket. Run does the work; the other
+// Scrubber scrubs one node's share of the bucket. Job does the work; the other
 // exported methods may be called at any time.
 type Scrubber struct {
 	cfg      Config
 	store    *pacedStore
 	bytes    atomic.Uint64 // read so far
 	progress *progress
-	gaveUp   bool // the previous step was skipped; used by Run only
+	gaveUp   bool // the previous step was skipped; used by Job only
 }
 
 // New returns a Scrubber that has not started.
@@ -80,14 +81,17 @@ func New(cfg Config) *Scrubber {
 	return x
 }
 
-// Run scrubs until ctx ends.
-func (x *Scrubber) Run(ctx context.Context) {
-	for wait := x.firstWait(); retry.Sleep(ctx, wait) == nil; {
-		began := time.Now()
-		if x.pass(ctx) != nil {
-			return // ctx has ended
-		}
-		wait = x.cfg.Interval - time.Since(began)
+// Job returns the job that scrubs, one pass in each round.
+func (x *Scrubber) Job() jobs.Job {
+	wait := x.firstWait()
+	return jobs.Job{
+		Name: jobs.Scrub,
+		Wait: func(ctx context.Context) error { return retry.Sleep(ctx, wait) },
+		Round: func(ctx context.Context) {
+			began := time.Now()
+			_ = x.pass(ctx) // it fails only if ctx has ended, which ends the job too
+			wait = x.cfg.Interval - time.Since(began)
+		},
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
@@ -142,7 +143,7 @@ func (w *world) start(changes ...func(*scrub.Config)) *scrubber {
 	}
 	x := &scrubber{Scrubber: scrub.New(c), t: w.t, store: store}
 	var running sync.WaitGroup
-	running.Go(func() { x.Run(w.t.Context()) })
+	running.Go(new(jobs.Set).Add(w.t.Context(), x.Job()))
 	w.t.Cleanup(running.Wait)
 	return x
 }

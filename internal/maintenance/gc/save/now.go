@@ -13,10 +13,10 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
-// interimBurst is how many interim checkpoints SaveNow writes in a row. After that it keeps the pace of Run.
+// interimBurst is how many interim checkpoints SaveNow writes in a row. After that it keeps the pace of Job.
 const interimBurst = 10
 
-// ErrDeferred means that SaveNow has left the changes to the leader's Run.
+// ErrDeferred means that SaveNow has left the changes to the leader's Job.
 var ErrDeferred = fmt.Errorf("the next checkpoint may take %v; wpd gc run writes it now, and wpd cluster upgrade ends such delays", ordinaryEvery)
 
 // limits bound the checkpoints that a node writes between cycles.
@@ -56,7 +56,7 @@ func (s *Saver) SaveNow(ctx context.Context) error {
 	if err := s.saveChanges(ctx, cluster, collection); err != nil {
 		return err
 	}
-	if urgent <= collection.Changed { // so Run does not count the same change against the limit
+	if urgent <= collection.Changed { // so Job does not count the same change against the limit
 		s.saved.Store(urgent)
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
@@ -77,18 +78,19 @@ func (s *Saver) setErr(err error) {
 	s.lastErr = err
 }
 
-// Run saves urgent changes while this node leads, until ctx ends. Every node notes them, so a
-// new leader saves what the old one did not.
-func (s *Saver) Run(ctx context.Context) {
+// Job saves urgent changes while this node leads. Every node notes them, so a new leader saves what
+// the old one did not.
+func (s *Saver) Job() jobs.Job {
 	ordinary := s.limits().ordinary
 	delayed := false
-	for pause := lookEvery; retry.Sleep(ctx, pause) == nil; {
+	pause := lookEvery
+	round := func(ctx context.Context) {
 		pause = lookEvery
 		urgent := s.Meta.LastUrgent()
 		cluster, _ := s.current()
 		if urgent <= s.saved.Load() || !s.Meta.Leads() || cluster.Feature < fsm.LevelCollection {
 			s.setErr(nil)
-			continue
+			return
 		}
 		interim := cluster.Feature >= checkpoint.LevelInterim
 		if !interim && !ordinary.Allow() {
@@ -96,7 +98,7 @@ func (s *Saver) Run(ctx context.Context) {
 				s.Logger.Warn("the latest holds, forks and settings reach the bucket late; wpd gc run saves them now, and wpd cluster upgrade ends such delays", "within", ordinaryEvery)
 			}
 			delayed = true
-			continue
+			return
 		}
 		delayed = false
 		err := s.SaveUrgent(ctx)
@@ -110,6 +112,8 @@ func (s *Saver) Run(ctx context.Context) {
 			pause = retryAfter
 		}
 	}
+	wait := func(ctx context.Context) error { return retry.Sleep(ctx, pause) }
+	return jobs.Job{Name: jobs.Checkpoint, Wait: wait, Round: round}
 }
 
 // SaveUrgent makes sure that a checkpoint has the last urgent change.
