@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/node"
@@ -58,7 +59,7 @@ func trickle(t *testing.T, budget int) (acks []time.Duration, creates float64) {
 	store := blobtest.NewFaults(blobtest.LikeS3(blobtest.NewMem(), 2))
 	bucket := blobstore.New(store, blobstore.Options{})
 	defer bucket.Close()
-	n, err := node.Open(t.Context(), node.Config{Store: bucket, RequestBudget: budget})
+	n, err := node.Open(t.Context(), node.Config{Store: bucket, RequestBudget: budget, Jobs: jobs.Held()})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, n.Close()) }()
 	log, err := n.Client().Create(t.Context(), "trickle", wpd.LogConfig{})

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/fencing"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -227,13 +228,13 @@ func TestWatchingIsFreeOfRequestsToTheBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := blobtest.NewMem()
 		store := &countingReads{Raw: mem}
-		c := testcluster.New(t, 1, testcluster.WithStore(store))
+		c := testcluster.New(t, 1, testcluster.WithStore(store), testcluster.WithConfig(func(_ int, c *node.Config) { c.Jobs = jobs.Held() }))
 		watched(t, c.Client(), "exclusive", wpd.Exclusive())
 		watched(t, c.Client(), "named", wpd.ProducerID("p"))
 		keys, reads := mem.Keys(""), store.reads.Load()
 		time.Sleep(2 * time.Second)
 		require.Equal(t, keys, mem.Keys(""))
-		require.LessOrEqual(t, store.reads.Load(), reads+1, "an idle node looks for a recovery")
+		require.Equal(t, reads, store.reads.Load())
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -115,12 +116,15 @@ func TestHTTPBounds(t *testing.T) {
 func TestReady(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w, _ := newWorld(t)
+		w.Config.Jobs = &jobs.Set{}
 		p := start(t, w)
 		require.NoError(t, p.Node.Ready(t.Context()))
 
+		require.NoError(t, w.Config.Jobs.Hold(t.Context()))
 		reads := p.Faults.Count(blobtest.Read)
 		require.NoError(t, p.Node.Ready(t.Context()))
 		require.Equal(t, reads, p.Faults.Count(blobtest.Read), "the store is not asked each time")
+		w.Config.Jobs.Release()
 		time.Sleep(10 * time.Second)
 		broken := p.Faults.Add(blobtest.Fault{Kind: blobtest.Read, Before: errors.New("broken wire")})
 		err := p.Node.Ready(t.Context())

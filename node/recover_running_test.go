@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -25,7 +26,8 @@ func nobodyAnswers(context.Context, string, string) bool { return false }
 func TestRecoveryBesideRunningNodes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := newStore(t)
-		c := testcluster.New(t, 3, testcluster.WithStore(mem))
+		held := jobs.Held(jobs.Checkpoint)
+		c := testcluster.New(t, 3, testcluster.WithStore(mem), testcluster.WithConfig(func(_ int, c *node.Config) { c.Jobs = held }))
 		requireWrites(t, c, 0, "a")
 		conf := node.RecoverConfig{Store: blobstore.New(mem, blobstore.Options{}), DataDir: t.TempDir()}
 		keys := mem.Keys("")
@@ -38,6 +40,7 @@ func TestRecoveryBesideRunningNodes(t *testing.T) {
 		require.Equal(t, "n2 at n2:7070", alive.Nodes[1])
 		require.Equal(t, keys, mem.Keys(""))
 
+		held.Release()
 		conf.Force = true
 		r, err := node.OpenRecovery(t.Context(), conf)
 		require.NoError(t, err)

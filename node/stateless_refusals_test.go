@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/topics"
@@ -36,9 +37,8 @@ import (
 const (
 	// confirmTime is what slowConfirmations adds to each. It is far above the store's other latencies.
 	confirmTime = time.Second
-	// sharedTime is enough for the two confirmations that a burst of requests may need. Each may have to wait for one
-	// that the node has begun by itself.
-	sharedTime = 5 * confirmTime
+	// sharedTime is enough for the two confirmations that a burst of requests may need.
+	sharedTime = 3 * confirmTime
 	// refusals is the number of batches that a Writer has in flight.
 	refusals = 64
 )
@@ -108,6 +108,7 @@ func TestStatelessRefusalsShareAConfirmation(t *testing.T) {
 					var network testcluster.Network
 					b := newStatelessBucket(t)
 					b.config.Listener = network.Listen()
+					b.config.Jobs = jobs.Held(jobs.Confirmation)
 					in := b.start()
 					defer in.kill()
 					var service api.Service = node.Router(in.Node)
@@ -146,20 +147,14 @@ func TestStatelessRefusalsShareAConfirmation(t *testing.T) {
 // lateConfirmations reads at once, and holds the result back.
 type lateConfirmations struct {
 	blobstore.Raw
-	running atomic.Int64
 	holding atomic.Bool
 	held    atomic.Int64
 	release chan struct{}
 }
 
 func (s *lateConfirmations) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	if length != metalog.HeadLen {
-		return s.Raw.ReadRange(ctx, key, offset, length)
-	}
-	s.running.Add(1)
-	defer s.running.Add(-1)
 	data, size, err := s.Raw.ReadRange(ctx, key, offset, length)
-	if !s.holding.Load() {
+	if length != metalog.HeadLen || !s.holding.Load() {
 		return data, size, err
 	}
 	s.held.Add(1)
@@ -171,27 +166,18 @@ func (s *lateConfirmations) ReadRange(ctx context.Context, key string, offset, l
 	}
 }
 
-// awaitIdle returns when no confirmation is running. The node also begins some by itself, and a request does not share
-// one that began before it.
-func (s *lateConfirmations) awaitIdle() {
-	synctest.Wait()
-	for s.running.Load() > 0 {
-		time.Sleep(time.Millisecond)
-		synctest.Wait()
-	}
-}
-
 // A confirmation that has read before the successor's start says nothing about a later batch.
 func TestStatelessRefusalNeedsALaterConfirmation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
+		b.config.Jobs = jobs.Held(jobs.Confirmation) // a request does not share a confirmation that began before it
 		old := b.connect()
 		late := &lateConfirmations{Raw: old.faults, release: make(chan struct{})}
 		old.store = blobstore.New(late, blobstore.Options{})
 		require.NoError(t, b.open(old))
 		defer old.kill()
 		p := openRawProducer(t, node.Router(old.Node), old.put(t, "a", "1"))
-		late.awaitIdle()
+		synctest.Wait()
 
 		late.holding.Store(true)
 		early := p.send(1, 99)

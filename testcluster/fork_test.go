@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -31,6 +32,7 @@ type family struct {
 	mem    *blobtest.Mem
 	faults *blobtest.Faults
 	logs   map[string]*familyLog
+	jobs   jobs.Set
 }
 
 type familyLog struct {
@@ -47,6 +49,7 @@ func inFamily(t *testing.T, nodes int, script func(f *family), opts ...Option) {
 		f.faults = blobtest.NewFaults(f.mem)
 		f.Cluster = New(t, nodes, append(opts, WithStore(f.faults), WithConfig(func(i int, c *node.Config) {
 			c.Log.CutFragments, c.GC.Interval = 4, -1
+			c.Jobs = &f.jobs
 			if i == 0 {
 				c.Log.CacheBytes = -1
 			}
@@ -532,6 +535,7 @@ func TestForkCopiesNothing(t *testing.T) {
 			f.AwaitReady()
 		}
 		time.Sleep(time.Second)
+		require.NoError(f, f.jobs.Hold(f.T.Context()))
 		entries := f.faults.Add(blobtest.Fault{Kind: blobtest.Read, Match: func(op blobtest.Op) bool { return !strings.HasPrefix(op.Key, "index/") }})
 		creates, reads := f.faults.Count(blobtest.Create), f.faults.Count(blobtest.Read)
 		f.fork("a", "b", 0)

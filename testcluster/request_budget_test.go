@@ -8,12 +8,17 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/node"
 )
 
 // $50 a month buy 3.86 creates a second on S3.
 func TestRequestBudget(t *testing.T) {
-	inJournaled(t, 1, func(_ int, c *node.Config) { c.RequestBudget = 50 }, func(x *journaled) {
+	configure := func(_ int, c *node.Config) {
+		c.RequestBudget = 50
+		c.Jobs = jobs.Held()
+	}
+	inJournaled(t, 1, configure, func(x *journaled) {
 		require.NoError(x, x.log.Configure(x.soon(), func(c *wpd.LogConfig) { c.Durability = wpd.DurabilityBucket }))
 		x.put(1, wpd.DurabilityBucket)
 		for range 5 {

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -25,7 +26,7 @@ import (
 // start opens a node in memory, stopped at the end of the test.
 func start(t *testing.T, c wal.Config) *testcluster.Proc {
 	t.Helper()
-	w := &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Log: c}}
+	w := &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Log: c, Jobs: jobs.Held()}} // tests count requests
 	p, err := w.Start(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Stop()) })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -38,7 +39,7 @@ func TestSizesFollowSpareMemory(t *testing.T) {
 // startWithin opens a node with a memory limit, and a log with a writer.
 func startWithin(t *testing.T, memoryLimit int64, c wal.Config) (*testcluster.Proc, *wpd.Log, *wpd.Writer) {
 	t.Helper()
-	world := &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Log: c, MemoryLimit: memoryLimit}}
+	world := &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Log: c, MemoryLimit: memoryLimit, Jobs: jobs.Held()}}
 	p, err := world.Start(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Stop()) })

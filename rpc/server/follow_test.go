@@ -53,7 +53,7 @@ func TestFollowersWithTheirConnections(t *testing.T) {
 // of the next entry.
 func TestIdleFollowers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, wal.Config{CutAge: time.Hour, ScrubBytesPerSec: -1}) // cuts and the scrub ask for themselves
+		w := newWorld(t, wal.Config{})
 		const logs, each = 100, 10
 		var ids []fragment.LogID
 		var producers []producer

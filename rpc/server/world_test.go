@@ -22,6 +22,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -210,7 +211,7 @@ type world struct {
 func newNode(t testing.TB, c wal.Config) (*testcluster.Proc, *blobtest.Mem) {
 	t.Helper()
 	mem := blobtest.NewMem()
-	w := &testcluster.World{Raw: mem, Config: node.Config{Log: c, GC: node.GCConfig{Interval: -1}}} // tests count requests to the store
+	w := &testcluster.World{Raw: mem, Config: node.Config{Log: c, Jobs: jobs.Held()}} // tests count requests to the store
 	p, err := w.Start(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Stop()) })

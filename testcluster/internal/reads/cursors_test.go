@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/membership/nodestate"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
@@ -296,7 +297,12 @@ func TestRaftCommitsDoNotRiseWithCursors(t *testing.T) {
 	commits := map[int]uint64{}
 	for _, n := range []int{50, 1000} {
 		registry := prometheus.NewRegistry()
-		inCursorWorld(t, 1, func(c *node.Config) { c.Registerer, c.GC.Interval, c.RequestBudget = registry, -1, 250 }, func(w *cursorWorld) {
+		configure := func(c *node.Config) {
+			c.Registerer = registry
+			c.RequestBudget = 250
+			c.Jobs = jobs.Held()
+		}
+		inCursorWorld(t, 1, configure, func(w *cursorWorld) {
 			w.add(seconds)
 			log, readers := w.at(0), make([]*wpd.CursorReader, n)
 			var all sync.WaitGroup
@@ -351,7 +357,7 @@ func TestRaftCommitsDoNotRiseWithCursors(t *testing.T) {
 }
 
 func TestRepeatedCommitCostsNoCreate(t *testing.T) {
-	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
+	inCursorWorld(t, 1, func(c *node.Config) { c.Jobs = jobs.Held() }, func(w *cursorWorld) {
 		r, err := w.log.CursorReader(w.ctx, "billing", wpd.Earliest)
 		require.NoError(w, err)
 		createsOfCommit := func() int {

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 )
@@ -103,7 +104,11 @@ func TestHeartbeatsPassCommitsInAnOutage(t *testing.T) {
 
 func TestRepeatedCommitsShareOneRefresh(t *testing.T) {
 	const partitions, refresh = 8, time.Minute
-	onOneNode(t, partitions, func(c *node.Config) { c.Kafka.GroupRetention = 168 * refresh }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+	configure := func(c *node.Config) {
+		c.Kafka.GroupRetention = 168 * refresh
+		c.Jobs = jobs.Held()
+	}
+	onOneNode(t, partitions, configure, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
 		findGroupCoordinator(t, conn)
 		consumer, offsets := groupMember{generation: -1}, make([]int64, partitions)
 		createsOf := func(commit kmsg.Request) int {

@@ -9,7 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -17,14 +19,6 @@ import (
 // coordinatorHost returns the name of the node that coordinates the group "g"; empty: there is none for now.
 func coordinatorHost(conn *kafkatest.Conn) string {
 	return kafkatest.Ask[*kmsg.FindCoordinatorResponse](conn, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}).Host
-}
-
-// joins reports whether a node lets a member join the group "g". Balancing may move its coordinator at any time.
-func joins(c *kafkatest.Cluster, node string) bool {
-	i := slices.Index(c.Names(c.All()...), node)
-	return i >= 0 && kafkatest.Ask[*kmsg.JoinGroupResponse](c.Conn(i), &kmsg.JoinGroupRequest{
-		Group: "g", SessionTimeoutMillis: int32(shortSession.Milliseconds()), ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
-	}).ErrorCode == 0
 }
 
 // leadsAny reports whether Metadata names a node as the leader of a partition of the topic "t".
@@ -60,7 +54,8 @@ func TestClientsLeaveSickNode(t *testing.T) {
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c := kafkatest.Start(t, 3, nil)
+				balancing := jobs.Held(jobs.Balance) // it could move the coordinator before a member has joined
+				c := kafkatest.Start(t, 3, func(c *node.Config) { c.Jobs = balancing })
 				c.CreateTopic("t", 6)
 				sick := slices.Index(c.Names(c.All()...), coordinatorHost(c.Conn(0)))
 				well, sickName := (sick+1)%3, c.Node(sick).Name
@@ -91,9 +86,10 @@ func TestClientsLeaveSickNode(t *testing.T) {
 				requireStored(t, c, conn, sequenced(1, "b"), 1)
 				t.Logf("stored after %v", time.Since(began))
 				require.Less(t, time.Since(began), 10*time.Second)
-				c.Await("a member of the group", func() bool { return joins(c, coordinatorHost(conn)) })
+				joinClassic(t, c.Conn(slices.Index(c.Names(c.All()...), coordinatorHost(conn))))
 				require.Equal(t, []string{"a", "b"}, valuesOf(t, conn.Fetch("t", 0, 0)))
 
+				balancing.Release()
 				mend()
 				time.Sleep(2 * time.Second) // it has an open chain again, but is still sick
 				require.False(t, leadsAny(conn, sickName))

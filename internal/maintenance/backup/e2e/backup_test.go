@@ -42,6 +42,7 @@ func (w *world) history() {
 func TestBackupRestores(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
+		require.NoError(t, w.home.Config.Jobs.Hold(t.Context()))
 		w.history()
 		r, err := node.Backup(t.Context(), w.proc.Node, node.BackupConfig{ToStore: open(w.target)})
 		require.NoError(t, err)
@@ -60,6 +61,7 @@ func TestBackupRestores(t *testing.T) {
 func TestBackupIsIncrementalAndBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
+		require.NoError(t, w.home.Config.Jobs.Hold(t.Context()))
 		w.history()
 		w.backUp()
 		require.Zero(t, w.backUp().CopiedObjects)

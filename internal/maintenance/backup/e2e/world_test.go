@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -46,6 +47,7 @@ func homeOn(t *testing.T, mem *blobtest.Mem) *testcluster.World {
 func newWorld(t *testing.T) *world {
 	w := &world{T: t, source: blobtest.NewMem(), target: blobtest.NewMem(), ends: make(map[string]wpd.LSN)}
 	w.home = homeOn(t, w.source)
+	w.home.Config.Jobs = &jobs.Set{}
 	w.start()
 	t.Cleanup(func() { w.proc.Crash() })
 	return w

@@ -102,7 +102,7 @@ func (w *world) listedOfType(kind string) int {
 }
 
 func TestAPartitionMovesAfterItsRevocation(t *testing.T) {
-	inWorld(t, 1, nil, func(w *world) {
+	inWorld(t, 1, holdJobs, func(w *world) {
 		a, b := w.consumer("g", "a"), w.consumer("g", "")
 		require.NoError(w, errors.Join(a.beat(), b.beat(), a.idle(), a.idle(), b.idle()))
 		require.Equal(w, [][]int32{{0}, nil}, [][]int32{a.partitions(), b.partitions()})

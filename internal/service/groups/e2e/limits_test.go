@@ -168,7 +168,11 @@ func TestCostOfManyGroups(t *testing.T) {
 		commits := map[int]uint64{}
 		counts := testlevel.Pick([]int{20, 100}, []int{50, 1000})
 		for _, n := range counts {
-			inWorld(t, 3, func(c *node.Config) { c.Kafka.GroupJournal, c.RequestBudget = journal, 250 }, func(w *world) {
+			configure := func(c *node.Config) {
+				c.Kafka.GroupJournal, c.RequestBudget = journal, 250
+				holdJobs(c)
+			}
+			inWorld(t, 3, configure, func(w *world) {
 				all := make([]*member, n)
 				for i := range all {
 					all[i] = w.member(fmt.Sprint("g", i))

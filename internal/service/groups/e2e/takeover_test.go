@@ -182,7 +182,7 @@ func TestBucketOutage(t *testing.T) {
 }
 
 func TestCommitsOfOneConnectionOverlapInOrder(t *testing.T) {
-	inWorld(t, 1, nil, func(w *world) {
+	inWorld(t, 1, holdJobs, func(w *world) {
 		const latency = 100 * time.Millisecond
 		a := w.member("g")
 		w.settle(a)

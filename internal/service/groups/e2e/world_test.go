@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/service/groups"
@@ -27,6 +28,9 @@ type world struct {
 	*testing.T
 	*kafkatest.Cluster
 }
+
+// holdJobs is the configuration of the tests that count requests.
+func holdJobs(c *node.Config) { c.Jobs = jobs.Held() }
 
 func inWorld(t *testing.T, nodes int, configure func(*node.Config), test func(w *world), opts ...testcluster.Option) {
 	bubble.Test(t, func(t *testing.T) {
