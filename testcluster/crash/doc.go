@@ -22,6 +22,8 @@
 //
 // # Tests
 //
+// The tests of wpd that use this package are in testcluster/internal/faults.
+//
 // TestCrashPoints records a node with a real data directory and file:// bucket. Every
 // operation is a crash point, tried with several subsets of the unsynced data. The ledger of
 // acknowledged entries ends at the same moment. The test then opens a node on the remains,

@@ -12,6 +12,9 @@ import (
 	"github.com/wpd-io/wpd/testcluster/crash"
 )
 
+// dirEnv names the directory of the recorded process.
+const dirEnv = "WPD_CRASH_DIR"
+
 // scribble does some things to a directory, and says a word in the midst of them.
 func scribble(t *testing.T, dir string) {
 	in := func(name string) string { return filepath.Join(dir, name) }

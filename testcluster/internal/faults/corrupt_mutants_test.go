@@ -1,4 +1,4 @@
-package corrupt
+package faults
 
 import (
 	"bytes"
@@ -83,7 +83,7 @@ const bytesMax = 256 << 20
 // that is started on it. Each must find the damage, and report what it hits, or give the
 // answers that it gave before.
 func TestMutants(t *testing.T) {
-	seed := newSeed(t)
+	seed := seed(t)
 	total := &counts{}
 	var trials []*trial
 	dir := t.TempDir()

@@ -1,12 +1,10 @@
-package corrupt
+package faults
 
 import (
 	"context"
 	"math/rand/v2"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -23,11 +21,8 @@ import (
 	"github.com/wpd-io/wpd/wal"
 )
 
-// seedEnv names the seed of TestNode; without it there is a new one each time.
-const seedEnv = "WPD_TEST_SEED"
-
-// patience is the timeout of waits that must succeed.
-const patience = time.Minute
+// tamperedPatience is the timeout of waits that must succeed.
+const tamperedPatience = time.Minute
 
 // requestTimeout is short, so that a fault which runs into it does not cost much. But
 // azurite takes longer than that to list some thousand objects on a busy machine, and a
@@ -39,9 +34,9 @@ func requestTimeout(kind stores.Kind) time.Duration {
 	return 100 * time.Millisecond
 }
 
-// weather is what goes wrong with a node's requests. Most of its reads are of
+// requestFaults is what goes wrong with a node's requests. Most of its reads are of
 // creates that have failed.
-func weather(timeout time.Duration) []tamper.Fault {
+func requestFaults(timeout time.Duration) []tamper.Fault {
 	return []tamper.Fault{
 		{Kind: tamper.Create, Chance: 0.04, Do: tamper.Drop, Name: "create: drop"},
 		{Kind: tamper.Create, Chance: 0.04, Do: tamper.Lie, Status: 412},
@@ -124,18 +119,6 @@ func runNode(t *testing.T, addr, url string, timeout time.Duration, setenv func(
 	require.NoError(t, direct.Close())
 }
 
-// seed is that of all that is drawn.
-func seed(t *testing.T) uint64 {
-	s := rand.Uint64N(1 << 32)
-	if env := os.Getenv(seedEnv); env != "" {
-		var err error
-		s, err = strconv.ParseUint(env, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Logf("repeat with %s=%d", seedEnv, s)
-	return s
-}
-
 // lives are those of one node.
 type lives struct {
 	t         *testing.T
@@ -165,7 +148,7 @@ func (l *lives) begin() *life {
 	require.NoError(l.t, err)
 	l.t.Cleanup(func() { require.NoError(l.t, p.Close()) })
 	x := &life{lives: l, proxy: p}
-	for _, f := range weather(l.timeout) {
+	for _, f := range requestFaults(l.timeout) {
 		x.rules = append(x.rules, p.Add(f))
 	}
 	l.setenv(p.Addr())
@@ -185,7 +168,7 @@ func (l *lives) begin() *life {
 
 // open opens the node. Like a process supervisor, it tries again if a read has failed too often.
 func (x *life) open() (err error) {
-	ctx, cancel := context.WithTimeout(x.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(x.t.Context(), tamperedPatience)
 	defer cancel()
 	for x.node == nil && ctx.Err() == nil {
 		x.node, err = node.Open(ctx, node.Config{
@@ -205,7 +188,7 @@ func (x *life) demanded() []*tamper.Rule {
 // creates under way.
 func (x *life) end(load testcluster.Load) {
 	x.t.Helper()
-	ctx, cancel := context.WithTimeout(x.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(x.t.Context(), tamperedPatience)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- load.Run(ctx, x.node.Client()) }()

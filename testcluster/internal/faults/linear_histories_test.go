@@ -1,7 +1,6 @@
-package linear
+package faults
 
 import (
-	"flag"
 	"fmt"
 	"runtime/debug"
 	"sync"
@@ -14,8 +13,6 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
-
-var seedFlag = flag.Uint64("seed", 1, "what chance starts from")
 
 // logsMax is how many logs a cluster has at the same time. They share its bad
 // weather, and the cost of it.
@@ -78,7 +75,7 @@ func TestHistories(t *testing.T) {
 	all := figures.Scale(testlevel.Pick(5, 20), 1000)
 	t.Run("clusters", func(t *testing.T) {
 		for k, left := uint64(0), all; left > 0; k, left = k+1, left-logsMax {
-			seed := *seedFlag + k
+			seed := fixedSeed() + k
 			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 				t.Parallel()
 				y.judge(t, live(t, seed, min(left, logsMax), 0))

@@ -1,4 +1,4 @@
-package corrupt
+package faults
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package linear
+package faults
 
 import (
 	"context"
@@ -103,7 +103,7 @@ func tailAt(acked []operation, at int64) wpd.LSN {
 func TestStaleness(t *testing.T) {
 	told, behind := 0, make(map[bool]int)
 	// How often a fault leaves a follower behind depends on the scheduler, so one run may show too little.
-	for seed := *seedFlag; seed < *seedFlag+5 && behind[false] <= 10; seed++ {
+	for seed := fixedSeed(); seed < fixedSeed()+5 && behind[false] <= 10; seed++ {
 		hs := live(t, seed, testlevel.Pick(2, 4), 6)
 		for _, h := range hs.all {
 			acked := h.acked()

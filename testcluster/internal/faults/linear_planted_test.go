@@ -1,4 +1,4 @@
-package linear
+package faults
 
 import (
 	"math/rand/v2"
@@ -117,8 +117,8 @@ func (p plant) in(h *history, rnd *rand.Rand) *history {
 // TestPlanted: whatever is wrong with a history of a real cluster is found.
 func TestPlanted(t *testing.T) {
 	const want = 50
-	rnd := rand.New(rand.NewPCG(*seedFlag, 0))
-	hs := live(t, *seedFlag, 5, 0)
+	rnd := rand.New(rand.NewPCG(fixedSeed(), 0))
+	hs := live(t, fixedSeed(), 5, 0)
 	for _, h := range hs.all {
 		require.Equal(t, porcupine.Ok, h.check(), "before anything is planted")
 	}
@@ -134,7 +134,7 @@ func TestPlanted(t *testing.T) {
 		if got := spoilt.check(); got == porcupine.Illegal {
 			found++
 		} else {
-			t.Errorf("seed %d: %s in %s, which is wrong since %s, is %v", *seedFlag, p.name, h.name, p.reason, got)
+			t.Errorf("seed %d: %s in %s, which is wrong since %s, is %v", fixedSeed(), p.name, h.name, p.reason, got)
 		}
 	}
 	figures.Record(t, figures.Planted, found)

@@ -1,4 +1,4 @@
-package crash_test
+package faults
 
 import (
 	"bytes"
@@ -37,8 +37,8 @@ const (
 	restEnv = "WPD_CRASH_REST" // how long the node rests after its work; empty: not at all
 )
 
-// live is what a recorded process does: a node that opens, works and closes.
-func live(t *testing.T, dir string) {
+// recordedLife is what a recorded process does: a node that opens, works and closes.
+func recordedLife(t *testing.T, dir string) {
 	run, err := strconv.ParseUint(os.Getenv(runEnv), 10, 64)
 	require.NoError(t, err)
 	life, err := strconv.Atoi(os.Getenv(lifeEnv))

@@ -1,4 +1,4 @@
-package linear
+package faults
 
 import (
 	"math/rand/v2"
@@ -47,9 +47,9 @@ func naiveStep(log string, o *operation) []any {
 	return []any{log + entries}
 }
 
-// small makes a little history that is linearizable: each operation takes place
+// smallHistory makes a little history that is linearizable: each operation takes place
 // at its index, somewhere between its call and its return.
-func small(rnd *rand.Rand) *history {
+func smallHistory(rnd *rand.Rand) *history {
 	const size = 8
 	h, log, next := &history{}, "", 'a'
 	for i := range size {
@@ -125,14 +125,14 @@ func change(rnd *rand.Rand, h *history) {
 func TestModel(t *testing.T) {
 	verdicts := make(map[porcupine.CheckResult]int)
 	for i := range uint64(5000) {
-		rnd := rand.New(rand.NewPCG(*seedFlag, i))
-		h := small(rnd)
+		rnd := rand.New(rand.NewPCG(fixedSeed(), i))
+		h := smallHistory(rnd)
 		for range rnd.IntN(3) {
 			change(rnd, h)
 		}
 		want := porcupine.CheckOperationsTimeout(naive(), h.operations(func(*operation) bool { return false }), decideMax)
 		if got := h.check(); got != want {
-			t.Fatalf("seed %d, history %d: %v, without the last read %v:\n%s", *seedFlag, i, got, want, h.lines(h.ops))
+			t.Fatalf("seed %d, history %d: %v, without the last read %v:\n%s", fixedSeed(), i, got, want, h.lines(h.ops))
 		}
 		verdicts[want]++
 	}

@@ -1,8 +1,9 @@
-package corrupt
+package faults
 
 import (
 	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -216,4 +217,12 @@ func (w world) files(t *testing.T) (all []specimen) {
 		require.True(t, slices.ContainsFunc(all, func(s specimen) bool { return filepath.Base(s.file) == name }), "there is no %s", name)
 	}
 	return all
+}
+
+func newRand(seed uint64, what string) *rand.Rand {
+	sum := uint64(0)
+	for _, c := range what {
+		sum = sum*31 + uint64(c)
+	}
+	return rand.New(rand.NewPCG(seed, sum))
 }

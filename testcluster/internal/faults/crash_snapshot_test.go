@@ -1,4 +1,4 @@
-package crash_test
+package faults
 
 import (
 	"context"
@@ -25,7 +25,7 @@ const commands = 10_400
 func TestSnapshots(t *testing.T) {
 	s := seed(t)
 	dir := t.TempDir()
-	bubble.Test(t, func(t *testing.T) { require.NoError(t, fill(t.Context(), dir)) })
+	bubble.Test(t, func(t *testing.T) { require.NoError(t, fillRaftLog(t.Context(), dir)) })
 	t.Setenv(restEnv, "30s") // raft looks every 10 to 20 s whether it is time
 	r := record(t, dir, s, 1, nil, 0)
 	first := slices.IndexFunc(r.Ops, func(op crash.Op) bool { return op.Kind == crash.Link && strings.HasSuffix(op.Name, ".tmp") })
@@ -40,8 +40,8 @@ func TestSnapshots(t *testing.T) {
 	}
 }
 
-// fill gives a new node many commands to remember.
-func fill(ctx context.Context, dir string) error {
+// fillRaftLog gives a new node many commands to remember.
+func fillRaftLog(ctx context.Context, dir string) error {
 	w, closeWorld, err := worldIn(dir)
 	if err != nil {
 		return err

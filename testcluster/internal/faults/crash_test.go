@@ -1,9 +1,8 @@
-package crash_test
+package faults
 
 import (
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"sync/atomic"
 	"testing"
@@ -15,25 +14,14 @@ import (
 )
 
 var (
-	seedFlag      = flag.Uint64("seed", 0, "the seed of all that is drawn; 0: a new one each time")
 	pointFlag     = flag.String("point", "", "the one crash point to try, as a failure names it")
 	recordingFlag = flag.String("recording", "", "the recording that the point is of, as a failure names it")
 )
 
-// seed returns the seed of a test, and tells it.
-func seed(t *testing.T) uint64 {
-	s := *seedFlag
-	if s == 0 {
-		s = rand.Uint64N(1 << 32)
-	}
-	t.Logf("seed %d", s)
-	return s
-}
-
 // TestCrashPoints takes the power away from a node, and lets one die, everywhere.
 func TestCrashPoints(t *testing.T) {
 	if dir := os.Getenv(dirEnv); dir != "" {
-		live(t, dir)
+		recordedLife(t, dir)
 		return
 	}
 	s := seed(t)
