@@ -1,2 +1,2 @@
-// Package ageing has only tests: a cluster lives through years on fake time, and its costs are measured as it grows old.
+// Package ageing is empty. The tests of an ageing cluster are in internal/maintenance/e2e.
 package ageing

@@ -1,2 +1,2 @@
-// Package indexes has only tests: of indexes that are stored in parts, and of the producers in them, on whole clusters.
+// Package indexes is empty. The tests of indexes are in internal/maintenance/e2e.
 package indexes

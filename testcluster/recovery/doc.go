@@ -1,3 +1,2 @@
-// Package recovery tests that a recovery reports exactly what was lost, and leaves a cluster
-// that works. It has only tests, which run whole clusters in fake time.
+// Package recovery is empty. The tests of recoveries are in internal/maintenance/e2e.
 package recovery

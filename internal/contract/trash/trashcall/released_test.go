@@ -1,0 +1,23 @@
+package trashcall_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// refusing is another program's service that embeds a dialled one, and overrides a call.
+type refusing struct{ *client.Service }
+
+func (refusing) Trim(context.Context, fragment.LogID, fragment.LSN) error { return api.ErrForbidden }
+
+func TestAnOverriddenMethodIsCalled(t *testing.T) {
+	err := trashcall.LogsOf(refusing{}).TrimLog(t.Context(), trashcall.Trim{Log: 1, Before: 2, Keep: true})
+	require.ErrorIs(t, err, api.ErrForbidden)
+}

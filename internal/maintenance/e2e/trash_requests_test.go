@@ -1,0 +1,186 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/server"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// trashWorld is a node, its embedded client, and a service that has dialled it.
+type trashWorld struct {
+	*testing.T
+	node    *node.Node
+	client  *wpd.Client
+	dialled *client.Service
+	logs    int
+}
+
+func newTrashWorld(t *testing.T) *trashWorld {
+	site := &testcluster.World{Raw: blobtest.NewMem(), Network: &testcluster.Network{}, Config: node.Config{GC: node.GCConfig{Interval: -1}}}
+	p, err := site.Start(t.Context())
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, p.Stop()) })
+	w := &trashWorld{T: t, node: p.Node, client: p.Node.Client(), dialled: p.Service().(*client.Service)}
+	require.NoError(t, w.client.SetTrashWindow(t.Context(), time.Hour))
+	return w
+}
+
+// newLog returns a log with one entry, which was appended a second ago.
+func (w *trashWorld) newLog() *wpd.Log {
+	w.logs++
+	log, err := w.client.Create(w.Context(), fmt.Sprint("log", w.logs), wpd.LogConfig{})
+	require.NoError(w, err)
+	writer, err := log.Writer(w.Context())
+	require.NoError(w, err)
+	_, err = writer.Append(w.Context(), []byte("entry"))
+	require.NoError(w, err)
+	require.NoError(w, writer.Close())
+	time.Sleep(time.Second)
+	return log
+}
+
+func (w *trashWorld) trashed(prefix string) []api.TrashItem {
+	items, err := w.dialled.ListTrash(w.Context(), prefix, 0)
+	require.NoError(w, err)
+	return items
+}
+
+// wrapper is another program's service, which has only the released interfaces.
+type wrapper struct {
+	api.Service
+	api.Retention
+	api.Collector
+}
+
+func (wrapper) Limits(fragment.LogID) (fragment.Limits, error) { return fragment.Limits{}, nil }
+
+func (w *trashWorld) wrapped() wrapper { return wrapper{w.dialled, w.dialled, w.dialled} }
+
+// proxied returns a client of another program's server, which passes the calls on to the node.
+func (w *trashWorld) proxied() *client.Service {
+	s, err := server.New(server.Config{Logs: w.wrapped(), Collector: w.wrapped(), Admin: w.node, ClusterID: "5f1c5e0e-9a4d-4d0a-8d5e-6d1c7a0d5c11"})
+	require.NoError(w, err)
+	network := &testcluster.Network{}
+	listener := network.Listen()
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = s.Serve(listener) }) // until it is closed
+	dialled, err := client.Dial(w.Context(), client.Config{Addrs: []string{"proxy:1"}, Dialer: network.DialContext})
+	require.NoError(w, err)
+	w.Cleanup(func() {
+		require.NoError(w, dialled.Close())
+		require.NoError(w, s.Close(context.Background()))
+		serving.Wait()
+	})
+	return dialled
+}
+
+func TestRequestsReachTheTrash(t *testing.T) {
+	for name, service := range map[string]func(*trashWorld) api.Service{
+		"dialled": func(w *trashWorld) api.Service { return w.dialled },
+		"wrapped": func(w *trashWorld) api.Service { return w.wrapped() },
+		"proxied": func(w *trashWorld) api.Service { return w.proxied() },
+		"engine":  func(w *trashWorld) api.Service { return w.node.Logs() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				w, ctx := newTrashWorld(t), t.Context()
+				logs := trashcall.LogsOf(service(w))
+				for keep, items := range map[bool]int{false: 0, true: 1} {
+					log := w.newLog()
+					require.NoError(t, logs.TrimLog(ctx, trashcall.Trim{Log: log.ID(), Before: 2, Keep: keep}))
+					require.Len(t, w.trashed(log.Name()), items)
+
+					log = w.newLog()
+					first, err := logs.TrimLogByTime(ctx, trashcall.TrimByTime{Log: log.ID(), Before: fragment.Micros(time.Now().UnixMicro()), Keep: keep})
+					require.NoError(t, err)
+					require.EqualValues(t, 2, first)
+					require.Len(t, w.trashed(log.Name()), items)
+				}
+
+				log := w.newLog()
+				require.NoError(t, logs.DeleteLog(ctx, trashcall.Delete{Log: log.ID(), Owner: "ann"}))
+				items := w.trashed(log.Name())
+				require.Len(t, items, 1)
+				require.Equal(t, "ann", items[0].By)
+			})
+		})
+	}
+}
+
+func TestCyclesPurgeOnlyWhatTheRequestSays(t *testing.T) {
+	for name, service := range map[string]func(*trashWorld) *wpd.Client{
+		"embedded": func(w *trashWorld) *wpd.Client { return w.client },
+		"dialled":  func(w *trashWorld) *wpd.Client { return wpd.NewClient(w.dialled) },
+		"wrapped":  func(w *trashWorld) *wpd.Client { return wpd.NewClient(w.wrapped()) },
+		"proxied":  func(w *trashWorld) *wpd.Client { return wpd.NewClient(w.proxied()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				w, ctx := newTrashWorld(t), t.Context()
+				c := service(w)
+				for range 3 {
+					log, err := c.Log(ctx, w.newLog().Name())
+					require.NoError(t, err)
+					require.NoError(t, trashcall.TrimAndKeep(ctx, log, 2))
+				}
+				items := w.trashed("")
+				require.Len(t, items, 3)
+				collector, err := trashcall.CollectorOfClient(c)
+				require.NoError(t, err)
+
+				purging, err := c.PlanGC(ctx, nil)
+				require.NoError(t, err)
+				keeping, err := c.PlanGC(wpd.KeepTrash(ctx), nil)
+				require.NoError(t, err)
+				require.Less(t, keeping.Bytes-keeping.CopiedBytes, purging.Bytes-purging.CopiedBytes)
+				requested, err := collector.PlanCycle(ctx, trashcall.Cycle{KeepTrash: true}, nil)
+				require.NoError(t, err)
+				require.Equal(t, keeping, requested)
+
+				require.NoError(t, c.StartGC(wpd.KeepTrash(ctx)))
+				_, err = c.RunGC(wpd.KeepTrash(ctx))
+				require.NoError(t, err)
+				require.Len(t, w.trashed(""), 3)
+
+				require.NoError(t, collector.StartCycle(ctx, trashcall.Cycle{KeepTrash: true, PurgeThrough: items[0].ID}))
+				require.Len(t, w.trashed(""), 2)
+				_, err = collector.RunCycle(ctx, trashcall.Cycle{KeepTrash: true, PurgeThrough: items[1].ID})
+				require.NoError(t, err)
+				require.Len(t, w.trashed(""), 1)
+				_, err = c.RunGC(ctx)
+				require.NoError(t, err)
+				require.Empty(t, w.trashed(""))
+			})
+		})
+	}
+}
+
+func TestAnExpiredStreamIsNotKept(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, ctx := newTrashWorld(t), t.Context()
+		local := w.node.Logs().Streams()
+		expires := fragment.Micros(time.Now().Add(time.Second).UnixMicro())
+		log, err := local.Create(ctx, streams.Creation{Name: "s", Attributes: streams.Attributes{ExpiresAt: &expires}, EntryBytesMax: 1024})
+		require.NoError(t, err)
+		time.Sleep(2 * time.Second)
+		_, err = local.Do(ctx, streams.Request{Log: log})
+		require.ErrorIs(t, err, api.ErrDeleted)
+		require.Empty(t, w.trashed(""))
+	})
+}
