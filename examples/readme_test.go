@@ -2,48 +2,41 @@ package examples_test
 
 import (
 	"encoding/json"
+	"go/format"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/wpd-io/wpd/node"
 )
 
-// TestReadmeProgram compiles and runs README's program with an embedded node.
+// TestReadmeProgram checks that Example_readmeProgram runs README's program with an embedded node.
 func TestReadmeProgram(t *testing.T) {
-	program := readmeProgram(t, "node.Open(")
-	require.Equal(t, 1, strings.Count(program, "/var/lib/app"))
-	program = strings.ReplaceAll(program, "/var/lib/app", t.TempDir())
-	require.Equal(t, "1 order 1\n", runProgram(t, program, "github.com/wpd-io/wpd/node"))
+	requireCopied(t, readmeProgram(t, "node.Open("), `"file:///var/lib/app/objects"`, `"file://" + dir + "/objects"`)
 }
 
-// TestReadmeDial compiles README's program that dials, and runs it against a node.
+// TestReadmeDial checks that Example_readmeDial runs README's program that dials.
 func TestReadmeDial(t *testing.T) {
-	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://", Listen: "127.0.0.1:0"})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.Close()) }()
+	requireCopied(t, readmeProgram(t, "wpd.Dial("), `"127.0.0.1:7070"`, "n.Addr().String()")
+}
 
-	program := readmeProgram(t, "wpd.Dial(")
-	require.Equal(t, 1, strings.Count(program, "127.0.0.1:7070"))
-	program = strings.ReplaceAll(program, "127.0.0.1:7070", n.Addr().String())
-	require.Equal(t, "1 order 1\n", runProgram(t, program))
-
-	orders, err := n.Client().Log(t.Context(), "orders")
+// requireCopied checks that a program is a whole block of readme_programs_test.go, with one expression replaced.
+func requireCopied(t *testing.T, program, expression, replacement string) {
+	require.Equal(t, 1, strings.Count(program, expression))
+	block := "\t{\n" + strings.Replace(program, expression, replacement, 1) + "}\n"
+	formatted, err := format.Source([]byte(block))
 	require.NoError(t, err)
-	tail, err := orders.Tail(t.Context())
+	copies, err := os.ReadFile("readme_programs_test.go")
 	require.NoError(t, err)
-	require.EqualValues(t, 2, tail, "the entry is at this node")
+	require.Contains(t, string(copies), string(formatted))
 }
 
 // TestGoGuide compiles the code of docs/use/go.md and docs/use/snapshots.md. Each block has whole declarations.
 func TestGoGuide(t *testing.T) {
-	goOnSource(t, "build", `package guide
+	compile(t, `package guide
 
 import (
 	"context"
@@ -85,36 +78,8 @@ func readmeProgram(t *testing.T, call string) string {
 	return ""
 }
 
-// runProgram runs program as the body of a main function and returns its output.
-func runProgram(t *testing.T, program string, imports ...string) string {
-	var more string
-	for _, path := range imports {
-		more += "\t" + strconv.Quote(path) + "\n"
-	}
-	source := `package main
-
-import (
-	"context"
-	"fmt"
-	"log"
-
-	"github.com/wpd-io/wpd"
-` + more + `)
-
-func check(err error) {
-	if err != nil {
-		log.Fatal(err)
-	}
-}
-
-func main() {
-	ctx := context.Background()
-` + program + "}\n"
-	return goOnSource(t, "run", source)
-}
-
-// goOnSource runs a go command on a package of one file, and returns its output.
-func goOnSource(t *testing.T, command, source string) string {
+// compile builds a package of one file.
+func compile(t *testing.T, source string) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "main.go")
 	require.NoError(t, os.WriteFile(file, []byte(source), 0o600))
@@ -124,9 +89,6 @@ func goOnSource(t *testing.T, command, source string) string {
 	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(here, "readmeprogram", "main.go"): file}})
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "overlay"), overlay, 0o600))
-	cmd := exec.Command("go", command, "-overlay", filepath.Join(dir, "overlay"), "./readmeprogram")
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	require.NoError(t, err)
-	return string(out)
+	out, err := exec.Command("go", "build", "-overlay", filepath.Join(dir, "overlay"), "./readmeprogram").CombinedOutput()
+	require.NoError(t, err, "%s", out)
 }
