@@ -2,7 +2,7 @@
 //
 // It reads the definitions of metrics from the module's source. A scrape would miss those that
 // appear with a label's first use, those of features that are off, and those of other commands
-// than wpd serve. A test in deploy/prometheus compares the page with what running nodes export.
+// than wpd serve. A test in internal/frontend/e2e compares the page with what running nodes export.
 package main
 
 import (

@@ -1,6 +1,8 @@
 // Package e2e tests the gRPC and HTTP servers on whole nodes. It has only tests, which share a package
-// because each test binary with a node takes seconds to link.
+// because each test binary with a node takes seconds to link. A file's name begins with its subject:
 //
-// A file's name begins with its subject: auth (tokens, quotas and the audit log), http, console, cursors,
-// filter (filtered reads), feed (the slices that a feed carries) or stream (the memory of a read).
+//   - auth: tokens, quotas and the audit log.
+//   - http, console: the HTTP API and the console.
+//   - cursors, filter, feed, stream: cursors, filtered reads, the slices that a feed carries, and streams.
+//   - monitoring: the alerts and the dashboard in deploy, against the metrics that nodes export.
 package e2e

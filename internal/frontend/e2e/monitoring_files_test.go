@@ -1,5 +1,4 @@
-// Package prometheus_test checks the alerts and the dashboard against running nodes.
-package prometheus_test
+package e2e
 
 import (
 	"encoding/json"
@@ -17,15 +16,19 @@ import (
 	"github.com/wpd-io/wpd/internal/tools/postgres"
 )
 
-const runbook = "docs/operations/monitor.md"
+const (
+	repository    = "../../../"
+	prometheusDir = repository + "deploy/prometheus/"
+	runbook       = "docs/operations/monitor.md"
+)
 
 type alert struct {
 	Alert, Expr         string
 	Labels, Annotations map[string]string
 }
 
-// query is an expression of an alert or of the dashboard. text is what shows the result's labels.
-type query struct{ owner, expr, text string }
+// promQuery is an expression of an alert or of the dashboard. text is what shows the result's labels.
+type promQuery struct{ owner, expr, text string }
 
 func read(t *testing.T, path string) []byte {
 	text, err := os.ReadFile(path)
@@ -35,7 +38,7 @@ func read(t *testing.T, path string) []byte {
 
 func alerts(t *testing.T) (all []alert) {
 	var file struct{ Groups []struct{ Rules []alert } }
-	require.NoError(t, yaml.Unmarshal(read(t, "alerts.yaml"), &file))
+	require.NoError(t, yaml.Unmarshal(read(t, prometheusDir+"alerts.yaml"), &file))
 	for _, g := range file.Groups {
 		all = append(all, g.Rules...)
 	}
@@ -52,14 +55,14 @@ type panel struct {
 }
 
 // dashboard returns the panels, and the queries of panels and variables.
-func dashboard(t *testing.T) (panels []panel, queries []query) {
+func dashboard(t *testing.T) (panels []panel, queries []promQuery) {
 	var file struct {
 		Panels     []panel
 		Templating struct {
 			List []struct{ Name, Type, Query string }
 		}
 	}
-	require.NoError(t, json.Unmarshal(read(t, "../grafana/wpd.json"), &file))
+	require.NoError(t, json.Unmarshal(read(t, repository+"deploy/grafana/wpd.json"), &file))
 	for _, p := range file.Panels {
 		if panels = append(panels, p.Panels...); p.Type != "row" {
 			panels = append(panels, p)
@@ -68,12 +71,12 @@ func dashboard(t *testing.T) (panels []panel, queries []query) {
 	require.NotEmpty(t, panels)
 	for _, p := range panels {
 		for _, q := range p.Targets {
-			queries = append(queries, query{p.Title, q.Expr, q.LegendFormat})
+			queries = append(queries, promQuery{p.Title, q.Expr, q.LegendFormat})
 		}
 	}
 	for _, v := range file.Templating.List {
 		if v.Type == "query" {
-			queries = append(queries, query{v.Name, labelValues.ReplaceAllString(v.Query, "count by ($2) ($1)"), ""})
+			queries = append(queries, promQuery{v.Name, labelValues.ReplaceAllString(v.Query, "count by ($2) ($1)"), ""})
 		}
 	}
 	return panels, queries
@@ -88,7 +91,7 @@ func TestEveryAlertHasTestsAndARunbookEntry(t *testing.T) {
 			} `yaml:"alert_rule_test"`
 		}
 	}
-	require.NoError(t, yaml.Unmarshal(read(t, "alerts_test.yaml"), &file))
+	require.NoError(t, yaml.Unmarshal(read(t, prometheusDir+"alerts_test.yaml"), &file))
 	var names, fires, quiet, entries []string
 	for _, test := range file.Tests {
 		for _, c := range test.Cases {
@@ -99,7 +102,7 @@ func TestEveryAlertHasTestsAndARunbookEntry(t *testing.T) {
 			}
 		}
 	}
-	for _, m := range regexp.MustCompile(`(?m)^### (Wpd\w+)\n\n[^#]`).FindAllSubmatch(read(t, "../../"+runbook), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^### (Wpd\w+)\n\n[^#]`).FindAllSubmatch(read(t, repository+runbook), -1) {
 		entries = append(entries, string(m[1]))
 	}
 	for _, a := range alerts(t) {
@@ -146,9 +149,9 @@ func TestNodesExportWhatIsNamed(t *testing.T) {
 
 	_, queries := dashboard(t)
 	for _, a := range alerts(t) {
-		queries = append(queries, query{a.Alert, a.Expr, a.Annotations["summary"]})
+		queries = append(queries, promQuery{a.Alert, a.Expr, a.Annotations["summary"]})
 	}
-	for _, name := range regexp.MustCompile(`wpd_\w+[a-z]\b`).FindAllString(string(read(t, "../../"+runbook)), -1) {
+	for _, name := range regexp.MustCompile(`wpd_\w+[a-z]\b`).FindAllString(string(read(t, repository+runbook)), -1) {
 		_, plain := exported[name]
 		_, histogram := exported[name+"_bucket"]
 		assert.True(t, plain || histogram, "%s names %s", runbook, name)
@@ -157,7 +160,7 @@ func TestNodesExportWhatIsNamed(t *testing.T) {
 		assert.NotEmpty(t, selectors(q.expr), q.owner)
 		assert.Empty(t, unknownNames(q, exported), q.owner)
 	}
-	assert.Equal(t, []string{"wpd_gone", "kind", "method", "code"}, unknownNames(query{
+	assert.Equal(t, []string{"wpd_gone", "kind", "method", "code"}, unknownNames(promQuery{
 		expr: `sum by (op, method) (rate(wpd_gone[5m] offset 1h)) / on (job) wpd_blobstore_requests_total{result="a{b}", kind!~"x"} > 1e3`,
 		text: "{{ $labels.instance }} {{code}}",
 	}, exported))
@@ -186,7 +189,7 @@ func selectors(expr string) (all []selector) {
 }
 
 // unknownNames returns the metrics of a query that are not exported, and the labels that its metrics lack.
-func unknownNames(q query, exported map[string][]string) (unknown []string) {
+func unknownNames(q promQuery, exported map[string][]string) (unknown []string) {
 	check := func(label string, known []string) {
 		if label != "job" && label != "instance" && !slices.Contains(known, label) {
 			unknown = append(unknown, label)

@@ -1,4 +1,4 @@
-package prometheus_test
+package e2e
 
 import (
 	"encoding/json"
@@ -58,8 +58,8 @@ func TestPrometheus(t *testing.T) {
 	}
 	await("without data", true, func() (empty []string) {
 		for _, q := range append(panels,
-			query{owner: "a scrub and two cycles at each node", expr: "min(wpd_wal_scrub_passes_total) > 0 and min(wpd_gc_cycles_total) > 1"},
-			query{owner: "ten scrapes of each node", expr: "count(count_over_time(wpd_node_info[5m]) >= 10) == 3"},
+			promQuery{owner: "a scrub and two cycles at each node", expr: "min(wpd_wal_scrub_passes_total) > 0 and min(wpd_gc_cycles_total) > 1"},
+			promQuery{owner: "ten scrapes of each node", expr: "count(count_over_time(wpd_node_info[5m]) >= 10) == 3"},
 		) {
 			if len(p.query(t, variables.Replace(q.expr))) == 0 {
 				empty = append(empty, q.owner)
@@ -100,14 +100,14 @@ func TestPrometheus(t *testing.T) {
 // server is the address of a Prometheus.
 type server string
 
-func startPrometheus(t *testing.T, c *cluster) server {
+func startPrometheus(t *testing.T, c *monitoredCluster) server {
 	dir := t.TempDir()
-	example := string(read(t, "prometheus.yaml"))
+	example := string(read(t, prometheusDir+"prometheus.yaml"))
 	const targets = "10.0.0.1:7073, 10.0.0.2:7073, 10.0.0.3:7073"
 	require.Contains(t, example, targets, "Prometheus must scrape nothing but this test's nodes")
 	for name, text := range map[string]string{
 		"prometheus.yaml": strings.NewReplacer(targets, c.addr(0)+", "+c.addr(1)+", "+c.addr(2), "15s", "2s").Replace(example),
-		"alerts.yaml":     string(read(t, "alerts.yaml")),
+		"alerts.yaml":     string(read(t, prometheusDir+"alerts.yaml")),
 		"ca.crt":          string(read(t, c.Credential("ca.crt"))),
 		"metrics.token":   c.metricsToken,
 	} {

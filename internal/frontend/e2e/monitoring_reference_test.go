@@ -1,4 +1,4 @@
-package prometheus_test
+package e2e
 
 import (
 	"fmt"
@@ -16,8 +16,8 @@ const metricsPage = "docs/reference/metrics.md"
 
 // checkReference compares each metric that a node exports with its row in the reference, which
 // internal/dev/metricdoc reads from the source. exported is the result of c.exported.
-func (c *cluster) checkReference(t *testing.T, exported map[string][]string) {
-	page := strings.ReplaceAll(string(read(t, "../../"+metricsPage)), `\`, "")
+func (c *monitoredCluster) checkReference(t *testing.T, exported map[string][]string) {
+	page := strings.ReplaceAll(string(read(t, repository+metricsPage)), `\`, "")
 	family := regexp.MustCompile(`(?m)^# HELP (wpd_\w+) (.*)\n# TYPE \w+ (\w+)$`)
 	for _, i := range c.All() {
 		families := family.FindAllStringSubmatch(c.request(t, i, http.MethodGet, "/metrics", ""), -1)

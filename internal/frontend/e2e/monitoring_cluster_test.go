@@ -1,4 +1,4 @@
-package prometheus_test
+package e2e
 
 import (
 	"crypto/tls"
@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
+	saslplain "github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/security/auth/oidc/oidctest"
@@ -25,8 +25,8 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-// cluster is three nodes with every feature that has metrics. Their HTTP listeners are on the loopback.
-type cluster struct {
+// monitoredCluster is three nodes with every feature that has metrics. Their HTTP listeners are on the loopback.
+type monitoredCluster struct {
 	*testcluster.Cluster
 	http                    *http.Client
 	rootToken, metricsToken string
@@ -34,10 +34,10 @@ type cluster struct {
 	logs                    []*wpd.Log
 }
 
-func startCluster(t *testing.T) *cluster {
+func startCluster(t *testing.T) *monitoredCluster {
 	dir := t.TempDir()
 	issuerKeys := oidctest.NewKey(t, "k").File()
-	c := &cluster{Cluster: testcluster.New(t, 3, testcluster.WithSecurity(), testcluster.WithConfig(func(_ int, conf *node.Config) {
+	c := &monitoredCluster{Cluster: testcluster.New(t, 3, testcluster.WithSecurity(), testcluster.WithConfig(func(_ int, conf *node.Config) {
 		conf.Store, conf.Bucket = nil, "file://"+filepath.Join(dir, "bucket") // the harness's store exports no metrics
 		conf.HTTPListen, conf.HTTPAPI.Enabled, conf.LogMetrics = "127.0.0.1:0", true, 10
 		conf.Kafka = node.KafkaConfig{Listen: "127.0.0.1:0", AutoCreate: true}
@@ -64,7 +64,7 @@ func startCluster(t *testing.T) *cluster {
 	require.NoError(t, err)
 	c.rootToken = strings.TrimSpace(string(read(t, c.Credential("root.token"))))
 	c.kafka, err = kgo.NewClient(kgo.SeedBrokers(c.Node(0).Node().KafkaAddr().String()), kgo.AllowAutoTopicCreation(),
-		kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(plain.Auth{User: "kafka", Pass: kafkaToken}.AsMechanism()))
+		kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(saslplain.Auth{User: "kafka", Pass: kafkaToken}.AsMechanism()))
 	require.NoError(t, err)
 	t.Cleanup(c.kafka.Close)
 	_, c.metricsToken, err = c.Client().CreateToken(t.Context(), "prometheus", wpd.TokenConfig{Allow: []string{"metrics"}})
@@ -89,9 +89,9 @@ func startCluster(t *testing.T) *cluster {
 	return c
 }
 
-func (c *cluster) addr(i int) string { return c.Node(i).Node().HTTPAddr().String() }
+func (c *monitoredCluster) addr(i int) string { return c.Node(i).Node().HTTPAddr().String() }
 
-func (c *cluster) request(t *testing.T, i int, method, path, body string) string {
+func (c *monitoredCluster) request(t *testing.T, i int, method, path, body string) string {
 	r, err := http.NewRequestWithContext(t.Context(), method, "https://"+c.addr(i)+path, strings.NewReader(body))
 	require.NoError(t, err)
 	r.Header.Set("Authorization", "Bearer "+c.rootToken)
@@ -106,7 +106,7 @@ func (c *cluster) request(t *testing.T, i int, method, path, body string) string
 }
 
 // load appends to each log and reads it, makes a new log over HTTP, and produces a Kafka record.
-func (c *cluster) load(t *testing.T, round int) {
+func (c *monitoredCluster) load(t *testing.T, round int) {
 	for _, log := range c.logs {
 		w, err := log.Writer(t.Context())
 		require.NoError(t, err)
@@ -124,7 +124,7 @@ func (c *cluster) load(t *testing.T, round int) {
 }
 
 // exported returns the label names of each metric that some node has.
-func (c *cluster) exported(t *testing.T) map[string][]string {
+func (c *monitoredCluster) exported(t *testing.T) map[string][]string {
 	sample := regexp.MustCompile(`(?m)^(\w+)(\{.*\})? `)
 	all := map[string][]string{}
 	for _, i := range c.All() {
