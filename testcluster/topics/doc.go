@@ -1,2 +1,2 @@
-// Package topics has only tests: of topics and idempotent Kafka producers, on clusters with faults.
+// Package topics is empty. The tests of topics and mirrors are in internal/frontend/kafka/e2e.
 package topics

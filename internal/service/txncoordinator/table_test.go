@@ -6,7 +6,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,16 +14,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Planted returns an entry with an idle id, and with copies of it under other names.
-func Planted(id string, p txn.Producer, copies int, idle time.Duration) []byte {
-	c := &codec{b: []byte{entryVersion, 1, 0}}
-	r := row{id: id, producer: p, serial: uint64(now()), timeout: time.Minute, updated: now() - fragment.Micros(idle.Microseconds())}
-	for i := range copies + 1 {
-		c.row(&r)
-		r.id = fmt.Sprint(id, i)
-	}
-	return c.b
-}
 
 func TestGoldenEntry(t *testing.T) {
 	r := &row{
