@@ -95,7 +95,7 @@ func TestRefusedBatches(t *testing.T) {
 		id, p := w.create("a")
 		gone, pg := w.create("gone")
 		orphan := pg.batch([]byte("x"))
-		require.NoError(t, w.node.Node.Logs().Delete(t.Context(), gone))
+		require.NoError(t, w.engine.logs.Delete(t.Context(), gone))
 		s := openAppend(t, w.conn())
 
 		corrupted := p.batch([]byte("first"))
@@ -225,7 +225,7 @@ func TestMalformedStreamKeepsAnswers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, wal.Config{})
 		id, p := w.create("a")
-		rule := w.node.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
+		rule := w.engine.faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
 		s := openAppend(t, w.conn())
 		s.send(part{request: 1, log: id, data: p.batch([]byte("x"))}, part{data: []byte("junk")})
 		synctest.Wait()
@@ -476,7 +476,7 @@ func TestVanishedAppender(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t, wal.Config{})
 		id, p := w.create("a")
-		rule := w.node.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
+		rule := w.engine.faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
 		conn := w.conn()
 		x := openAppend(t, conn)
 		x.send(part{request: 1, log: id, data: p.batch([]byte("x"))}, part{request: 2, log: id, bytes: 1 << 20, data: make([]byte, 10)})

@@ -46,10 +46,10 @@ func closing(t testing.TB, err error) {
 // that.
 func TestDrain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p, mem := newNode(t, wal.Config{})
-		s := serve(t, server.Config{Logs: p.Node.Logs(), Admin: &admin{}, Reflection: true})
+		p, mem := newEngine(t, wal.Config{})
+		s := serve(t, server.Config{Logs: p.logs, Admin: &admin{}, Reflection: true})
 		conn := s.conn()
-		w := &world{served: s, node: p, mem: mem, client: logv1.NewLogServiceClient(conn)}
+		w := &world{served: s, engine: p, mem: mem, client: logv1.NewLogServiceClient(conn)}
 		id, pr := w.create("a")
 		follower := openRead(t, conn, &logv1.ReadRequest{LogId: uint64(id), Follow: true})
 		follower.start()
@@ -64,7 +64,7 @@ func TestDrain(t *testing.T) {
 		idle := openAppend(t, conn)
 		idle.send()
 
-		rule := w.node.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
+		rule := w.engine.faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
 		x := openAppend(t, conn)
 		first, second, third := pr.batch([]byte("1")), pr.batch([]byte("2")), pr.batch([]byte("3"))
 		x.send(part{request: 1, log: id, data: first}, part{request: 2, log: id, data: second}, part{request: 3, log: id, bytes: len(third), data: third[:20]})
@@ -122,14 +122,14 @@ func TestDrain(t *testing.T) {
 // TestCloseAborts: calls that do not end are aborted when Close's time is over.
 func TestCloseAborts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p, mem := newNode(t, wal.Config{})
-		s := serve(t, server.Config{Logs: p.Node.Logs()})
-		w := &world{served: s, node: p, mem: mem, client: s.logs()}
+		p, mem := newEngine(t, wal.Config{})
+		s := serve(t, server.Config{Logs: p.logs})
+		w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 		id, pr := w.create("a")
 		w.fill(id, &pr, 300, 30_000)
 		slow := openRead(t, s.narrow(), &logv1.ReadRequest{LogId: uint64(id)})
 		slow.start()
-		rule := p.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
+		rule := p.faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
 		defer rule.Release()
 		x := openAppend(t, s.conn())
 		x.send(part{request: 1, log: id, data: pr.batch([]byte("x"))})

@@ -14,7 +14,7 @@ import (
 // A client that does not know durability must not reset it, and an unknown value is refused.
 func TestConfigureKeepsAbsentDurability(t *testing.T) {
 	w := newWorld(t, wal.Config{})
-	info, err := w.node.Node.Logs().Create(t.Context(), "a", api.LogConfig{Durability: api.DurabilityJournal})
+	info, err := w.engine.logs.Create(t.Context(), "a", api.LogConfig{Durability: api.DurabilityJournal})
 	require.NoError(t, err)
 	configure := func(version uint64, d *logv1.Durability) (api.Durability, error) {
 		c := rpc.ConfigTo(api.LogConfig{Zone: "z"})

@@ -16,13 +16,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/fencing"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
-	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -122,12 +121,13 @@ type streamWorld struct {
 
 func inStreamWorld(t *testing.T, test func(*testing.T, *streamWorld)) {
 	bubble.Test(t, func(t *testing.T) {
-		p, err := (&testcluster.World{Raw: blobtest.NewMem(), Network: &testcluster.Network{}}).Start(t.Context())
+		e, _ := newEngine(t, wal.Config{})
+		router := e.startRouter(t)
+		client := wpd.NewClient(router)
+		t.Cleanup(func() { require.NoError(t, client.Close()) })
+		log, err := client.Create(t.Context(), "a", wpd.LogConfig{EntryBytesMax: 512 << 10})
 		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, p.Stop()) })
-		log, err := p.Client().Create(t.Context(), "a", wpd.LogConfig{EntryBytesMax: 512 << 10})
-		require.NoError(t, err)
-		logs := &tappedLogs{Logs: p.Node.Logs(), fences: p.Service().(fencing.Checker)}
+		logs := &tappedLogs{Logs: e.logs, fences: router}
 		s := serve(t, server.Config{Logs: logs, Limits: server.Limits{ReceiveBytes: 12 << 20}})
 		test(t, &streamWorld{served: s, t: t, logs: logs, log: log, cc: s.conn()})
 	})

@@ -90,7 +90,7 @@ func TestIdleFollowers(t *testing.T) {
 		require.Equal(t, logs*(each+1), reads)
 
 		var asked idletest.Requests
-		w.node.Faults.Hook(asked.Hook)
+		w.engine.faults.Hook(asked.Hook)
 		bytes := func() float64 { return w.metric("wpd_rpc_received_bytes_total") + w.metric("wpd_rpc_sent_bytes_total") }
 		quiet := bytes()
 		time.Sleep(10 * time.Minute)
@@ -111,6 +111,6 @@ func TestIdleFollowers(t *testing.T) {
 			require.Equal(t, []string{"news"}, got)
 		}
 		require.Positive(t, asked.Load())
-		w.node.Faults.Hook(nil)
+		w.engine.faults.Hook(nil)
 	})
 }

@@ -98,7 +98,7 @@ func TestReadErrors(t *testing.T) {
 		w := newWorld(t, wal.Config{})
 		id, p := w.create("a")
 		w.fill(id, &p, 9, 1)
-		require.NoError(t, w.node.Node.Logs().Trim(t.Context(), id, 4))
+		require.NoError(t, w.engine.logs.Trim(t.Context(), id, 4))
 		conn := w.conn()
 		fails := func(r *logv1.ReadRequest) error {
 			r.LogId = max(r.LogId, uint64(id))
@@ -115,7 +115,7 @@ func TestReadErrors(t *testing.T) {
 		require.ErrorIs(t, fails(&logv1.ReadRequest{LogId: 999}), api.ErrNotFound)
 		follower := openRead(t, conn, &logv1.ReadRequest{LogId: uint64(id), From: logv1.ReadFrom_READ_FROM_TAIL, Follow: true})
 		require.EqualValues(t, 10, follower.start())
-		require.NoError(t, w.node.Node.Logs().Delete(t.Context(), id))
+		require.NoError(t, w.engine.logs.Delete(t.Context(), id))
 		_, err := follower.next()
 		require.ErrorIs(t, remote(err), api.ErrDeleted)
 		require.ErrorIs(t, fails(&logv1.ReadRequest{}), api.ErrDeleted)
@@ -235,9 +235,9 @@ func TestSlowReader(t *testing.T) {
 	for _, keep := range []int64{32 << 20, 1} {
 		t.Run(fmt.Sprintf("with %d bytes to keep", keep), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				p, mem := newNode(t, wal.Config{FragmentBytes: 1 << 20, CacheBytes: -1})
-				s := serve(t, server.Config{Logs: p.Node.Logs(), Limits: server.Limits{SlowBytes: keep}})
-				w := &world{served: s, node: p, mem: mem, client: s.logs()}
+				p, mem := newEngine(t, wal.Config{FragmentBytes: 1 << 20, CacheBytes: -1})
+				s := serve(t, server.Config{Logs: p.logs, Limits: server.Limits{SlowBytes: keep}})
+				w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 				id, pr := w.create("a")
 				want := w.fill(id, &pr, 300, 30_000)
 				for _, r := range []*logv1.ReadRequest{{}, {ToLsn: 251}, {Limit: 250}, {Limit: 300, Follow: true}, {UntilMicros: time.Now().UnixMicro() + 1}} {
@@ -247,7 +247,7 @@ func TestSlowReader(t *testing.T) {
 					var got []string
 					for {
 						time.Sleep(5 * time.Second) // it does not read
-						require.Zero(t, p.Node.Logs().Prefetched(), "what was fetched ahead is given up")
+						require.Zero(t, p.logs.Prefetched(), "what was fetched ahead is given up")
 						g, err := x.next()
 						if err == io.EOF {
 							break
@@ -274,12 +274,12 @@ func TestSlowReader(t *testing.T) {
 // little; another one reads everything meanwhile.
 func TestReadersThatDoNotRead(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p, mem := newNode(t, wal.Config{FragmentBytes: 4 << 20, CacheBytes: -1})
-		s := serve(t, server.Config{Logs: p.Node.Logs(), Limits: server.Limits{SlowBytes: 4 << 20}})
-		w := &world{served: s, node: p, mem: mem, client: s.logs()}
+		p, mem := newEngine(t, wal.Config{FragmentBytes: 4 << 20, CacheBytes: -1})
+		s := serve(t, server.Config{Logs: p.logs, Limits: server.Limits{SlowBytes: 4 << 20}})
+		w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 		id, pr := w.create("a")
 		// 18 MB, in full fragments: the store takes nothing until all is there.
-		rule := p.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
+		rule := p.faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "chains/"})
 		filled := make(chan []string)
 		go func() { filled <- w.fill(id, &pr, 600, 30_000) }()
 		synctest.Wait()
@@ -296,7 +296,7 @@ func TestReadersThatDoNotRead(t *testing.T) {
 		_, reads := s.Stats()
 		require.Equal(t, n, reads)
 		time.Sleep(2 * time.Second)
-		require.Zero(t, p.Node.Logs().Prefetched())
+		require.Zero(t, p.logs.Prefetched())
 		require.EqualValues(t, n, s.metric("wpd_rpc_stalled_reads_total"))
 		grown := memory() - before
 		// Both ends of the stream, with the client's window full, two frames of
@@ -363,7 +363,7 @@ func TestVanishedReader(t *testing.T) {
 		synctest.Wait()
 		_, reads = w.Stats()
 		require.Zero(t, reads)
-		require.Zero(t, w.node.Node.Logs().Prefetched())
+		require.Zero(t, w.engine.logs.Prefetched())
 		_, err := w.client.Hello(t.Context(), &logv1.HelloRequest{})
 		require.NoError(t, err)
 	})
@@ -373,9 +373,9 @@ func TestVanishedReader(t *testing.T) {
 // its stream ends, and the next read finds the loss.
 func TestLossWhileSlow(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p, mem := newNode(t, wal.Config{FragmentBytes: 1 << 20, CacheBytes: -1})
-		s := serve(t, server.Config{Logs: p.Node.Logs(), Limits: server.Limits{SlowBytes: 1}})
-		w := &world{served: s, node: p, mem: mem, client: s.logs()}
+		p, mem := newEngine(t, wal.Config{FragmentBytes: 1 << 20, CacheBytes: -1})
+		s := serve(t, server.Config{Logs: p.logs, Limits: server.Limits{SlowBytes: 1}})
+		w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 		id, pr := w.create("a")
 		w.fill(id, &pr, 3, 300_000) // one batch
 		x := openRead(t, s.narrow(), &logv1.ReadRequest{LogId: uint64(id)})
@@ -405,12 +405,12 @@ func TestLossWhileSlow(t *testing.T) {
 // TestStoreThatHangs: a reader whose store does not answer can leave.
 func TestStoreThatHangs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p, mem := newNode(t, wal.Config{CacheBytes: -1})
-		s := serve(t, server.Config{Logs: p.Node.Logs()})
-		w := &world{served: s, node: p, mem: mem, client: s.logs()}
+		p, mem := newEngine(t, wal.Config{CacheBytes: -1})
+		s := serve(t, server.Config{Logs: p.logs})
+		w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 		id, pr := w.create("a")
 		w.fill(id, &pr, 3, 10)
-		rule := p.Faults.Add(blobtest.Fault{Kind: blobtest.Read, Hang: true, Prefix: "chains/"})
+		rule := p.faults.Add(blobtest.Fault{Kind: blobtest.Read, Hang: true, Prefix: "chains/"})
 		conn := s.conn()
 		x := openRead(t, conn, &logv1.ReadRequest{LogId: uint64(id)})
 		x.start()

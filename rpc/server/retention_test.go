@@ -17,7 +17,7 @@ import (
 // A client that does not know the retention limits sends a configuration without them.
 func TestConfigureKeepsAbsentRetentionLimits(t *testing.T) {
 	w := newWorld(t, wal.Config{})
-	info, err := w.node.Node.Logs().Create(t.Context(), "a", api.LogConfig{RetentionAge: time.Hour, RetentionBytes: 500})
+	info, err := w.engine.logs.Create(t.Context(), "a", api.LogConfig{RetentionAge: time.Hour, RetentionBytes: 500})
 	require.NoError(t, err)
 	configure := func(version uint64, c *logv1.LogConfig) (api.LogConfig, error) {
 		a, err := w.client.ConfigureLog(t.Context(), &logv1.ConfigureLogRequest{LogId: uint64(info.ID), ConfigVersion: version, Config: c})
@@ -49,7 +49,7 @@ func TestConfigureKeepsAbsentRetentionLimits(t *testing.T) {
 
 func TestOlderClientKeepsProducerExpiry(t *testing.T) {
 	w := newWorld(t, wal.Config{})
-	info, err := w.node.Node.Logs().Create(t.Context(), "a", api.LogConfig{ProducerExpiry: time.Hour})
+	info, err := w.engine.logs.Create(t.Context(), "a", api.LogConfig{ProducerExpiry: time.Hour})
 	require.NoError(t, err)
 	older := rpc.ConfigTo(api.LogConfig{})
 	older.ProducerExpiryMicros = nil

@@ -22,12 +22,9 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
-	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -200,43 +197,33 @@ func (s *script) List(ctx context.Context, prefix, after string, limit int) ([]a
 	return s.list(ctx, prefix, after, limit)
 }
 
-// world is a node, and a server of its logs.
+// world is an engine, and a server of its logs.
 type world struct {
 	*served
-	node   *testcluster.Proc
+	engine *engine
 	mem    *blobtest.Mem
 	client logv1.LogServiceClient
-}
-
-func newNode(t testing.TB, c wal.Config) (*testcluster.Proc, *blobtest.Mem) {
-	t.Helper()
-	mem := blobtest.NewMem()
-	w := &testcluster.World{Raw: mem, Config: node.Config{Log: c, Jobs: jobs.Held()}} // tests count requests to the store
-	p, err := w.Start(t.Context())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, p.Stop()) })
-	return p, mem
 }
 
 // newWorld makes one in memory.
 func newWorld(t testing.TB, c wal.Config) *world {
 	t.Helper()
-	p, mem := newNode(t, c)
-	s := serve(t, server.Config{Logs: p.Node.Logs(), NodeID: "n1", Version: "v0"})
-	return &world{served: s, node: p, mem: mem, client: s.logs()}
+	p, mem := newEngine(t, c)
+	s := serve(t, server.Config{Logs: p.logs, NodeID: "n1", Version: "v0"})
+	return &world{served: s, engine: p, mem: mem, client: s.logs()}
 }
 
 // create makes a log and a producer of it.
 func (w *world) create(name string) (fragment.LogID, producer) {
 	w.t.Helper()
-	info, err := w.node.Node.Logs().Create(w.t.Context(), name, api.LogConfig{})
+	info, err := w.engine.logs.Create(w.t.Context(), name, api.LogConfig{})
 	require.NoError(w.t, err)
 	return info.ID, w.producer(info.ID)
 }
 
 func (w *world) producer(log fragment.LogID) producer {
 	w.t.Helper()
-	o, err := w.node.Node.Logs().OpenProducer(w.t.Context(), api.OpenRequest{Log: log})
+	o, err := w.engine.logs.OpenProducer(w.t.Context(), api.OpenRequest{Log: log})
 	require.NoError(w.t, err)
 	return producer{id: o.ID, epoch: o.Epoch, next: 1}
 }

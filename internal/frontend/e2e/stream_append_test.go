@@ -1,10 +1,11 @@
-package server_test
+package e2e
 
 import (
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,6 +23,57 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
+
+// entryStream is an AppendStream call.
+type entryStream struct {
+	logv1.EntryService_AppendStreamClient
+	opened *logv1.StreamOpened
+	cancel context.CancelFunc
+}
+
+func openEntryStream(ctx context.Context, cc *grpc.ClientConn, open *logv1.StreamOpen) (*entryStream, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	call, err := logv1.NewEntryServiceClient(cc).AppendStream(ctx)
+	var m *logv1.AppendStreamResponse
+	if err == nil {
+		_ = call.Send(&logv1.AppendStreamRequest{Kind: &logv1.AppendStreamRequest_Open{Open: open}}) // Recv has the error
+		m, err = call.Recv()
+	}
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	return &entryStream{call, m.GetOpened(), cancel}, nil
+}
+
+func (s *entryStream) send(sequence, ifTail uint64, texts ...string) {
+	b := &logv1.StreamBatch{Sequence: sequence, IfTail: ifTail}
+	for _, text := range texts {
+		b.Entries = append(b.Entries, &logv1.Entry{Data: []byte(text)})
+	}
+	_ = s.Send(&logv1.AppendStreamRequest{Kind: &logv1.AppendStreamRequest_Batch{Batch: b}}) // Recv has the error
+}
+
+func detailOf(err error) *logv1.Error {
+	for _, d := range status.Convert(err).Details() {
+		if e, ok := d.(*logv1.Error); ok {
+			return e
+		}
+	}
+	return nil
+}
+
+func reasonOf(err error) string {
+	return strings.TrimPrefix(detailOf(err).GetReason().String(), "ERROR_REASON_")
+}
+
+func textsOf(t *testing.T, log *wpd.Log) (texts []string) {
+	for e, err := range log.Read(t.Context(), wpd.Earliest) {
+		require.NoError(t, err)
+		texts = append(texts, string(e.Data))
+	}
+	return texts
+}
 
 // sentBatch is a batch, and what its client was told.
 type sentBatch struct {
