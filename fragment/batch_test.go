@@ -142,7 +142,8 @@ func TestNewerBatch(t *testing.T) {
 
 func TestBuilder(t *testing.T) {
 	b := BatchBuilder{}
-	require.True(t, b.Fits(nil, make([]byte, 1<<30)))
+	largestBatch := Limits{EntryBytesMax: EntryBytesMax}.BatchBytesMax()
+	require.True(t, b.Fits(nil, make([]byte, largestBatch+1)))
 	requireLimit(t, b.Add(nil, make([]byte, EntryBytesDefault+1)), "entry bytes")
 	requireLimit(t, b.Add([]Header{{Value: make([]byte, HeaderBytesMax)}}, nil), "entry header bytes")
 	requireLimit(t, b.Add([]Header{{Key: "k"}}, make([]byte, EntryBytesDefault)), "entry bytes")

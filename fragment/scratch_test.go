@@ -54,11 +54,12 @@ func TestFreshChunks(t *testing.T) {
 func TestBuildAcrossChunks(t *testing.T) {
 	borders := []int{4 << 10, 8 << 10, 16 << 10, 32 << 10, 80 << 10, 272 << 10, 336 << 10, 512 << 10}
 	for _, border := range borders {
+		pattern := make([]byte, border+20)
+		for i := range pattern {
+			pattern[i] = byte(i * 31)
+		}
 		for size := border - batchHeaderLen - 20; size < border+20; size++ {
-			data := make([]byte, size)
-			for i := range data {
-				data[i] = byte(i * 31)
-			}
+			data := pattern[:size:size]
 			headers := []Header{{Key: "key", Value: data[:size%100]}}
 			var b BatchBuilder
 			want := 0
