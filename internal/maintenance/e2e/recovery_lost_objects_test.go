@@ -276,12 +276,10 @@ func (d *damaged) packs() []string {
 	return slices.DeleteFunc(d.mem.Keys(fragment.PackPrefix(d.last.Epoch)), func(key string) bool { return strings.Contains(key, "index") })
 }
 
-// withoutConsequences drops the errors that only follow from another node's failure, if there is one. When the leader
-// stops for the damage, a second node's start can lose the outcome of a proposal. The third then has no majority.
+// withoutConsequences drops the errors that only follow from another node's failure, if there is one. When two nodes
+// stop for the damage, the third has no majority to start with.
 func withoutConsequences(failures []error) []error {
-	causes := slices.DeleteFunc(slices.Clone(failures), func(err error) bool {
-		return errors.Is(err, cluster.ErrUncertain) || errors.Is(err, context.DeadlineExceeded)
-	})
+	causes := slices.DeleteFunc(slices.Clone(failures), func(err error) bool { return errors.Is(err, context.DeadlineExceeded) })
 	if len(causes) == 0 {
 		return failures
 	}

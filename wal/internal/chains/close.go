@@ -12,12 +12,9 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
 )
 
 // Stop closes the task group, and stops all chains from accepting batches. The returned function flushes and seals the
@@ -140,16 +137,10 @@ func (s *Set) end(ctx context.Context, c *Chain) error {
 	if cutErr != nil && !errors.Is(cutErr, segment.ErrSealed) {
 		return unsealedError{fmt.Errorf("close chain %d: %w", uint64(c.Epoch), cutErr)}
 	}
-	// Nodes that stop together pass the leadership on, and a proposal may then get no answer.
-	for n := 0; ; n++ {
-		err := s.sealOwn(ctx, c)
-		if err == nil {
-			return nil
-		}
-		if !metadata.IsUncertain(err) || s.cfg.Alone || retry.Sleep(ctx, tasks.Backoff.Delay(n)) != nil {
-			return unsealedError{err}
-		}
+	if err := s.untilKnown(ctx, func() error { return s.sealOwn(ctx, c) }); err != nil {
+		return unsealedError{err}
 	}
+	return nil
 }
 
 // closeEnded stops the writer of a chain that has already ended. If the chain is being retired, it waits for that

@@ -1,7 +1,10 @@
 package chains_test
 
 import (
+	"context"
+	"fmt"
 	"io/fs"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -9,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -46,6 +50,59 @@ func TestOpenRefusesOutdatedMetadata(t *testing.T) {
 			})
 		})
 	}
+}
+
+// lostOutcomeError is the error of a proposal whose leader has stopped.
+type lostOutcomeError struct{}
+
+func (lostOutcomeError) Error() string   { return "the outcome is unknown" }
+func (lostOutcomeError) Uncertain() bool { return true }
+
+func TestOpenOutlastsALeaderThatStops(t *testing.T) {
+	for i, proposal := range []string{"the seal", "the grant"} {
+		for _, applied := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, applied=%v", proposal, applied), func(t *testing.T) {
+				inWorld(t, func(t *testing.T, w *world) {
+					earlier := w.start("n1")
+					x := earlier.newLog("a", fsm.LogConfig{})
+					x.append(3)
+					earlier.crash()
+
+					n := w.boot("n1")
+					var proposals atomic.Int64
+					n.meta.intercept = func(c *fsmpb.Command) (fsm.Result, error) {
+						if proposals.Add(1) != int64(i+1) {
+							return w.apply(c)
+						}
+						if applied {
+							w.must(c)
+						}
+						return fsm.Result{}, lostOutcomeError{}
+					}
+					require.NoError(t, n.Open(t.Context()))
+					require.Greater(t, proposals.Load(), int64(i+1), "proposals, with the lost one")
+					require.Equal(t, 3, n.entries(x))
+					shared := n.Shared().Epoch
+					for e := x.Epoch; e < shared; e++ {
+						require.Equal(t, fsm.ChainSealed, w.chain(e).State, "chain %d", e)
+					}
+					n.newLog("b", fsm.LogConfig{}).append(1)
+				})
+			})
+		}
+	}
+}
+
+func TestOpenRetriesOnlyUntilItsContextEnds(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		n := w.boot("n1")
+		n.meta.intercept = func(*fsmpb.Command) (fsm.Result, error) { return fsm.Result{}, lostOutcomeError{} }
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.ErrorIs(t, n.Open(ctx), lostOutcomeError{})
+		require.Error(t, ctx.Err())
+		require.Empty(t, n.Live())
+	})
 }
 
 func TestDedicatedChainsAreLimited(t *testing.T) {

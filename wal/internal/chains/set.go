@@ -23,6 +23,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -115,15 +116,17 @@ const BufferBytesMin = 3 * fragment.FragmentBytes
 
 // Open seals what earlier boots of this node left open, and opens a chain.
 func (s *Set) Open(ctx context.Context) error {
-	earlier := s.unsealed()
 	b := &chainSlot{ready: make(chan struct{})}
 	s.slots[Slot{}] = b
 	if !s.cfg.Stateless {
-		if err := s.sealOwnOf(ctx, earlier); err != nil {
-			return err
-		}
-		return s.open(ctx, b)
+		return s.untilKnown(ctx, func() error {
+			if err := s.sealOwnOf(ctx, s.unsealed()); err != nil {
+				return err
+			}
+			return s.open(ctx, b)
+		})
 	}
+	earlier := s.unsealed()
 	g, opening := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.sealOwnOf(opening, earlier) })
 	g.Go(func() error { return s.open(opening, b) })
@@ -132,6 +135,17 @@ func (s *Set) Open(ctx context.Context) error {
 		err = errors.Join(err, b.chain.Writer.Close(ctx))
 	}
 	return err
+}
+
+// untilKnown repeats a step while its proposals lose their outcome, as they can when the leader stops. The step must be
+// safe to repeat. A node that is alone has no other leader to wait for.
+func (s *Set) untilKnown(ctx context.Context, step func() error) error {
+	for n := 0; ; n++ {
+		err := step()
+		if !metadata.IsUncertain(err) || s.cfg.Alone || retry.Sleep(ctx, tasks.Backoff.Delay(n)) != nil {
+			return err
+		}
+	}
 }
 
 // sealOwnOf seals those of the chains that earlier boots of this node wrote.

@@ -128,6 +128,8 @@ type source struct {
 	cutOff atomic.Bool // its proposals fail
 	// replaced says that the cluster was recovered without this node.
 	replaced atomic.Bool
+	// intercept, unless nil, decides the fate of each proposal. It is fixed before Open.
+	intercept func(*fsmpb.Command) (fsm.Result, error)
 
 	leaseMu      sync.Mutex
 	lapsed       bool
@@ -137,6 +139,9 @@ type source struct {
 func (s *source) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
 	if err := s.Confirm(ctx); err != nil {
 		return fsm.Result{}, err
+	}
+	if s.intercept != nil {
+		return s.intercept(c)
 	}
 	return s.apply(c)
 }
