@@ -16,7 +16,8 @@ import (
 func TestRecovery(t *testing.T) {
 	r := seeded(t)
 	told := map[string]int{}
-	for range 3 * *roundFlag {
+	const cases = 3
+	for round := 0; round < 3*rounds() || len(told) < cases && round < roundsMax; round++ {
 		lost, w := New(), newTwin()
 		mustApply(t, lost, NewInitCluster(fragment.ClusterID{15: 7}, 1))
 		var old *Frozen
@@ -49,7 +50,7 @@ func TestRecovery(t *testing.T) {
 		require.Greater(t, a, lost.HighestAttachment())
 	}
 	t.Log(told)
-	require.Len(t, told, 3, "logs must have been put in, have gone on, and have been blank")
+	require.Len(t, told, cases, "logs must have been put in, have gone on, and have been blank")
 }
 
 // TestAdoptCuts: a chain is put in with its cuts, which follow each other from

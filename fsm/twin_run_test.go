@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -10,11 +11,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 var (
 	seedFlag  = flag.Uint64("seed", 0, "seed of the random commands; 0 takes a new one")
-	roundFlag = flag.Int("rounds", 100, "rounds of random commands")
+	roundFlag = flag.Int("rounds", 0, "rounds of random commands; 0 takes 100 in the gate, and 25 outside it")
 )
 
 var (
@@ -31,6 +33,12 @@ func seeded(t *testing.T) *rand.Rand {
 	t.Logf("seed %d", seed)
 	return rand.New(rand.NewPCG(seed, 0))
 }
+
+// roundsMax ends a random test that still has not met all its cases.
+const roundsMax = 1000
+
+// rounds is the least number of rounds of a random test. The test goes on until it has met its rare cases.
+func rounds() int { return cmp.Or(*roundFlag, testlevel.Scale(25, 100)) }
 
 // randomCommand picks numbers near those that would be accepted.
 func (w *twin) randomCommand(r *rand.Rand) *fsmpb.Command {
@@ -223,7 +231,8 @@ func (w *twin) randomRecovery(r *rand.Rand, id fragment.LogID, node string, blan
 func TestTwin(t *testing.T) {
 	r := seeded(t)
 	accepted := map[string]int{}
-	for round := range *roundFlag {
+	const cases = 22
+	for round := 0; round < rounds() || len(accepted) < cases && round < roundsMax; round++ {
 		s := New()
 		s.packs = round%2 == 1
 		w := newTwin()
@@ -270,5 +279,5 @@ func TestTwin(t *testing.T) {
 		require.Equal(t, snapshotOf(t, s), snapshotOf(t, replayed))
 	}
 	t.Log(accepted)
-	require.Len(t, accepted, 22, "every command must have been accepted at least once")
+	require.Len(t, accepted, cases, "every command must have been accepted at least once")
 }
