@@ -47,7 +47,7 @@ func (r record) public() api.Cursor {
 }
 
 // onCursor does an operation about one cursor.
-func (s *Service) onCursor(ctx context.Context, name string, o operation[api.Cursor]) (api.Cursor, error) {
+func onCursor(ctx context.Context, s *Service, name string, o operation[api.Cursor]) (api.Cursor, error) {
 	if err := checkName(name); err != nil {
 		return api.Cursor{}, err
 	}
@@ -123,7 +123,7 @@ func (s *Service) OpenCursor(ctx context.Context, log fragment.LogID, name strin
 }
 
 func (s *Service) open(ctx context.Context, k key, start fragment.LSN) (api.Cursor, error) {
-	return s.onCursor(ctx, k.name, operation[api.Cursor]{
+	return onCursor(ctx, s, k.name, operation[api.Cursor]{
 		log: k.log, creates: start != 0, repeatable: true,
 		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
 			return at.OpenCursor(ctx, k.log, k.name, atLSN(start))
@@ -166,7 +166,7 @@ func (s *Service) CommitCursor(ctx context.Context, log fragment.LogID, name str
 			return api.Cursor{}, err
 		}
 	}
-	return s.onCursor(ctx, name, operation[api.Cursor]{
+	return onCursor(ctx, s, name, operation[api.Cursor]{
 		log: log, repeatable: true,
 		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
 			return at.CommitCursor(ctx, log, name, epoch, next)
@@ -199,7 +199,7 @@ func (s *Service) SetCursor(ctx context.Context, log fragment.LogID, name string
 		return api.Cursor{}, err
 	}
 	return change{key{log, name}, next, hold}.guarded(ctx, func(ctx context.Context, unlessHolding bool) (api.Cursor, error) {
-		return s.onCursor(ctx, name, operation[api.Cursor]{
+		return onCursor(ctx, s, name, operation[api.Cursor]{
 			log: log, creates: next != 0,
 			remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
 				return at.SetCursor(ctx, log, name, atLSN(next), hold)
@@ -225,7 +225,7 @@ func (s *Service) DeleteCursor(ctx context.Context, log fragment.LogID, name str
 		return err
 	}
 	_, err := change{key: key{log, name}}.guarded(ctx, func(ctx context.Context, unlessHolding bool) (api.Cursor, error) {
-		return s.onCursor(ctx, name, operation[api.Cursor]{
+		return onCursor(ctx, s, name, operation[api.Cursor]{
 			log: log,
 			remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
 				return api.Cursor{}, at.DeleteCursor(ctx, log, name)
@@ -278,7 +278,7 @@ func (s *Service) replace(ctx context.Context, sh *shard, k key, create, unlessH
 
 // Cursor implements api.Cursors.
 func (s *Service) Cursor(ctx context.Context, log fragment.LogID, name string) (api.Cursor, error) {
-	c, err := s.onCursor(ctx, name, operation[api.Cursor]{
+	c, err := onCursor(ctx, s, name, operation[api.Cursor]{
 		log: log, repeatable: true,
 		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) { return at.Cursor(ctx, log, name) },
 		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {

@@ -18,7 +18,7 @@ import (
 
 const noun = "cursor"
 
-type shard = shardlog.Shard[*table]
+type shard = shardlog.Shard
 
 // Meta is the replicated metadata.
 type Meta = shardlog.Meta
@@ -45,15 +45,16 @@ type Config struct {
 // Service implements api.Cursors on one node. Safe for concurrent use.
 type Service struct {
 	cfg    Config
-	shards *shardlog.Set[*table]
+	shards *shardlog.Set
 }
 
 // New returns a Service that works until ctx ends. It does nothing by itself.
 func New(ctx context.Context, c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	return &Service{cfg: c, shards: shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Logs, History: c.History, NewTable: newTable, ReadOnly: c.ReadOnly, Logger: c.Logger,
-		Trash: &shardlog.Trash[*table]{Positions: (*table).positions},
+	return &Service{cfg: c, shards: shardlog.New(ctx, shardlog.Config{
+		Noun: noun, Meta: c.Meta, Logs: c.Logs, History: c.History, ReadOnly: c.ReadOnly, Logger: c.Logger,
+		NewTable: func() shardlog.Table { return newTable() },
+		Trash:    &shardlog.Trash{Positions: keptPositions},
 	})}
 }
 

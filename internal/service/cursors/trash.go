@@ -19,8 +19,9 @@ import (
 // holdsAtOnce bounds the holds that the restore of one shard proposes at a time.
 const holdsAtOnce = 64
 
-// positions implements shardlog.Trash.Positions.
-func (t *table) positions(in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.Position] {
+// keptPositions implements shardlog.Trash.Positions.
+func keptPositions(of shardlog.Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.Position] {
+	t := of.(*table)
 	return func(yield func(fragment.LogID, kept.Position) bool) {
 		for log, names := range t.logs {
 			if !in(log) {

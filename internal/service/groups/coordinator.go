@@ -18,8 +18,8 @@ var errNotCoordinator = fmt.Errorf("%w: this node is not the group's coordinator
 // written hears that the coordinator is unavailable, and not that it has moved.
 type coordinator struct {
 	service *Service
-	shard   *shardlog.Shard[*table]
-	term    *shardlog.Term[*table]
+	shard   *shardlog.Shard
+	term    *shardlog.Term
 	ctx     context.Context // of the term
 	tickets txn.Tickets
 
@@ -31,7 +31,7 @@ type coordinator struct {
 	patterns map[string]matches
 }
 
-func (s *Service) newCoordinator(_ int, term *shardlog.Term[*table]) *coordinator {
+func (s *Service) newCoordinator(_ int, term *shardlog.Term) *coordinator {
 	return &coordinator{
 		service: s, shard: term.Shard(), term: term, ctx: term.Context(),
 		active: map[string]*group{}, accounts: newAccounts(), patterns: map[string]matches{},
@@ -39,7 +39,8 @@ func (s *Service) newCoordinator(_ int, term *shardlog.Term[*table]) *coordinato
 }
 
 // Load continues the stored generations. Their sessions begin anew.
-func (c *coordinator) Load(t *table) (start func()) {
+func (c *coordinator) Load(from shardlog.TermTable) (start func()) {
+	t := from.(*table)
 	live := map[string]stored{}
 	for name, g := range t.groups {
 		if len(g.generation.Members) > 0 {
@@ -118,7 +119,8 @@ func start[R any](ctx context.Context, c *coordinator, writes bool, f func(*tabl
 // enqueue is start with a callback. That runs with mu held, in the order of the calls, unless the
 // term has ended.
 func (c *coordinator) enqueue(f func(*table) error, done func(error)) {
-	err := c.shard.Enqueue(c.ctx, func(_ context.Context, t *table) error {
+	err := c.shard.Enqueue(c.ctx, func(_ context.Context, current shardlog.Table) error {
+		t := current.(*table)
 		if err := c.beginCall(t); err != nil {
 			return err
 		}

@@ -46,8 +46,8 @@ type Config struct {
 // Service is one node's part in all groups. Safe for concurrent use.
 type Service struct {
 	cfg          Config
-	shards       *shardlog.Set[*table]
-	coordinators *shardlog.Coordinators[*table, *coordinator]
+	shards       *shardlog.Set
+	coordinators *shardlog.Coordinators[*coordinator]
 	history      history
 }
 
@@ -56,11 +56,12 @@ func New(ctx context.Context, c Config) *Service {
 	c.Settings = c.withDefaults()
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Service{cfg: c}
-	s.shards = shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Logs, History: c.History, NewTable: newTable, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
-		Trash: &shardlog.Trash[*table]{Positions: s.positions, Restore: s.restore},
+	s.shards = shardlog.New(ctx, shardlog.Config{
+		Noun: noun, Meta: c.Meta, Logs: c.Logs, History: c.History, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
+		NewTable: func() shardlog.Table { return newTable() },
+		Trash:    &shardlog.Trash{Positions: s.positions, Restore: s.restore},
 	})
-	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*table, *coordinator]{
+	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*coordinator]{
 		Numbering: shardlog.RandomTerms, NotCoordinator: errNotCoordinator, Watchers: c.Topics, New: s.newCoordinator,
 	})
 	return s

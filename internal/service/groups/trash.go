@@ -19,7 +19,8 @@ import (
 // knows of a restore commits them to the restored logs, before it serves any call.
 
 // positions implements shardlog.Trash.Positions.
-func (s *Service) positions(t *table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.Position] {
+func (s *Service) positions(of shardlog.Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.Position] {
+	t := of.(*table)
 	keepsMarks := s.shards.Require(fsm.LevelMirrorState) == nil
 	return func(yield func(fragment.LogID, kept.Position) bool) {
 		for name, g := range t.groups {
@@ -63,7 +64,8 @@ func (s *Service) countDenied(t *table, item *fsm.TrashItem) int {
 }
 
 // restore implements shardlog.Trash.Restore.
-func (s *Service) restore(t *table, item *fsm.TrashItem) {
+func (s *Service) restore(into shardlog.Table, item *fsm.TrashItem) {
+	t := into.(*table)
 	logs := s.shards.RestoredLogs(item)
 	if logs == nil {
 		return

@@ -23,7 +23,7 @@ const attachesAtOnce = 64
 // Tables know logs only by id. A recovery without metadata finds no trace of a log that was never
 // attached, so the log comes back under a new id, and the position would be dropped. Its consumer
 // might then start at the tail, and skip what was appended meanwhile.
-func (s *Set[T]) Attach(ctx context.Context, logs ...fragment.LogID) error {
+func (s *Set) Attach(ctx context.Context, logs ...fragment.LogID) error {
 	var unwritten []fragment.LogID
 	s.cfg.Meta.View(func(m *fsm.State) {
 		for _, id := range logs {

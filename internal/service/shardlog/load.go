@@ -11,7 +11,7 @@ import (
 )
 
 // catchUp makes the table show all that was stored before the call.
-func (sh *Shard[T]) catchUp(ctx context.Context) error {
+func (sh *Shard) catchUp(ctx context.Context) error {
 	t := sh.table
 	tail, err := sh.set.cfg.Logs.Tail(ctx, sh.Log, api.Level{Linearizable: true})
 	if err != nil || tail <= t.progress().Tail() {
@@ -36,7 +36,7 @@ func (sh *Shard[T]) catchUp(ctx context.Context) error {
 
 // salvage builds the table from all that can still be read. Positions may go back
 // or vanish. Refusing instead would leave the shard unusable for ever.
-func (sh *Shard[T]) salvage(ctx context.Context, tail fragment.LSN) error {
+func (sh *Shard) salvage(ctx context.Context, tail fragment.LSN) error {
 	sh.table = sh.set.cfg.NewTable()
 	t := sh.set.cfg.NewTable()
 	err := sh.read(ctx, api.FromEarliest, 0, tail, t, nil, func(loss *api.DataLossError) {
@@ -53,7 +53,7 @@ func (sh *Shard[T]) salvage(ctx context.Context, tail fragment.LSN) error {
 
 // read replays the entries of the shard's log, up to an LSN that is durable, into a table. each,
 // unless nil, gets their bases.
-func (sh *Shard[T]) read(ctx context.Context, from api.From, lsn, to fragment.LSN, t T, each func(base fragment.LSN), lost func(*api.DataLossError)) error {
+func (sh *Shard) read(ctx context.Context, from api.From, lsn, to fragment.LSN, t Table, each func(base fragment.LSN), lost func(*api.DataLossError)) error {
 	stream, err := sh.set.cfg.Logs.Read(ctx, api.ReadRequest{Log: sh.Log, From: from, Value: uint64(lsn), To: to, Level: api.Level{AtLeast: to - 1}})
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (sh *Shard[T]) read(ctx context.Context, from api.From, lsn, to fragment.LS
 }
 
 // replayBatch replays the entry of a batch. A shard's batches have one each.
-func (sh *Shard[T]) replayBatch(t T, b fragment.Batch) (fragment.LSN, error) {
+func (sh *Shard) replayBatch(t Table, b fragment.Batch) (fragment.LSN, error) {
 	if err := b.Verify(sh.Log); err != nil {
 		return 0, err
 	}

@@ -72,7 +72,7 @@ func TestEntryAboveTheLimitNeedsTheFeatureLevel(t *testing.T) {
 // Each write first fails at each of its parts. Two nodes take turns, and the log is trimmed to every snapshot.
 func TestEntryCountsWithItsLastPart(t *testing.T) {
 	w := newWorld(t, fsm.LevelShardParts, 16)
-	nodes := []*Shard[*text]{w.node(), w.node()}
+	nodes := []*Shard{w.node(), w.node()}
 	want, failures := "", 0
 	for round := range 3 * deltasMin {
 		more := fmt.Sprint(round, strings.Repeat(".", round%20))

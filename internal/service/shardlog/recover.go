@@ -14,7 +14,7 @@ import (
 
 // setBack changes the positions that are beyond what a recovery kept of their log. It comes first
 // in a round, so the shard's first complete entry after a recovery has the changes.
-func (sh *Shard[T]) setBack(ctx context.Context) (err error) {
+func (sh *Shard) setBack(ctx context.Context) (err error) {
 	t, p := sh.table, sh.table.progress()
 	cfg := &sh.set.cfg
 	if p.checked || p.applied == 0 {

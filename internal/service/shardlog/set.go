@@ -33,44 +33,47 @@ type Meta interface {
 }
 
 // Config is what a Set works with.
-type Config[T Table] struct {
+type Config struct {
 	// Noun is what the tables hold, and its command. For "cursor", the logs are $cursors/NN.
 	Noun     string
 	Meta     Meta
 	Logs     logcall.Logs
-	NewTable func() T
+	NewTable func() Table
 	Journal  bool // new shards get journal durability
 	ReadOnly bool // see Writable
 	Logger   *slog.Logger
 	// History tells conversions from recoveries. It is called only after Logs has answered.
 	// nil: each new incarnation is a recovery.
 	History func() positions.History
-	Trash   *Trash[T] // nil: the tables have no positions
+	Trash   *Trash // nil: the tables have no positions
 }
 
 // Set is this node's copies of the shards of one kind. Safe for concurrent use.
-type Set[T Table] struct {
-	cfg     Config[T]
+//
+// Its tables all have the type that NewTable returns, and callers assert that type. As a type parameter, it would
+// make the compiler compile this package again in every package that can reach a Set.
+type Set struct {
+	cfg     Config
 	ctx     context.Context // of all rounds
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
 	mu     sync.Mutex
-	shards [Count]*Shard[T] // those that were used here
+	shards [Count]*Shard // those that were used here
 }
 
 // New returns a Set that works until ctx ends. It does nothing by itself.
-func New[T Table](ctx context.Context, c Config[T]) *Set[T] {
-	s := &Set[T]{cfg: c}
+func New(ctx context.Context, c Config) *Set {
+	s := &Set{cfg: c}
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	return s
 }
 
 // Context returns a context that ends with the set.
-func (s *Set[T]) Context() context.Context { return s.ctx }
+func (s *Set) Context() context.Context { return s.ctx }
 
 // Writable returns api.ErrReadOnly on a read-only instance, which can only read the tables.
-func (s *Set[T]) Writable() error {
+func (s *Set) Writable() error {
 	if s.cfg.ReadOnly {
 		return api.ErrReadOnly
 	}
@@ -78,7 +81,7 @@ func (s *Set[T]) Writable() error {
 }
 
 // Close ends all rounds.
-func (s *Set[T]) Close() {
+func (s *Set) Close() {
 	s.mu.Lock()
 	s.cancel()
 	s.mu.Unlock()
@@ -86,7 +89,7 @@ func (s *Set[T]) Close() {
 }
 
 // Go runs f in a goroutine that Close waits for, unless the set is closed.
-func (s *Set[T]) Go(f func()) bool {
+func (s *Set) Go(f func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil {
@@ -101,17 +104,17 @@ func logName(noun string, i int) string {
 }
 
 // Shard returns this node's copy of a shard whose log has the given id.
-func (s *Set[T]) Shard(i int, log fragment.LogID) *Shard[T] {
+func (s *Set) Shard(i int, log fragment.LogID) *Shard {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.shards[i] == nil {
-		s.shards[i] = &Shard[T]{Log: log, Name: logName(s.cfg.Noun, i), set: s, arrived: make(chan struct{}, 1), table: s.cfg.NewTable()}
+		s.shards[i] = &Shard{Log: log, Name: logName(s.cfg.Noun, i), set: s, arrived: make(chan struct{}, 1), table: s.cfg.NewTable()}
 	}
 	return s.shards[i]
 }
 
 // Log returns the id of a shard's log; 0 if this node knows none.
-func (s *Set[T]) Log(i int) (id fragment.LogID) {
+func (s *Set) Log(i int) (id fragment.LogID) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		if l, ok := m.LogByName(logName(s.cfg.Noun, i)); ok {
 			id = l.ID
@@ -121,7 +124,7 @@ func (s *Set[T]) Log(i int) (id fragment.LogID) {
 }
 
 // Create makes the log of a shard, unless it exists, and returns its id.
-func (s *Set[T]) Create(ctx context.Context, i int) (fragment.LogID, error) {
+func (s *Set) Create(ctx context.Context, i int) (fragment.LogID, error) {
 	name := logName(s.cfg.Noun, i)
 	config := fsm.LogConfig{EntryBytesMax: fragment.EntryBytesMax, Journal: s.cfg.Journal}
 	r, err := s.cfg.Meta.Propose(ctx, fsm.NewCreateInternalLog(name, config, fragment.Micros(time.Now().UnixMicro())))
@@ -139,7 +142,7 @@ func (s *Set[T]) Create(ctx context.Context, i int) (fragment.LogID, error) {
 
 // Choose returns all shards that exist, or this node's share: those that it writes and, on the
 // leader, those without a writer. It frees the memory of the others.
-func (s *Set[T]) Choose(all bool) map[int]*Shard[T] {
+func (s *Set) Choose(all bool) map[int]*Shard {
 	leads, me := s.cfg.Meta.Leads(), s.cfg.Meta.Identity()
 	var logs [Count]fragment.LogID
 	s.cfg.Meta.View(func(m *fsm.State) {
@@ -156,7 +159,7 @@ func (s *Set[T]) Choose(all bool) map[int]*Shard[T] {
 			}
 		}
 	})
-	chosen := map[int]*Shard[T]{}
+	chosen := map[int]*Shard{}
 	for i, log := range logs {
 		if log != 0 {
 			chosen[i] = s.Shard(i, log)
@@ -170,7 +173,7 @@ func (s *Set[T]) Choose(all bool) map[int]*Shard[T] {
 }
 
 // Trim drops the entries before a snapshot. It proposes nothing if there are none.
-func (sh *Shard[T]) Trim(ctx context.Context, base fragment.LSN) error {
+func (sh *Shard) Trim(ctx context.Context, base fragment.LSN) error {
 	if base <= sh.set.First(sh.Log) {
 		return nil
 	}
@@ -178,7 +181,7 @@ func (sh *Shard[T]) Trim(ctx context.Context, base fragment.LSN) error {
 }
 
 // Retry calls try until it gets past a take-over. A forwarded call is left to its sender.
-func (s *Set[T]) Retry(ctx context.Context, repeatable bool, try func() error) error {
+func (s *Set) Retry(ctx context.Context, repeatable bool, try func() error) error {
 	began, policy := time.Now(), logcall.Cursor
 	if repeatable {
 		policy = logcall.RepeatableCursor
@@ -192,7 +195,7 @@ func (s *Set[T]) Retry(ctx context.Context, repeatable bool, try func() error) e
 }
 
 // Confirm makes this node know all logs and trims that were committed before the call.
-func (s *Set[T]) Confirm(ctx context.Context) error {
+func (s *Set) Confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callPatience)
 	defer cancel()
 	if err := s.cfg.Meta.Confirm(ctx); err != nil {
@@ -202,7 +205,7 @@ func (s *Set[T]) Confirm(ctx context.Context) error {
 }
 
 // Require returns an *api.LevelError if the cluster is below a feature level.
-func (s *Set[T]) Require(level uint64) (err error) {
+func (s *Set) Require(level uint64) (err error) {
 	s.cfg.Meta.View(func(m *fsm.State) { err = m.Require(level) })
 	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
 		return &api.LevelError{Need: level.Need, Have: level.Have}
@@ -211,7 +214,7 @@ func (s *Set[T]) Require(level uint64) (err error) {
 }
 
 // Deleted reports whether this node knows that a log was deleted.
-func (s *Set[T]) Deleted(log fragment.LogID) (deleted bool) {
+func (s *Set) Deleted(log fragment.LogID) (deleted bool) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		_, exists := m.Log(log)
 		deleted = !exists && log != 0 && log <= m.HighestLog()
@@ -220,7 +223,7 @@ func (s *Set[T]) Deleted(log fragment.LogID) (deleted bool) {
 }
 
 // First returns the first LSN left of a log, as far as this node knows.
-func (s *Set[T]) First(log fragment.LogID) (first fragment.LSN) {
+func (s *Set) First(log fragment.LogID) (first fragment.LSN) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		if l, ok := m.Log(log); ok {
 			first = l.Start()

@@ -30,25 +30,25 @@ var backoff = retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 
 // Shard serves calls in rounds. A round applies all waiting calls to the table, in their order,
 // and stores their changes as one entry. Only the goroutine that runs the rounds uses the table.
-type Shard[T Table] struct {
+type Shard struct {
 	Log  fragment.LogID
 	Name string
 
-	set *Set[T]
+	set *Set
 
 	mu      sync.Mutex
-	waiting []*call[T]
+	waiting []*call
 	running bool
 	arrived chan struct{} // keeps one signal that waiting has grown
 
 	roundBegan atomic.Pointer[time.Time] // nil between rounds
 
-	table T
+	table Table
 }
 
-type call[T Table] struct {
+type call struct {
 	ctx    context.Context
-	apply  func(context.Context, T) error
+	apply  func(context.Context, Table) error
 	done   func(error)
 	writes bool // apply may change something
 	err    error
@@ -56,20 +56,21 @@ type call[T Table] struct {
 }
 
 // Do runs f on the current table, and returns once what it has seen and changed is durable.
-// f may run several times; the last run counts. writes says that f may change something.
-func Do[T Table, R any](ctx context.Context, sh *Shard[T], writes bool, f func(context.Context, T) (R, error)) (R, error) {
+// T is the type of the set's tables. f may run several times; the last run counts.
+// writes says that f may change something.
+func Do[T Table, R any](ctx context.Context, sh *Shard, writes bool, f func(context.Context, T) (R, error)) (R, error) {
 	return Start(ctx, sh, writes, f)()
 }
 
 // Start is Do in two steps. It gives the call its place in the order, and does not block.
-func Start[T Table, R any](ctx context.Context, sh *Shard[T], writes bool, f func(context.Context, T) (R, error)) (wait func() (R, error)) {
+func Start[T Table, R any](ctx context.Context, sh *Shard, writes bool, f func(context.Context, T) (R, error)) (wait func() (R, error)) {
 	var result, none R
 	done := make(chan error, 1)
-	apply := func(ctx context.Context, t T) (err error) {
-		result, err = f(ctx, t)
+	apply := func(ctx context.Context, t Table) (err error) {
+		result, err = f(ctx, t.(T))
 		return err
 	}
-	err := sh.enqueue(&call[T]{ctx: ctx, apply: apply, done: func(err error) { done <- err }, writes: writes})
+	err := sh.enqueue(&call{ctx: ctx, apply: apply, done: func(err error) { done <- err }, writes: writes})
 	if err != nil {
 		done <- err
 	}
@@ -91,11 +92,11 @@ func Start[T Table, R any](ctx context.Context, sh *Shard[T], writes bool, f fun
 
 // Enqueue is Start with a callback, which runs before the next round begins and must not block.
 // If ctx ends before the call's round begins, neither function is called. Errors: api.ErrClosed.
-func (sh *Shard[T]) Enqueue(ctx context.Context, apply func(context.Context, T) error, done func(error)) error {
-	return sh.enqueue(&call[T]{ctx: ctx, apply: apply, done: done, writes: true})
+func (sh *Shard) Enqueue(ctx context.Context, apply func(context.Context, Table) error, done func(error)) error {
+	return sh.enqueue(&call{ctx: ctx, apply: apply, done: done, writes: true})
 }
 
-func (sh *Shard[T]) enqueue(c *call[T]) error {
+func (sh *Shard) enqueue(c *call) error {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if !sh.running && !sh.set.Go(sh.run) {
@@ -111,7 +112,7 @@ func (sh *Shard[T]) enqueue(c *call[T]) error {
 }
 
 // run does rounds until no call waits.
-func (sh *Shard[T]) run() {
+func (sh *Shard) run() {
 	for {
 		calls := sh.take()
 		if len(calls) == 0 {
@@ -139,7 +140,7 @@ func (sh *Shard[T]) run() {
 }
 
 // RoundAge returns how long the current round has taken so far; 0 if there is none. A new call waits for its end.
-func (sh *Shard[T]) RoundAge() time.Duration {
+func (sh *Shard) RoundAge() time.Duration {
 	began := sh.roundBegan.Load()
 	if began == nil {
 		return 0
@@ -147,7 +148,7 @@ func (sh *Shard[T]) RoundAge() time.Duration {
 	return time.Since(*began)
 }
 
-func (sh *Shard[T]) queued() int {
+func (sh *Shard) queued() int {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	return len(sh.waiting)
@@ -155,7 +156,7 @@ func (sh *Shard[T]) queued() int {
 
 // gather waits briefly until n calls are queued. Consumers that commit without a pause come back at
 // once. Without the wait they would just miss the next round, and each commit would take two.
-func (sh *Shard[T]) gather(n int, patience time.Duration) {
+func (sh *Shard) gather(n int, patience time.Duration) {
 	timeout := time.After(patience)
 	for sh.queued() < n {
 		select {
@@ -166,10 +167,10 @@ func (sh *Shard[T]) gather(n int, patience time.Duration) {
 	}
 }
 
-func (sh *Shard[T]) take() []*call[T] {
+func (sh *Shard) take() []*call {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	sh.waiting = slices.DeleteFunc(sh.waiting, func(c *call[T]) bool { return c.ctx.Err() != nil })
+	sh.waiting = slices.DeleteFunc(sh.waiting, func(c *call) bool { return c.ctx.Err() != nil })
 	n := min(len(sh.waiting), RoundCallsMax)
 	calls := sh.waiting[:n]
 	sh.waiting = slices.Clone(sh.waiting[n:])
@@ -179,10 +180,10 @@ func (sh *Shard[T]) take() []*call[T] {
 
 // round assumes at first that the table is current. A conditional append that succeeds proves
 // it. If that fails, or there is nothing to append, the round catches up and starts again.
-func (sh *Shard[T]) round(calls []*call[T]) error {
+func (sh *Shard) round(calls []*call) error {
 	ctx, cancel := context.WithTimeout(sh.set.ctx, roundPatience)
 	defer cancel()
-	writes := slices.ContainsFunc(calls, func(c *call[T]) bool { return c.writes })
+	writes := slices.ContainsFunc(calls, func(c *call) bool { return c.writes })
 	for n := 0; ; n++ {
 		if err := retry.Sleep(ctx, min(time.Duration(max(n-1, 0))*backoff.Min, backoff.Max)); err != nil {
 			return err
@@ -224,7 +225,7 @@ func (sh *Shard[T]) round(calls []*call[T]) error {
 func changes(t Table) int { return t.Changes() + t.progress().kept.Changes() }
 
 // write stores the table's changes, or undoes them.
-func (sh *Shard[T]) write(ctx context.Context) error {
+func (sh *Shard) write(ctx context.Context) error {
 	t, p := sh.table, sh.table.progress()
 	entry, base := t.Pending()
 	entry = p.kept.Wrap(entry, base == p.Tail())
@@ -248,7 +249,7 @@ func (sh *Shard[T]) write(ctx context.Context) error {
 }
 
 // store appends an entry at the table's tail, and returns the LSN at which it ends.
-func (sh *Shard[T]) store(ctx context.Context, entry []byte, base fragment.LSN) (last fragment.LSN, _ error) {
+func (sh *Shard) store(ctx context.Context, entry []byte, base fragment.LSN) (last fragment.LSN, _ error) {
 	p := sh.table.progress()
 	pieces := [][]byte{entry}
 	if err := sh.set.Require(fsm.LevelShardParts); err == nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // startAdding returns when the call has its place, and all that can happen has. Its result is the text with the addition.
-func startAdding(ctx context.Context, sh *Shard[*text], more string) (wait func() (string, error)) {
+func startAdding(ctx context.Context, sh *Shard, more string) (wait func() (string, error)) {
 	defer synctest.Wait()
 	return Start(ctx, sh, more != "", func(_ context.Context, t *text) (string, error) {
 		t.added += more

@@ -18,14 +18,14 @@ const tailsAtOnce = 16
 type TailFunc func(context.Context, fragment.LogID) (fragment.LSN, error)
 
 // TailAt returns a TailFunc that reads at a level.
-func (s *Set[T]) TailAt(level api.Level) TailFunc {
+func (s *Set) TailAt(level api.Level) TailFunc {
 	return func(ctx context.Context, log fragment.LogID) (fragment.LSN, error) {
 		return s.cfg.Logs.Tail(ctx, log, level)
 	}
 }
 
 // Tails returns the tails of those logs that answer, and how many others are not deleted.
-func (s *Set[T]) Tails(ctx context.Context, logs iter.Seq[fragment.LogID], level api.Level) (tails map[fragment.LogID]fragment.LSN, failed int) {
+func (s *Set) Tails(ctx context.Context, logs iter.Seq[fragment.LogID], level api.Level) (tails map[fragment.LogID]fragment.LSN, failed int) {
 	ids := slices.Collect(logs)
 	all, failed := s.TailAt(level).Each(ctx, ids)
 	tails = make(map[fragment.LogID]fragment.LSN, len(ids))

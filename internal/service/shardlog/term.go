@@ -49,8 +49,8 @@ const (
 //   - the coordinator calls End, for example after a write whose outcome it does not know.
 //
 // A node may then begin another term under the same attachment. Safe for concurrent use.
-type Term[T TermTable] struct {
-	shard          *Shard[T]
+type Term struct {
+	shard          *Shard
 	attachment     fragment.Attachment
 	numbering      Numbering
 	number         uint64
@@ -61,8 +61,8 @@ type Term[T TermTable] struct {
 	loaded chan struct{}
 }
 
-func newTerm[T TermTable](sh *Shard[T], a fragment.Attachment, numbering Numbering, notCoordinator error) *Term[T] {
-	t := &Term[T]{shard: sh, attachment: a, numbering: numbering, notCoordinator: notCoordinator, loaded: make(chan struct{})}
+func newTerm(sh *Shard, a fragment.Attachment, numbering Numbering, notCoordinator error) *Term {
+	t := &Term{shard: sh, attachment: a, numbering: numbering, notCoordinator: notCoordinator, loaded: make(chan struct{})}
 	t.ctx, t.end = context.WithCancelCause(sh.set.ctx)
 	switch numbering {
 	case RandomTerms:
@@ -74,19 +74,19 @@ func newTerm[T TermTable](sh *Shard[T], a fragment.Attachment, numbering Numberi
 }
 
 // Shard returns the shard that the term's coordinator serves.
-func (t *Term[T]) Shard() *Shard[T] { return t.shard }
+func (t *Term) Shard() *Shard { return t.shard }
 
 // Context ends with the term. Its cause is the error that has ended the term.
-func (t *Term[T]) Context() context.Context { return t.ctx }
+func (t *Term) Context() context.Context { return t.ctx }
 
 // Loaded is closed when the term is durable and the coordinator has loaded the table. It stays open if that fails.
-func (t *Term[T]) Loaded() <-chan struct{} { return t.loaded }
+func (t *Term) Loaded() <-chan struct{} { return t.loaded }
 
 // End ends the term, unless it has ended.
-func (t *Term[T]) End(cause error) { t.end(cause) }
+func (t *Term) End(cause error) { t.end(cause) }
 
 // Err returns nil while the term lasts. Afterwards it returns CoordinatorConfig.NotCoordinator, with the text of the cause.
-func (t *Term[T]) Err() error {
+func (t *Term) Err() error {
 	cause := context.Cause(t.ctx)
 	if cause == nil || errors.Is(cause, t.notCoordinator) {
 		return cause
@@ -96,7 +96,7 @@ func (t *Term[T]) Err() error {
 
 // Fence must be the first step of each call that the coordinator makes on its shard. Unless the table
 // belongs to this term, it ends the term and returns CoordinatorConfig.NotCoordinator.
-func (t *Term[T]) Fence(table T) error {
+func (t *Term) Fence(table TermTable) error {
 	replaced := table.Term() != t.number
 	if t.numbering == AttachmentTerms && t.ctx.Err() != nil {
 		replaced = true // the number in the table may be that of this node's next term
@@ -111,7 +111,7 @@ func (t *Term[T]) Fence(table T) error {
 // Confirm updates this node's metadata from the cluster's leader, and returns nil if the term still lasted
 // when Confirm was called. It stores nothing.
 // Errors: that of Err; api.ErrUnavailable.
-func (t *Term[T]) Confirm(ctx context.Context) error {
+func (t *Term) Confirm(ctx context.Context) error {
 	if err := t.shard.set.Confirm(ctx); err != nil {
 		return err
 	}
@@ -122,10 +122,10 @@ func (t *Term[T]) Confirm(ctx context.Context) error {
 }
 
 // attached reports whether this node still writes the log under the term's attachment, as far as it knows.
-func (t *Term[T]) attached() bool { return t.shard.writtenUnder(t.attachment) }
+func (t *Term) attached() bool { return t.shard.writtenUnder(t.attachment) }
 
 // run takes a coordinator through its term.
-func (t *Term[T]) run(c Coordinator[T], watchers Watchers) {
+func (t *Term) run(c Coordinator, watchers Watchers) {
 	err := t.begin(c)
 	if err == nil {
 		close(t.loaded)
@@ -137,13 +137,13 @@ func (t *Term[T]) run(c Coordinator[T], watchers Watchers) {
 
 // begin stores the term, and lets the coordinator load the table as of that entry. A write of an earlier term
 // may still be on its way. The entry takes the LSN that this write expects, so the write fails.
-func (t *Term[T]) begin(c Coordinator[T]) error {
+func (t *Term) begin(c Coordinator) error {
 	// A node with old metadata must not take a former attachment for its own.
 	if err := t.shard.set.Confirm(t.ctx); err != nil {
 		return err
 	}
 	t.shard.configureDurability(t.ctx, t.attachment)
-	start, err := Do(t.ctx, t.shard, true, func(_ context.Context, table T) (func(), error) {
+	start, err := Do(t.ctx, t.shard, true, func(_ context.Context, table TermTable) (func(), error) {
 		superseded := t.numbering == AttachmentTerms && table.Term() > t.number
 		if superseded || !t.attached() {
 			return nil, t.notCoordinator
@@ -160,7 +160,7 @@ func (t *Term[T]) begin(c Coordinator[T]) error {
 
 // watch returns when the attachment ends or the node's lease expires, and run then ends the term. Without the
 // check of the lease, a node that is cut off from the cluster would stay coordinator for ever. It closes w.
-func (t *Term[T]) watch(w topics.Watcher) error {
+func (t *Term) watch(w topics.Watcher) error {
 	defer w.Close()
 	for {
 		if _, err := w.Bounds(t.ctx, t.shard.Log); err != nil {

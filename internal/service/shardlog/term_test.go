@@ -58,13 +58,13 @@ func (t *termText) Settle(stored bool) {
 
 // recorder is a coordinator that records what it is told.
 type recorder struct {
-	*Term[*termText]
+	*Term
 	started []string // the text of each start
 	stops   int
 }
 
-func (s *recorder) Load(t *termText) func() {
-	loaded := t.stored
+func (s *recorder) Load(t TermTable) func() {
+	loaded := t.(*termText).stored
 	return func() { s.started = append(s.started, loaded) }
 }
 
@@ -92,7 +92,7 @@ type peer struct {
 	Meta
 	w       *world
 	name    string
-	all     *Coordinators[*termText, *recorder]
+	all     *Coordinators[*recorder]
 	changed chan struct{}
 
 	paused   bool  // Confirm was answered before the world's last changes
@@ -107,13 +107,13 @@ type peer struct {
 func (w *world) peer(name string, numbering Numbering) *peer {
 	p := &peer{w: w, name: name, state: fsm.New(), changed: make(chan struct{}, 1)}
 	p.catchUp()
-	set := New(w.t.Context(), Config[*termText]{
-		Noun: "text", Meta: p, Logs: w, NewTable: func() *termText { return &termText{} }, Logger: slog.New(slog.DiscardHandler),
+	set := New(w.t.Context(), Config{
+		Noun: "text", Meta: p, Logs: w, NewTable: func() Table { return &termText{} }, Logger: slog.New(slog.DiscardHandler),
 	})
 	w.t.Cleanup(set.Close)
-	p.all = NewCoordinators(set, CoordinatorConfig[*termText, *recorder]{
+	p.all = NewCoordinators(set, CoordinatorConfig[*recorder]{
 		Numbering: numbering, NotCoordinator: errNotCoordinator, Watchers: p,
-		New: func(_ int, term *Term[*termText]) *recorder { return &recorder{Term: term} },
+		New: func(_ int, term *Term) *recorder { return &recorder{Term: term} },
 	})
 	return p
 }

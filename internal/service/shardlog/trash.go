@@ -16,12 +16,12 @@ import (
 // Until the copy is made, the positions in a deleted log stay in the table.
 
 // Trash is how the tables of a Set take part in the trash.
-type Trash[T Table] struct {
+type Trash struct {
 	// Positions yields the positions in some logs, without their Partition.
-	Positions func(t T, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.Position]
+	Positions func(t Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.Position]
 	// Restore, unless nil, is called for each item whose restore has not finished, before the calls of
 	// the first round that knows of it, and may be called again.
-	Restore func(t T, item *fsm.TrashItem)
+	Restore func(t Table, item *fsm.TrashItem)
 }
 
 func markOf(item *fsm.TrashItem) kept.Mark { return kept.Mark{ID: item.ID, Time: item.Time} }
@@ -46,7 +46,7 @@ func copiesOf(m *fsm.State, log fragment.LogID) iter.Seq[*fsm.TrashItem] {
 }
 
 // Drop makes a table forget what is about deleted logs, and about items that have left the trash.
-func (s *Set[T]) Drop(t T) {
+func (s *Set) Drop(t Table) {
 	if s.cfg.Trash == nil {
 		t.Drop(s.Deleted)
 		return
@@ -56,14 +56,14 @@ func (s *Set[T]) Drop(t T) {
 	s.dropRecords(records)
 }
 
-func (s *Set[T]) dropRecords(records *kept.Records) {
+func (s *Set) dropRecords(records *kept.Records) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		records.Drop(func(mark kept.Mark) bool { return mark.ID <= m.HighestLog() && itemOf(m, mark) == nil })
 	})
 }
 
 // awaitsCopy reports whether an item has yet to get the positions in a log.
-func (s *Set[T]) awaitsCopy(records *kept.Records, log fragment.LogID) (awaits bool) {
+func (s *Set) awaitsCopy(records *kept.Records, log fragment.LogID) (awaits bool) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		for item := range copiesOf(m, log) {
 			awaits = awaits || !records.HasSeen(markOf(item))
@@ -74,7 +74,7 @@ func (s *Set[T]) awaitsCopy(records *kept.Records, log fragment.LogID) (awaits b
 
 // followTrash keeps the positions of new items, and restores those of restored ones. A round that only reads
 // leaves new items alone, so it needs no entry unless a restore changes its answers.
-func (sh *Shard[T]) followTrash(writes bool) {
+func (sh *Shard) followTrash(writes bool) {
 	s := sh.set
 	t := sh.table
 	p := t.progress()
@@ -112,7 +112,7 @@ func (sh *Shard[T]) followTrash(writes bool) {
 }
 
 // present returns the positions that a table has in the logs of each item.
-func (s *Set[T]) present(t T, items ...*fsm.TrashItem) [][]kept.Position {
+func (s *Set) present(t Table, items ...*fsm.TrashItem) [][]kept.Position {
 	type place struct{ item, partition int }
 	places := map[fragment.LogID][]place{}
 	for i, item := range items {
@@ -131,7 +131,7 @@ func (s *Set[T]) present(t T, items ...*fsm.TrashItem) [][]kept.Position {
 }
 
 // keep adds the present positions to the records of items, where they replace those of the same partition and name.
-func (s *Set[T]) keep(t T, items []*fsm.TrashItem) {
+func (s *Set) keep(t Table, items []*fsm.TrashItem) {
 	records := &t.progress().kept
 	before := records.Changes()
 	for i, positions := range s.present(t, items...) {
@@ -156,7 +156,7 @@ func (s *Set[T]) keep(t T, items []*fsm.TrashItem) {
 
 // KeepLate is for a call that has changed positions in logs which may be deleted, as the end of a transaction
 // does. The item of the deletion gets those positions too.
-func (s *Set[T]) KeepLate(t T, logs []fragment.LogID) {
+func (s *Set) KeepLate(t Table, logs []fragment.LogID) {
 	deletions := map[fragment.LogID]*fsm.TrashItem{}
 	s.cfg.Meta.View(func(m *fsm.State) {
 		for _, log := range logs {
@@ -174,7 +174,7 @@ func (s *Set[T]) KeepLate(t T, logs []fragment.LogID) {
 
 // Kept returns an item's positions in the order of kept.Compare. The caller must not change them. If they were
 // evicted, it returns the present ones. It is for Trash.Restore, and for a call that writes.
-func (s *Set[T]) Kept(t T, item *fsm.TrashItem) (_ []kept.Position, evicted bool) {
+func (s *Set) Kept(t Table, item *fsm.TrashItem) (_ []kept.Position, evicted bool) {
 	r := t.progress().kept.Get(markOf(item))
 	if !r.Evicted || item.Reason == fsm.TrashDeleted {
 		return r.Positions, r.Evicted
@@ -204,7 +204,7 @@ func SetRestored(t Table, item *fsm.TrashItem, outcome kept.Outcome) {
 }
 
 // RestoredLogs returns the logs of item.Restored by partition; none if they were deleted again.
-func (s *Set[T]) RestoredLogs(item *fsm.TrashItem) (logs []*fsm.Log) {
+func (s *Set) RestoredLogs(item *fsm.TrashItem) (logs []*fsm.Log) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		for p := range item.Logs {
 			l, ok := m.Log(item.Restored + fragment.LogID(p))
@@ -219,7 +219,7 @@ func (s *Set[T]) RestoredLogs(item *fsm.TrashItem) (logs []*fsm.Log) {
 }
 
 // setBackKept is Table.SetBack for the records. It changes nothing if it fails.
-func (sh *Shard[T]) setBackKept(limit Limit) error {
+func (sh *Shard) setBackKept(limit Limit) error {
 	records := &sh.table.progress().kept
 	var changed []kept.Record
 	for r := range records.All() {

@@ -131,13 +131,13 @@ func (w *world) move(node string) {
 }
 
 // node returns the shard at a node that has not read it yet.
-func (w *world) node() *Shard[*text] {
-	s := New(w.t.Context(), Config[*text]{Noun: "text", Meta: w, Logs: w, NewTable: newText, Logger: slog.New(slog.DiscardHandler)})
+func (w *world) node() *Shard {
+	s := New(w.t.Context(), Config{Noun: "text", Meta: w, Logs: w, NewTable: func() Table { return newText() }, Logger: slog.New(slog.DiscardHandler)})
 	w.t.Cleanup(s.Close)
 	return s.Shard(0, shardID)
 }
 
-func (w *world) add(sh *Shard[*text], more string) error {
+func (w *world) add(sh *Shard, more string) error {
 	_, err := Do(w.t.Context(), sh, true, func(_ context.Context, t *text) (none struct{}, _ error) {
 		t.added += more
 		return none, nil
@@ -145,14 +145,14 @@ func (w *world) add(sh *Shard[*text], more string) error {
 	return err
 }
 
-func (w *world) load(sh *Shard[*text]) text {
+func (w *world) load(sh *Shard) text {
 	got, err := Do(w.t.Context(), sh, false, func(_ context.Context, t *text) (text, error) { return *t, nil })
 	require.NoError(w.t, err)
 	return got
 }
 
 // requireText checks what the given nodes, a new one and a recovery read.
-func (w *world) requireText(want string, nodes ...*Shard[*text]) {
+func (w *world) requireText(want string, nodes ...*Shard) {
 	w.t.Helper()
 	for i, sh := range append(nodes, w.node()) {
 		require.True(w.t, w.load(sh).stored == want, "node %d has %.100q, want %.100q", i, w.load(sh).stored, want)

@@ -10,7 +10,7 @@ import (
 )
 
 // writer reports whether a log has a writer. here is its attachment if that is this node, and otherwise 0.
-func (s *Set[T]) writer(log fragment.LogID) (here fragment.Attachment, exists bool) {
+func (s *Set) writer(log fragment.LogID) (here fragment.Attachment, exists bool) {
 	me := s.cfg.Meta.Identity()
 	s.cfg.Meta.View(func(m *fsm.State) {
 		var c *fsm.Chain
@@ -25,7 +25,7 @@ func (s *Set[T]) writer(log fragment.LogID) (here fragment.Attachment, exists bo
 
 // Place gives a log a writer if it has none, and returns its attachment if this node is the writer; otherwise 0.
 // It waits for a take-over.
-func (s *Set[T]) Place(ctx context.Context, log fragment.LogID) (here fragment.Attachment, _ error) {
+func (s *Set) Place(ctx context.Context, log fragment.LogID) (here fragment.Attachment, _ error) {
 	if here, exists := s.writer(log); exists || log == 0 {
 		return here, nil
 	}
@@ -42,14 +42,14 @@ func (s *Set[T]) Place(ctx context.Context, log fragment.LogID) (here fragment.A
 }
 
 // writtenUnder reports whether this node writes the shard's log under an attachment.
-func (sh *Shard[T]) writtenUnder(a fragment.Attachment) bool {
+func (sh *Shard) writtenUnder(a fragment.Attachment) bool {
 	here, _ := sh.set.writer(sh.Log)
 	return here == a
 }
 
 // configureDurability gives the shard the durability that this node is set to. The log then moves to
 // another chain, which ends the attachment.
-func (sh *Shard[T]) configureDurability(ctx context.Context, a fragment.Attachment) {
+func (sh *Shard) configureDurability(ctx context.Context, a fragment.Attachment) {
 	cfg := &sh.set.cfg
 	var l *fsm.Log
 	cfg.Meta.View(func(m *fsm.State) { l, _ = m.Log(sh.Log) })

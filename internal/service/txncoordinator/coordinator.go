@@ -33,7 +33,7 @@ var (
 type coordinator struct {
 	service *Service
 	shard   int
-	term    *shardlog.Term[*table]
+	term    *shardlog.Term
 	ctx     context.Context // ends with the term
 
 	mu     sync.Mutex
@@ -52,7 +52,7 @@ type coordinator struct {
 	commitsBegun uint64                   // in this term
 }
 
-func (s *Service) newCoordinator(shard int, term *shardlog.Term[*table]) *coordinator {
+func (s *Service) newCoordinator(shard int, term *shardlog.Term) *coordinator {
 	return &coordinator{
 		service: s, shard: shard, term: term, ctx: term.Context(),
 		ids: map[string]*transaction{}, active: map[*transaction]bool{}, usedByToken: map[string]int{}, pauses: map[uint64]chan struct{}{},
@@ -66,7 +66,8 @@ func (s *Service) newCoordinator(shard int, term *shardlog.Term[*table]) *coordi
 // whether the producer has a transaction open there. Until they have answered, the id is in a Prepare state, or
 // Empty if it has no decision. The exception is a transaction that its producer has announced with Add.
 // The row records that beginning, so the id is Ongoing at once.
-func (c *coordinator) Load(stored *table) (start func()) {
+func (c *coordinator) Load(from shardlog.TermTable) (start func()) {
+	stored := from.(*table)
 	firstEntry := stored.Tail()
 	rows := slices.Collect(maps.Values(stored.rows))
 	return func() {
@@ -165,7 +166,8 @@ func (c *coordinator) enqueue(rows ...*row) <-chan struct{} {
 		}
 		close(done)
 	}
-	err := c.term.Shard().Enqueue(c.ctx, func(_ context.Context, t *table) error {
+	err := c.term.Shard().Enqueue(c.ctx, func(_ context.Context, current shardlog.Table) error {
+		t := current.(*table)
 		if err := c.term.Fence(t); err != nil {
 			return err
 		}

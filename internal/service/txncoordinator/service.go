@@ -58,8 +58,8 @@ type Config struct {
 // Service is one node's part in all transactions. Safe for concurrent use.
 type Service struct {
 	cfg          Config
-	shards       *shardlog.Set[*table]
-	coordinators *shardlog.Coordinators[*table, *coordinator]
+	shards       *shardlog.Set
+	coordinators *shardlog.Coordinators[*coordinator]
 	ended        *prometheus.CounterVec
 
 	checkpointing     *semaphore.Weighted // guards deletionsRecorded
@@ -69,10 +69,11 @@ type Service struct {
 // New returns a Service that works until ctx ends.
 func New(ctx context.Context, c Config) *Service {
 	s := &Service{cfg: c, ended: newEnded(), checkpointing: semaphore.NewWeighted(1)}
-	s.shards = shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Router, History: c.History, NewTable: newTable, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
+	s.shards = shardlog.New(ctx, shardlog.Config{
+		Noun: noun, Meta: c.Meta, Logs: c.Router, History: c.History, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
+		NewTable: func() shardlog.Table { return newTable() },
 	})
-	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*table, *coordinator]{
+	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*coordinator]{
 		Numbering:      shardlog.AttachmentTerms, // most joins are answered from memory
 		NotCoordinator: errNotCoordinator,
 		Watchers:       c.Topics,
