@@ -27,7 +27,7 @@ func Admin(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func(
 	closeNode := func() error { return nil }
 	if t.Bucket != "" {
 		t.warnOfIgnoredSettings(cmd)
-		n, closer, err := t.openFor(ctx, cmd, node.Config{Listen: "127.0.0.1:0"})
+		n, closer, err := openFor(ctx, t, cmd, node.Config{Listen: "127.0.0.1:0"})
 		if err != nil {
 			return nil, nil, nil, err
 		}

@@ -19,7 +19,7 @@ func ClientAndAdmin(cmd *cobra.Command) (context.Context, *wpd.Client, *client.A
 		return t.Dial(ctx)
 	}, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
 		listener := newInProcessListener()
-		n, closer, err := t.openFor(ctx, cmd, node.Config{Listener: listener})
+		n, closer, err := openFor(ctx, t, cmd, node.Config{Listener: listener})
 		if err != nil {
 			return nil, nil, err
 		}

@@ -57,6 +57,8 @@ const UsesKeys = "uses-keys"
 var errJournalDir = errors.New("--journal-dir needs --bucket and --data-dir: only a node in this process reads journals")
 
 // Target is what the flags of AddFlags say.
+//
+// No field or method may name a node.Node. Otherwise each command's package would compile all generic code in a node.
 type Target struct {
 	Addrs           string                // with commas
 	Bucket, dataDir string                // of an embedded node; then addrs does not count
@@ -134,7 +136,7 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 // done closes everything and must be called, unless there is an error.
 func Client(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, done func() error, err error) {
 	return connect(cmd, Target.Dial, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
-		n, err := t.open(ctx, node.Config{})
+		n, err := openNode(ctx, t, node.Config{})
 		return n, n.Close, err
 	})
 }
@@ -145,7 +147,7 @@ func ClientAndCluster(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, c
 		c, cluster, err = t.dial(ctx)
 		return c, err
 	}, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
-		n, err := t.open(ctx, node.Config{})
+		n, err := openNode(ctx, t, node.Config{})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -214,9 +216,9 @@ func OfflineBucket(cmd *cobra.Command, url string) (ctx context.Context, store *
 	return ctx, store, func() error { defer cancel(); return store.Close() }, nil
 }
 
-// open starts a node in this process, with the bucket and the data directory
+// openNode starts a node in this process, with the bucket and the data directory
 // of the flags.
-func (t Target) open(ctx context.Context, cfg node.Config) (*node.Node, error) {
+func openNode(ctx context.Context, t Target, cfg node.Config) (*node.Node, error) {
 	cfg.Bucket, cfg.DataDir, cfg.UnsafeBucket = t.Bucket, t.dataDir, t.unsafeBucket
 	cfg.JournalDir, cfg.Encryption = t.journalDir, t.keys
 	cfg.RequireExisting = t.requireExisting

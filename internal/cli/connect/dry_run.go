@@ -15,24 +15,24 @@ import (
 )
 
 // openFor starts the embedded node of a command. For a dry run it is one whose writes go nowhere.
-func (t Target) openFor(ctx context.Context, cmd *cobra.Command, cfg node.Config) (_ *node.Node, done func() error, _ error) {
+func openFor(ctx context.Context, t Target, cmd *cobra.Command, cfg node.Config) (_ *node.Node, done func() error, _ error) {
 	dry, _ := cmd.Flags().GetBool("dry-run") // false if the command has no such flag
 	if dry && !strings.HasPrefix(t.Bucket, "mem:") {
 		cfg.GC.Interval = -1
 		cfg.Log.ScrubBytesPerSec = -1
-		return t.openUnchanged(ctx, cfg)
+		return openUnchanged(ctx, t, cfg)
 	}
-	n, err := t.open(ctx, cfg)
+	n, err := openNode(ctx, t, cfg)
 	return n, n.Close, err
 }
 
 // openUnchanged starts a node in a sandbox. An empty one in memory stands for a node that has yet to be created.
-func (t Target) openUnchanged(ctx context.Context, cfg node.Config) (_ *node.Node, done func() error, _ error) {
+func openUnchanged(ctx context.Context, t Target, cfg node.Config) (_ *node.Node, done func() error, _ error) {
 	existing := cfg
 	existing.DataDir = t.dataDir
 	existing.JournalDir = t.journalDir
 	existing.Encryption = t.keys
-	n, done, err := t.openSandbox(ctx, existing)
+	n, done, err := openSandbox(ctx, t, existing)
 	noCluster := errors.Is(err, errNoCluster) || errors.Is(err, fs.ErrNotExist)
 	if noCluster && t.requireExisting {
 		return nil, nil, adviseNoDeployment(fmt.Errorf("%s: %w", blobstore.Redact(t.Bucket), node.ErrNoDeployment))
@@ -40,7 +40,7 @@ func (t Target) openUnchanged(ctx context.Context, cfg node.Config) (_ *node.Nod
 	if !noCluster || !isEmptyDir(t.dataDir) {
 		return n, done, t.explain(err)
 	}
-	n, err = Target{Bucket: "mem://"}.open(ctx, cfg)
+	n, err = openNode(ctx, Target{Bucket: "mem://"}, cfg)
 	return n, n.Close, err
 }
 

@@ -25,21 +25,21 @@ import (
 func Existing(cmd *cobra.Command, readOnly bool) (ctx context.Context, c *wpd.Client, done func() error, err error) {
 	return connect(cmd, Target.Dial, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
 		cfg := node.Config{DataDir: t.dataDir, JournalDir: t.journalDir, GC: node.GCConfig{Interval: -1}, Log: wal.Config{ScrubBytesPerSec: -1}}
-		n, done, err := t.openSandbox(ctx, cfg)
+		n, done, err := openSandbox(ctx, t, cfg)
 		if err != nil || readOnly {
 			return n, done, t.explain(err)
 		}
 		if err := done(); err != nil {
 			return nil, nil, err
 		}
-		n, err = t.open(ctx, cfg)
+		n, err = openNode(ctx, t, cfg)
 		return n, n.Close, t.explain(err)
 	})
 }
 
 var errNoCluster = errors.New("holds no wpd cluster")
 
-func (t Target) openSandbox(ctx context.Context, cfg node.Config) (_ *node.Node, done func() error, err error) {
+func openSandbox(ctx context.Context, t Target, cfg node.Config) (_ *node.Node, done func() error, err error) {
 	store, err := OpenExistingBucket(ctx, t.Bucket)
 	if err != nil {
 		return nil, nil, err
