@@ -22,7 +22,7 @@ const objectBytesMax = 256 << 20
 // Admin is the operator's client for a node. Errors are those of wal/api; every call may return ErrUnavailable. It is
 // safe for concurrent use.
 type Admin struct {
-	pool *pool
+	pool hiddenPool
 
 	once sync.Once
 	err  error
@@ -45,18 +45,18 @@ func (a *Admin) Close() error {
 
 // askAdmin makes a unary call of the admin service.
 func askAdmin[Q, A any](ctx context.Context, a *Admin, k kind, q Q, f func(adminv1.AdminServiceClient, context.Context, Q, ...grpc.CallOption) (A, error)) (A, error) {
-	return ask(ctx, a.pool, k, q, func(c *conn) adminv1.AdminServiceClient { return c.admin }, f)
+	return ask(ctx, poolOf(a.pool), k, q, func(c *conn) adminv1.AdminServiceClient { return c.admin }, f)
 }
 
 // Hello returns the identity of the node that answers.
 func (a *Admin) Hello(ctx context.Context) (*logv1.HelloResponse, error) {
-	return askLog(ctx, a.pool, idempotent, &logv1.HelloRequest{}, logv1.LogServiceClient.Hello)
+	return askLog(ctx, poolOf(a.pool), idempotent, &logv1.HelloRequest{}, logv1.LogServiceClient.Hello)
 }
 
 // Health asks whether the node serves. Errors: ErrUnavailable (it does not, or
 // does not answer).
 func (a *Admin) Health(ctx context.Context) error {
-	_, err := a.pool.once(ctx, idempotent, askHealth)
+	_, err := poolOf(a.pool).once(ctx, idempotent, askHealth)
 	return err
 }
 
@@ -67,7 +67,7 @@ func (a *Admin) Status(ctx context.Context) (*adminv1.GetStatusResponse, error) 
 
 // GCStatus returns the state of garbage collection on the node. An older node answers for the whole cluster.
 func (a *Admin) GCStatus(ctx context.Context) (m *adminv1.GetGCStatusResponse, err error) {
-	_, err = a.pool.once(rpc.WithFlag(ctx, rpc.MetadataThisNode), idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+	_, err = poolOf(a.pool).once(rpc.WithFlag(ctx, rpc.MetadataThisNode), idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
 		m, err = gcOf(c).GetGCStatus(ctx, &adminv1.GetGCStatusRequest{}, opts...)
 		return err
 	})
@@ -151,7 +151,7 @@ func (a *Admin) Verify(ctx context.Context, progress func(objects, bytes uint64)
 // receive makes a server-streaming call, and passes each message to take. It stops when the stream ends or take returns
 // an error. io.EOF from take stops it without an error.
 func receive[Q, M any](ctx context.Context, a *Admin, q Q, call func(adminv1.AdminServiceClient, context.Context, Q, ...grpc.CallOption) (grpc.ServerStreamingClient[M], error), take func(*M) error) error {
-	return receiveFrom(ctx, a.pool, q, func(c *conn) adminv1.AdminServiceClient { return c.admin }, call, take)
+	return receiveFrom(ctx, poolOf(a.pool), q, func(c *conn) adminv1.AdminServiceClient { return c.admin }, call, take)
 }
 
 // receiveFrom is receive, from any service of a node.

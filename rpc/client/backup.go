@@ -11,6 +11,6 @@ func backupsOf(c *conn) adminv1.BackupServiceClient { return adminv1.NewBackupSe
 // RecordBackup tells the cluster of a good backup. It is for node.Backup and wpd backup forget. Errors: *api.LevelError;
 // api.ErrInvalid, also from an older node.
 func (a *Admin) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error {
-	_, err := ask(ctx, a.pool, overwriting, r, backupsOf, adminv1.BackupServiceClient.RecordBackup)
+	_, err := ask(ctx, poolOf(a.pool), overwriting, r, backupsOf, adminv1.BackupServiceClient.RecordBackup)
 	return err
 }

@@ -13,7 +13,7 @@ import (
 
 // askCluster makes a unary call of the cluster service.
 func askCluster[Q, A any](ctx context.Context, a *Admin, k kind, q Q, f func(adminv1.ClusterServiceClient, context.Context, Q, ...grpc.CallOption) (A, error)) (A, error) {
-	return ask(ctx, a.pool, k, q, clusterOf, f)
+	return ask(ctx, poolOf(a.pool), k, q, clusterOf, f)
 }
 
 func clusterOf(c *conn) adminv1.ClusterServiceClient { return adminv1.NewClusterServiceClient(c) }
@@ -41,7 +41,7 @@ func (a *Admin) MoveLog(ctx context.Context, log, node string) (from string, err
 // ErrForbidden.
 func (a *Admin) DrainNode(ctx context.Context, node string, progress func(left uint64)) error {
 	safe := false
-	err := receiveFrom(ctx, a.pool, &adminv1.DrainNodeRequest{NodeId: node}, clusterOf, adminv1.ClusterServiceClient.DrainNode,
+	err := receiveFrom(ctx, poolOf(a.pool), &adminv1.DrainNodeRequest{NodeId: node}, clusterOf, adminv1.ClusterServiceClient.DrainNode,
 		func(m *adminv1.DrainNodeResponse) error {
 			if safe = m.GetSafe(); !safe && progress != nil {
 				progress(m.GetLogsLeft())
@@ -79,7 +79,7 @@ func (a *Admin) TransferLeader(ctx context.Context, node string) (leader string,
 // entries that are only in journals.
 func (a *Admin) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	var incomplete []string
-	err := receiveFrom(ctx, a.pool, &adminv1.SaveSnapshotRequest{}, clusterOf, adminv1.ClusterServiceClient.SaveSnapshot,
+	err := receiveFrom(ctx, poolOf(a.pool), &adminv1.SaveSnapshotRequest{}, clusterOf, adminv1.ClusterServiceClient.SaveSnapshot,
 		func(m *adminv1.SaveSnapshotResponse) error {
 			incomplete = append(incomplete, m.GetIncompleteLogs()...)
 			_, err := w.Write(m.GetData())
@@ -95,7 +95,7 @@ func (a *Admin) SaveSnapshot(ctx context.Context, w io.Writer) error {
 // metadata, or why that is not known.
 func (a *Admin) SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error) {
 	moment := &adminv1.Moment{Failure: "the node runs an older version, which cannot pause its writes"}
-	err := receiveFrom(ctx, a.pool, &adminv1.SaveSnapshotRequest{Moment: true}, clusterOf, adminv1.ClusterServiceClient.SaveSnapshot,
+	err := receiveFrom(ctx, poolOf(a.pool), &adminv1.SaveSnapshotRequest{Moment: true}, clusterOf, adminv1.ClusterServiceClient.SaveSnapshot,
 		func(m *adminv1.SaveSnapshotResponse) error {
 			if m.GetMoment() != nil {
 				moment = m.GetMoment()

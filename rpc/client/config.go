@@ -113,7 +113,7 @@ func isAddr(addr string) bool {
 var framePool = &frames.Pool{BufferPool: mem.DefaultBufferPool()}
 
 // connect makes a connection to a node, which connects when it is used.
-func (c *Config) connect(addr string, dial rpc.Dialer, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+func connect(c *Config, addr string, dial rpc.Dialer, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
 	window := int32(streamWindowBytes)
 	if c.Forwarded {
 		window = relayWindowBytes

@@ -55,24 +55,24 @@ func keysOf(c *conn) adminv1.KeyServiceClient { return adminv1.NewKeyServiceClie
 // EraseKey destroys the key of a deleted log. It succeeds if the key is gone already. Errors:
 // api.ErrInvalid (a log needs the key), api.ErrKey, api.ErrUnavailable, api.ErrUncertain.
 func (a *Admin) EraseKey(ctx context.Context, id fragment.KeyID) error {
-	_, err := ask(ctx, a.pool, nonIdempotent, &adminv1.EraseKeyRequest{KeyId: id.String()}, keysOf, adminv1.KeyServiceClient.EraseKey)
+	_, err := ask(ctx, poolOf(a.pool), nonIdempotent, &adminv1.EraseKeyRequest{KeyId: id.String()}, keysOf, adminv1.KeyServiceClient.EraseKey)
 	return err
 }
 
 // KeyStore describes the node's key store. An older node answers with api.ErrInvalid.
 func (a *Admin) KeyStore(ctx context.Context) (*adminv1.GetKeyStoreResponse, error) {
-	return ask(ctx, a.pool, idempotent, &adminv1.GetKeyStoreRequest{}, keysOf, adminv1.KeyServiceClient.GetKeyStore)
+	return ask(ctx, poolOf(a.pool), idempotent, &adminv1.GetKeyStoreRequest{}, keysOf, adminv1.KeyServiceClient.GetKeyStore)
 }
 
 // AdoptKeyStore makes the node's cluster the only one that may create and erase keys in its key
 // store. Errors: *api.LevelError, api.ErrKey, api.ErrUnavailable, api.ErrUncertain.
 func (a *Admin) AdoptKeyStore(ctx context.Context) error {
-	_, err := ask(ctx, a.pool, nonIdempotent, &adminv1.AdoptKeyStoreRequest{}, keysOf, adminv1.KeyServiceClient.AdoptKeyStore)
+	_, err := ask(ctx, poolOf(a.pool), nonIdempotent, &adminv1.AdoptKeyStoreRequest{}, keysOf, adminv1.KeyServiceClient.AdoptKeyStore)
 	return err
 }
 
 // AddClusterKey is the step of "wpd key rotate --new-data-keys" that gives one node the new cluster key.
 func (a *Admin) AddClusterKey(ctx context.Context, r *adminv1.AddClusterKeyRequest) error {
-	_, err := ask(ctx, a.pool, overwriting, r, keysOf, adminv1.KeyServiceClient.AddClusterKey)
+	_, err := ask(ctx, poolOf(a.pool), overwriting, r, keysOf, adminv1.KeyServiceClient.AddClusterKey)
 	return err
 }

@@ -12,7 +12,7 @@ import (
 const groupBytesMax = 256 << 20
 
 // Groups makes the calls of wpd.log.v1.GroupService.
-type Groups struct{ pool *pool }
+type Groups struct{ pool hiddenPool }
 
 // Groups returns the calls about consumer groups.
 func (a *Admin) Groups() Groups { return Groups{a.pool} }
@@ -22,7 +22,7 @@ func (s *Service) Groups() Groups { return Groups{s.pool} }
 
 func askGroups[Q, A any](ctx context.Context, g Groups, k kind, q Q, f func(logv1.GroupServiceClient, context.Context, Q, ...grpc.CallOption) (A, error)) (A, error) {
 	of := func(c *conn) logv1.GroupServiceClient { return logv1.NewGroupServiceClient(c.ClientConn) }
-	return ask(ctx, g.pool, k, q, of, func(c logv1.GroupServiceClient, ctx context.Context, q Q, opts ...grpc.CallOption) (A, error) {
+	return ask(ctx, poolOf(g.pool), k, q, of, func(c logv1.GroupServiceClient, ctx context.Context, q Q, opts ...grpc.CallOption) (A, error) {
 		return f(c, ctx, q, append(opts, grpc.MaxCallRecvMsgSize(groupBytesMax))...)
 	})
 }

@@ -22,10 +22,10 @@ const measuredWait = rpc.MeasuredRemoval + 10*time.Second
 // Measuring is a series of measurements of a node's bucket. Their objects are deleted at the end. It is not safe for
 // concurrent use.
 type Measuring struct {
-	pool   *pool
-	conn   *conn
-	cancel context.CancelFunc
-	stream grpc.BidiStreamingClient[adminv1.MeasureRawRequest, adminv1.MeasureRawResponse]
+	pool    hiddenPool
+	release func() // of the connection
+	cancel  context.CancelFunc
+	stream  grpc.BidiStreamingClient[adminv1.MeasureRawRequest, adminv1.MeasureRawResponse]
 
 	last   error // the stream's final error; io.EOF: the node ended it normally
 	ended  sync.Once
@@ -37,19 +37,20 @@ type Measuring struct {
 // MeasureRaw begins measurements; ctx bounds the beginning only. Close must
 // follow.
 func (a *Admin) MeasureRaw(ctx context.Context) (*Measuring, error) {
-	p := a.pool
+	p := poolOf(a.pool)
 	n, _, err := p.reach(ctx)
 	if err != nil {
 		return nil, err
 	}
-	m := &Measuring{pool: p}
-	if m.conn, err = n.acquire(); err != nil {
+	c, err := n.acquire()
+	if err != nil {
 		return nil, err
 	}
+	m := &Measuring{pool: p, release: c.release}
 	var life context.Context
 	life, m.cancel = context.WithCancel(p.outgoing(p.ctx, newRequest(), p.token()))
 	stop := context.AfterFunc(ctx, m.cancel)
-	m.stream, err = m.conn.admin.MeasureRaw(life)
+	m.stream, err = c.admin.MeasureRaw(life)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -79,7 +80,7 @@ func (m *Measuring) Measure(ctx context.Context, r *adminv1.MeasureRawRequest) (
 	case errors.Is(err, io.EOF):
 		return nil, protocolErrorf("it ends a measurement without an answer")
 	}
-	return nil, m.pool.callError(ctx, err, false)
+	return nil, poolOf(m.pool).callError(ctx, err, false)
 }
 
 // end tells the node that there is no more to measure.
@@ -106,10 +107,11 @@ func (m *Measuring) close() error {
 	if errors.Is(m.last, io.EOF) || len(status.Convert(m.last).Details()) > 0 {
 		return nil // the node sends its final status only after the deletion
 	}
-	return fmt.Errorf("%w: what was made to measure the bucket may not be removed yet: %w", api.ErrUncertain, m.pool.callError(m.pool.ctx, m.last, false))
+	p := poolOf(m.pool)
+	return fmt.Errorf("%w: what was made to measure the bucket may not be removed yet: %w", api.ErrUncertain, p.callError(p.ctx, m.last, false))
 }
 
 func (m *Measuring) free() {
 	m.cancel()
-	m.conn.release()
+	m.release()
 }

@@ -88,7 +88,7 @@ func (n *node) acquire() (*conn, error) {
 		}
 	}
 	c := &conn{node: n, calls: 1}
-	cc, err := p.cfg.connect(n.addr, n.dial, c.guard()...)
+	cc, err := connect(&p.cfg, n.addr, n.dial, c.guard()...)
 	if err != nil {
 		return nil, fmt.Errorf("%w: make a connection: %w", api.ErrUnavailable, err)
 	}

@@ -52,6 +52,12 @@ type pool struct {
 	refusedSince time.Time // see waitsForOthers
 }
 
+// hiddenPool is a *pool. If Admin named that type, the compiler would compile the generic code of gRPC's connections
+// again in every package that can reach an Admin.
+type hiddenPool interface{ close() error }
+
+func poolOf(p hiddenPool) *pool { return p.(*pool) }
+
 func newPool(c Config) (*pool, error) {
 	if err := c.validate(); err != nil {
 		return nil, err

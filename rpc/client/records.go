@@ -17,7 +17,7 @@ import (
 // returns its first LSN. After ErrUncertain, the same call stores the batch at most once.
 // Further errors: ErrNotFound, ErrInvalid, *LimitError, *SequenceError, *FencedError, *LevelError.
 func (a *Admin) AppendRecords(ctx context.Context, topic string, log fragment.LogID, batch []byte) (fragment.LSN, error) {
-	return a.pool.appendRecords(ctx, topic, log, batch)
+	return poolOf(a.pool).appendRecords(ctx, topic, log, batch)
 }
 
 // AppendRecords is Admin.AppendRecords.

@@ -12,7 +12,7 @@ func topicDefaultsOf(c *conn) logv1.TopicDefaultsServiceClient {
 
 // TopicDefaults returns the cluster's defaults for new topics, by name. An older node answers with ErrInvalid.
 func (a *Admin) TopicDefaults(ctx context.Context) ([]*logv1.TopicSetting, error) {
-	m, err := ask(ctx, a.pool, idempotent, &logv1.GetTopicDefaultsRequest{}, topicDefaultsOf, logv1.TopicDefaultsServiceClient.GetTopicDefaults)
+	m, err := ask(ctx, poolOf(a.pool), idempotent, &logv1.GetTopicDefaultsRequest{}, topicDefaultsOf, logv1.TopicDefaultsServiceClient.GetTopicDefaults)
 	return m.GetDefaults(), err
 }
 
@@ -20,6 +20,6 @@ func (a *Admin) TopicDefaults(ctx context.Context) ([]*logv1.TopicSetting, error
 // are set then. No existing topic changes. Errors: ErrInvalid, *LimitError, *LevelError.
 func (a *Admin) ChangeTopicDefaults(ctx context.Context, changes []*logv1.TopicSetting) ([]*logv1.TopicSetting, error) {
 	r := &logv1.ChangeTopicDefaultsRequest{Changes: changes}
-	m, err := ask(ctx, a.pool, overwriting, r, topicDefaultsOf, logv1.TopicDefaultsServiceClient.ChangeTopicDefaults)
+	m, err := ask(ctx, poolOf(a.pool), overwriting, r, topicDefaultsOf, logv1.TopicDefaultsServiceClient.ChangeTopicDefaults)
 	return m.GetDefaults(), err
 }

@@ -10,22 +10,22 @@ func topicsOf(c *conn) logv1.TopicServiceClient { return logv1.NewTopicServiceCl
 
 // CreateTopic creates all partitions of a topic. Errors: ErrExists, ErrInvalid, *LimitError, *LevelError.
 func (a *Admin) CreateTopic(ctx context.Context, r *logv1.CreateTopicRequest) (*logv1.Topic, error) {
-	return withProducerExpiry(ctx, a.pool, r.GetConfig(), func() (*logv1.Topic, error) {
-		m, err := ask(ctx, a.pool, nonIdempotent, r, topicsOf, logv1.TopicServiceClient.CreateTopic)
+	return withProducerExpiry(ctx, poolOf(a.pool), r.GetConfig(), func() (*logv1.Topic, error) {
+		m, err := ask(ctx, poolOf(a.pool), nonIdempotent, r, topicsOf, logv1.TopicServiceClient.CreateTopic)
 		return m.GetTopic(), err
 	})
 }
 
 // Topic returns a topic, and its partitions by number. Errors: ErrNotFound, ErrInvalid.
 func (a *Admin) Topic(ctx context.Context, name string) (*logv1.Topic, []*logv1.Partition, error) {
-	m, err := ask(ctx, a.pool, idempotent, &logv1.GetTopicRequest{Name: sendable(name)}, topicsOf, logv1.TopicServiceClient.GetTopic)
+	m, err := ask(ctx, poolOf(a.pool), idempotent, &logv1.GetTopicRequest{Name: sendable(name)}, topicsOf, logv1.TopicServiceClient.GetTopic)
 	return m.GetTopic(), m.GetPartitions(), err
 }
 
 // FirstLog returns the name of the first log that has a prefix; "" if there is none. Not every log is a
 // topic: Kafka has no name for the log a..b, because its topic a..b is the log a/b.
 func (a *Admin) FirstLog(ctx context.Context, prefix string) (string, error) {
-	m, err := askLog(ctx, a.pool, idempotent, &logv1.ListLogsRequest{Prefix: sendable(prefix), Limit: 1}, logv1.LogServiceClient.ListLogs)
+	m, err := askLog(ctx, poolOf(a.pool), idempotent, &logv1.ListLogsRequest{Prefix: sendable(prefix), Limit: 1}, logv1.LogServiceClient.ListLogs)
 	if len(m.GetLogs()) == 0 {
 		return "", err
 	}
@@ -35,7 +35,7 @@ func (a *Admin) FirstLog(ctx context.Context, prefix string) (string, error) {
 // Topics returns the topics whose names have a prefix, by name.
 func (a *Admin) Topics(ctx context.Context, prefix string) (all []*logv1.Topic, _ error) {
 	for r := (&logv1.ListTopicsRequest{Prefix: sendable(prefix)}); ; {
-		m, err := ask(ctx, a.pool, idempotent, r, topicsOf, logv1.TopicServiceClient.ListTopics)
+		m, err := ask(ctx, poolOf(a.pool), idempotent, r, topicsOf, logv1.TopicServiceClient.ListTopics)
 		if err != nil || len(m.GetTopics()) == 0 {
 			return all, err
 		}
@@ -51,27 +51,27 @@ func (a *Admin) Topics(ctx context.Context, prefix string) (all []*logv1.Topic, 
 // ConfigureTopic changes all partitions of a topic. Errors: ErrNotFound, ErrInvalid, *StaleError,
 // *LimitError, *LevelError.
 func (a *Admin) ConfigureTopic(ctx context.Context, r *logv1.ConfigureTopicRequest) (*logv1.Topic, error) {
-	return withProducerExpiry(ctx, a.pool, r.GetConfig(), func() (*logv1.Topic, error) {
-		m, err := ask(ctx, a.pool, nonIdempotent, r, topicsOf, logv1.TopicServiceClient.ConfigureTopic)
+	return withProducerExpiry(ctx, poolOf(a.pool), r.GetConfig(), func() (*logv1.Topic, error) {
+		m, err := ask(ctx, poolOf(a.pool), nonIdempotent, r, topicsOf, logv1.TopicServiceClient.ConfigureTopic)
 		return m.GetTopic(), err
 	})
 }
 
 // GrowTopic raises the number of a topic's partitions. Errors: ErrNotFound, ErrInvalid, *LimitError, *LevelError.
 func (a *Admin) GrowTopic(ctx context.Context, name string, partitions uint32) (*logv1.Topic, error) {
-	m, err := ask(ctx, a.pool, nonIdempotent, &logv1.GrowTopicRequest{Name: sendable(name), Partitions: partitions}, topicsOf, logv1.TopicServiceClient.GrowTopic)
+	m, err := ask(ctx, poolOf(a.pool), nonIdempotent, &logv1.GrowTopicRequest{Name: sendable(name), Partitions: partitions}, topicsOf, logv1.TopicServiceClient.GrowTopic)
 	return m.GetTopic(), err
 }
 
 // DeleteTopic deletes a topic, which must have that id unless id is 0. Errors: ErrNotFound, *HeldError, *LevelError.
 func (a *Admin) DeleteTopic(ctx context.Context, name string, id uint64) error {
-	_, err := ask(ctx, a.pool, nonIdempotent, &logv1.DeleteTopicRequest{Name: sendable(name), Id: id}, topicsOf, logv1.TopicServiceClient.DeleteTopic)
+	_, err := ask(ctx, poolOf(a.pool), nonIdempotent, &logv1.DeleteTopicRequest{Name: sendable(name), Id: id}, topicsOf, logv1.TopicServiceClient.DeleteTopic)
 	return err
 }
 
 // EraseTopic is DeleteTopic, and destroys the topic's key too. Further errors: those of api.Eraser.
 func (a *Admin) EraseTopic(ctx context.Context, name string, id uint64) error {
-	_, err := ask(ctx, a.pool, nonIdempotent, &logv1.DeleteTopicRequest{Name: sendable(name), Id: id, Erase: true}, topicsOf, logv1.TopicServiceClient.DeleteTopic)
+	_, err := ask(ctx, poolOf(a.pool), nonIdempotent, &logv1.DeleteTopicRequest{Name: sendable(name), Id: id, Erase: true}, topicsOf, logv1.TopicServiceClient.DeleteTopic)
 	return err
 }
 
@@ -80,5 +80,5 @@ func topicForksOf(c *conn) logv1.TopicForkServiceClient { return logv1.NewTopicF
 // ForkTopic forks all partitions of a topic. After ErrUncertain, the same request with IfNotExists completes it.
 // Further errors: ErrNotFound, ErrExists, ErrInvalid, ErrForbidden, *LimitError, *LevelError.
 func (a *Admin) ForkTopic(ctx context.Context, r *logv1.ForkTopicRequest) (*logv1.ForkTopicResponse, error) {
-	return ask(ctx, a.pool, nonIdempotent, r, topicForksOf, logv1.TopicForkServiceClient.ForkTopic)
+	return ask(ctx, poolOf(a.pool), nonIdempotent, r, topicForksOf, logv1.TopicForkServiceClient.ForkTopic)
 }

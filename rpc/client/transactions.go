@@ -71,24 +71,24 @@ func streamAtomic(c logv1.TransactionServiceClient, ctx context.Context, q *logv
 
 // ListTransactions returns one page of transactional ids.
 func (a *Admin) ListTransactions(ctx context.Context, r *logv1.ListTransactionsRequest) (*logv1.ListTransactionsResponse, error) {
-	return ask(ctx, a.pool, idempotent, r, transactionsOf, logv1.TransactionServiceClient.ListTransactions)
+	return ask(ctx, poolOf(a.pool), idempotent, r, transactionsOf, logv1.TransactionServiceClient.ListTransactions)
 }
 
 // Transaction describes a transactional id. Errors: ErrNotFound, ErrInvalid.
 func (a *Admin) Transaction(ctx context.Context, id string) (*logv1.Transaction, error) {
-	answer, err := ask(ctx, a.pool, idempotent, &logv1.GetTransactionRequest{Id: sendable(id)}, transactionsOf, logv1.TransactionServiceClient.GetTransaction)
+	answer, err := ask(ctx, poolOf(a.pool), idempotent, &logv1.GetTransactionRequest{Id: sendable(id)}, transactionsOf, logv1.TransactionServiceClient.GetTransaction)
 	return answer.GetTransaction(), err
 }
 
 // AbortTransaction aborts the open transaction of an id. Errors: ErrForbidden (none is open), ErrNotFound, ErrInvalid.
 func (a *Admin) AbortTransaction(ctx context.Context, id string) error {
-	_, err := ask(ctx, a.pool, nonIdempotent, &logv1.AbortTransactionRequest{Id: sendable(id)}, transactionsOf, logv1.TransactionServiceClient.AbortTransaction)
+	_, err := ask(ctx, poolOf(a.pool), nonIdempotent, &logv1.AbortTransactionRequest{Id: sendable(id)}, transactionsOf, logv1.TransactionServiceClient.AbortTransaction)
 	return err
 }
 
 // PauseCommits is the call of that name. It is for node.Backup.
 func (a *Admin) PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error) {
-	answer, err := ask(ctx, a.pool, overwriting, &logv1.PauseCommitsRequest{Pause: id, Resume: resume}, transactionsOf, logv1.TransactionServiceClient.PauseCommits)
+	answer, err := ask(ctx, poolOf(a.pool), overwriting, &logv1.PauseCommitsRequest{Pause: id, Resume: resume}, transactionsOf, logv1.TransactionServiceClient.PauseCommits)
 	if errors.Is(err, api.ErrInvalid) { // the node does not know the call, so its cluster has no transactions
 		return nil, nil
 	}
