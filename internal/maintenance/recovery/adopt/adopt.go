@@ -93,7 +93,7 @@ type Input struct {
 
 // adoption is the state of one Run. Its steps change the embedded copy of the base.
 type adoption struct {
-	*fsm.State
+	state        *fsm.State
 	in           Input
 	index        uint64                                 // the Raft index of the last command
 	stays        map[fragment.LogID][]offline.FoundStay // each log's stays, sorted by attachment
@@ -112,7 +112,7 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 		return nil, nil, err
 	}
 	a := &adoption{
-		State: state, in: in, index: max(in.RaftIndex, in.Base.AppliedIndex()),
+		state: state, in: in, index: max(in.RaftIndex, in.Base.AppliedIndex()),
 		stays: make(map[fragment.LogID][]offline.FoundStay), byAttachment: make(map[fragment.Attachment]offline.FoundStay),
 		opened: make(map[fragment.Epoch]fragment.Micros), report: newReport(in),
 	}
@@ -122,19 +122,19 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 			return nil, nil, fmt.Errorf("recover: %w", err)
 		}
 	}
-	a.report.finish(a.State)
-	return a.State, a.report, nil
+	a.report.finish(a.state)
+	return a.state, a.report, nil
 }
 
 func (a *adoption) steps(ctx context.Context) []func() error {
 	losses := func() error { return a.losses(ctx) }
 	if a.in.Complete {
-		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.resumeTokens, a.dropJournalDefault, a.Check, losses}
+		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.resumeTokens, a.dropJournalDefault, a.state.Check, losses}
 	}
 	setBack := func() error { return a.setBack(ctx) }
 	return []func() error{
 		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.replaceIndexes, a.findSnapshotLogs, a.logs, a.topics, a.imports,
-		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.dropJournalDefault, a.pause, a.Check, losses, setBack,
+		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.dropJournalDefault, a.pause, a.state.Check, losses, setBack,
 		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow, a.defaultTrashWindow,
 		func() error { return a.listStatesLost(ctx) }, func() error { return a.markUnknownValues(ctx) },
 	}
@@ -153,7 +153,7 @@ func clone(s *fsm.State) (copied *fsm.State, err error) {
 // do applies a command at the next index. A refusal is returned as an error.
 func (a *adoption) do(c *fsmpb.Command) error {
 	a.index++
-	res, err := a.Apply(a.index, c)
+	res, err := a.state.Apply(a.index, c)
 	return cmp.Or(err, res.Err)
 }
 
@@ -182,7 +182,7 @@ func (a *adoption) indexStays() {
 // after which no chain is open and cuts are refused.
 func (a *adoption) cuts() error {
 	for _, x := range a.in.Found.Chains {
-		if c, ok := a.Chain(x.Epoch); !ok || c.State != fsm.ChainOpen {
+		if c, ok := a.state.Chain(x.Epoch); !ok || c.State != fsm.ChainOpen {
 			continue
 		}
 		for _, cut := range a.in.Found.Cuts[x.Epoch] {
@@ -198,7 +198,7 @@ func (a *adoption) cuts() error {
 // feature level to what the chains' openings record, or their content requires.
 func (a *adoption) begin() error {
 	me := a.in.Node.Identity
-	epoch, log, attachment := a.HighestEpoch(), a.HighestLog(), a.HighestAttachment()
+	epoch, log, attachment := a.state.HighestEpoch(), a.state.HighestLog(), a.state.HighestAttachment()
 	if l := a.in.Local; l != nil {
 		epoch, log, attachment = max(epoch, l.HighestEpoch()), max(log, l.HighestLog()), max(attachment, l.HighestAttachment())
 	}
@@ -209,8 +209,8 @@ func (a *adoption) begin() error {
 		log, attachment = max(log, s.Log), max(attachment, s.Attachment)
 	}
 	attachment += min(attachmentsLeap, fsm.AttachmentMax-min(attachment, fsm.AttachmentMax))
-	for a.Cluster().Incarnation < a.in.Incarnation {
-		c := fsm.NewNextIncarnation(a.Cluster().Incarnation, epoch+epochsLeap, log+logsLeap, attachment, []string{me}, me)
+	for a.state.Cluster().Incarnation < a.in.Incarnation {
+		c := fsm.NewNextIncarnation(a.state.Cluster().Incarnation, epoch+epochsLeap, log+logsLeap, attachment, []string{me}, me)
 		if err := a.do(c); err != nil {
 			return fmt.Errorf("begin the next incarnation: %w", err)
 		}
@@ -275,19 +275,19 @@ func (a *adoption) begin() error {
 			level = max(level, fsm.LevelTerms64)
 		}
 	}
-	if have := a.Cluster().Feature; have < level {
+	if have := a.state.Cluster().Feature; have < level {
 		if err := a.do(fsm.NewSetFeature(have, level)); err != nil {
 			return fmt.Errorf("raise the feature level to %d: %w", level, err)
 		}
 	}
-	a.report.Incarnation = a.Cluster().Incarnation
+	a.report.Incarnation = a.state.Cluster().Incarnation
 	return nil
 }
 
 // pause stops garbage collection after a conflict. A log that could not be adopted looks
 // deleted, and the collector would delete its entries.
 func (a *adoption) pause() error {
-	if len(a.report.Conflicts) == 0 || a.Require(fsm.LevelCollection) != nil {
+	if len(a.report.Conflicts) == 0 || a.state.Require(fsm.LevelCollection) != nil {
 		return nil
 	}
 	return a.do(fsm.NewPauseCollection(true))
@@ -297,7 +297,7 @@ func (a *adoption) pause() error {
 // not. If such a node still runs, the cluster then refuses its connections.
 func (a *adoption) removeUnknownNodes() error {
 	for _, identity := range slices.Sorted(maps.Keys(a.in.Boots)) {
-		if _, known := a.Node(identity); known || fsm.CheckNodeName("identity", identity) != nil {
+		if _, known := a.state.Node(identity); known || fsm.CheckNodeName("identity", identity) != nil {
 			continue
 		}
 		n := fsm.Node{Identity: identity, Name: identity, Boot: a.in.Boots[identity], Feature: fsm.FeatureLevel}
@@ -318,7 +318,7 @@ const unknownNode = "unknown"
 // chains adds the chains that the metadata lacks, and then all seals.
 func (a *adoption) chains() error {
 	for _, x := range a.in.Found.Chains {
-		c, known := a.Chain(x.Epoch)
+		c, known := a.state.Chain(x.Epoch)
 		switch {
 		case known && x.Opening != nil && (x.Opening.Node != c.Node || x.Opening.Boot != c.Boot):
 			return fmt.Errorf("chain %d was opened by boot %d of node %s, the metadata say boot %d of node %s: "+
@@ -350,7 +350,7 @@ func (a *adoption) seals() error {
 	for _, x := range a.in.Found.Chains {
 		ends[x.Epoch] = max(x.End, x.Durable+1)
 	}
-	for _, c := range slices.Collect(a.Unsealed()) {
+	for _, c := range slices.Collect(a.state.Unsealed()) {
 		s, ok := a.in.Found.Seals[c.Epoch]
 		if a.in.Preview && !ok {
 			s, ok = fsm.Seal{At: max(ends[c.Epoch], c.DurableHint+1), Index: fsm.Ref{Key: "preview-" + c.Epoch.String(), Size: 1}}, true

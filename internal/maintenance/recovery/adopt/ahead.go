@@ -32,7 +32,7 @@ func (a *adoption) listAhead(all []positions.Position) {
 	}
 	a.report.JournalsLostSince = time.UnixMicro(int64(since)).UTC()
 	for _, p := range all {
-		l, exists := a.Log(p.Log)
+		l, exists := a.state.Log(p.Log)
 		inTransaction := p.Pending != fragment.OpenTxn{}
 		late := p.Kind != kindHold && p.Committed >= since-clockMargin
 		if exists && (late || inTransaction) {

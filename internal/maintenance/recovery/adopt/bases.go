@@ -13,11 +13,11 @@ import (
 // A cleaning that the metadata do not know is undone by this. Nothing that they need was collected,
 // so the log still has that cleaning's input. A backup may lack a part of its output.
 func (a *adoption) bases() error {
-	for _, l := range slices.Collect(a.Logs("")) {
-		if _, there := a.Log(l.Base.ID()); l.Base != nil && !there {
+	for _, l := range slices.Collect(a.state.Logs("")) {
+		if _, there := a.state.Log(l.Base.ID()); l.Base != nil && !there {
 			a.report.lose(l, l.Start(), l.First)
 		}
-		if fsm.IsBase(l.Name) && !a.InUse(l.ID) {
+		if fsm.IsBase(l.Name) && !a.state.InUse(l.ID) {
 			if err := a.remove(l); err != nil {
 				return fmt.Errorf("delete the unused base %s: %w", l.Name, err)
 			}

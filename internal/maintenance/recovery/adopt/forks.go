@@ -25,7 +25,7 @@ func (a *adoption) completeFork(f *foundLog) error {
 	if !visibility.LacksExtents(f.Fork, f.First) {
 		return nil
 	}
-	if have := a.Cluster().Feature; have < fsm.LevelLongForks {
+	if have := a.state.Cluster().Feature; have < fsm.LevelLongForks {
 		if err := a.do(fsm.NewSetFeature(have, fsm.LevelLongForks)); err != nil {
 			return fmt.Errorf("raise the feature level to %d: %w", fsm.LevelLongForks, err)
 		}
@@ -81,7 +81,7 @@ func (a *adoption) reachableFork(f foundLog) *fragment.Fork {
 		if lostFrom != 0 {
 			x.First, lostFrom = lostFrom, 0
 		}
-		if c, ok := a.Chain(x.Epoch); ok && !c.Retired {
+		if c, ok := a.state.Chain(x.Epoch); ok && !c.Retired {
 			fork.Shared = append(fork.Shared, x)
 			continue
 		}

@@ -92,7 +92,7 @@ func TestUnknownExtentsOfAForkAreLost(t *testing.T) {
 		f.Fork.Shared = append(f.Fork.Shared, fragment.SharedExtent{Log: 1, Attachment: fragment.Attachment(i + 10), First: i + 10, End: i + 11})
 	}
 	s := newState(t, fsm.FeatureLevel)
-	a := &adoption{State: s, in: Input{Base: s}, report: new(Report)}
+	a := &adoption{state: s, in: Input{Base: s}, report: new(Report)}
 	require.NoError(t, a.completeFork(&f))
 	require.Equal(t, fragment.SharedExtent{Log: 1, Attachment: 10, First: 1, End: 11}, f.Fork.Shared[0])
 	require.Len(t, a.report.Conflicts, 1)

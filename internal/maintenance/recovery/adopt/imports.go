@@ -16,7 +16,7 @@ func (a *adoption) imports() error {
 		return s.Attached != nil && s.Attached.Import != nil && s.Attached.Import.Promoted
 	}
 	promoted := make(map[string]bool) // by topic
-	for _, l := range slices.Collect(a.Logs("")) {
+	for _, l := range slices.Collect(a.state.Logs("")) {
 		topic, _ := fsm.SplitPartition(l.Name)
 		if promoted[topic] || l.Import == nil || !slices.ContainsFunc(a.stays[l.ID], recordsPromotion) {
 			continue
@@ -26,7 +26,7 @@ func (a *adoption) imports() error {
 			return fmt.Errorf("promote log %s: %w", l.Name, err)
 		}
 	}
-	for l := range a.Logs("") {
+	for l := range a.state.Logs("") {
 		if topic, partition := fsm.SplitPartition(l.Name); partition == 0 && l.Import.Active() {
 			a.report.Importing = append(a.report.Importing, topic)
 		}

@@ -37,7 +37,7 @@ func (a *adoption) listStatesLost(ctx context.Context) error {
 	defer logs.reader.Close()
 	for e, x := range a.in.Found.Rebuilt {
 		for _, id := range x.StatesLost {
-			l, ok := a.Log(id)
+			l, ok := a.state.Log(id)
 			if !ok || fsm.Internal(l.Name) { // no producer of an internal log outlives a recovery
 				continue
 			}

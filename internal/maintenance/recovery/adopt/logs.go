@@ -16,7 +16,7 @@ import (
 // exclusive writers. It handles the newest log first: if two logs have the same name, the
 // older one was deleted.
 func (a *adoption) logs() error {
-	for _, l := range slices.Collect(a.Logs("")) {
+	for _, l := range slices.Collect(a.state.Logs("")) {
 		if err := a.dropUncommitted(l.Unpacked()); err != nil {
 			return fmt.Errorf("log %d: %w", l.ID, err)
 		}
@@ -27,7 +27,7 @@ func (a *adoption) logs() error {
 			return fmt.Errorf("log %d: %w", id, err)
 		}
 	}
-	for _, l := range slices.Collect(a.Logs("")) {
+	for _, l := range slices.Collect(a.state.Logs("")) {
 		if l.Generation == 0 || len(a.stays[l.ID]) > 0 {
 			continue
 		}
@@ -50,7 +50,7 @@ func fencedGeneration(g fragment.Generation) fragment.Generation {
 
 // log reconciles one log with its stays in the bucket.
 func (a *adoption) log(id fragment.LogID, stays []offline.FoundStay) error {
-	known, ok := a.Log(id)
+	known, ok := a.state.Log(id)
 	found := describeLog(id, stays)
 	if a.snapshotted[id] {
 		found.First = snapshottedFirst(known, stays)
@@ -229,7 +229,7 @@ func (a *adoption) adoptLog(f foundLog, stays []offline.FoundStay) error {
 		f.Name = fmt.Sprintf("recovered-%d", f.ID)
 		a.report.conflict("the name of log %d is lost: it is called %s now", f.ID, f.Name)
 	}
-	if other, ok := a.LogByName(f.Name); ok {
+	if other, ok := a.state.LogByName(f.Name); ok {
 		if other.ID > f.ID {
 			a.report.drop(f, fmt.Sprintf("was deleted: log %d has its name", other.ID))
 			return nil
@@ -321,7 +321,7 @@ func (a *adoption) mayHaveLostTerm(id fragment.LogID) bool {
 
 // reportLog adds a log, in its current state, to the report.
 func (a *adoption) reportLog(f foundLog, state string) {
-	l, _ := a.Log(f.ID)
+	l, _ := a.state.Log(f.ID)
 	if a.mayHaveLostTerm(f.ID) {
 		a.report.conflict("log %s (%d): the record of its newest term is lost, so it accepts any term from %d on; open its primary before older ones can reach it", l.Name, l.ID, l.Term())
 	}

@@ -88,7 +88,7 @@ type logExtent struct {
 // chains are sealed, and looks entries up the way a node will.
 func (a *adoption) losses(ctx context.Context) error {
 	extents := make(map[fragment.Epoch][]logExtent)
-	for l := range a.Logs("") {
+	for l := range a.state.Logs("") {
 		for _, x := range storedExtents(l) {
 			extents[x.Epoch] = append(extents[x.Epoch], logExtent{x, l, max(x.First, l.First)})
 		}
@@ -101,7 +101,7 @@ func (a *adoption) losses(ctx context.Context) error {
 	var chains []*fsm.Chain
 	gaps := make(map[fragment.Epoch]bool)
 	for known := range a.in.Base.Chains() {
-		if c, _ := a.Chain(known.Epoch); len(extents[c.Epoch]) > 0 {
+		if c, _ := a.state.Chain(known.Epoch); len(extents[c.Epoch]) > 0 {
 			chains = append(chains, c)
 			// A sealer fills holes with gaps, which a listing does not show. Nor does it show what a rebuilt index lacks.
 			_, rebuilt := a.in.Found.Rebuilt[c.Epoch]
@@ -177,7 +177,7 @@ func CompactedIndex(ctx context.Context, bucket segment.Store, cut fsm.Cut) (*fr
 }
 
 func (a *adoption) view(c *fsm.Chain) segment.View {
-	attached := chainmeta.Attachments(a.State, c.Epoch)
+	attached := chainmeta.Attachments(a.state, c.Epoch)
 	return segment.View{
 		Chain:    segment.Chain{Cluster: a.in.Cluster, Epoch: c.Epoch, Window: uint64(c.Window)},
 		Cuts:     chainmeta.Cuts(c.Cuts),

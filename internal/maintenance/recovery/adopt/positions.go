@@ -33,7 +33,7 @@ func (a *adoption) setBack(ctx context.Context) error {
 	logs := a.sealedLogs()
 	defer logs.reader.Close()
 	var all []positions.Position
-	for l := range a.Logs("") {
+	for l := range a.state.Logs("") {
 		for _, h := range l.Holds {
 			all = append(all, positions.Position{Kind: kindHold, Name: h.Name, Log: l.ID, LSN: h.From})
 		}
@@ -46,7 +46,7 @@ func (a *adoption) setBack(ctx context.Context) error {
 		all = append(all, more...)
 	}
 	for _, p := range all {
-		l, ok := a.Log(p.Log)
+		l, ok := a.state.Log(p.Log)
 		if !ok {
 			continue
 		}
@@ -73,9 +73,9 @@ func (a *adoption) setBack(ctx context.Context) error {
 
 // sealedLogs implements positions.Offline.
 type sealedLogs struct {
-	*adoption
-	reader *segment.Reader
-	views  map[fragment.Epoch]segment.View
+	adoption *adoption
+	reader   *segment.Reader
+	views    map[fragment.Epoch]segment.View
 }
 
 // sealedLogs returns a reader of the adopted logs. The caller closes its field reader.
@@ -90,13 +90,16 @@ func (s *sealedLogs) viewOf(e fragment.Epoch) (segment.View, bool) {
 	if v, ok := s.views[e]; ok {
 		return v, true
 	}
-	c, ok := s.Chain(e)
+	c, ok := s.adoption.state.Chain(e)
 	if !ok || c.Retired {
 		return segment.View{}, false
 	}
-	s.views[e] = s.view(c)
+	s.views[e] = s.adoption.view(c)
 	return s.views[e], true
 }
+
+// LogByName implements positions.Offline.
+func (s *sealedLogs) LogByName(name string) (*fsm.Log, bool) { return s.adoption.state.LogByName(name) }
 
 func (s *sealedLogs) End(ctx context.Context, l *fsm.Log) (fragment.LSN, error) {
 	last, _ := l.Last()

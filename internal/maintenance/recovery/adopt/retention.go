@@ -21,7 +21,7 @@ func (a *adoption) pauseRetention(ctx context.Context) error {
 	defer logs.reader.Close()
 	now := fragment.Micros(time.Now().UnixMicro())
 	var limited []*fsm.Log
-	for l := range a.Logs("") {
+	for l := range a.state.Logs("") {
 		if fsm.Internal(l.Name) || !losesEntries(l.Config) {
 			continue
 		}
@@ -49,7 +49,7 @@ func losesEntries(c fsm.LogConfig) bool {
 
 func (a *adoption) holdAll(logs []*fsm.Log) error {
 	// Without a checkpoint the level may be too low. That a log can expire proves this one.
-	if have := a.Cluster().Feature; have < fsm.LevelCollection {
+	if have := a.state.Cluster().Feature; have < fsm.LevelCollection {
 		if err := a.do(fsm.NewSetFeature(have, fsm.LevelCollection)); err != nil {
 			return fmt.Errorf("raise the feature level for holds: %w", err)
 		}

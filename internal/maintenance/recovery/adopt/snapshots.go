@@ -19,7 +19,7 @@ import (
 // findSnapshotLogs fills in a.snapshotted. It must run before any log is adopted.
 func (a *adoption) findSnapshotLogs() error {
 	a.snapshotted = make(map[fragment.LogID]bool)
-	for l := range a.Logs("") {
+	for l := range a.state.Logs("") {
 		if len(l.Snapshots) > 0 {
 			a.snapshotted[l.ID] = true
 		}
@@ -71,7 +71,7 @@ func (a *adoption) snapshots(ctx context.Context) error {
 	logs := a.sealedLogs()
 	defer logs.reader.Close()
 	for _, id := range slices.Sorted(maps.Keys(a.snapshotted)) {
-		l, ok := a.Log(id)
+		l, ok := a.state.Log(id)
 		if !ok || !a.snapshotted[id] {
 			continue
 		}
@@ -79,7 +79,7 @@ func (a *adoption) snapshots(ctx context.Context) error {
 			if err := a.forkAgain(l.Unpacked()); err != nil {
 				return fmt.Errorf("give fork %s its snapshots: %w", l.Name, err)
 			}
-			l, _ = a.Log(id)
+			l, _ = a.state.Log(id)
 		}
 		if err := a.checkSnapshots(ctx, logs, l); err != nil {
 			return fmt.Errorf("check the snapshots of log %s: %w", l.Name, err)
@@ -87,15 +87,15 @@ func (a *adoption) snapshots(ctx context.Context) error {
 	}
 	a.report.Logs = slices.DeleteFunc(a.report.Logs, func(l RecoveredLog) bool { return isSnapshotData(l.Name) })
 	a.report.Dropped = slices.DeleteFunc(a.report.Dropped, func(l DroppedLog) bool { return isSnapshotData(l.Name) })
-	for _, data := range slices.Collect(a.Logs(fsm.SnapshotPrefix)) {
-		if a.InUse(data.ID) {
+	for _, data := range slices.Collect(a.state.Logs(fsm.SnapshotPrefix)) {
+		if a.state.InUse(data.ID) {
 			continue
 		}
 		if err := a.remove(data); err != nil {
 			return fmt.Errorf("delete the unused snapshot %s: %w", data.Name, err)
 		}
 		ownerID, _ := fsm.SnapshotOwner(data.Name)
-		if owner, ok := a.Log(ownerID); ok {
+		if owner, ok := a.state.Log(ownerID); ok {
 			a.report.drop(foundLog{Log: *data}, fmt.Sprintf("is a snapshot of log %s that was not committed when the metadata were saved", owner.Name))
 		}
 	}
@@ -152,7 +152,7 @@ func (a *adoption) forkAgain(l *fsm.Log) error {
 // certainly have the same entries. The log is nil if there is none, or if that LSN is unknown.
 func (a *adoption) nearestAncestor(l *fsm.Log) (*fsm.Log, fragment.LSN) {
 	for i, ancestor := range l.Fork.Ancestors {
-		source, ok := a.Log(ancestor.Log)
+		source, ok := a.state.Log(ancestor.Log)
 		if !ok {
 			continue
 		}
@@ -185,7 +185,7 @@ func (a *adoption) checkSnapshots(ctx context.Context, logs *sealedLogs, l *fsm.
 			}
 			continue
 		}
-		data, ok := a.Log(x.Data)
+		data, ok := a.state.Log(x.Data)
 		if !ok {
 			a.report.conflict("log %s (%d): the data of its snapshot %d is gone", l.Name, l.ID, x.Data)
 			continue
@@ -194,7 +194,7 @@ func (a *adoption) checkSnapshots(ctx context.Context, logs *sealedLogs, l *fsm.
 		if err != nil {
 			return err
 		}
-		if want := fragment.LSN(x.Chunks) + 1; stored != 0 && stored < want && a.SnapshotUser(x.Data).ID == l.ID {
+		if want := fragment.LSN(x.Chunks) + 1; stored != 0 && stored < want && a.state.SnapshotUser(x.Data).ID == l.ID {
 			a.report.lose(data, stored, want)
 		}
 	}

@@ -24,7 +24,7 @@ func (a *adoption) dropJournals() error {
 	if !a.in.Stateless {
 		return nil
 	}
-	for _, l := range JournalLogs(a.State) {
+	for _, l := range JournalLogs(a.state) {
 		config := l.Config
 		config.Journal = false
 		command := fsm.NewConfigureLog(l.ID, l.ConfigVersion, config)
@@ -42,7 +42,7 @@ func (a *adoption) dropJournals() error {
 
 // dropJournalDefault removes the default with which a stateless node would refuse every new topic.
 func (a *adoption) dropJournalDefault() error {
-	stored := a.State.TopicDefaults()
+	stored := a.state.TopicDefaults()
 	defaults := topics.ParseDefaults(stored)
 	if !a.in.Stateless || !defaults.DropJournal() {
 		return nil

@@ -17,7 +17,7 @@ import (
 // same name.
 func (a *adoption) topics() error {
 	byName := make(map[string][]*fsm.Log)
-	for l := range a.Logs("") {
+	for l := range a.state.Logs("") {
 		name, _ := fsm.SplitPartition(l.Name)
 		byName[name] = append(byName[name], l)
 	}
@@ -83,7 +83,7 @@ func (a *adoption) topic(name string, logs []*fsm.Log) error {
 		return nil
 	}
 	config.Attributes = ""
-	if _, ok := a.Partition(name, 0); !ok {
+	if _, ok := a.state.Partition(name, 0); !ok {
 		missing := fsm.Log{ID: id, Name: fsm.PartitionName(name, 0), Config: config, First: 1, Created: model.Created}
 		if model.Import != nil {
 			missing.Import = &fragment.Import{Source: model.Import.Source, First: 1, Promoted: model.Import.Promoted}
@@ -92,7 +92,7 @@ func (a *adoption) topic(name string, logs []*fsm.Log) error {
 			return err
 		}
 	}
-	first, _ := a.Partition(name, 0)
+	first, _ := a.state.Partition(name, 0)
 	return a.do(fsm.NewConfigureTopic(first.ID, first.ConfigVersion, config, model.Created, ""))
 }
 

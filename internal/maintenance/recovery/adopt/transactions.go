@@ -23,7 +23,7 @@ type AbortedTransaction struct {
 
 // listAborts reports the transactions that are open in logs or among stored positions, and have no decision.
 func (a *adoption) listAborts(ctx context.Context, logs *sealedLogs, stored []positions.Position) error {
-	if a.in.Transactions == nil || !a.UsesTransactions() {
+	if a.in.Transactions == nil || !a.state.UsesTransactions() {
 		return nil
 	}
 	ids, err := a.in.Transactions(ctx, logs)
@@ -51,7 +51,7 @@ func (a *adoption) listAborts(ctx context.Context, logs *sealedLogs, stored []po
 		}
 		return t
 	}
-	for l := range a.Logs("") {
+	for l := range a.state.Logs("") {
 		state, _, err := logs.lastState(ctx, l)
 		if err != nil {
 			return err

@@ -11,13 +11,13 @@ import (
 
 // restartTrashWindow gives the operator a whole window for the items, however old the metadata are.
 func (a *adoption) restartTrashWindow() error {
-	for range a.Trash() {
+	for range a.state.Trash() {
 		a.report.TrashItems++
 	}
 	if a.report.TrashItems == 0 {
 		return nil
 	}
-	if err := a.do(a.NewRestartTrashWindow(fragment.Micros(time.Now().UnixMicro()))); err != nil {
+	if err := a.do(a.state.NewRestartTrashWindow(fragment.Micros(time.Now().UnixMicro()))); err != nil {
 		return fmt.Errorf("restart the window of the trash: %w", err)
 	}
 	return nil
@@ -29,7 +29,7 @@ func (a *adoption) defaultTrashWindow() error {
 	if !a.in.Fresh {
 		return nil
 	}
-	if a.Cluster().Feature < fsm.LevelTrash {
+	if a.state.Cluster().Feature < fsm.LevelTrash {
 		a.report.TrashTurnedOff = true
 		return nil
 	}
@@ -42,7 +42,7 @@ func (a *adoption) defaultTrashWindow() error {
 
 // appendTrashedExtents adds, by chain, the ranges that only the trash needs.
 func (a *adoption) appendTrashedExtents(all map[fragment.Epoch][]logExtent) {
-	for _, n := range trash.Needs(a.State) {
+	for _, n := range trash.Needs(a.state) {
 		x := logExtent{log: n.Log, SharedExtent: n.Extent, from: n.From}
 		x.End = n.To
 		if n.To == fsm.NoEnd {

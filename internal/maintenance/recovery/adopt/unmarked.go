@@ -20,7 +20,7 @@ const firstScanLSNs = 1024
 
 // listUnmarked reports the transactions without a marker in the logs that have lost their state.
 func (a *adoption) listUnmarked(ctx context.Context, logs *sealedLogs) error {
-	if len(a.report.StatesLost) == 0 || a.in.Transactions == nil || !a.UsesTransactions() {
+	if len(a.report.StatesLost) == 0 || a.in.Transactions == nil || !a.state.UsesTransactions() {
 		return nil
 	}
 	ids, err := a.in.Transactions(ctx, logs)
@@ -37,7 +37,7 @@ func (a *adoption) listUnmarked(ctx context.Context, logs *sealedLogs) error {
 		}
 	}
 	for _, name := range a.report.StatesLost {
-		l, _ := a.LogByName(name)
+		l, _ := a.state.LogByName(name)
 		if len(users[l.ID]) == 0 {
 			continue
 		}

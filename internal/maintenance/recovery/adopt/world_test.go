@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -17,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -30,7 +30,7 @@ type world struct {
 	t      *testing.T
 	mem    *blobtest.Mem
 	faults *blobtest.Faults
-	bucket *blobstore.Bucket
+	bucket *blobcore.Bucket
 
 	live    *fsm.State // is lost with the cluster
 	base    *fsm.State // survives; it has only the cluster's id until save
@@ -46,7 +46,7 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 			writers: make(map[fragment.Epoch]*segment.Writer), written: make(map[fragment.LogID]fragment.LSN),
 		}
 		w.faults = blobtest.NewFaults(w.mem)
-		w.bucket = blobstore.New(w.faults, blobstore.Options{HedgePercent: -1})
+		w.bucket = blobcore.New(w.faults, blobcore.Options{HedgePercent: -1})
 		w.mem.Put(fragment.ClusterKey, fmt.Appendf(nil, `{"version": 1, "cluster": %q}`, clusterID))
 		test(t, w)
 	})
