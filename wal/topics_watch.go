@@ -3,6 +3,7 @@ package wal
 import (
 	"context"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,19 +42,35 @@ type watcherSet struct {
 	logs   *logTable
 
 	watching sync.Once // starts watchWaited
-	open     sync.Map  // has the watchers as keys
+
+	mu   sync.Mutex
+	open map[*watcher]bool
 }
 
 func (s *watcherSet) add() *watcher {
 	s.watching.Do(func() { s.tasks.Go(s.watchWaited) })
 	w := &watcher{set: s, changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*watched)}
-	s.open.Store(w, nil)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open == nil {
+		s.open = make(map[*watcher]bool)
+	}
+	s.open[w] = true
 	return w
 }
 
+func (s *watcherSet) remove(w *watcher) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.open, w)
+}
+
 func (s *watcherSet) freeDeleted() {
-	for w := range s.open.Range {
-		w.(*watcher).freeDeleted()
+	s.mu.Lock()
+	open := maps.Clone(s.open)
+	s.mu.Unlock()
+	for w := range open {
+		w.freeDeleted()
 	}
 }
 
@@ -160,7 +177,7 @@ func (w *watcher) freeDeleted() {
 }
 
 func (w *watcher) Close() {
-	w.set.open.Delete(w)
+	w.set.remove(w)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, x := range w.logs {

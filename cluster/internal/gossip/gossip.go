@@ -56,6 +56,15 @@ type Config struct {
 	Encryption Encryption
 }
 
+// memberList is a *memberlist.Memberlist. If Gossip named that type, the compiler would compile its generic B-tree
+// again in every package that can reach a node.
+type memberList interface {
+	Join(addrs []string) (int, error)
+	UpdateNode(timeout time.Duration) error
+	Leave(timeout time.Duration) error
+	Shutdown() error
+}
+
 // Gossip only discovers other nodes. Raft decides whether they are members, and whether they
 // are healthy.
 type Gossip struct {
@@ -63,7 +72,7 @@ type Gossip struct {
 	identity string
 	at       string // the advertised address, as memberlist has resolved it
 	net      *transport
-	list     *memberlist.Memberlist
+	list     memberList
 	limit    loglimit.Limiter // limits warnings about ignored and unresolved nodes
 	updating sync.Mutex       // serializes Update
 
@@ -107,10 +116,12 @@ func (g *Gossip) Start(identity string, mine Meta) (err error) {
 	if err := g.encrypt(conf); err != nil {
 		return fmt.Errorf("start gossip: %w", err)
 	}
-	if g.list, err = memberlist.Create(conf); err != nil {
+	list, err := memberlist.Create(conf)
+	if err != nil {
 		return fmt.Errorf("start gossip: %w", err)
 	}
-	g.at = g.list.LocalNode().Address()
+	g.list = list
+	g.at = list.LocalNode().Address()
 	return nil
 }
 

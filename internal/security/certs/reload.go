@@ -33,7 +33,14 @@ type reloader[T any] struct {
 	failure  string // the last one that was logged
 }
 
-func newReloader[T any](logger *slog.Logger, parse func([][]byte) (T, error), paths ...string) (*reloader[T], error) {
+// reloaded is a *reloader. If Source named that type, the compiler would compile its methods again in every package
+// that can reach a Source.
+type reloaded[T any] interface {
+	get() T
+	reload() error
+}
+
+func newReloader[T any](logger *slog.Logger, parse func([][]byte) (T, error), paths ...string) (reloaded[T], error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}

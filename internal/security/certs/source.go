@@ -32,7 +32,7 @@ const (
 
 // Source makes TLS configurations from files, which it reads again when they
 // change. A configuration is for one connection. Safe for concurrent use.
-type Source struct{ files *reloader[material] }
+type Source struct{ files reloaded[material] }
 
 type material struct {
 	pair    *tls.Certificate // nil: none

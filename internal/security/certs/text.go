@@ -76,7 +76,7 @@ func ParseTokens(content []byte, bytesMin int) (tokens []string, _ error) {
 }
 
 // TokenFile is a client's token, which is read again when its file changes. Safe for concurrent use.
-type TokenFile struct{ file *reloader[string] }
+type TokenFile struct{ file reloaded[string] }
 
 // LoadToken reads a client's token file. Of several tokens the first counts: a root token file has
 // several during a rotation, and each is valid. logger, which may be nil, hears of reloads.

@@ -41,8 +41,9 @@ func (s *Service) inherited(ctx context.Context, m *fsm.Log) (_ fragment.LogStat
 	if item == nil {
 		return fragment.LogState{}, true, nil
 	}
-	remembered, _ := s.ends.Load(logEnd{source.ID, m.Fork.At})
-	last, ok := remembered.(fragment.LogState)
+	s.mu.Lock()
+	last, ok := s.ends[logEnd{source.ID, m.Fork.At}]
+	s.mu.Unlock()
 	if !ok {
 		var err error
 		if last, err = s.StateOf(ctx, source); err != nil {
@@ -86,17 +87,25 @@ func (s *Service) sourceOf(m *fsm.Log) (found *fsm.TrashItem, source *fsm.Log) {
 
 // rememberEnds keeps the states from which the fork points were taken, until forgetEnds.
 func (r *restore) rememberEnds(states []fragment.LogState, ends []fragment.LSN) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ends == nil {
+		r.ends = make(map[logEnd]fragment.LogState)
+	}
 	for p, l := range r.item.Logs {
 		key := logEnd{l.ID, ends[p]}
-		if _, taken := r.ends.LoadOrStore(key, states[p]); !taken {
+		if _, taken := r.ends[key]; !taken {
+			r.ends[key] = states[p]
 			r.remembered = append(r.remembered, key)
 		}
 	}
 }
 
 func (r *restore) forgetEnds() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for _, key := range r.remembered {
-		r.ends.Delete(key)
+		delete(r.ends, key)
 	}
 }
 

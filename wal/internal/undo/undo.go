@@ -36,9 +36,10 @@ type Service struct {
 	// Stateless says that the node cannot give durability journal.
 	Stateless bool
 
-	// ends has a fragment.LogState for each logEnd of a running restore. A living log may be further on by the
+	mu sync.Mutex
+	// ends has the state at each logEnd of a running restore. A living log may be further on by the
 	// time that the restored one is attached.
-	ends sync.Map
+	ends map[logEnd]fragment.LogState
 }
 
 var _ api.Trash = (*Service)(nil)

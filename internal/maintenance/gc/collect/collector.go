@@ -30,7 +30,7 @@ var searchKeys = 1 << 20
 // the same sweep. The zero value is ready. One sweep may run at a time.
 type Collector struct {
 	cache indexCache
-	gaps  sync.Map // keys of gaps and seals that a state showed to be dead
+	gaps  keySet // keys of gaps and seals that a state showed to be dead
 
 	point checkpoint.ID                // the last state whose garbage was all deleted
 	swept map[fragment.Epoch]chainMark // in that state; nil: there is none
@@ -128,6 +128,27 @@ func (c *Collector) noteGap(ctx context.Context, store segment.Store, key string
 		return
 	}
 	if h, err := fragment.DecodeHead(b); err == nil && (h.Kind == fragment.KindGap || h.Kind == fragment.KindSeal) {
-		c.gaps.Store(key, true)
+		c.gaps.add(key)
 	}
+}
+
+// keySet is a set of objects' keys. The zero value is empty. It is safe for concurrent use.
+type keySet struct {
+	mu   sync.Mutex
+	keys map[string]bool
+}
+
+func (s *keySet) add(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.keys == nil {
+		s.keys = make(map[string]bool)
+	}
+	s.keys[key] = true
+}
+
+func (s *keySet) has(key string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keys[key]
 }

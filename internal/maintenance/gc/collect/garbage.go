@@ -190,7 +190,7 @@ func (f *finder) garbage(ctx context.Context, plans ...plan) iter.Seq2[Object, e
 func (f *finder) judgeAll(ctx context.Context, l listing, yield func(Object, error) bool) bool {
 	for key, err := range l.keys {
 		var why Reason
-		if _, gap := f.gaps.Load(key); err == nil && !gap {
+		if err == nil && !f.gaps.has(key) {
 			why, err = l.judge(ctx, key)
 		}
 		if err == nil && why == "" {
