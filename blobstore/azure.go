@@ -14,13 +14,16 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func init() {
-	sdks["azblob"] = sdk{open: openAzure, answer: azureAnswer, isDirectory: azureListedDirectory}
+	sdks["azblob"] = sdk{open: openAzure, isDirectory: azureListedDirectory}
+	blobcore.RegisterSDK(azureAnswer)
 }
 
-var _ listsDeleted = (*azureStore)(nil)
+var _ blobcore.ListsDeleted = (*azureStore)(nil)
 
 // azureStore is a container of Azure Blob Storage.
 type azureStore struct {
@@ -42,7 +45,7 @@ func (s *azureStore) Create(ctx context.Context, key string, parts [][]byte) err
 		},
 	})
 	if err != nil {
-		return classifyCreate(ctx, s, key, err)
+		return blobcore.ClassifyCreate(ctx, s, key, err)
 	}
 	return etagReceipt(res).confirm(ctx, s, key, parts)
 }
@@ -85,7 +88,7 @@ func (s *azureStore) ReadRange(ctx context.Context, key string, offset, length i
 
 func (s *azureStore) Delete(ctx context.Context, key string) error {
 	_, err := s.client.NewBlobClient(key).Delete(ctx, nil)
-	return classifyObject(err)
+	return blobcore.ClassifyObject(err)
 }
 
 // Close ends the connections.
@@ -94,12 +97,12 @@ func (s *azureStore) Close() error {
 	return nil
 }
 
-func (s *azureStore) keptDeleted(ctx context.Context, deleted string) (string, error) {
+func (s *azureStore) KeptDeleted(ctx context.Context, deleted string) (string, error) {
 	options := &container.ListBlobsFlatOptions{Prefix: &deleted, Include: container.ListBlobsInclude{Deleted: true, Versions: true}}
 	for pager := s.client.NewListBlobsFlatPager(options); pager.More(); {
 		switch page, err := pager.NextPage(ctx); {
 		case err != nil:
-			return "", classify(err)
+			return "", blobcore.Classify(err)
 		case page.Segment == nil || len(page.Segment.BlobItems) == 0:
 		case page.Segment.BlobItems[0].VersionID != nil:
 			return "versioning is enabled", nil
@@ -110,15 +113,15 @@ func (s *azureStore) keptDeleted(ctx context.Context, deleted string) (string, e
 	return "", nil
 }
 
-// azureAnswer implements sdk.answer.
-func azureAnswer(err error) (answer, bool) {
+// azureAnswer finds the store's response in an error of the SDK.
+func azureAnswer(err error) (blobcore.Answer, bool) {
 	e, ok := errors.AsType[*azcore.ResponseError](err)
 	if !ok {
-		return answer{}, false
+		return blobcore.Answer{}, false
 	}
-	a := answer{status: e.StatusCode, code: e.ErrorCode}
+	a := blobcore.Answer{Status: e.StatusCode, Code: e.ErrorCode}
 	if e.RawResponse != nil {
-		a.header = e.RawResponse.Header
+		a.Header = e.RawResponse.Header
 	}
 	return a, true
 }

@@ -15,6 +15,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/wpd-io/wpd/internal/base/listsize"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // List asks the service to start at after. A server may ignore or refuse that; then
@@ -28,7 +29,7 @@ func (s *azureStore) List(ctx context.Context, prefix, after string) iter.Seq2[s
 		}
 		for more := true; more; {
 			page, err := s.client.NewListBlobsFlatPager(options).NextPage(context.WithValue(ctx, startFromKey{}, startFrom))
-			if a, ok := answerOf(err); ok && a.status == http.StatusBadRequest && startFrom != "" {
+			if a, ok := blobcore.AnswerOf(err); ok && a.Status == http.StatusBadRequest && startFrom != "" {
 				startFrom = ""
 				continue
 			}
@@ -39,7 +40,7 @@ func (s *azureStore) List(ctx context.Context, prefix, after string) iter.Seq2[s
 				err = errSamePage
 			}
 			if err != nil {
-				yield("", classify(err))
+				yield("", blobcore.Classify(err))
 				return
 			}
 			options.Marker, more = page.NextMarker, page.NextMarker != nil && *page.NextMarker != ""
@@ -60,7 +61,7 @@ func (s *azureStore) List(ctx context.Context, prefix, after string) iter.Seq2[s
 //
 // A hierarchical namespace lists a/b before a-b, so the page is sorted. wpd's own keys
 // have the same order either way; if others are out of order across two pages,
-// [Bucket.List] fails.
+// Bucket.List fails.
 func azureKeys(ctx context.Context, page *container.BlobFlatListSegment, after string) (keys []string) {
 	if page == nil {
 		return nil

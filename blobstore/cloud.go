@@ -12,9 +12,10 @@ import (
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 
-	"github.com/wpd-io/wpd/blobstore/internal/arrival"
 	"github.com/wpd-io/wpd/blobstore/uncleared"
+	"github.com/wpd-io/wpd/internal/base/arrival"
 	"github.com/wpd-io/wpd/internal/base/listsize"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // contentType is the content type of all objects. gocloud's Upload requires one, and it must not be guessed from the
@@ -124,7 +125,7 @@ func (c *cloud) classify(err error) error {
 		return fmt.Errorf("%w: %w", fs.ErrNotExist, err)
 	case code == gcerrors.PermissionDenied:
 		return fmt.Errorf("%w: %w", fs.ErrPermission, err)
-	case code == gcerrors.ResourceExhausted && !diskFull(err): // filebucket's driver uses this code for a full disk
+	case code == gcerrors.ResourceExhausted && !blobcore.DiskFull(err): // filebucket's driver uses this code for a full disk
 		return &ThrottledError{Err: err}
 	}
 	return err
@@ -135,5 +136,5 @@ func newPartsReader(parts [][]byte) io.ReadSeeker {
 	if len(parts) == 1 {
 		return bytes.NewReader(parts[0])
 	}
-	return &partsReader{parts: parts, size: size(parts)}
+	return &partsReader{parts: parts, size: blobcore.Size(parts)}
 }

@@ -9,7 +9,7 @@
 //
 // # Guarantees
 //
-//   - [Bucket.Create] retries with the same bytes until the outcome is known or
+//   - Bucket.Create retries with the same bytes until the outcome is known or
 //     the context ends. Success means that exactly these bytes are stored and
 //     durable. A lost response does not turn success into a conflict: after an
 //     error, Create reads the object back and compares it. After a throttling
@@ -23,7 +23,7 @@
 //   - A create or a read that is slow is sent again, and the first answer counts.
 //   - When a store throttles or times out, the Bucket lowers the number of
 //     concurrent requests, and raises it again later. Other calls wait in a queue.
-//   - All methods are safe for concurrent use, and no goroutine outlives [Bucket.Close].
+//   - All methods are safe for concurrent use, and no goroutine outlives Bucket.Close.
 //
 // # Limits
 //

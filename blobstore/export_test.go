@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // OpenRawForTest opens what is under a bucket, in a corner of its own that is
@@ -20,7 +21,7 @@ func OpenRawForTest(t *testing.T, url string) Raw {
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw := prefixed{b.raw, "test-" + rand.Text() + "/"}
+	raw := blobcore.NewAt(b.Raw(), blobcore.Place{Prefix: "test-" + rand.Text() + "/"}, Options{}).Raw()
 	t.Cleanup(func() {
 		if err := b.Close(); err != nil {
 			t.Error(err)
@@ -29,24 +30,18 @@ func OpenRawForTest(t *testing.T, url string) Raw {
 	return raw
 }
 
-// RawForTest is the store below a bucket.
-func RawForTest(b *Bucket) Raw { return b.raw }
-
-// ReportVersionIDForTest is what a driver calls for an answer with a version id.
-func ReportVersionIDForTest(ctx context.Context, id string) { reportVersionID(ctx, &id) }
-
 // S3OptionsForTest are those of the client below a bucket of S3.
-func S3OptionsForTest(b *Bucket) s3.Options { return b.raw.(*s3Store).client.Options() }
+func S3OptionsForTest(b *Bucket) s3.Options { return b.Raw().(*s3Store).client.Options() }
 
 // TrustForTest makes a bucket of S3 trust a test's server.
 func TrustForTest(b *Bucket, server *httptest.Server) {
-	b.raw.(*s3Store).transport.http.TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig
+	b.Raw().(*s3Store).transport.http.TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig
 }
 
 // GoogleForTest makes a bucket of GCS reach a test's server at every address, and
 // trust it.
 func GoogleForTest(b *Bucket, server *httptest.Server) {
-	t := b.raw.(*gcsStore).transport.http
+	t := b.Raw().(*gcsStore).transport.http
 	t.TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig.Clone()
 	t.TLSClientConfig.ServerName = "example.com" // in the server's certificate
 	t.DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {

@@ -7,5 +7,5 @@ import (
 
 // TrustAzureForTest makes a container of Azure, and its credentials, trust a test's server.
 func TrustAzureForTest(b *Bucket, server *httptest.Server) {
-	b.raw.(*azureStore).transport.http.TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig
+	b.Raw().(*azureStore).transport.http.TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig
 }

@@ -80,7 +80,7 @@ func (f *field) report(t *testing.T, n int) {
 		names = append(names, fmt.Sprintf("%s %+v", name, c))
 	}
 	slices.Sort(names)
-	hedges := metric(t, f.metrics, "wpd_blobstore_hedges_total")
+	hedges := f.hedges(t)
 	t.Logf("timeout %v, %d schedules, %d answers of the server, %v hedges, told %v\n%s", f.timeout, n, f.proxy.Reached(), hedges, f.told, strings.Join(names, "\n"))
 	require.GreaterOrEqual(t, hedges, float64(n/100))
 	require.GreaterOrEqual(t, f.proxy.Reached(), 2*n)
@@ -103,4 +103,20 @@ func (f *field) report(t *testing.T, n int) {
 		}
 		require.GreaterOrEqual(t, c.Hits, least, fault.Name)
 	}
+}
+
+// hedges returns how many creates were sent a second time.
+func (f *field) hedges(t *testing.T) (sum float64) {
+	families, err := f.metrics.Gather()
+	require.NoError(t, err)
+	for _, family := range families {
+		if family.GetName() != "wpd_blobstore_hedges_total" {
+			continue
+		}
+		for _, m := range family.GetMetric() {
+			sum += m.GetCounter().GetValue()
+		}
+	}
+	require.Positive(t, sum)
+	return sum
 }

@@ -15,6 +15,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/wpd-io/wpd/internal/base/listsize"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // GoCloudBucket is gocloud's blob.Bucket, under a name that other packages can use
@@ -23,14 +24,13 @@ type GoCloudBucket = blob.Bucket
 
 // FromGoCloud makes a bucket over a program's own gocloud bucket. Its driver must
 // honour WriterOptions.IfNotExist atomically, store an object durably before the
-// writer's Close returns, and list keys in byte order. Call [Bucket.Probe] before
+// writer's Close returns, and list keys in byte order. Call Bucket.Probe before
 // relying on it; node.Config.GoCloudBucket does both.
 //
 // The caller keeps b: closing the returned bucket leaves it open.
 func FromGoCloud(b *GoCloudBucket, opts Options) *Bucket {
-	bucket := New(&foreign{cloud: cloud{bucket: b}, borrowed: true}, opts)
-	bucket.url = "(the program's gocloud bucket)"
-	return bucket
+	raw := &foreign{cloud: cloud{bucket: b}, borrowed: true}
+	return blobcore.NewAt(raw, blobcore.Place{URL: "(the program's gocloud bucket)"}, opts)
 }
 
 // checkRegistered refuses a scheme that the program has not registered with gocloud.
@@ -87,13 +87,13 @@ func (f *foreign) Create(ctx context.Context, key string, parts [][]byte) error 
 	if err == nil { // gocloud does not pass the store's proof on
 		return receiptBare.confirm(ctx, f, key, parts)
 	}
-	if _, answered := answerOf(err); answered {
-		return classifyCreate(ctx, f, key, err)
+	if _, answered := blobcore.AnswerOf(err); answered {
+		return blobcore.ClassifyCreate(ctx, f, key, err)
 	}
 	if code := gcerrors.Code(err); code == gcerrors.FailedPrecondition || code == gcerrors.AlreadyExists {
 		return fmt.Errorf("%w: %w", fs.ErrExist, err)
 	}
-	return classify(f.classify(err))
+	return blobcore.Classify(f.classify(err))
 }
 
 func (f *foreign) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
@@ -113,18 +113,18 @@ var errListed = errors.New("the driver does not find an object that it lists")
 
 // checked keeps fs.ErrNotExist only if the service itself said so, or if a listing succeeds and lacks the key.
 func (f *foreign) checked(ctx context.Context, key string, err error) error {
-	a, answered := answerOf(err)
+	a, answered := blobcore.AnswerOf(err)
 	switch {
 	case !errors.Is(err, fs.ErrNotExist):
-		return classify(err)
-	case answered && a.missing():
+		return blobcore.Classify(err)
+	case answered && a.Missing():
 		return err
 	}
 	// A key comes first among those that start with it.
 	first, _, lerr := f.bucket.ListPage(ctx, blob.FirstPageToken, 1, &blob.ListOptions{Prefix: key})
 	switch {
 	case lerr != nil:
-		return fmt.Errorf("%v; and a listing to confirm that: %w", err, classify(lerr))
+		return fmt.Errorf("%v; and a listing to confirm that: %w", err, blobcore.Classify(lerr))
 	case len(first) > 0 && first[0].Key == key:
 		return fmt.Errorf("%w: %v", errListed, err)
 	}
@@ -150,14 +150,14 @@ func (f *foreign) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 				return
 			}
 			if err != nil {
-				yield("", classify(f.classify(err)))
+				yield("", blobcore.Classify(f.classify(err)))
 				return
 			}
 			if isDirectory(obj) {
 				continue
 			}
 			if obj.Key <= last {
-				yield("", fmt.Errorf("the store lists %q after %q, %w", obj.Key, last, errOrder))
+				yield("", fmt.Errorf("the store lists %q after %q, %w", obj.Key, last, blobcore.ErrOrder))
 				return
 			}
 			if last = obj.Key; last > after {

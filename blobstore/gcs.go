@@ -18,11 +18,15 @@ import (
 	gcs "google.golang.org/api/storage/v1"
 
 	"github.com/wpd-io/wpd/internal/base/listsize"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
-func init() { sdks["gs"] = sdk{open: openGCS, answer: gcsAnswer} }
+func init() {
+	sdks["gs"] = sdk{open: openGCS}
+	blobcore.RegisterSDK(gcsAnswer)
+}
 
-var _ tellsVersioning = (*gcsStore)(nil)
+var _ blobcore.TellsVersioning = (*gcsStore)(nil)
 
 // gcsStore is a bucket of Google Cloud Storage, over its JSON API.
 type gcsStore struct {
@@ -43,18 +47,18 @@ func (s *gcsStore) Create(ctx context.Context, key string, parts [][]byte) error
 	if err != nil {
 		return err
 	}
-	if req.ContentLength = size(parts); req.ContentLength == 0 {
+	if req.ContentLength = blobcore.Size(parts); req.ContentLength == 0 {
 		req.Body = http.NoBody // any other body of 0 bytes counts as of unknown length
 	}
 	req.Header.Set("Content-Type", contentType)
 	req.Header.Set("User-Agent", agent)
 	res, err := s.http.Do(req)
 	if err != nil {
-		return classify(err)
+		return blobcore.Classify(err)
 	}
 	defer googleapi.CloseBody(res)
 	if err := googleapi.CheckResponse(res); err != nil {
-		return classifyCreate(ctx, s, key, err)
+		return blobcore.ClassifyCreate(ctx, s, key, err)
 	}
 	body, err := io.ReadAll(io.LimitReader(res.Body, gcsAnswerBytesMax))
 	if err != nil {
@@ -92,7 +96,7 @@ func (s *gcsStore) ReadRange(ctx context.Context, key string, offset, length int
 		return int64(o.Size), nil
 	}
 	res, err := call.Download()
-	if a, ok := answerOf(err); ok && a.status == http.StatusNotFound && a.code == "" {
+	if a, ok := blobcore.AnswerOf(err); ok && a.Status == http.StatusNotFound && a.Code == "" {
 		// The error of a download has no documented form, and emulators send a bare
 		// 404. The error for the object's metadata is always JSON.
 		if _, err = size(); err == nil {
@@ -122,7 +126,7 @@ func (s *gcsStore) List(ctx context.Context, prefix, after string) iter.Seq2[str
 		for sent := ""; ; {
 			page, err := call.Do()
 			if err != nil {
-				yield("", classify(err))
+				yield("", blobcore.Classify(err))
 				return
 			}
 			for _, o := range page.Items {
@@ -158,11 +162,11 @@ func (s *gcsStore) Delete(ctx context.Context, key string) error {
 	req.Header.Set("User-Agent", agent)
 	res, err := s.http.Do(req)
 	if err != nil {
-		return classify(err)
+		return blobcore.Classify(err)
 	}
 	defer googleapi.CloseBody(res)
 	if err := googleapi.CheckResponse(res); err != nil {
-		return classifyObject(err)
+		return blobcore.ClassifyObject(err)
 	}
 	return confirmDelete(ctx, s, key, res.StatusCode)
 }
@@ -173,11 +177,11 @@ func (s *gcsStore) Close() error {
 	return nil
 }
 
-func (s *gcsStore) keepsDeleted(ctx context.Context) (string, error) {
+func (s *gcsStore) Versioning(ctx context.Context) (string, error) {
 	b, err := s.service.Buckets.Get(s.bucket).Context(ctx).Do()
 	switch {
 	case err != nil:
-		return "", classify(err)
+		return "", blobcore.Classify(err)
 	case b.Versioning != nil && b.Versioning.Enabled:
 		return "versioning is enabled", nil
 	case b.SoftDeletePolicy != nil && b.SoftDeletePolicy.RetentionDurationSeconds > 0:
@@ -186,36 +190,36 @@ func (s *gcsStore) keepsDeleted(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-// gcsAnswer implements sdk.answer.
-func gcsAnswer(err error) (answer, bool) {
+// gcsAnswer finds the store's response in an error of the SDK.
+func gcsAnswer(err error) (blobcore.Answer, bool) {
 	e, ok := errors.AsType[*googleapi.Error](err)
 	if !ok {
-		return answer{}, false
+		return blobcore.Answer{}, false
 	}
 	return googleAnswer(e), true
 }
 
 // googleAnswer takes the first reason that is given as the code. GCS calls a missing
 // bucket and a missing object both notFound, so those get S3's codes.
-func googleAnswer(e *googleapi.Error) answer {
-	a := answer{status: e.Code, header: e.Header, message: e.Body}
+func googleAnswer(e *googleapi.Error) blobcore.Answer {
+	a := blobcore.Answer{Status: e.Code, Header: e.Header, Message: e.Body}
 	// The SDK does not parse the error of a download, which may be JSON or plain text.
 	var body struct{ Error *googleapi.Error }
 	isJSON := json.Unmarshal([]byte(e.Body), &body) == nil && body.Error != nil && body.Error.Code == e.Code
 	if isJSON {
-		e, a.message = body.Error, body.Error.Message
+		e, a.Message = body.Error, body.Error.Message
 	}
 	if len(e.Errors) > 0 {
-		a.code = e.Errors[0].Reason
+		a.Code = e.Errors[0].Reason
 	}
 	switch {
-	case a.status != http.StatusNotFound:
-	case strings.HasPrefix(a.message, "No such object: "):
-		a.code = "NoSuchKey"
-	case strings.Contains(a.message, "bucket does not exist"):
-		a.code = "NoSuchBucket"
-	case a.code == "notFound", isJSON && a.code == "" && a.message == "":
-		a.code = "NoSuchKey" // Google's form of an error, and it gives no other cause
+	case a.Status != http.StatusNotFound:
+	case strings.HasPrefix(a.Message, "No such object: "):
+		a.Code = "NoSuchKey"
+	case strings.Contains(a.Message, "bucket does not exist"):
+		a.Code = "NoSuchBucket"
+	case a.Code == "notFound", isJSON && a.Code == "" && a.Message == "":
+		a.Code = "NoSuchKey" // Google's form of an error, and it gives no other cause
 	}
 	return a
 }

@@ -1,9 +1,11 @@
 package blobstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/internal/base/storelog"
 	"github.com/wpd-io/wpd/internal/base/storewrap"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // ErrURL is wrapped by errors of [Open] for URLs that can't be used.
@@ -33,7 +36,7 @@ var ErrURL = errors.New("bad bucket URL")
 // other parameters and the credentials are those of gocloud.dev/blob; unknown
 // ones are refused. (rate_limiter_capacity has no effect: it is for retries of the
 // SDK, and there are none.) A bucket in a cloud must exist. Open talks to file
-// systems, and to clouds only as far as credentials need it: use [Bucket.Probe]
+// systems, and to clouds only as far as credentials need it: use Bucket.Probe
 // to find out whether a bucket works.
 //
 // The build tags wpd_no_s3, wpd_no_gcs and wpd_no_azure each leave out one cloud's SDK.
@@ -43,24 +46,13 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	if opts.Logger == nil {
-		opts.Logger = storelog.Of(ctx)
-	}
-	opts = opts.withDefaults()
-	if u.Scheme == "file" || u.Scheme == "mem" {
-		opts = opts.forLocalStore()
-	}
+	opts.Logger = cmp.Or(opts.Logger, storelog.Of(ctx), slog.New(slog.DiscardHandler))
 	raw, err := openRaw(ctx, u, opts)
 	if err != nil {
 		return nil, fmt.Errorf("open bucket %s: %w", shown, err)
 	}
-	raw = storewrap.Apply(ctx, raw)
-	if prefix != "" {
-		raw = prefixed{raw, prefix}
-	}
-	b := New(raw, opts)
-	b.url = shown
-	return b, nil
+	place := blobcore.Place{URL: shown, Prefix: prefix, Local: u.Scheme == "file" || u.Scheme == "mem"}
+	return blobcore.NewAt(storewrap.Apply(ctx, raw), place, opts), nil
 }
 
 // takePrefix removes the parameter prefix from the URL and returns it.

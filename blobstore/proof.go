@@ -8,7 +8,8 @@ import (
 	"io/fs"
 	"net/http"
 
-	"github.com/wpd-io/wpd/blobstore/internal/race"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/race"
 )
 
 // A status of success does not prove a create. S3 sends some errors in the body of a 200, and a proxy
@@ -45,13 +46,13 @@ func (r receipt) confirm(ctx context.Context, raw Raw, key string, parts [][]byt
 	if r == receiptProof {
 		return nil
 	}
-	state, _, err := readBack(ctx, raw.ReadRange, key, parts)
+	state, _, err := blobcore.ReadBack(ctx, raw.ReadRange, key, parts)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w; reading back: %w", errNoProof, err)
-	case state == keyOwn:
+	case state == blobcore.KeyOwn:
 		return nil
-	case state == keyOther && r == receiptBare:
+	case state == blobcore.KeyOther && r == receiptBare:
 		return fmt.Errorf("%w: %w", errNoProof, race.ErrReplaced)
 	}
 	return errNoProof

@@ -8,8 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/wpd-io/wpd/blobstore/internal/arrival"
 	"github.com/wpd-io/wpd/blobstore/uncleared"
+	"github.com/wpd-io/wpd/internal/base/arrival"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // httpRange returns the Range header for a range. For an empty range it asks for one byte, because HTTP has no empty
@@ -64,14 +65,14 @@ func readBody(ctx context.Context, body io.ReadCloser, contentRange string, cont
 // pastEnd distinguishes a range past the end, which stores refuse, from other failures. If the object ends before
 // offset, it returns no data and no error. It calls size if the refusal does not give the object's size.
 func pastEnd(err error, offset int64, size func() (int64, error)) ([]byte, int64, error) {
-	a, ok := answerOf(err)
-	if !ok || a.status != http.StatusRequestedRangeNotSatisfiable {
-		return nil, 0, classifyObject(err)
+	a, ok := blobcore.AnswerOf(err)
+	if !ok || a.Status != http.StatusRequestedRangeNotSatisfiable {
+		return nil, 0, blobcore.ClassifyObject(err)
 	}
-	n, perr := strconv.ParseInt(strings.TrimPrefix(a.header.Get("Content-Range"), "bytes */"), 10, 64)
+	n, perr := strconv.ParseInt(strings.TrimPrefix(a.Header.Get("Content-Range"), "bytes */"), 10, 64)
 	if perr != nil {
 		if n, perr = size(); perr != nil {
-			return nil, 0, fmt.Errorf("%w; and its size: %w", err, classifyObject(perr))
+			return nil, 0, fmt.Errorf("%w; and its size: %w", err, blobcore.ClassifyObject(perr))
 		}
 	}
 	if offset < n {

@@ -2,7 +2,7 @@ package blobstore
 
 import "net/url"
 
-// Redact returns a bucket's URL without passwords and keys, as [Bucket.URL] does. For an invalid URL it returns a
+// Redact returns a bucket's URL without passwords and keys, as Bucket.URL does. For an invalid URL it returns a
 // placeholder.
 func Redact(rawURL string) string {
 	if rawURL == "" {

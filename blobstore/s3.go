@@ -26,11 +26,15 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/wpd-io/wpd/internal/base/listsize"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
-func init() { sdks["s3"] = sdk{open: openS3, answer: s3Answer} }
+func init() {
+	sdks["s3"] = sdk{open: openS3}
+	blobcore.RegisterSDK(s3Answer)
+}
 
-var _ tellsVersioning = (*s3Store)(nil)
+var _ blobcore.TellsVersioning = (*s3Store)(nil)
 
 // s3Store is a bucket of S3 or of a compatible store.
 type s3Store struct {
@@ -68,7 +72,7 @@ func (s *s3Store) Create(ctx context.Context, key string, parts [][]byte) error 
 		}
 	}
 	if err != nil {
-		return classifyCreate(ctx, s, key, err)
+		return blobcore.ClassifyCreate(ctx, s, key, err)
 	}
 	return got.confirm(ctx, s, key, parts)
 }
@@ -76,8 +80,8 @@ func (s *s3Store) Create(ctx context.Context, key string, parts [][]byte) error 
 // mayNeedChecksum reports whether a create was refused as S3 and compatible stores
 // refuse one without a checksum. Nothing was stored then.
 func mayNeedChecksum(err error) bool {
-	a, ok := answerOf(err)
-	return ok && a.status == http.StatusBadRequest && (a.code == "InvalidRequest" || a.code == "MissingContentMD5")
+	a, ok := blobcore.AnswerOf(err)
+	return ok && a.Status == http.StatusBadRequest && (a.Code == "InvalidRequest" || a.Code == "MissingContentMD5")
 }
 
 func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 bool) (receipt, error) {
@@ -87,7 +91,7 @@ func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 b
 		Bucket:               &s.bucket,
 		Key:                  &key,
 		Body:                 newPartsReader(parts),
-		ContentLength:        aws.Int64(size(parts)),
+		ContentLength:        aws.Int64(blobcore.Size(parts)),
 		ContentType:          aws.String(contentType),
 		IfNoneMatch:          aws.String("*"),
 		ServerSideEncryption: s.sse,
@@ -99,12 +103,12 @@ func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 b
 	if s.unsignedPayload {
 		in.ChecksumCRC32C = checksumHeader(crc32.New(crc32.MakeTable(crc32.Castagnoli)), parts)
 	}
-	large := size(parts) >= unsignedBytesMin
+	large := blobcore.Size(parts) >= unsignedBytesMin
 	out, err := s.client.PutObject(ctx, in, func(o *s3.Options) { s.chooseSigning(o, large) })
 	if err != nil {
 		return receiptBare, err
 	}
-	reportVersionID(ctx, out.VersionId)
+	blobcore.ReportVersionID(ctx, out.VersionId)
 	res := s3Response(out.ResultMetadata)
 	if large {
 		s.hashes.Store(hashedBody(res.Request))
@@ -125,7 +129,7 @@ func hashedBody(r *http.Request) bool {
 	return r != nil && len(r.Header.Get("X-Amz-Content-Sha256")) == 2*sha256.Size
 }
 
-func (s *s3Store) hashesPayloads() bool { return s.hashes.Load() }
+func (s *s3Store) HashedLastPayload() bool { return s.hashes.Load() }
 
 // s3Response returns the response of a call that has succeeded.
 func s3Response(result middleware.Metadata) *http.Response {
@@ -164,7 +168,7 @@ func (s *s3Store) ReadRange(ctx context.Context, key string, offset, length int6
 	if err := checkRead(out.Body, aws.ToString(out.ContentRange), aws.ToString(out.ETag)); err != nil {
 		return nil, 0, err
 	}
-	reportVersionID(ctx, out.VersionId)
+	blobcore.ReportVersionID(ctx, out.VersionId)
 	bodyBytes := int64(-1)
 	if out.ContentLength != nil {
 		bodyBytes = *out.ContentLength
@@ -182,7 +186,7 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 			sent := aws.ToString(in.ContinuationToken)
 			page, err := s.client.ListObjectsV2(ctx, in)
 			if err != nil {
-				yield("", classify(err))
+				yield("", blobcore.Classify(err))
 				return
 			}
 			if page.IsTruncated == nil && page.Name == nil && page.KeyCount == nil && len(page.Contents) == 0 {
@@ -218,10 +222,10 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 func (s *s3Store) Delete(ctx context.Context, key string) error {
 	out, err := s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: &key})
 	if err != nil {
-		return classifyObject(err)
+		return blobcore.ClassifyObject(err)
 	}
 	if aws.ToBool(out.DeleteMarker) {
-		reportDeleteMarker(ctx)
+		blobcore.ReportDeleteMarker(ctx)
 	}
 	return confirmDelete(ctx, s, key, s3Response(out.ResultMetadata).StatusCode)
 }
@@ -232,11 +236,11 @@ func (s *s3Store) Close() error {
 	return nil
 }
 
-func (s *s3Store) keepsDeleted(ctx context.Context) (string, error) {
+func (s *s3Store) Versioning(ctx context.Context) (string, error) {
 	out, err := s.client.GetBucketVersioning(ctx, &s3.GetBucketVersioningInput{Bucket: &s.bucket})
 	switch {
 	case err != nil:
-		return "", classify(err)
+		return "", blobcore.Classify(err)
 	case out.Status == "":
 		return "", nil
 	case out.Status == "Suspended":
@@ -245,16 +249,16 @@ func (s *s3Store) keepsDeleted(ctx context.Context) (string, error) {
 	return "versioning is enabled", nil
 }
 
-// s3Answer implements sdk.answer.
-func s3Answer(err error) (answer, bool) {
+// s3Answer finds the store's response in an error of the SDK.
+func s3Answer(err error) (blobcore.Answer, bool) {
 	e, ok := errors.AsType[*smithyhttp.ResponseError](err)
 	if !ok || e.Response == nil {
-		return answer{}, false
+		return blobcore.Answer{}, false
 	}
-	a := answer{status: e.Response.StatusCode, header: e.Response.Header}
+	a := blobcore.Answer{Status: e.Response.StatusCode, Header: e.Response.Header}
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
-		a.code = api.ErrorCode()
+		a.Code = api.ErrorCode()
 	}
-	_, a.throttleCode = retry.DefaultThrottleErrorCodes[a.code]
+	_, a.ThrottleCode = retry.DefaultThrottleErrorCodes[a.Code]
 	return a, true
 }

@@ -2,6 +2,7 @@ package blobstore
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/url"
 
@@ -10,13 +11,18 @@ import (
 	"github.com/wpd-io/wpd/internal/base/buildtags"
 )
 
+// errNoListing is returned for a 200 whose body is not a listing, for example a proxy's
+// page. The SDKs decode that as an empty listing.
+var errNoListing = errors.New("the response is not a listing; check the endpoint and any proxy")
+
+// errSamePage ends a listing that would go on for ever, since each page counts as progress.
+var errSamePage = errors.New("the store answers a listing with the page token that it was sent")
+
 // sdk is all that the rest of the package needs of one cloud's SDK.
 type sdk struct {
 	// open opens a store with wpd's own client. gocloud's openers leave the SDKs' retries on. Those ignore wpd's
 	// deadlines, and a create that they send twice looks like a conflict with another writer.
 	open func(context.Context, *url.URL, *slog.Logger) (Raw, error)
-	// answer finds the store's response in an error of this SDK.
-	answer func(error) (answer, bool)
 	// isDirectory reports whether gocloud's driver has listed a directory as an object. It may be nil.
 	isDirectory func(*blob.ListObject) bool
 }
@@ -33,16 +39,6 @@ func checkLinked(scheme string) error {
 		return sdkTags[scheme].Refuse(scheme + "://")
 	}
 	return nil
-}
-
-// sdkAnswer asks each SDK for the answer in an error.
-func sdkAnswer(err error) (answer, bool) {
-	for _, s := range sdks {
-		if a, ok := s.answer(err); ok {
-			return a, true
-		}
-	}
-	return answer{}, false
 }
 
 // isDirectory asks each SDK whether a listed object is a directory.

@@ -61,7 +61,7 @@ func TestListPages(t *testing.T) {
 
 	// The server starts at the key: a page of earlier keys would yield an empty one.
 	got = nil
-	for key, err := range blobstore.RawForTest(b).List(t.Context(), "k/", want[5010]) {
+	for key, err := range b.Raw().List(t.Context(), "k/", want[5010]) {
 		require.NoError(t, err)
 		got = append(got, key)
 	}

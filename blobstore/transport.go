@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 const (
@@ -27,10 +29,10 @@ const agent = "wpd"
 // silently dead HTTP/2 connection would swallow every request until the system notices, minutes later.
 type transport struct {
 	http *http.Transport
-	time storeClock
+	time blobcore.StoreClock
 }
 
-func (t *transport) clock() *storeClock { return &t.time }
+func (t *transport) StoreClock() *blobcore.StoreClock { return &t.time }
 
 func newTransport() *transport {
 	var only1 http.Protocols
@@ -67,7 +69,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	sent := time.Now()
 	res, err := t.send(req)
 	if err == nil {
-		t.time.saw(res.Header, sent, time.Now())
+		t.time.Saw(res.Header, sent, time.Now())
 	}
 	return res, err
 }

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -36,7 +36,7 @@ func newBlockWorld(t *testing.T, logs fragment.LogID) *blockWorld {
 	for _, key := range w.part.ID.Keys(testChain.Epoch) {
 		w.mem.Put(key, w.body)
 	}
-	w.Store = blobstore.New(w.mem, blobstore.Options{})
+	w.Store = blobcore.New(w.mem, blobcore.Options{})
 	w.reader = NewReader(w, NewCache(1<<20))
 	t.Cleanup(w.reader.Close)
 	return w

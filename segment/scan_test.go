@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -19,13 +19,13 @@ import (
 type scanWorld struct {
 	t     *testing.T
 	mem   *blobtest.Mem
-	store *blobstore.Bucket
+	store *blobcore.Bucket
 	chain segment.Chain
 }
 
 func newScanWorld(t *testing.T) *scanWorld {
 	w := &scanWorld{t: t, mem: blobtest.NewMem(), chain: segment.Chain{Cluster: fragment.ClusterID{1}, Epoch: 1}}
-	w.store = blobstore.New(w.mem, blobstore.Options{})
+	w.store = blobcore.New(w.mem, blobcore.Options{})
 	w.put(0, w.encode(fragment.KindOpening, 0, 0, &fragment.Directory{Opening: &fragment.Opening{Node: "n", Boot: 1, Window: 4}}))
 	return w
 }
@@ -166,7 +166,7 @@ func TestScanFails(t *testing.T) {
 	w.fragments(1, 50)
 	faults := blobtest.NewFaults(w.mem)
 	faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: fragment.ChainKey(1, 7), Before: errors.ErrUnsupported})
-	store := blobstore.New(faults, blobstore.Options{MaxAttempts: 1})
+	store := blobcore.New(faults, blobcore.Options{MaxAttempts: 1})
 	var n uint64
 	var failed error
 	for x, err := range segment.ScanRange(t.Context(), store, w.chain, 1, 50, segment.ScanOptions{}) {
@@ -184,7 +184,7 @@ func TestScanFlicker(t *testing.T) {
 	w.fragments(1, 4)
 	faults := blobtest.NewFaults(w.mem)
 	faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: fragment.ChainKey(1, 2), Flip: 30, Count: 1})
-	w.store = blobstore.New(faults, blobstore.Options{})
+	w.store = blobcore.New(faults, blobcore.Options{})
 	require.Equal(t, "offf", w.scan(segment.ScanOptions{}))
 }
 

@@ -1,7 +1,7 @@
 package blobtest
 
 import (
-	"github.com/wpd-io/wpd/blobstore"
+	blobstore "github.com/wpd-io/wpd/internal/storage/blobcore" // the name under which users know its types
 	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 )
 

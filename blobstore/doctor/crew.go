@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/blobstore/internal/race"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/race"
 )
 
 // round tells each process to run one race per key, all at the same time. It is sent as one line of JSON, and so is the

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/blobstore/internal/race"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/race"
 )
 
 // together is how many races of small objects run at the same time. Otherwise they would take most of the time on a

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore"
+	blobstore "github.com/wpd-io/wpd/internal/storage/blobcore" // the name under which users know its types
 )
 
 // ScratchPrefix is the prefix of the objects that a server creates for its clients' measurements. No regular object of

@@ -9,14 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestRun(t *testing.T) {
 	mem := blobtest.NewMem()
-	bucket := blobstore.New(mem, blobstore.Options{})
+	bucket := blobcore.New(mem, blobcore.Options{})
 	mem.Put("x/other", []byte("somebody else's"))
 	l := rawlimit.New(bucket, "x/1/", 7)
 	for _, c := range []struct {
@@ -54,7 +54,7 @@ func TestRun(t *testing.T) {
 // Read reads all of what is there, and notices what is not.
 func TestRead(t *testing.T) {
 	mem := blobtest.NewMem()
-	bucket := blobstore.New(mem, blobstore.Options{})
+	bucket := blobcore.New(mem, blobcore.Options{})
 	l := rawlimit.New(bucket, "x/", 7)
 	for range 2 {
 		require.NoError(t, l.Remove(t.Context(), 2))
@@ -75,7 +75,7 @@ func TestRead(t *testing.T) {
 func TestSweep(t *testing.T) {
 	mem := blobtest.NewMem()
 	faults := blobtest.NewFaults(mem)
-	bucket := blobstore.New(faults, blobstore.Options{MaxAttempts: 1})
+	bucket := blobcore.New(faults, blobcore.Options{MaxAttempts: 1})
 	for i := range 30 {
 		mem.Put(fmt.Sprintf("scratch/a-%02d", i), []byte("left"))
 	}
@@ -102,11 +102,11 @@ func TestSweep(t *testing.T) {
 // What a run that failed has made is removed all the same.
 func TestRunFails(t *testing.T) {
 	mem := blobtest.NewMem()
-	bucket := blobstore.New(mem, blobstore.Options{})
+	bucket := blobcore.New(mem, blobcore.Options{})
 	mem.Put("x/00000003", []byte("in the way"))
 	l := rawlimit.New(bucket, "x/", 7)
 	_, err := l.Run(t.Context(), rawlimit.Run{ObjectBytes: 100, Concurrency: 1, Objects: 5})
-	there, ok := errors.AsType[*blobstore.ExistsError](err)
+	there, ok := errors.AsType[*blobcore.ExistsError](err)
 	require.True(t, ok, "%v", err)
 	require.Equal(t, "x/00000003", there.Key)
 	require.Len(t, mem.Keys("x/"), 3)

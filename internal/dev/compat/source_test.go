@@ -55,7 +55,7 @@ func checkJSONTags(t *testing.T, r compat.Release, structs map[string][]string) 
 
 // childMessages are released structs that wpd exchanges only with its own child processes.
 var childMessages = []string{
-	"blobstore/doctor.heat", "blobstore/internal/race.Claim",
+	"blobstore/doctor.heat", "internal/storage/blobcore/race.Claim",
 	"internal/cli/demo.ingestReport", "internal/cli/demo.ingestOpened", "internal/cli/demo.ingestAcked",
 }
 

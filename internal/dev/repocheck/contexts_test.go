@@ -37,9 +37,9 @@ var contextValues = map[string]struct {
 	"rpc/server/invoke.go": {1, "the same, for a call within the process"},
 
 	// A released signature lies between the two ends.
-	"blobstore/internal/arrival/arrival.go":         {2, "a read's progress, from behind blobstore.Raw"},
-	"blobstore/patient.go":                          {1, "blobstore.Patient is released"},
-	"blobstore/version_ids.go":                      {1, "the version ids in a store's answers, from behind blobstore.Raw"},
+	"internal/base/arrival/arrival.go":              {2, "a read's progress, from behind blobstore.Raw"},
+	"internal/storage/blobcore/patient.go":          {1, "blobstore.Patient is released"},
+	"internal/storage/blobcore/version_ids.go":      {1, "the version ids in a store's answers, from behind blobstore.Raw"},
 	"internal/base/listsize/listsize.go":            {1, "a listing's sizes, from behind blobstore.Raw"},
 	"internal/base/storelog/storelog.go":            {1, "a command's logger, through node.Open and blobstore.Open"},
 	"internal/base/storewrap/storewrap.go":          {1, "a command's view of all requests, through node.Open and blobstore.Open"},

@@ -20,7 +20,7 @@ var layers = []struct {
 }{
 	{"formats", []string{"fragment", "fsm/fsmpb", "rpc/wpdpb"}},
 	{"base", []string{"internal/base", "internal/security/certs", "internal/telemetry/metricset"}},
-	{"metadata and buckets", []string{"fsm", "wal/api", "internal/contract/logsettings", "blobstore"}},
+	{"metadata and buckets", []string{"fsm", "wal/api", "internal/contract/logsettings", "blobstore", "internal/storage/blobcore"}},
 	{"telemetry", []string{"internal/telemetry"}},
 	{"security", []string{"internal/security"}},
 	{"wire", []string{"rpc"}},

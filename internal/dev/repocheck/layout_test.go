@@ -12,6 +12,9 @@ import (
 const (
 	module = "github.com/wpd-io/wpd"
 	root   = "../../.." // of the module
+
+	// blobcore stands for blobstore too, which imports it.
+	blobcore = module + "/internal/storage/blobcore"
 )
 
 // bans lists, per room, what its code must not reach, directly or not, and
@@ -28,7 +31,7 @@ var bans = map[string]map[string]string{
 	"fsm": {
 		module + "/segment":             "metadata does not know how chains are made",
 		module + "/wal":                 "metadata is below logs",
-		module + "/blobstore":           "the state machine does no I/O",
+		blobcore:                        "the state machine does no I/O",
 		"github.com/hashicorp/raft":     "raft is known in cluster only",
 		"gocloud.dev/":                  "the state machine does no I/O",
 		"math/rand":                     "every replica computes the same",
@@ -42,14 +45,14 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "a chain does not know logs' names and leases",
 		module + "/wal":             "segment is below wal",
 		module + "/cluster":         "a chain does not know the cluster",
-		module + "/blobstore":       "segment sees objects through its own interface",
+		blobcore:                    "segment sees objects through its own interface",
 		"gocloud.dev/":              "gocloud is known in blobstore only",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
 		"google.golang.org/grpc":    "gRPC is known in rpc only",
 	},
 	"wal": {
 		module + "/cluster":         "wal asks the metadata through its own interface",
-		module + "/blobstore":       "wal sees objects through segment's interface",
+		blobcore:                    "wal sees objects through segment's interface",
 		module + "/node":            "wal is below node",
 		"gocloud.dev/":              "gocloud is known in blobstore only",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
@@ -96,7 +99,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":     "the contract is below both ends",
 	},
 	"cluster": {
-		module + "/blobstore":    "cluster sees the bucket through its own interface",
+		blobcore:                 "cluster sees the bucket through its own interface",
 		module + "/rpc/":         "rpc and cluster do not import each other",
 		module + "/node":         "cluster is below node",
 		"gocloud.dev/":           "gocloud is known in blobstore only",
@@ -105,13 +108,13 @@ var bans = map[string]map[string]string{
 	"internal/maintenance/recovery/adopt": {
 		module + "/cluster":         "it works without a Member",
 		module + "/rpc/":            "rpc and cluster do not import each other",
-		module + "/blobstore":       "it sees the bucket through segment's interface",
+		blobcore:                    "it sees the bucket through segment's interface",
 		"github.com/hashicorp/raft": "it applies commands itself, offline",
 	},
 	"internal/maintenance/recovery/base": {
 		module + "/cluster":         "it works without a Member",
 		module + "/rpc/":            "rpc and cluster do not import each other",
-		module + "/blobstore":       "it sees the bucket through segment's interface",
+		blobcore:                    "it sees the bucket through segment's interface",
 		"github.com/hashicorp/raft": "package cluster reads the Raft log for it",
 	},
 	"cluster/internal/gossip": {
@@ -155,7 +158,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "the server decides nothing",
 		module + "/cluster":         "rpc and cluster do not import each other",
 		module + "/node":            "rpc is below node",
-		module + "/blobstore":       "the server sees the bucket through its own interface",
+		blobcore:                    "the server sees the bucket through its own interface",
 		module + "/rpc/client":      "the ends do not know each other",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
 		"gocloud.dev/":              "gocloud is known in blobstore only",
@@ -167,7 +170,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "a program that only dials links no engine",
 		module + "/cluster":         "rpc and cluster do not import each other",
 		module + "/node":            "rpc is below node",
-		module + "/blobstore":       "a program that only dials links no object store",
+		blobcore:                    "a program that only dials links no object store",
 		module + "/rpc/server":      "a program that only dials links no server",
 		"github.com/hashicorp/raft": "a program that only dials links no raft",
 		"gocloud.dev/":              "a program that only dials links no object store",
@@ -181,7 +184,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "rpc/peer knows neither raft nor logs",
 		module + "/cluster":         "rpc and cluster do not import each other",
 		module + "/node":            "rpc is below node",
-		module + "/blobstore":       "rpc/peer knows neither raft nor logs",
+		blobcore:                    "rpc/peer knows neither raft nor logs",
 		module + "/rpc/server":      "it registers on whatever serves",
 		module + "/rpc/client":      "nodes ask each other in words of their own",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
@@ -196,7 +199,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "a program that only dials links no engine",
 		module + "/cluster":         "a program that only dials links no engine",
 		module + "/node":            "node makes embedded clients, not the other way round",
-		module + "/blobstore":       "a program that only dials links no object store",
+		blobcore:                    "a program that only dials links no object store",
 		module + "/rpc/server":      "a program that only dials links no server",
 		"github.com/hashicorp/raft": "a program that only dials links no raft",
 		"gocloud.dev/":              "a program that only dials links no object store",
@@ -240,7 +243,7 @@ var known = map[string]struct {
 	// testcluster's network is gRPC's own, in memory. Google's key service returns gRPC's codes.
 	"google.golang.org/grpc":    {"rpc", []string{"testcluster", "internal/security/keys/services"}},
 	"github.com/hashicorp/raft": {"cluster", nil},
-	"gocloud.dev":               {"blobstore", []string{"internal/security/keys"}}, // for key services
+	"gocloud.dev":               {"blobstore", []string{"internal/storage/blobcore", "internal/security/keys"}}, // for its error codes; for key services
 	"cel.dev/cel-go":            {"internal/contract/filter", nil},
 }
 

@@ -7,13 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -52,7 +52,7 @@ func TestCycleFollowsTheChange(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
 					w := chaintest.New(t)
 					meter := &chaintest.Meter{Raw: w.Mem}
-					s := New(Config{Store: blobstore.New(meter, blobstore.Options{}), Meta: w, Interval: interval})
+					s := New(Config{Store: blobcore.New(meter, blobcore.Options{}), Meta: w, Interval: interval})
 					logs := createLogs(w)
 					write := func(logs ...fragment.LogID) {
 						w.Fragments(1, 10, logs...)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -35,7 +35,7 @@ func newRig(t *testing.T, objects, size int) *rig {
 }
 
 func (r *rig) open() *Store {
-	s := New(r.t.Context(), blobstore.New(r.faults, blobstore.Options{HedgePercent: -1}), slices.Values(r.keys))
+	s := New(r.t.Context(), blobcore.New(r.faults, blobcore.Options{HedgePercent: -1}), slices.Values(r.keys))
 	r.t.Cleanup(s.Close)
 	return s
 }

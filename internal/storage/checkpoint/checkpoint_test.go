@@ -9,11 +9,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -64,7 +64,7 @@ func snapshot(t *testing.T, s *fsm.State) []byte {
 
 func TestGolden(t *testing.T) {
 	mem, s := blobtest.NewMem(), history(t)
-	store := blobstore.New(mem, blobstore.Options{})
+	store := blobcore.New(mem, blobcore.Options{})
 	id, err := checkpoint.Write(t.Context(), store, s)
 	require.NoError(t, err)
 	require.Equal(t, []string{"checkpoint-parts/0000000000000001-0000000000000014-0000000000000000", "checkpoints/0000000000000001-0000000000000014"}, mem.Keys(""))
@@ -97,7 +97,7 @@ func testGoldenOfLevel(t *testing.T, level uint64) {
 	mem, s := blobtest.NewMem(), fsm.New()
 	apply(t, s, fsm.NewInitCluster(fragment.ClusterID{1}, level))
 	apply(t, s, fsm.NewCreateLog("patients", fsm.LogConfig{EntryBytesMax: 100, Key: fragment.KeyID{7}}, 5))
-	store := blobstore.New(mem, blobstore.Options{})
+	store := blobcore.New(mem, blobcore.Options{})
 	id, err := checkpoint.Write(t.Context(), store, s)
 	require.NoError(t, err)
 	for file, key := range map[string]string{fmt.Sprintf("testdata/manifest%d.json", level): id.Key(), fmt.Sprintf("testdata/part%d.bin", level): id.PartKey(0)} {
@@ -123,7 +123,7 @@ func testGoldenOfLevel(t *testing.T, level uint64) {
 
 func TestNewestAndFreshness(t *testing.T) {
 	mem, s := blobtest.NewMem(), history(t)
-	store := blobstore.New(mem, blobstore.Options{})
+	store := blobcore.New(mem, blobcore.Options{})
 	none, _, err := checkpoint.Newest(t.Context(), store)
 	require.NoError(t, err)
 	require.Nil(t, none)

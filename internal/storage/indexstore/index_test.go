@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/second"
 )
 
@@ -23,14 +23,14 @@ var cluster = fragment.ClusterID([]byte("cluster as UUID!"))
 
 // bucket is a store in memory with a writer of indexes.
 type bucket struct {
-	*blobstore.Bucket
+	*blobcore.Bucket
 	mem    *blobtest.Mem
 	writer Writer
 }
 
 func newBucket() *bucket {
 	b := &bucket{mem: blobtest.NewMem()}
-	b.Bucket = blobstore.New(b.mem, blobstore.Options{})
+	b.Bucket = blobcore.New(b.mem, blobcore.Options{})
 	b.writer = Writer{Cluster: cluster, Epoch: epoch, Split: true, Create: b.Create}
 	return b
 }

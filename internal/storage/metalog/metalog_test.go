@@ -9,11 +9,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -40,13 +40,13 @@ type process struct {
 	t      *testing.T
 	mem    *blobtest.Mem
 	faults *blobtest.Faults
-	store  *blobstore.Bucket
+	store  *blobcore.Bucket
 	state  *fsm.State
 }
 
 func connect(t *testing.T, mem *blobtest.Mem) *process {
 	faults := blobtest.NewFaults(mem)
-	return &process{t: t, mem: mem, faults: faults, store: blobstore.New(faults, blobstore.Options{HedgePercent: -1})}
+	return &process{t: t, mem: mem, faults: faults, store: blobcore.New(faults, blobcore.Options{HedgePercent: -1})}
 }
 
 func (p *process) start(nonce byte, claim func(*fsm.State) (metalog.Claim, error)) (err error) {

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // Key names the object that holds the verdict.
@@ -37,11 +37,11 @@ type Store interface {
 	ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error)
 }
 
-// Run probes a store. It returns a *blobstore.ProbeError if the store breaks a promise now, or
+// Run probes a store. It returns a *blobcore.ProbeError if the store breaks a promise now, or
 // did so before and the verdict has not been cleared.
 func Run(ctx context.Context, s Store) error {
 	err := s.Probe(ctx)
-	if broken, ok := errors.AsType[*blobstore.ProbeError](err); ok {
+	if broken, ok := errors.AsType[*blobcore.ProbeError](err); ok {
 		return record(ctx, s, broken)
 	}
 	if err != nil {
@@ -55,7 +55,7 @@ func Run(ctx context.Context, s Store) error {
 	return err
 }
 
-func record(ctx context.Context, s Store, broken *blobstore.ProbeError) error {
+func record(ctx context.Context, s Store, broken *blobcore.ProbeError) error {
 	ctx, stop := retry.Outlast(ctx, recordGrace)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
@@ -65,11 +65,11 @@ func record(ctx context.Context, s Store, broken *blobstore.ProbeError) error {
 	if err := s.Create(ctx, Key, []byte(text)); err != nil && !errors.Is(err, fs.ErrExist) {
 		note = fmt.Sprintf("this could not be recorded, so a later check may pass by chance: %v", err)
 	}
-	return &blobstore.ProbeError{Promise: broken.Promise, Saw: fmt.Sprintf("%s (%s)", broken.Saw, note)}
+	return &blobcore.ProbeError{Promise: broken.Promise, Saw: fmt.Sprintf("%s (%s)", broken.Saw, note)}
 }
 
 // Recorded returns the verdict of an earlier check; nil if there is none.
-func Recorded(ctx context.Context, s Store) (*blobstore.ProbeError, error) {
+func Recorded(ctx context.Context, s Store) (*blobcore.ProbeError, error) {
 	text, _, err := s.ReadRange(ctx, Key, 0, textBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -78,7 +78,7 @@ func Recorded(ctx context.Context, s Store) (*blobstore.ProbeError, error) {
 		return nil, fmt.Errorf("look for the verdict of an earlier check: %w", err)
 	}
 	promise, saw, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
-	return &blobstore.ProbeError{
+	return &blobcore.ProbeError{
 		Promise: promise,
 		Saw:     fmt.Sprintf("%s (an earlier check recorded this in the object %s; %s)", saw, Key, howToClear),
 	}, nil

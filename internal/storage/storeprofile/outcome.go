@@ -9,29 +9,23 @@ import (
 	"path"
 	"time"
 
-	"github.com/aws/smithy-go"
-	smithyhttp "github.com/aws/smithy-go/transport/http"
-
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
-// The errors have the types of S3's SDK, so that callers treat them as they treat a real store's.
+// The errors have S3's statuses and codes, so that callers treat them as they treat a real store's.
 var (
 	errInternal = response(http.StatusInternalServerError, "InternalError", "the request failed inside the store")
 	errConflict = response(http.StatusConflict, "ConditionalRequestConflict", "another create of this key was under way")
-	errSlowDown = &blobstore.ThrottledError{Err: response(http.StatusServiceUnavailable, "SlowDown", "too many requests")}
-	errNameRate = &blobstore.ThrottledError{Err: response(http.StatusTooManyRequests, "rateLimitExceeded", "too many writes to one name")}
-	errOverlap  = &blobstore.ThrottledError{Err: response(http.StatusTooManyRequests, "TooManyRequests", "another write of this name is running")}
+	errSlowDown = &blobcore.ThrottledError{Err: response(http.StatusServiceUnavailable, "SlowDown", "too many requests")}
+	errNameRate = &blobcore.ThrottledError{Err: response(http.StatusTooManyRequests, "rateLimitExceeded", "too many writes to one name")}
+	errOverlap  = &blobcore.ThrottledError{Err: response(http.StatusTooManyRequests, "TooManyRequests", "another write of this name is running")}
 	// errReset wraps io.EOF as the SDK's error does. Callers must not take it for the end of their data.
 	errReset = fmt.Errorf("the store closed the connection: %w", io.EOF)
 )
 
 func response(status int, code, message string) error {
-	return &smithyhttp.ResponseError{
-		Response: &smithyhttp.Response{Response: &http.Response{StatusCode: status}},
-		Err:      &smithy.GenericAPIError{Code: code, Message: message},
-	}
+	return &blobcore.AnswerError{Answer: blobcore.Answer{Status: status, Code: code, Message: message}}
 }
 
 // outcome is what will happen to one request.

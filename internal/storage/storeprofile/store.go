@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 const (
@@ -35,7 +35,7 @@ type Counts struct {
 // Store applies a profile to another store. Several clients may share it, and then share its rate limits. It is safe
 // for concurrent use, and works on fake time.
 type Store struct {
-	raw     blobstore.Raw
+	raw     blobcore.Raw
 	profile Profile
 
 	mu     sync.Mutex
@@ -47,7 +47,7 @@ type Store struct {
 }
 
 // New wraps raw. The same seed and the same sequence of requests give the same delays and faults.
-func New(raw blobstore.Raw, profile Profile, seed uint64) *Store {
+func New(raw blobcore.Raw, profile Profile, seed uint64) *Store {
 	return &Store{
 		raw: raw, profile: profile, rnd: rand.New(rand.NewPCG(seed, 0)),
 		late: make(map[*time.Timer]bool), busy: make(map[string]bool),
@@ -61,7 +61,7 @@ func (s *Store) Counts() Counts {
 	return s.counts
 }
 
-// Create implements [blobstore.Raw]. Once all bytes are sent, the create is carried out even if the caller gives up.
+// Create implements [blobcore.Raw]. Once all bytes are sent, the create is carried out even if the caller gives up.
 func (s *Store) Create(ctx context.Context, key string, parts [][]byte) error {
 	size := 0
 	for _, part := range parts {
@@ -113,7 +113,7 @@ func (s *Store) createLater(wait time.Duration, key string, body []byte) {
 	s.late[timer] = true
 }
 
-// ReadRange implements [blobstore.Raw].
+// ReadRange implements [blobcore.Raw].
 func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	o := s.draw(s.profile.Read, key, false)
 	if err := o.await(ctx); err != nil {
@@ -129,7 +129,7 @@ func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64)
 	return data, size, nil
 }
 
-// List implements [blobstore.Raw].
+// List implements [blobcore.Raw].
 func (s *Store) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		left, err := s.nextPage(ctx, prefix)
@@ -178,7 +178,7 @@ func (s *Store) nextPage(ctx context.Context, prefix string) (keys int, err erro
 	return s.rnd.IntN(pageKeys), nil
 }
 
-// Delete implements [blobstore.Raw].
+// Delete implements [blobcore.Raw].
 func (s *Store) Delete(ctx context.Context, key string) error {
 	if !s.beginWrite(key) {
 		return s.refuseOverlap(ctx)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -79,7 +79,7 @@ func TestFaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mem := blobtest.NewMem()
 			err := storeprofile.New(mem, c.profile, 1).Create(t.Context(), "k", body)
-			status, _, _ := blobstore.Told(err)
+			status, _, _ := blobcore.Told(err)
 			require.Equal(t, c.status, status)
 			require.Equal(t, c.status == 0, errors.Is(err, io.EOF))
 			_, stored := mem.Object("k")
@@ -106,7 +106,7 @@ func TestAbandonedCreateIsStoredLate(t *testing.T) {
 func TestRateLimits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := storeprofile.New(blobtest.NewMem(), storeprofile.Profile{WritesPerSecond: 2, NameWriteEvery: time.Second}, 1)
-		var throttled *blobstore.ThrottledError
+		var throttled *blobcore.ThrottledError
 		require.NoError(t, store.Create(t.Context(), "a/1", body))
 		require.NoError(t, store.Create(t.Context(), "a/2", body))
 		require.ErrorAs(t, store.Create(t.Context(), "a/3", body), &throttled, "the prefix's rate")
@@ -125,7 +125,7 @@ func TestOneWriteAtATime(t *testing.T) {
 		defer cancel()
 		require.ErrorIs(t, store.Create(ctx, "k", body), context.DeadlineExceeded)
 		for _, err := range []error{store.Create(t.Context(), "k", body), store.Delete(t.Context(), "k")} {
-			status, _, _ := blobstore.Told(err)
+			status, _, _ := blobcore.Told(err)
 			require.Equal(t, http.StatusTooManyRequests, status, "the abandoned create is still running")
 		}
 		require.NoError(t, store.Create(t.Context(), "other", body))
@@ -141,7 +141,7 @@ func TestOnlyLosersOfRacesGetConflicts(t *testing.T) {
 		statuses := make([]int, 3)
 		var racing sync.WaitGroup
 		for i := range statuses {
-			racing.Go(func() { statuses[i], _, _ = blobstore.Told(store.Create(t.Context(), "k", body)) })
+			racing.Go(func() { statuses[i], _, _ = blobcore.Told(store.Create(t.Context(), "k", body)) })
 		}
 		racing.Wait()
 		require.ElementsMatch(t, []int{0, http.StatusConflict, http.StatusConflict}, statuses)
@@ -156,7 +156,7 @@ func TestShortPagesLoseNoKey(t *testing.T) {
 	}
 	store := storeprofile.New(mem, storeprofile.Profile{ShortPages: 1}, 1)
 	var keys []string
-	for key, err := range blobstore.New(store, blobstore.Options{}).List(t.Context(), "", "") {
+	for key, err := range blobcore.New(store, blobcore.Options{}).List(t.Context(), "", "") {
 		require.NoError(t, err)
 		keys = append(keys, key)
 	}

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/waits"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // remembered is how long a call counts after it has ended. It spans several renewals of a lease.
@@ -18,7 +18,7 @@ const remembered = time.Second
 // limit of requests. Reads count because a node must read before it can attach a log or seal a chain.
 // Safe for concurrent use.
 type Watched struct {
-	*blobstore.Bucket
+	*blobcore.Bucket
 	running waits.Tracker
 
 	mu sync.Mutex
@@ -33,21 +33,21 @@ type call struct {
 }
 
 // Watch returns a view of b.
-func Watch(b *blobstore.Bucket) *Watched { return &Watched{Bucket: b} }
+func Watch(b *blobcore.Bucket) *Watched { return &Watched{Bucket: b} }
 
-// Create is [blobstore.Bucket.Create].
+// Create is [blobcore.Bucket.Create].
 func (w *Watched) Create(ctx context.Context, key string, parts ...[]byte) error {
 	defer w.end(w.running.Begin())
 	return w.Bucket.Create(ctx, key, parts...)
 }
 
-// ReadRange is [blobstore.Bucket.ReadRange].
+// ReadRange is [blobcore.Bucket.ReadRange].
 func (w *Watched) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	defer w.end(w.running.Begin())
 	return w.Bucket.ReadRange(ctx, key, offset, length)
 }
 
-// ReadArriving is [blobstore.Bucket.ReadArriving].
+// ReadArriving is [blobcore.Bucket.ReadArriving].
 func (w *Watched) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) ([]byte, int64, error) {
 	defer w.end(w.running.Begin())
 	return w.Bucket.ReadArriving(ctx, key, offset, length, seen)

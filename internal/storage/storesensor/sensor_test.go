@@ -10,24 +10,22 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/aws/smithy-go"
-	smithyhttp "github.com/aws/smithy-go/transport/http"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 const bootKey = "nodes/a/1"
 
 // newBucket returns a bucket with one object, whose requests call before first.
-func newBucket(before func() error) (*blobstore.Bucket, *blobtest.Faults, *blobtest.Mem) {
+func newBucket(before func() error) (*blobcore.Bucket, *blobtest.Faults, *blobtest.Mem) {
 	mem := blobtest.NewMem()
 	mem.Put(bootKey, []byte("boot"))
 	faults := blobtest.NewFaults(mem)
 	faults.Hook(func(context.Context, blobtest.Op) error { return before() })
-	return blobstore.New(faults, blobstore.Options{HedgePercent: -1}), faults, mem
+	return blobcore.New(faults, blobcore.Options{HedgePercent: -1}), faults, mem
 }
 
 func TestDelay(t *testing.T) {
@@ -74,7 +72,7 @@ func TestDelayIncludesRetries(t *testing.T) {
 		w := Watch(b)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		require.ErrorIs(t, w.Create(ctx, "new", []byte("x")), blobstore.ErrUnknown)
+		require.ErrorIs(t, w.Create(ctx, "new", []byte("x")), blobcore.ErrUnknown)
 		require.Greater(t, faults.Count(blobtest.Create), 1)
 		require.Equal(t, 5*time.Second, w.Delay())
 	})
@@ -85,7 +83,7 @@ func TestTrial(t *testing.T) {
 	b, faults, mem := newBucket(func() error { return answer })
 	trial := NewTrial(b, bootKey)
 	require.NoError(t, trial.Run(t.Context()))
-	answer = &blobstore.ThrottledError{Err: errors.New("slow down")}
+	answer = &blobcore.ThrottledError{Err: errors.New("slow down")}
 	require.NoError(t, trial.Run(t.Context()))
 	answer = fs.ErrPermission
 	require.ErrorIs(t, trial.Run(t.Context()), fs.ErrPermission)
@@ -111,10 +109,8 @@ func TestTrialFailsIfTheStoreAcceptsTheCreate(t *testing.T) {
 func TestTrialTellsAProxyFromAStoreThatThrottles(t *testing.T) {
 	var code string
 	b, _, _ := newBucket(func() error {
-		return &blobstore.ThrottledError{Err: &smithyhttp.ResponseError{
-			Response: &smithyhttp.Response{Response: &http.Response{StatusCode: http.StatusServiceUnavailable}},
-			Err:      &smithy.GenericAPIError{Code: code},
-		}}
+		answer := blobcore.Answer{Status: http.StatusServiceUnavailable, Code: code}
+		return &blobcore.ThrottledError{Err: &blobcore.AnswerError{Answer: answer}}
 	})
 	trial := NewTrial(b, bootKey)
 	for _, code = range []string{"SlowDown", "ServerBusy"} {

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // trialsMax bounds the requests in flight. They pile up only if they cannot be interrupted, as on a
@@ -22,14 +22,14 @@ const trialsMax = 32
 // exists already. It sends the object's own bytes, so a store that ignores the condition does no harm.
 // The requests bypass the bucket's retries, hedges, limits and metrics. Safe for concurrent use.
 type Trial struct {
-	raw      blobstore.Raw
+	raw      blobcore.Raw
 	key      string
 	content  atomic.Pointer[[]byte] // nil until it was read
 	inFlight chan struct{}
 }
 
 // NewTrial makes no request. key must name a small object that is never deleted.
-func NewTrial(b *blobstore.Bucket, key string) *Trial {
+func NewTrial(b *blobcore.Bucket, key string) *Trial {
 	return &Trial{raw: b.Raw(), key: key, inFlight: make(chan struct{}, trialsMax)}
 }
 
@@ -68,7 +68,7 @@ func (t *Trial) request(ctx context.Context) error {
 			return err
 		}
 		if int64(len(data)) != size {
-			return fmt.Errorf("%w: %d bytes of %d", blobstore.ErrShort, len(data), size)
+			return fmt.Errorf("%w: %d bytes of %d", blobcore.ErrShort, len(data), size)
 		}
 		t.content.Store(&data)
 	}
@@ -83,7 +83,7 @@ var errAccepted = errors.New("the store accepted a create of an existing object:
 // handled reports whether the result of a request shows that the way to the store works. Throttling
 // follows the load, and a quota is the bucket's, so both would meet any node that took this one's logs.
 func handled(err error) bool {
-	status, code, _ := blobstore.Told(err)
+	status, code, _ := blobcore.Told(err)
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return true
@@ -97,5 +97,5 @@ func handled(err error) bool {
 		// A proxy that cannot reach the store answers 503 too, but without these codes of S3 and Azure.
 		return code == "SlowDown" || code == "ServerBusy"
 	}
-	return errs.Has[*blobstore.ThrottledError](err)
+	return errs.Has[*blobcore.ThrottledError](err)
 }

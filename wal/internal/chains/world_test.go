@@ -13,12 +13,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -240,7 +240,7 @@ func (w *world) boot(name string) *node {
 			Verdicts: func() map[string]health.Verdict { return w.verdicts },
 		}
 	}
-	store := blobstore.New(n.faults, blobstore.Options{HedgePercent: -1})
+	store := blobcore.New(n.faults, blobcore.Options{HedgePercent: -1})
 	n.Set = chains.New(&metadata.Client{Source: n.meta, Self: self, Store: store, Tasks: n.tasks, Logger: logger}, config)
 	w.t.Cleanup(n.crash)
 	return n
@@ -352,7 +352,7 @@ func (n *node) entries(x *writer) (count int) {
 	t.Helper()
 	v, err := n.View(x.Epoch)
 	require.NoError(t, err)
-	r := segment.NewReader(blobstore.New(n.w.mem, blobstore.Options{}), segment.NewCache(1<<20))
+	r := segment.NewReader(blobcore.New(n.w.mem, blobcore.Options{}), segment.NewCache(1<<20))
 	defer r.Close()
 	stay := segment.Stay{Log: x.log, Attachment: x.attachment, First: 1}
 	for lsn := fragment.LSN(1); ; {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
@@ -21,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/internal/scrub"
@@ -74,7 +74,7 @@ func (w *world) corrupt(key, text string) {
 // collect compacts or retires the sealed chain, and deletes its fragments.
 func (w *world) collect() {
 	w.t.Helper()
-	store := blobstore.New(w.Mem, blobstore.Options{})
+	store := blobcore.New(w.Mem, blobcore.Options{})
 	_, err := gc.New(gc.Config{Store: store, Meta: w.World, Interval: time.Hour}).Collect(w.t.Context(), trashcall.Cycle{})
 	require.NoError(w.t, err)
 	require.NotContains(w.t, w.Mem.Keys(fragment.ChainsPrefix()), key(6))

@@ -20,9 +20,9 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -42,7 +42,7 @@ type Config struct {
 
 // Store is a bucket's store with a reserve. Safe for concurrent use.
 type Store struct {
-	blobstore.Raw
+	blobcore.Raw
 	cfg     Config
 	ballast *ballast // nil: the bucket is no directory
 	backlog backlog
@@ -53,12 +53,12 @@ type Store struct {
 
 // Wrap returns a view of b that keeps a reserve, if b is a directory, and notices a full disk in any
 // case. The caller calls Release.
-func Wrap(b *blobstore.Bucket, c Config) (*blobstore.Bucket, *Store) {
+func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
 	s := &Store{cfg: c, refused: make(map[string]refusal)}
 	if u, err := url.Parse(b.URL()); err == nil && u.Scheme == "file" {
 		s.ballast = &ballast{dir: filepath.FromSlash(u.Path), log: c.Logger}
 	}
-	return b.Through(func(raw blobstore.Raw) blobstore.Raw {
+	return b.Through(func(raw blobcore.Raw) blobcore.Raw {
 		s.Raw = raw
 		return s
 	}), s
@@ -72,7 +72,7 @@ func (s *Store) Release() error {
 	return s.ballast.close()
 }
 
-// Create implements blobstore.Raw.
+// Create implements blobcore.Raw.
 func (s *Store) Create(ctx context.Context, key string, parts [][]byte) (err error) {
 	create := func() error { return s.Raw.Create(ctx, key, parts) }
 	c, _ := ctx.Value(callKey{}).(*call)

@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -66,7 +66,7 @@ type cacheWorld struct {
 func newCacheWorld(t *testing.T, logs int) *cacheWorld {
 	w := &cacheWorld{place: newPlace(), meta: &metadata{used: make(map[keys.ID]bool)}}
 	w.Cache = NewCache(w.open(t, master(1)), slog.New(slog.DiscardHandler))
-	w.other = must(Open(t.Context(), blobstore.New(w.Mem, blobstore.Options{}), master(1))) // without faults
+	w.other = must(Open(t.Context(), blobcore.New(w.Mem, blobcore.Options{}), master(1))) // without faults
 	for i := range logs {
 		w.ids = append(w.ids, create(t, w.other, fmt.Sprint(i)).ID())
 		w.meta.used[w.ids[i]] = true

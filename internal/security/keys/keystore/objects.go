@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 const (
@@ -40,7 +40,7 @@ func operationContext(ctx context.Context) (context.Context, context.CancelFunc)
 var errAbsent = errors.New("no such object")
 
 // objects is a bucket whose failures are all keys.ErrUnreachable.
-type objects struct{ bucket *blobstore.Bucket }
+type objects struct{ bucket *blobcore.Bucket }
 
 // failure does not wrap err, for the reason given at errAbsent.
 func (o objects) failure(ctx context.Context, err error) error {

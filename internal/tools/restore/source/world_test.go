@@ -9,12 +9,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -24,7 +24,7 @@ const epoch fragment.Epoch = 1
 type world struct {
 	*testing.T
 	mem    *blobtest.Mem
-	store  *blobstore.Bucket
+	store  *blobcore.Bucket
 	state  *fsm.State
 	writer *segment.Writer
 	keys   keys.Memory
@@ -43,7 +43,7 @@ type testLog struct {
 
 func newWorld(t *testing.T) *world {
 	w := &world{T: t, mem: blobtest.NewMem(), state: fsm.New()}
-	w.store = blobstore.New(w.mem, blobstore.Options{HedgePercent: -1})
+	w.store = blobcore.New(w.mem, blobcore.Options{HedgePercent: -1})
 	chain := segment.Chain{Cluster: fragment.ClusterID{1}, Incarnation: 1, Epoch: epoch, Node: "n1-a", Boot: 1, Window: 4}
 	w.apply(fsm.NewInitCluster(chain.Cluster, fsm.FeatureLevel))
 	w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.FeatureLevel}))
