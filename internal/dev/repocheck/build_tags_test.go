@@ -1,7 +1,6 @@
 package repocheck
 
 import (
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -52,9 +51,7 @@ func TestBuildTags(t *testing.T) {
 // linksWith returns a function that reports whether pkg, built with the tags, links a package with a prefix.
 func linksWith(t *testing.T, tags, pkg string) func(prefix string) bool {
 	t.Helper()
-	list := exec.Command("go", "list", "-deps", "-tags="+tags, "-f", "{{.ImportPath}}", pkg)
-	list.Dir = root
-	out, err := list.CombinedOutput()
+	out, err := goList("-deps", "-tags="+tags, "-f", "{{.ImportPath}}", pkg).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	deps := strings.Fields(string(out))
 	return func(prefix string) bool {

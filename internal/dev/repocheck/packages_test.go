@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"os"
 	"os/exec"
 	"sync"
 	"testing"
@@ -17,11 +18,18 @@ type packageLists struct {
 	deps    map[string][]string // all that it links
 }
 
+// goList returns the command go list. It would spend much of its short life collecting garbage.
+func goList(args ...string) *exec.Cmd {
+	list := exec.Command("go", append([]string{"list"}, args...)...)
+	list.Dir = root
+	list.Env = append(os.Environ(), "GOGC=800")
+	return list
+}
+
 // listPackages runs go list once for all tests, because that takes seconds.
 var listPackages = sync.OnceValues(func() (packageLists, error) {
 	var stderr bytes.Buffer
-	list := exec.Command("go", "list", "-json=ImportPath,Imports,Deps", "./...")
-	list.Dir = root
+	list := goList("-json=ImportPath,Imports,Deps", "./...")
 	list.Stderr = &stderr
 	out, err := list.Output()
 	if err != nil {
