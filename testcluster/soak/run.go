@@ -110,7 +110,7 @@ func (r *run) round(ctx context.Context) error {
 	if failed == nil {
 		return os.RemoveAll(left)
 	}
-	again := fmt.Sprintf("%s=/dev/null go test -tags slow -run '^%s$' %s %s", figures.Env, name, pkg, strings.Join(args, " "))
+	again := fmt.Sprintf("%s=/dev/null go test -tags slow -v -artifacts -timeout %v -run '^%s$' %s %s", figures.Env, roundMax, name, pkg, strings.Join(args, " "))
 	r.Failures = append(r.Failures, failure{r.Rounds, j.test, seed, again, left})
 	fmt.Printf("round %d failed: %v; all that it left is in %s\n", r.Rounds, failed, left)
 	return nil
