@@ -90,6 +90,7 @@ func (s *Set) newSlotLocked(id Slot) *chainSlot {
 
 // fill opens the chain of a slot. It retries the shared chain until it succeeds. Any other chain gets one attempt.
 func (s *Set) fill(b *chainSlot) {
+	defer s.lookForOrphans()
 	for n := 0; ; n++ {
 		err := s.open(s.tasks.Context(), b)
 		switch {

@@ -6,10 +6,12 @@ import (
 	"io/fs"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -234,5 +236,31 @@ func TestFeedEndsWithItsChain(t *testing.T) {
 		require.ErrorIs(t, n.Feed(t.Context(), 99, send), api.ErrMoved)
 		require.NoError(t, n.close())
 		require.ErrorIs(t, n.Feed(t.Context(), c.Epoch, send), api.ErrClosed)
+	})
+}
+
+// While a chain is being opened, an unknown one may be that chain. No later change of the metadata is needed to seal it.
+func TestOrphanIsSealedOnceAnOpeningHasEnded(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		n := w.start("n1")
+		slot := chains.Slot{Log: w.create("a", dedicated)}
+		opening := n.faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true})
+		opened := make(chan error, 1)
+		go func() {
+			_, err := n.For(t.Context(), slot)
+			opened <- err
+		}()
+		synctest.Wait()
+		require.Equal(t, 1, opening.Waiting())
+
+		orphan, err := n.meta.Grant(t.Context(), 4, 0)
+		require.NoError(t, err)
+		synctest.Wait()
+		require.Equal(t, fsm.ChainOpen, w.chain(orphan).State)
+
+		opening.Release()
+		opening.Remove()
+		require.NoError(t, <-opened)
+		w.awaitSealed(orphan)
 	})
 }

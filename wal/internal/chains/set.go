@@ -63,6 +63,7 @@ type Set struct {
 	failure   chan struct{} // closed when failed is set
 	abandoned chan struct{} // closed by Abandon
 	abandon   sync.Once
+	filled    chan time.Time // wakes Watch after a slot has got its chain or its error
 
 	mu      sync.RWMutex
 	slots   map[Slot]*chainSlot
@@ -75,7 +76,7 @@ type Set struct {
 // New returns a Set without chains. Open must follow.
 func New(meta *metadata.Client, cfg Config) *Set {
 	s := &Set{
-		cfg: cfg, meta: meta, tasks: meta.Tasks, failure: make(chan struct{}), abandoned: make(chan struct{}),
+		cfg: cfg, meta: meta, tasks: meta.Tasks, failure: make(chan struct{}), abandoned: make(chan struct{}), filled: make(chan time.Time, 1),
 		slots: make(map[Slot]*chainSlot), chains: make(map[fragment.Epoch]*Chain),
 		sealing: make(map[fragment.Epoch]bool), awaited: make(map[fragment.Epoch]*awaitedSeal),
 	}

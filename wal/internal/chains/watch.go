@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -14,7 +15,16 @@ import (
 )
 
 // Watch reacts at once to every change of the metadata that concerns chains.
-func (s *Set) Watch() { s.meta.Watch(nil, 0, 0, s.lookAtChains) }
+func (s *Set) Watch() { s.meta.Watch(s.filled, 0, 0, s.lookAtChains) }
+
+// lookForOrphans makes Watch look again. It finds no orphan while a chain is being opened, and the metadata may not
+// change afterwards.
+func (s *Set) lookForOrphans() {
+	select {
+	case s.filled <- time.Now():
+	default:
+	}
+}
 
 // lookAtChains finds the chains that this node must seal, its own chains that are being sealed, and the awaited seals
 // that are now committed.
