@@ -16,8 +16,8 @@ import (
 // Log creates a log and attaches it to the chain. Its attachment equals its id.
 func (w *World) Log(c fsm.LogConfig) fragment.LogID {
 	c.EntryBytesMax = fsm.EntryBytesMaxDefault
-	id := w.Must(fsm.NewCreateLog(fmt.Sprint("log", len(w.batches)+1), c, 1)).Log.ID
-	w.Must(fsm.NewAttach(id, Epoch, 1, 0, false))
+	id := w.prepare(fsm.NewCreateLog(fmt.Sprint("log", len(w.batches)+1), c, 1)).Log.ID
+	w.prepare(fsm.NewAttach(id, Epoch, 1, 0, false))
 	w.batches[id] = nil
 	return id
 }
@@ -75,7 +75,7 @@ func (w *World) Cut() { require.NoError(w.t, w.writer.CutNow(w.t.Context())) }
 
 // Trim trims a log.
 func (w *World) Trim(id fragment.LogID, before fragment.LSN) {
-	w.Must(fsm.NewTrim(id, before, w.Tail(id)))
+	w.prepare(fsm.NewTrim(id, before, w.Tail(id)))
 }
 
 // Seal ends the chain.

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -69,6 +70,10 @@ func New(t testing.TB) *World {
 
 // Propose applies a command, and checks the invariants of the state.
 func (w *World) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
+	return w.apply(ctx, c, true)
+}
+
+func (w *World) apply(ctx context.Context, c *fsmpb.Command, check bool) (fsm.Result, error) {
 	if err := context.Cause(ctx); err != nil {
 		return fsm.Result{}, err
 	}
@@ -81,7 +86,9 @@ func (w *World) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, erro
 	defer w.mu.Unlock()
 	r, err := w.state.Apply(w.state.AppliedIndex()+1, c)
 	require.NoError(w.t, err)
-	require.NoError(w.t, w.state.Check())
+	if check {
+		require.NoError(w.t, w.state.Check())
+	}
 	close(w.changed)
 	w.changed = make(chan struct{})
 	return r, r.Err
@@ -91,6 +98,15 @@ func (w *World) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, erro
 func (w *World) Must(c *fsmpb.Command) fsm.Result {
 	w.t.Helper()
 	r, err := w.Propose(context.Background(), c)
+	require.NoError(w.t, err)
+	return r
+}
+
+// prepare is Must for a command that tests repeat for each of many logs. A check of the state reads all logs, so
+// outside the gate it is left to the next other command.
+func (w *World) prepare(c *fsmpb.Command) fsm.Result {
+	w.t.Helper()
+	r, err := w.apply(context.Background(), c, testlevel.Scale(false, true))
 	require.NoError(w.t, err)
 	return r
 }
