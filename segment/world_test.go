@@ -34,7 +34,6 @@ func onMem(mem *blobtest.Mem) *store {
 
 // Create implements Store.
 func (s *store) Create(ctx context.Context, key string, parts ...[]byte) error {
-	first := bytes.Join(parts, nil)
 	for {
 		err := s.Faults.Create(ctx, key, parts)
 		if err == nil {
@@ -44,7 +43,7 @@ func (s *store) Create(ctx context.Context, key string, parts ...[]byte) error {
 			return ctx.Err()
 		}
 		have, ok := s.mem.Object(key)
-		if s.own && ok && bytes.Equal(have, first) {
+		if s.own && ok && bytes.Equal(have, bytes.Join(parts, nil)) {
 			return nil
 		}
 		if ok {
