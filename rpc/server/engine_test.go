@@ -8,12 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/service/router"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -29,7 +29,7 @@ func newEngine(t testing.TB, c wal.Config) (*engine, *blobtest.Mem) {
 	t.Helper()
 	mem := blobtest.NewMem()
 	faults := blobtest.NewFaults(mem)
-	store := blobstore.New(faults, blobstore.Options{RequestTimeout: time.Second, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond, HedgePercent: -1})
+	store := blobcore.New(faults, blobcore.Options{RequestTimeout: time.Second, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond, HedgePercent: -1})
 	c.Logger = slog.New(slog.DiscardHandler)
 	member, err := cluster.Open(t.Context(), cluster.Config{Bucket: store, Logger: c.Logger, PackExtents: true})
 	require.NoError(t, err)

@@ -142,6 +142,10 @@ var bans = map[string]map[string]string{
 		module + "/wal":             "blobstore is below all that use it",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
 	},
+	"blobstore/blobtest": {
+		module + "/blobstore": "each test that uses it would link three clouds' SDKs; import blobcore",
+		"github.com/aws/":     "each test that uses it would link that SDK",
+	},
 	"rpc": {
 		module + "/wal":             "what both ends agree on stands on the contract only",
 		module + "/rpc/server":      "what both ends agree on is below them",
