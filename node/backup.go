@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/contract/openerr"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -122,7 +123,7 @@ type (
 )
 
 // ErrBackupCopy means that a node was to start on a bucket that holds a backup.
-var ErrBackupCopy = errors.New("the bucket is a backup copy: a node starts on it only after wpd cluster recover with a new data directory")
+var ErrBackupCopy = openerr.ErrBackupCopy
 
 // BackupSource is a node of the cluster to back up: a *Node, or an *Admin of package
 // rpc/client for one that is reached by gRPC.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/contract/openerr"
 	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
@@ -283,13 +284,17 @@ func (c *Config) storeLogger() *slog.Logger {
 }
 
 // BucketError: the bucket does not answer, or refuses. Nothing was done.
-type BucketError struct {
-	URL string // without secrets
-	Err error
-}
-
-func (e *BucketError) Error() string { return fmt.Sprintf("bucket %s can't be used: %v", e.URL, e.Err) }
-func (e *BucketError) Unwrap() error { return e.Err }
+//
+// Its definition:
+//
+//	type BucketError struct {
+//		URL string // without secrets
+//		Err error
+//	}
+//
+//	func (e *BucketError) Error() string
+//	func (e *BucketError) Unwrap() error
+type BucketError = openerr.BucketError
 
 // clusterKey is an object that every bucket in use has.
 const clusterKey = "cluster.json"

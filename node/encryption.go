@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/openerr"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
@@ -51,10 +52,14 @@ func (e *EncryptionConfig) on() bool { return e.KeyStore != "" || e.Store != nil
 
 // KeyError means that the key store or the master key cannot be used. No log was opened.
 // One that only does not answer is no error: the node serves plain logs, and tries again.
-type KeyError struct{ Err error }
-
-func (e *KeyError) Error() string { return e.Err.Error() }
-func (e *KeyError) Unwrap() error { return e.Err }
+//
+// Its definition:
+//
+//	type KeyError struct{ Err error }
+//
+//	func (e *KeyError) Error() string
+//	func (e *KeyError) Unwrap() error
+type KeyError = openerr.KeyError
 
 func (c *Config) validateEncryption() error {
 	e := &c.Encryption
@@ -124,13 +129,13 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		master, err = keystore.OpenMaster(ctx, e.MasterKeyFile, e.MasterKeyURL)
 	}
 	if err != nil {
-		return nil, &KeyError{err}
+		return nil, &KeyError{Err: err}
 	}
 	n.closers = append(n.closers, func(context.Context) error { return master.Close() })
 	place := e.Store
 	if place == nil {
 		if place, err = blobstore.Open(ctx, e.KeyStore, blobstore.Options{RequestTimeout: n.cfg.RequestTimeout, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.storeLogger()}); err != nil {
-			return nil, &KeyError{fmt.Errorf("key store: %w", err)}
+			return nil, &KeyError{Err: fmt.Errorf("key store: %w", err)}
 		}
 		n.closers = append(n.closers, func(context.Context) error { return place.Close() })
 	}
@@ -143,7 +148,7 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 	starting := keystore.Impatient(ctx)
 	start, locked := keystore.Prepare(starting, n.store, place, master)
 	if locked != nil && (!errors.Is(locked, keys.ErrUnreachable) || ctx.Err() != nil) {
-		return nil, &KeyError{locked}
+		return nil, &KeyError{Err: locked}
 	}
 	k.cache = keystore.NewLocked(fmt.Errorf("%w: the node is starting", keys.ErrUnreachable), n.cfg.Logger)
 	checked := false // once is enough, because later keys come from an instance that has the same key store
@@ -198,7 +203,7 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 			outdated := errs.Has[*keystore.OutdatedError](locked)
 			unreachable := errors.Is(locked, keys.ErrUnreachable) && ctx.Err() == nil
 			if !outdated && !unreachable {
-				return nil, &KeyError{locked}
+				return nil, &KeyError{Err: locked}
 			}
 			k.cache.StillLocked(locked)
 			n.cfg.Logger.Error("encrypted logs are locked at this node until it can open the key store; it serves all other logs", "err", locked)
@@ -219,7 +224,7 @@ func refuseEncryptedLogs(_ context.Context, s *fsm.State) error {
 // checkKeyStore returns a *KeyError unless the key store can serve the logs that need the used keys.
 func (e *EncryptionConfig) checkKeyStore(ctx context.Context, start *keystore.Start, used map[keys.ID]bool) error {
 	if err := start.Open(ctx, used); err != nil {
-		return &KeyError{err}
+		return &KeyError{Err: err}
 	}
 	if e.AllowMissingKeys {
 		return nil
@@ -228,13 +233,13 @@ func (e *EncryptionConfig) checkKeyStore(ctx context.Context, start *keystore.St
 	case errors.Is(err, keys.ErrMissing):
 		return missingKeys(err)
 	case err != nil:
-		return &KeyError{err}
+		return &KeyError{Err: err}
 	}
 	return nil
 }
 
 func missingKeys(cause error) error {
-	return &KeyError{fmt.Errorf("this start lacks keys that the bucket needs, so it has not replaced a running instance: %w. "+
+	return &KeyError{Err: fmt.Errorf("this start lacks keys that the bucket needs, so it has not replaced a running instance: %w. "+
 		"If the keys are lost for good, --allow-missing-keys serves the other logs", cause)}
 }
 

@@ -8,12 +8,13 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/openerr"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 // ErrNoDeployment means that Config.RequireExisting is set, and the bucket holds no deployment. No object was created.
-var ErrNoDeployment = errors.New("the bucket holds no deployment, and require_existing forbids founding one")
+var ErrNoDeployment = openerr.ErrNoDeployment
 
 // openNodeStore is openStore with the check of RequireExisting.
 func (c *Config) openNodeStore(ctx context.Context) (*blobstore.Bucket, func() error, error) {

@@ -152,10 +152,10 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}()
 	n.credentials.cfg = &n.cfg
 	if err := n.credentials.load(); err != nil {
-		return nil, &CredentialsError{err}
+		return nil, &CredentialsError{Err: err}
 	}
 	if err := n.openAuth(); err != nil {
-		return nil, &CredentialsError{err}
+		return nil, &CredentialsError{Err: err}
 	}
 	if err := n.takeAddresses(); err != nil {
 		return nil, err

@@ -3,25 +3,26 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/contract/openerr"
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
 )
 
 // UnsafeBucketError: the bucket breaks a promise that wpd rests on, or did at an earlier
 // start. The node has left nothing there but that verdict, in the object probe/unsafe. No node
 // starts on the bucket until that object is deleted.
-type UnsafeBucketError struct {
-	URL string // without secrets
-	Err *blobstore.ProbeError
-}
-
-func (e *UnsafeBucketError) Error() string {
-	return fmt.Sprintf("bucket %s would lose acknowledged entries: %v", e.URL, e.Err)
-}
-
-func (e *UnsafeBucketError) Unwrap() error { return e.Err }
+//
+// Its definition:
+//
+//	type UnsafeBucketError struct {
+//		URL string // without secrets
+//		Err *blobstore.ProbeError
+//	}
+//
+//	func (e *UnsafeBucketError) Error() string
+//	func (e *UnsafeBucketError) Unwrap() error
+type UnsafeBucketError = openerr.UnsafeBucketError
 
 // checkedBucket is a bucket whose Probe remembers a failure, as that of a node's start does.
 type checkedBucket struct{ *blobstore.Bucket }

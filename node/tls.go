@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/contract/openerr"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/rpc"
 )
@@ -54,10 +55,14 @@ func (t *TLSConfig) transitional() bool { return t.Mode == TLSAccept || t.Mode =
 
 // CredentialsError means that the TLS settings, the files that they name or the
 // gossip keys cannot be used. Nothing was opened.
-type CredentialsError struct{ Err error }
-
-func (e *CredentialsError) Error() string { return e.Err.Error() }
-func (e *CredentialsError) Unwrap() error { return e.Err }
+//
+// Its definition:
+//
+//	type CredentialsError struct{ Err error }
+//
+//	func (e *CredentialsError) Error() string
+//	func (e *CredentialsError) Unwrap() error
+type CredentialsError = openerr.CredentialsError
 
 // credentials are a node's certificates and gossip keys. They secure its listeners and its
 // connections to other nodes.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/entryformat/entrytest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
@@ -25,7 +26,7 @@ func TestAppendReadRoundTrip(t *testing.T) {
 		fmt.Fprintf(&lines, "line %d %s\n", i, strings.Repeat("é", i%50))
 	}
 	var length strings.Builder
-	for _, e := range clitest.StrangeEntries {
+	for _, e := range entrytest.StrangeEntries {
 		fmt.Fprintf(&length, "%s%s", []byte{0, 0, byte(len(e.Data) >> 8), byte(len(e.Data))}, e.Data)
 	}
 	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
@@ -64,7 +65,7 @@ func countOf(w *clitest.World, log string) string {
 func TestAppendJSONRoundTrip(t *testing.T) {
 	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
 		var in strings.Builder
-		for _, e := range clitest.StrangeEntries {
+		for _, e := range entrytest.StrangeEntries {
 			b, err := json.Marshal(jsonlines.EntryOf(e))
 			require.NoError(t, err)
 			in.Write(append(b, '\n'))
@@ -73,11 +74,11 @@ func TestAppendJSONRoundTrip(t *testing.T) {
 		first := w.OK("read", "a", "-o", "json")
 		w.OK("append", "b", clitest.InputFile(t, first), "--format", "json", "--create", "--compress", "zstd")
 		second := strings.Split(strings.TrimSpace(w.OK("read", "b", "--format", "json")), "\n")
-		require.Len(t, second, len(clitest.StrangeEntries))
+		require.Len(t, second, len(entrytest.StrangeEntries))
 		for i, line := range second {
 			got, err := jsonlines.Parse([]byte(line))
 			require.NoError(t, err)
-			clitest.RequireSameEntry(t, clitest.StrangeEntries[i], got)
+			entrytest.RequireSameEntry(t, entrytest.StrangeEntries[i], got)
 			var x jsonlines.Entry
 			require.NoError(t, json.Unmarshal([]byte(line), &x))
 			require.EqualValues(t, i+1, x.LSN)

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/entryformat"
+	"github.com/wpd-io/wpd/internal/cli/entryformat/entrytest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
@@ -145,7 +145,7 @@ func FuzzLength(f *testing.F) {
 }
 
 func TestDataLimit(t *testing.T) {
-	few := []wpd.Header{clitest.Header("k", "v")} // 4 bytes
+	few := []wpd.Header{entrytest.Header("k", "v")} // 4 bytes
 	n, err := dataLimit(wpd.LogConfig{}, few)
 	require.NoError(t, err)
 	require.Equal(t, 1<<20-4, n)
@@ -156,7 +156,7 @@ func TestDataLimit(t *testing.T) {
 		max  uint32
 		size int
 	}{{3, 1}, {0, 16 << 10}} {
-		_, err = dataLimit(wpd.LogConfig{EntryBytesMax: c.max}, []wpd.Header{clitest.Header("k", strings.Repeat("v", c.size))})
+		_, err = dataLimit(wpd.LogConfig{EntryBytesMax: c.max}, []wpd.Header{entrytest.Header("k", strings.Repeat("v", c.size))})
 		code, _ := exit.Classify(err)
 		require.Equal(t, exit.Limit, code)
 	}
@@ -169,7 +169,7 @@ func TestDataLimit(t *testing.T) {
 // Entries that are complete are given out before the input is waited for.
 func TestFeedHoldsNothingBack(t *testing.T) {
 	r, w := io.Pipe()
-	f := feed(r, "lines", 100, []wpd.Header{clitest.Header("k", "v")}, Keys{})
+	f := feed(r, "lines", 100, []wpd.Header{entrytest.Header("k", "v")}, Keys{})
 	defer func() {
 		f.close()
 		require.NoError(t, w.Close())
@@ -182,7 +182,7 @@ func TestFeedHoldsNothingBack(t *testing.T) {
 		c := <-f.chunks
 		for _, e := range c.entries {
 			got = append(got, string(e.Data))
-			require.Equal(t, []wpd.Header{clitest.Header("k", "v")}, e.Headers)
+			require.Equal(t, []wpd.Header{entrytest.Header("k", "v")}, e.Headers)
 		}
 		f.done(c)
 	}

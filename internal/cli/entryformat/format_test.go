@@ -11,12 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/entryformat/entrytest"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 func TestEntryJSONRoundTrip(t *testing.T) {
-	for i, e := range clitest.StrangeEntries {
+	for i, e := range entrytest.StrangeEntries {
 		e.LSN, e.Time = wpd.LSN(i+1), time.UnixMicro(1_790_000_000_123_456).UTC()
 		var out bytes.Buffer
 		w := bufio.NewWriter(&out)
@@ -27,7 +27,7 @@ func TestEntryJSONRoundTrip(t *testing.T) {
 		require.True(t, strings.HasSuffix(line, "\n"))
 		got, err := jsonlines.Parse([]byte(strings.TrimSuffix(line, "\n")))
 		require.NoError(t, err, line)
-		clitest.RequireSameEntry(t, e, got)
+		entrytest.RequireSameEntry(t, e, got)
 		require.Zero(t, got.LSN, "where it was is not taken over")
 		var x struct {
 			LSN     uint64    `json:"lsn"`
@@ -44,7 +44,7 @@ func TestEntryJSONRoundTrip(t *testing.T) {
 
 func TestEntryJSONText(t *testing.T) {
 	b, err := json.Marshal(jsonlines.EntryOf(wpd.Entry{
-		LSN: 5, Time: time.UnixMicro(1_790_000_000_000_001).UTC(), Headers: []wpd.Header{clitest.Header("k", "v"), clitest.Header("b", "\xff")}, Data: []byte("hé"),
+		LSN: 5, Time: time.UnixMicro(1_790_000_000_000_001).UTC(), Headers: []wpd.Header{entrytest.Header("k", "v"), entrytest.Header("b", "\xff")}, Data: []byte("hé"),
 	}))
 	require.NoError(t, err)
 	require.Equal(t, `{"lsn":5,"time":"2026-09-21T14:13:20.000001Z","headers":[{"key":"k","value":"v"},{"key":"b","value_b64":"/w=="}],"data":"hé"}`, string(b))
@@ -68,13 +68,13 @@ func TestParseEntryJSONTakes(t *testing.T) {
 		`{"data": {"id": 1.0, "a":[12345678901234567890]} }`: {Data: []byte(`{"id": 1.0, "a":[12345678901234567890]}`)},
 		`{"headers":{},"data":false}`:                        {Data: []byte("false")},
 		`{"headers":{"z":"v","a":7,"z":null},"data":"x"}`: {
-			Data: []byte("x"), Headers: []wpd.Header{clitest.Header("z", "v"), clitest.Header("a", "7"), clitest.Header("z", "")}},
+			Data: []byte("x"), Headers: []wpd.Header{entrytest.Header("z", "v"), entrytest.Header("a", "7"), entrytest.Header("z", "")}},
 		`{"data":"x","headers":[{"key":"a"},{"key_b64":"/w==","value_b64":""}]}`: {
-			Data: []byte("x"), Headers: []wpd.Header{clitest.Header("a", ""), clitest.Header("\xff", "")}},
+			Data: []byte("x"), Headers: []wpd.Header{entrytest.Header("a", ""), entrytest.Header("\xff", "")}},
 	} {
 		got, err := jsonlines.Parse([]byte(in))
 		require.NoError(t, err, in)
-		clitest.RequireSameEntry(t, want, got)
+		entrytest.RequireSameEntry(t, want, got)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestParseEntryJSONRefuses(t *testing.T) {
 
 func TestEntryWriter(t *testing.T) {
 	cut := wpd.Entry{Headers: Unterminated, Data: []byte("end")}
-	a, b := wpd.Entry{Data: []byte("a")}, wpd.Entry{Headers: []wpd.Header{clitest.Header("k", "v")}, Data: []byte{}}
+	a, b := wpd.Entry{Data: []byte("a")}, wpd.Entry{Headers: []wpd.Header{entrytest.Header("k", "v")}, Data: []byte{}}
 	for _, c := range []struct {
 		format  string
 		settle  bool
@@ -138,14 +138,14 @@ func TestEntryWriter(t *testing.T) {
 
 // A mark that only looks like ours is none.
 func TestLacksNewline(t *testing.T) {
-	require.True(t, LacksNewline([]wpd.Header{clitest.Header("a", "b"), clitest.Header(NewlineHeader, "none")}))
-	require.False(t, LacksNewline([]wpd.Header{clitest.Header(NewlineHeader, "")}))
-	require.False(t, LacksNewline([]wpd.Header{clitest.Header("none", NewlineHeader)}))
+	require.True(t, LacksNewline([]wpd.Header{entrytest.Header("a", "b"), entrytest.Header(NewlineHeader, "none")}))
+	require.False(t, LacksNewline([]wpd.Header{entrytest.Header(NewlineHeader, "")}))
+	require.False(t, LacksNewline([]wpd.Header{entrytest.Header("none", NewlineHeader)}))
 	require.False(t, LacksNewline(nil))
 }
 
 func FuzzEntryJSON(f *testing.F) {
-	for _, e := range clitest.StrangeEntries {
+	for _, e := range entrytest.StrangeEntries {
 		b, err := json.Marshal(jsonlines.EntryOf(e))
 		require.NoError(f, err)
 		f.Add(b)
@@ -162,6 +162,6 @@ func FuzzEntryJSON(f *testing.F) {
 		require.NoError(t, err)
 		again, err := jsonlines.Parse(b)
 		require.NoError(t, err, "%q", b)
-		clitest.RequireSameEntry(t, e, again)
+		entrytest.RequireSameEntry(t, e, again)
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/openerr"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/auth/oidc"
@@ -27,7 +28,6 @@ import (
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
-	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -115,7 +115,7 @@ func heldByCursors(err error) bool {
 // counts. An unknown outcome and lost data go first: they must not hide behind
 // what they wrap.
 var kinds = []kind{
-	{anyOf(node.ErrSuperseded), Superseded, "do not start this instance again while that one runs: it would take the bucket back"},
+	{anyOf(cluster.ErrSuperseded), Superseded, "do not start this instance again while that one runs: it would take the bucket back"},
 	{becameUnsafe, DataLoss, tryBecameUnsafe},
 	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
 	{errs.Has[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
@@ -129,15 +129,15 @@ var kinds = []kind{
 	{errs.Has[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
 	{errs.Has[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
 	{errs.Has[*UnsafeError], DataLoss, "use another store; docs/operations/stores.md says which are known, and what to set"},
-	{errs.Has[*node.UnsafeBucketError], DataLoss, tryUnsafe},
+	{errs.Has[*openerr.UnsafeBucketError], DataLoss, tryUnsafe},
 	{errs.Has[*blobstore.ProbeError], DataLoss, "use another store, or correct the bucket's settings; docs/operations/stores.md says which stores are known"},
 	{anyOf(wpd.ErrArchived, blobstore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/providers.md has the steps"},
-	{anyOf(node.ErrNoDeployment), NotFound, "check the bucket's URL and prefix; for the first start of a new deployment, leave out --require-existing"},
-	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
+	{anyOf(openerr.ErrNoDeployment), NotFound, "check the bucket's URL and prefix; for the first start of a new deployment, leave out --require-existing"},
+	{anyOf(openerr.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
 	{errs.Has[*auth.RootTokenError], Usage, "a --root-token-file with a long random token on each line; docs/operations/tokens.md says how to make one"},
 	{errs.Has[*auth.AuditLogError], Usage, "an --audit-log file that this user may write, in a directory that exists"},
 	{errs.Has[*oidc.FileError], Usage, "docs/operations/oidc.md says what --oidc-keys and --oidc-ca must contain"},
-	{errs.Has[*node.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/operations/security.md says what they must contain"},
+	{errs.Has[*openerr.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/operations/security.md says what they must contain"},
 	{anyOf(keys.ErrWrongMaster), Conflict, "give the master key that the key store was created with, or last rotated to"},
 	{anyOf(keystore.ErrOtherStore), Conflict, "give the cluster's key store; docs/operations/encryption.md says what to do if it is lost"},
 	{anyOf(keystore.ErrTarget), Conflict, "an empty directory or bucket that holds only keys"},
@@ -152,7 +152,7 @@ var kinds = []kind{
 	{notImplementedByStore, Unavailable, tryAnotherStore},
 	{isOverQuota, Unavailable, reserve.QuotaAdvice},
 	{isBucketWithoutSpace, Unavailable, "free space on the bucket's disk, or raise its quota"},
-	{errs.Has[*node.BucketError], Unavailable, CheckAccess},
+	{errs.Has[*openerr.BucketError], Unavailable, CheckAccess},
 	{errs.Has[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
 	{anyOf(wpd.ErrUnauthenticated), NotAllowed, "give a valid token with --token-file or WPD_TOKEN; an admin makes one with wpd token create"},
 	{anyOf(wpd.ErrNotAllowed), NotAllowed, "ask an admin for a token with that permission"},
@@ -266,11 +266,11 @@ func isOverQuota(err error) bool {
 }
 
 func isBucketWithoutSpace(err error) bool {
-	return errs.Has[*node.BucketError](err) && anyOf(syscall.ENOSPC, syscall.EDQUOT)(err)
+	return errs.Has[*openerr.BucketError](err) && anyOf(syscall.ENOSPC, syscall.EDQUOT)(err)
 }
 
 func isKeySetting(err error) bool {
-	return errs.Has[*node.KeyError](err) && !errors.Is(err, blobstore.ErrUnavailable)
+	return errs.Has[*openerr.KeyError](err) && !errors.Is(err, blobstore.ErrUnavailable)
 }
 
 // isNewDataDir reports whether a new data directory met a bucket that has a cluster.
@@ -323,7 +323,7 @@ var headlines = map[int]string{
 
 // headline says in a word or two what an error is.
 func headline(code int, err error) string {
-	if errs.Has[*UnsafeError](err) || errs.Has[*node.UnsafeBucketError](err) {
+	if errs.Has[*UnsafeError](err) || errs.Has[*openerr.UnsafeBucketError](err) {
 		return "unsafe bucket" // nothing is lost yet
 	}
 	if errors.Is(err, ErrPartial) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -17,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/internal/contract/openerr"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -72,9 +71,9 @@ func TestClassify(t *testing.T) {
 func TestFullBucketIsNotBlamedOnTheCredentials(t *testing.T) {
 	quota := fmt.Errorf("%w: %w", syscall.EDQUOT, &googleapi.Error{Code: 403})
 	for err, want := range map[error]string{
-		&node.BucketError{Err: quota}:          "raise the bucket's quota by at least",
-		AdviseAccess(quota):                    "raise the bucket's quota by at least",
-		&node.BucketError{Err: syscall.ENOSPC}: "free space on the bucket's disk",
+		&openerr.BucketError{Err: quota}:          "raise the bucket's quota by at least",
+		AdviseAccess(quota):                       "raise the bucket's quota by at least",
+		&openerr.BucketError{Err: syscall.ENOSPC}: "free space on the bucket's disk",
 	} {
 		code, try := Classify(err)
 		require.Equal(t, Unavailable, code, err)
@@ -84,7 +83,7 @@ func TestFullBucketIsNotBlamedOnTheCredentials(t *testing.T) {
 
 func TestStoreWithoutConditionsIsNotBlamedOnTheNetwork(t *testing.T) {
 	refusal := fmt.Errorf("%w: %w", errors.ErrUnsupported, &googleapi.Error{Code: 501})
-	for _, err := range []error{&node.BucketError{Err: refusal}, AdviseAccess(refusal)} {
+	for _, err := range []error{&openerr.BucketError{Err: refusal}, AdviseAccess(refusal)} {
 		_, try := Classify(err)
 		require.Contains(t, try, "conditional creates", err)
 	}
@@ -95,23 +94,4 @@ func TestDefaultAdviceDoesNotHideOtherAdvice(t *testing.T) {
 	require.Equal(t, "general", try)
 	_, try = Classify(AdviseByDefault(Advise(wpd.ErrUncertain, "specific"), "general"))
 	require.Equal(t, "specific", try)
-}
-
-func TestAdviceFitsTheCause(t *testing.T) {
-	open := func(c node.Config) error {
-		c.Bucket = "mem://"
-		_, err := node.Open(t.Context(), c)
-		return err
-	}
-	missing := filepath.Join(t.TempDir(), "no", "file")
-	for want, err := range map[string]error{
-		"--audit-log":               open(node.Config{Auth: node.AuthConfig{AuditLog: missing}}),
-		"--root-token-file":         open(node.Config{Auth: node.AuthConfig{RootTokenFile: missing}}),
-		"wpd cert node":             open(node.Config{TLS: node.TLSConfig{CertFile: missing, KeyFile: missing}}),
-		"move the data directory":   &cluster.OverError{Dir: "/data"},
-		"start this instance again": &cluster.OverError{},
-	} {
-		_, try := Classify(err)
-		require.Contains(t, try, want, "%v", err)
-	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 )
 
 func newLogForkCommand() *cobra.Command {
@@ -141,7 +142,7 @@ func stateOfSource(ctx context.Context, cmd *cobra.Command, c *wpd.Client, fork 
 	if isRestored(fork) {
 		return sourceRestored
 	}
-	ctx, cancel := context.WithTimeout(ctx, connect.WriterPatience)
+	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
 	log, err := c.Log(ctx, f.Source)
 	switch {

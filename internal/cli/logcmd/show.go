@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
@@ -138,7 +139,7 @@ func infoToShow(ctx context.Context, cmd *cobra.Command, log *wpd.Log) (wpd.LogI
 	if err != nil || info.Config.Durability != wpd.DurabilityJournal {
 		return info, err
 	}
-	asking, cancel := context.WithTimeout(ctx, connect.WriterPatience)
+	asking, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
 	current, err := currentInfo(asking, log)
 	if err == nil {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -127,7 +126,7 @@ func (f *Flags) Apply(cmd *cobra.Command, c *wpd.LogConfig) {
 // or 6m as months. final says that the trash is known not to keep the entries.
 func (f *Flags) EchoRetention(cmd *cobra.Command, log string, final bool) {
 	if f.RetentionAge > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed%s\n", log, DurationInWords(f.RetentionAge), permanently(final))
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed%s\n", log, output.DurationInWords(f.RetentionAge), permanently(final))
 	}
 	if f.RetentionBytes > 0 {
 		kept := SizeInWords(f.RetentionBytes)
@@ -156,24 +155,6 @@ func SizeInWords(n uint64) string {
 		return output.Count(bytes) + " bytes"
 	}
 	return fmt.Sprintf("%s (%s bytes)", output.Size(bytes), output.Count(bytes))
-}
-
-// DurationInWords is, for example, "1 day 12 hours".
-func DurationInWords(d time.Duration) string {
-	var words []string
-	for _, unit := range []struct {
-		size time.Duration
-		name string
-	}{
-		{24 * time.Hour, "day"}, {time.Hour, "hour"}, {time.Minute, "minute"}, {time.Second, "second"},
-		{time.Millisecond, "millisecond"}, {time.Microsecond, "microsecond"}, {time.Nanosecond, "nanosecond"},
-	} {
-		if n := d / unit.size; n > 0 {
-			words = append(words, output.Plural(int(n), unit.name))
-		}
-		d %= unit.size
-	}
-	return strings.Join(words, " ")
 }
 
 // DurabilityFlag is the pflag.Value of --durability.

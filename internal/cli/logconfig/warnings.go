@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/config"
-	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -26,7 +26,7 @@ func WarnOfZone(cmd *cobra.Command, zone string) {
 // WarnOfTooFewNodes warns if the cluster is too small for the journals that a log was just given.
 // It says nothing if it cannot list the nodes, for example because the token may not.
 func WarnOfTooFewNodes(ctx context.Context, cmd *cobra.Command, a *client.Admin) {
-	ctx, cancel := context.WithTimeout(ctx, connect.WriterPatience)
+	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
 	nodes, err := a.Nodes(ctx)
 	if err != nil || len(nodes) >= journalCopiesMax {

@@ -6,8 +6,8 @@ import (
 	"io"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 )
 
 // OpenTransaction says so if an open transaction holds back the readers of a log.
@@ -21,7 +21,7 @@ func OpenTransaction(stderr io.Writer, log string, stable, tail wpd.LSN) {
 // OpenTransactionAt is OpenTransaction at a node, for a command that has got to the LSN next; 0: anywhere. The
 // command's work is done, so a node that does not answer is no error.
 func OpenTransactionAt(ctx context.Context, stderr io.Writer, log *wpd.Log, next wpd.LSN) {
-	ctx, cancel := context.WithTimeout(ctx, connect.WriterPatience)
+	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
 	if tail, err := log.Tail(ctx); err == nil && tail > next {
 		if stable, err := log.Stable(ctx); err == nil && (next == 0 || stable <= next) {

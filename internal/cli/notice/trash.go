@@ -11,9 +11,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 )
 
 // TrashText continues "the trash" with how long it keeps an item, or with how to turn it on.
@@ -21,7 +20,7 @@ func TrashText(window time.Duration) string {
 	if window == 0 {
 		return "is off, so a deletion is final; to turn it on: wpd trash window 24h"
 	}
-	return "keeps an item for " + logconfig.DurationInWords(window)
+	return "keeps an item for " + output.DurationInWords(window)
 }
 
 // SpaceKept says that a log or topic frees no space while it has an item in the trash. when is "for 1 day" or "until TIME".
@@ -36,7 +35,7 @@ func SpaceKept(name, when string) string {
 // TrashKeepsSpace prints SpaceKept for each name under which the trash has an earlier state of a log: its own,
 // or its topic's. It is only a hint, so it says nothing if the node cannot tell.
 func TrashKeepsSpace(ctx context.Context, stderr io.Writer, c *wpd.Client, info wpd.LogInfo) {
-	ctx, cancel := context.WithTimeout(ctx, connect.WriterPatience)
+	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
 	topic, _ := fsm.SplitPartition(info.Name)
 	expires := make(map[string]time.Time)

@@ -121,3 +121,21 @@ func Records(n uint64) string {
 	}
 	return Count(n) + " records"
 }
+
+// DurationInWords is, for example, "1 day 12 hours".
+func DurationInWords(d time.Duration) string {
+	var words []string
+	for _, unit := range []struct {
+		size time.Duration
+		name string
+	}{
+		{24 * time.Hour, "day"}, {time.Hour, "hour"}, {time.Minute, "minute"}, {time.Second, "second"},
+		{time.Millisecond, "millisecond"}, {time.Microsecond, "microsecond"}, {time.Nanosecond, "nanosecond"},
+	} {
+		if n := d / unit.size; n > 0 {
+			words = append(words, Plural(int(n), unit.name))
+		}
+		d %= unit.size
+	}
+	return strings.Join(words, " ")
+}

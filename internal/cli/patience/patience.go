@@ -18,6 +18,8 @@ const (
 	Default = time.Minute
 	// NoticeAfter is after how long without progress people are told.
 	NoticeAfter = 5 * time.Second
+	// ForWriter is how long a command waits for a log's writer when it can do without the answer.
+	ForWriter = 2 * time.Second
 
 	checkEvery = 100 * time.Millisecond
 )

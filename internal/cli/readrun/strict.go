@@ -7,9 +7,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
 )
 
@@ -40,7 +40,7 @@ func (o *readOutput) noteTransaction(ctx context.Context, log *wpd.Log, next wpd
 		notice.OpenTransactionAt(ctx, o.streams.Err, log, next)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, connect.WriterPatience)
+	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
 	if tail, err := log.Tail(ctx); err == nil && tail > next {
 		notice.OpenTransaction(o.streams.Err, log.Name(), next, tail)

@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
@@ -138,7 +137,7 @@ func printItems(w io.Writer, ink output.Ink, items []wpd.TrashItem) error {
 func limitsText(c wpd.LogConfig) string {
 	var limits []string
 	if c.RetentionAge > 0 {
-		limits = append(limits, logconfig.DurationInWords(c.RetentionAge))
+		limits = append(limits, output.DurationInWords(c.RetentionAge))
 	}
 	if c.RetentionBytes > 0 {
 		limits = append(limits, output.Size(int64(min(c.RetentionBytes, math.MaxInt64))))

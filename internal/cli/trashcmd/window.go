@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/warn"
@@ -72,7 +71,7 @@ func windowText(window time.Duration) string {
 	if window == 0 {
 		return "off"
 	}
-	return logconfig.DurationInWords(window)
+	return output.DurationInWords(window)
 }
 
 func showWindow(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {

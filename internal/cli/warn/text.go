@@ -70,7 +70,7 @@ func (p *Preview) Settings(before, after wpd.LogConfig) string {
 	}
 	var causes []string
 	if age := t.GetRetentionAgeMicros(); age > 0 {
-		causes = append(causes, "a retention age of "+logconfig.DurationInWords(time.Duration(age)*time.Microsecond))
+		causes = append(causes, "a retention age of "+output.DurationInWords(time.Duration(age)*time.Microsecond))
 	}
 	if bytes := t.GetRetentionBytes(); bytes > 0 {
 		limit := "a size limit of " + logconfig.SizeInWords(bytes)
@@ -94,7 +94,7 @@ func compactionCauses(t *logv1.Tightening) (causes []string) {
 	if !t.GetCompaction() {
 		return nil
 	}
-	words := func(micros int64) string { return logconfig.DurationInWords(time.Duration(micros) * time.Microsecond) }
+	words := func(micros int64) string { return output.DurationInWords(time.Duration(micros) * time.Microsecond) }
 	if lag := t.GetMinLagMicros(); lag > 0 {
 		causes = append(causes, "a minimum compaction lag of "+words(lag))
 	} else if t.MinLagMicros != nil {
@@ -219,7 +219,7 @@ func (p *Preview) spaceLines() []string {
 	if !p.Undoable() || p.deletes() {
 		return nil
 	}
-	return []string{notice.SpaceKept(p.target.Name, "for "+logconfig.DurationInWords(p.undoWindow()))}
+	return []string{notice.SpaceKept(p.target.Name, "for "+output.DurationInWords(p.undoWindow()))}
 }
 
 func (p *Preview) undoText() string {
@@ -227,5 +227,5 @@ func (p *Preview) undoText() string {
 	if !p.deletes() { // the name stays in use
 		command += " --as NEW"
 	}
-	return fmt.Sprintf("within %s, with: %s", logconfig.DurationInWords(p.undoWindow()), command)
+	return fmt.Sprintf("within %s, with: %s", output.DurationInWords(p.undoWindow()), command)
 }

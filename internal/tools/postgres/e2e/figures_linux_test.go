@@ -18,8 +18,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 // These tests print the figures of docs/reference/benchmarks.md. They assert no speed.
@@ -34,14 +34,15 @@ func distantWorld(t *testing.T, nodes int) *world {
 	if os.Getenv("WPD_FIGURES") == "" {
 		t.Skip("set WPD_FIGURES to measure")
 	}
-	w, s3 := newWorld(t), clitest.NewS3(t)
+	w, s3 := newWorld(t), fakes3.New()
 	latency := profileLatency()
 	distant := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		time.Sleep(latency(r))
 		s3.ServeHTTP(out, r)
 	}))
 	t.Cleanup(distant.Close)
-	w.bucket, w.env = strings.Replace(s3.BucketURL(), s3.URL, distant.URL, 1), append(w.env, s3.Env()...)
+	w.bucket = fakes3.URL(distant.Listener.Addr().String(), "wpd")
+	w.env = append(w.env, "AWS_ACCESS_KEY_ID=any", "AWS_SECRET_ACCESS_KEY=any", "AWS_EC2_METADATA_DISABLED=true")
 	return w.startNodes(nodes)
 }
 

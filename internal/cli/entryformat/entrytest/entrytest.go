@@ -1,4 +1,5 @@
-package clitest
+// Package entrytest has sample entries for the tests of formats. Only tests import it.
+package entrytest
 
 import (
 	"bytes"
