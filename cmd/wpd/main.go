@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 )
 
@@ -12,4 +13,4 @@ import (
 //go:generate go run . command-docs ../../docs/reference/commands
 //go:generate go run ../../internal/dev/metricdoc ../..
 
-func main() { os.Exit(rootcmd.Run(os.Args[1:], os.Stdout, os.Stderr)) }
+func main() { os.Exit(cmdline.RunProcess(rootcmd.Run)) }

@@ -62,7 +62,7 @@ func TestChangesAreLoggedFromEveryFrontEnd(t *testing.T) {
 		require.NoError(t, n.Close())
 		require.NoError(t, file.Close())
 	})
-	w := clitest.TopicWorld{World: &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}, Node: n}
+	w := clitest.TopicWorld{World: &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}, Node: n}}
 	request := func(method, path, body string, headers ...string) int {
 		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTPAddr().String()+path, strings.NewReader(body))
 		require.NoError(t, err)

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -18,7 +19,7 @@ import (
 func TestMain(m *testing.M) { os.Exit(clitest.Main(m, runBuilt)) }
 
 // runBuilt runs a command line of clitest.Run or of a clitest.World with the built binary.
-func runBuilt(args []string, stdout, stderr io.Writer) int {
+func runBuilt(_ context.Context, args []string, _ io.Reader, stdout, stderr io.Writer) int {
 	binary, err := clitest.BuildOnce()
 	if err == nil {
 		cmd := exec.Command(binary, args...)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 )
 
 type fullDisk struct{}
@@ -21,7 +20,7 @@ func TestMultiThatCannotPrintSaysThatItHasCommitted(t *testing.T) {
 	w := clitest.ServerWorld(t)
 	input := clitest.InputFile(t, `{"log":"a","data":"once"}`)
 	var said strings.Builder
-	code := rootcmd.Run(append([]string{"append", "--multi", "--create", "-o", "json", input}, w.Flags...), fullDisk{}, &said)
+	code := w.RunTo([]string{"append", "--multi", "--create", "-o", "json", input}, fullDisk{}, &said)
 	require.Equal(t, exit.Unknown, code, said.String())
 	require.Contains(t, said.String(), "all entries are stored")
 	require.Equal(t, "once\n", w.OK("read", "a"))

@@ -62,7 +62,7 @@ func (w *World) WriterOf(log string) string {
 // and from its bucket alone.
 func (w *World) ReadBothWays(test func(run func(args ...string) (int, string, string), offline bool)) {
 	test(w.Run, false)
-	test(func(args ...string) (int, string, string) { return Run(append(args, "--bucket", w.Bucket)...) }, true)
+	test(w.Offline().Run, true)
 }
 
 // NextAck returns the next acknowledgement that an append prints.

@@ -1,7 +1,7 @@
 package clitest
 
 import (
-	"bytes"
+	"context"
 	"io"
 	"os"
 	"slices"
@@ -17,13 +17,13 @@ import (
 const RunEnv = "WPD_TEST_RUN"
 
 // program is the command line under test.
-var program func(args []string, stdout, stderr io.Writer) int
+var program cmdline.Program
 
 // Main runs the tests against a command line and returns their exit code.
 // If a test started this process, Main runs the command line and exits.
-func Main(m *testing.M, run func(args []string, stdout, stderr io.Writer) int) int {
+func Main(m *testing.M, run cmdline.Program) int {
 	if os.Getenv(RunEnv) != "" && !slices.Contains(os.Args, "-test.fuzzworker") {
-		os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
+		os.Exit(cmdline.RunProcess(run))
 	}
 	testenv.Prepare()
 	os.Setenv(RunEnv, "1") //nolint:errcheck // for our children
@@ -35,25 +35,24 @@ func Main(m *testing.M, run func(args []string, stdout, stderr io.Writer) int) i
 	return code
 }
 
-// Run runs a command line in this process.
-func Run(args ...string) (code int, stdout, stderr string) {
-	var out, errs bytes.Buffer
-	code = program(args, &out, &errs)
-	return code, out.String(), errs.String()
-}
+// Run runs a command line in this process, on the system's network.
+func Run(args ...string) (code int, stdout, stderr string) { return new(World).Run(args...) }
 
 // RunTo is Run with the given streams.
-func RunTo(args []string, stdout, stderr io.Writer) int { return program(args, stdout, stderr) }
+func RunTo(args []string, stdout, stderr io.Writer) int {
+	return new(World).RunTo(args, stdout, stderr)
+}
 
 // MainWith is Main for a wpd that has only the given commands. It calls commands
 // for each command line, because commands keep the values of their flags.
 func MainWith(m *testing.M, commands func() []*cobra.Command) int {
-	return Main(m, func(args []string, stdout, stderr io.Writer) int {
+	return Main(m, func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 		root := &cobra.Command{Use: "wpd"}
 		cmdline.InitRoot(root)
 		root.AddCommand(commands()...)
+		root.SetIn(stdin)
 		root.SetOut(stdout)
 		root.SetErr(stderr)
-		return cmdline.Execute(root, args)
+		return cmdline.Execute(ctx, root, args)
 	})
 }

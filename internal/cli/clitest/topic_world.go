@@ -11,25 +11,19 @@ import (
 	"github.com/wpd-io/wpd/node"
 )
 
-// TopicWorld is a server with a Kafka listener and the topic t.
-type TopicWorld struct {
-	*World
-	Node *node.Node
-}
+// TopicWorld is a world with the topic t.
+type TopicWorld struct{ *World }
 
-// NewTopicWorld starts the server and creates the topic t. It calls t.Parallel, so the test must not call that
-// itself, nor t.Setenv.
+// NewTopicWorld starts a server with a Kafka listener on real time, and creates the topic t. It calls t.Parallel,
+// so the test must not call that itself, nor t.Setenv.
 func NewTopicWorld(t *testing.T, partitions string) TopicWorld {
 	t.Parallel()
-	n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir(), Listen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	w := TopicWorld{
-		World: &World{T: t, Flags: []string{"--addr", n.Addr().String()}},
-		Node:  n,
-	}
+	return withTopic(OnRealTime(t).Serve(node.Config{Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}}), partitions)
+}
+
+func withTopic(w *World, partitions string) TopicWorld {
 	w.OK("topic", "create", "t", "--partitions", partitions)
-	return w
+	return TopicWorld{w}
 }
 
 // Kafka returns a client that produces to t by default.

@@ -1,33 +1,68 @@
 package clitest
 
 import (
-	"bufio"
 	"bytes"
+	"cmp"
+	"context"
 	"io"
+	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/testcluster"
 )
 
-// World is a service that commands are run against.
+// World is a service that commands are run against. A World that is written as a literal is on real time.
 type World struct {
 	T      *testing.T
 	Flags  []string // that lead there
 	Bucket string   // URL
+
+	Node *node.Node // of a server in this process
+
+	host *testcluster.Host // the network of a world on fake time; nil on real time
 }
+
+// At returns a world that other flags lead to, on the time and the network of w.
+func (w *World) At(flags ...string) *World { return &World{T: w.T, Flags: flags, host: w.host} }
+
+// Offline returns the world of w's bucket alone, without a node.
+func (w *World) Offline() *World { return w.At("--bucket", w.Bucket) }
 
 // Run runs a command in this process.
 func (w *World) Run(args ...string) (code int, stdout, stderr string) {
-	return Run(append(args, w.Flags...)...)
+	var out, errs bytes.Buffer
+	code = w.RunTo(args, &out, &errs)
+	return code, out.String(), errs.String()
+}
+
+// RunTo is Run with the given streams.
+func (w *World) RunTo(args []string, stdout, stderr io.Writer) int {
+	return w.run(context.Background(), args, strings.NewReader(""), stdout, stderr)
+}
+
+func (w *World) run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	args = append([]string{}, slices.Concat(args, w.Flags)...) // for nil, cobra takes the arguments of the process
+	if w.host == nil {
+		return program(ctx, args, stdin, stdout, stderr)
+	}
+	ctx, interrupt := context.WithCancel(connect.WithNetwork(ctx, w.host))
+	defer interrupt()
+	defer time.AfterFunc(commandTimeMax, interrupt).Stop()
+	time.Sleep(commandPause)
+	defer time.Sleep(commandPause)
+	return program(ctx, args, stdin, stdout, stderr)
 }
 
 // OK runs a command that must succeed, and returns what it prints.
@@ -48,81 +83,6 @@ func (w *World) Fails(code int, args ...string) string {
 	return stderr
 }
 
-// Process is a command in a process of its own, fed by the test.
-type Process struct {
-	T      *testing.T
-	Cmd    *exec.Cmd
-	In     io.WriteCloser
-	out    *bufio.Reader
-	stderr safeBuffer
-}
-
-// safeBuffer may be looked at while a command writes to it.
-type safeBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *safeBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *safeBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
-
-// Start runs a command in a child process, which is killed when the test ends.
-func (w *World) Start(args ...string) *Process {
-	p := &Process{T: w.T, Cmd: exec.Command(os.Args[0], append(args, w.Flags...)...)}
-	p.Cmd.Stderr = &p.stderr
-	in, err := p.Cmd.StdinPipe()
-	require.NoError(w.T, err)
-	out, err := p.Cmd.StdoutPipe()
-	require.NoError(w.T, err)
-	p.In, p.out = in, bufio.NewReader(out)
-	require.NoError(w.T, p.Cmd.Start())
-	late := time.AfterFunc(60*time.Second, func() { _ = p.Cmd.Process.Kill() })
-	w.T.Cleanup(func() {
-		late.Stop()
-		_ = p.Cmd.Process.Kill() // it has ended, unless the test failed
-		_ = p.Cmd.Wait()
-	})
-	return p
-}
-
-func (p *Process) Send(text string) {
-	p.T.Helper()
-	_, err := io.WriteString(p.In, text)
-	require.NoError(p.T, err)
-}
-
-// Line returns the next line that the command prints.
-func (p *Process) Line() string {
-	p.T.Helper()
-	line, err := p.out.ReadString('\n')
-	require.NoError(p.T, err, "after %q: %s", line, p.Said())
-	return strings.TrimSuffix(line, "\n")
-}
-
-// Said is what it has said so far on stderr.
-func (p *Process) Said() string { return p.stderr.String() }
-
-func (p *Process) Signal(s os.Signal) { require.NoError(p.T, p.Cmd.Process.Signal(s)) }
-
-// End waits for the end of the command, and returns what it has printed since
-// then and its exit code.
-func (p *Process) End() (code int, rest string) {
-	p.T.Helper()
-	b, err := io.ReadAll(p.out)
-	require.NoError(p.T, err)
-	_ = p.Cmd.Wait() // the exit code says it
-	return p.Cmd.ProcessState.ExitCode(), string(b)
-}
-
 // InputFile makes a file and returns its path.
 func InputFile(t *testing.T, data string) string {
 	path := filepath.Join(t.TempDir(), "input")
@@ -130,46 +90,86 @@ func InputFile(t *testing.T, data string) string {
 	return path
 }
 
-// BenchServer is a server in this process, with metrics; clients may measure
-// its bucket if that is allowed.
-func BenchServer(t *testing.T, allowed bool) *World {
-	dir := t.TempDir()
-	bucket := connect.FileURL(filepath.Join(dir, "objects"))
-	n, err := node.Open(t.Context(), node.Config{
-		Bucket: bucket, DataDir: filepath.Join(dir, "node"), Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", AllowBench: allowed,
-		Version: "v1.2.3", Commit: "deadbeef",
-	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	return &World{t, []string{"--addr", n.Addr().String()}, bucket}
+// DialContext connects to an address on the world's network.
+func (w *World) DialContext(ctx context.Context, addr string) (net.Conn, error) {
+	if w.host == nil {
+		return rpc.DialTCP(ctx, addr)
+	}
+	return w.host.Dial(ctx, addr)
 }
 
-// Worlds runs a test against a node within each command's process, and against
-// a server, beside other tests.
-func Worlds(t *testing.T, test func(t *testing.T, w *World)) {
-	t.Parallel()
-	t.Run("embedded", func(t *testing.T) {
-		t.Parallel()
-		test(t, EmbeddedWorld(t, t.TempDir()))
-	})
-	t.Run("server", func(t *testing.T) {
-		t.Parallel()
-		test(t, ServerWorld(t))
-	})
+// Listen binds an address on the world's network.
+func (w *World) Listen(addr string) net.Listener {
+	w.T.Helper()
+	listen := func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+	if w.host != nil {
+		listen = w.host.Listen
+	}
+	listener, err := listen(addr)
+	require.NoError(w.T, err)
+	return listener
 }
 
-// EmbeddedWorld has its bucket and data directory in dir. Each command opens a node in its own process.
-func EmbeddedWorld(t *testing.T, dir string) *World {
-	bucket := connect.FileURL(filepath.Join(dir, "objects"))
-	return &World{T: t, Flags: []string{"--bucket", bucket, "--data-dir", filepath.Join(dir, "node")}, Bucket: bucket}
+// Client returns a client of the world's server, which is closed when the test ends.
+func (w *World) Client() *wpd.Client {
+	w.T.Helper()
+	c, err := wpd.Dial(w.T.Context(), w.Node.Addr().String(), wpd.WithDialer(w.DialContext))
+	require.NoError(w.T, err)
+	w.T.Cleanup(func() { require.NoError(w.T, c.Close()) })
+	return c
 }
 
-// ServerWorld is a server in this process.
-func ServerWorld(t *testing.T) *World {
-	dir := t.TempDir()
+// Admin is Client for the administration API.
+func (w *World) Admin() *client.Admin {
+	w.T.Helper()
+	a, err := client.DialAdmin(w.T.Context(), client.Config{Addrs: []string{w.Node.Addr().String()}, Dialer: w.DialContext})
+	require.NoError(w.T, err)
+	w.T.Cleanup(func() { require.NoError(w.T, a.Close()) })
+	return a
+}
+
+// TryServe is Serve for a node that may refuse to open.
+func (w *World) TryServe(c node.Config) (*World, error) {
+	if c.Bucket == "" && c.Store == nil {
+		dir := w.T.TempDir()
+		c.Bucket = connect.FileURL(filepath.Join(dir, "objects"))
+		c.DataDir = filepath.Join(dir, "node")
+	}
+	c.Listen = cmp.Or(c.Listen, "127.0.0.1:0")
+	if w.host != nil {
+		c.Listener = w.Listen(c.Listen)
+		c.Listen = ""
+	}
+	n, err := node.Open(w.T.Context(), c)
+	if err != nil {
+		return nil, err
+	}
+	w.T.Cleanup(func() { require.NoError(w.T, n.Close()) })
+	server := w.At("--addr", n.Addr().String())
+	server.Bucket = c.Bucket
+	server.Node = n
+	return server, nil
+}
+
+// Serve starts a server in this process, on the time and the network of w, until the test ends.
+// By default it listens on a free port, and has a temporary bucket and data directory.
+func (w *World) Serve(c node.Config) *World {
+	w.T.Helper()
+	server, err := w.TryServe(c)
+	require.NoError(w.T, err)
+	return server
+}
+
+// NewServer is Serve with the defaults.
+func (w *World) NewServer() *World {
+	w.T.Helper()
+	return w.Serve(node.Config{})
+}
+
+// NewEmbedded returns a world that has its bucket and data directory in dir. Each command opens a node of its own.
+func (w *World) NewEmbedded(dir string) *World {
 	bucket := connect.FileURL(filepath.Join(dir, "objects"))
-	n, err := node.Open(t.Context(), node.Config{Bucket: bucket, DataDir: filepath.Join(dir, "node"), Listen: "127.0.0.1:0"})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	return &World{T: t, Flags: []string{"--addr", n.Addr().String()}, Bucket: bucket}
+	embedded := w.At("--bucket", bucket, "--data-dir", filepath.Join(dir, "node"))
+	embedded.Bucket = bucket
+	return embedded
 }

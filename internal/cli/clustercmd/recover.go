@@ -302,7 +302,7 @@ func stopSuperseded(ctx context.Context, nodes []node.RunningNode) {
 
 // stillWorks checks a node's health, and reports whether another check may make it stop.
 func stillWorks(ctx context.Context, addr string) bool {
-	if err := client.CheckHealth(ctx, client.Config{Addrs: []string{addr}}); errors.Is(err, wpd.ErrNotAllowed) {
+	if err := client.CheckHealth(ctx, connect.ConfigAt(ctx, addr)); errors.Is(err, wpd.ErrNotAllowed) {
 		return false // it needs TLS
 	}
 	a, err := connect.AdminAt(ctx, addr)

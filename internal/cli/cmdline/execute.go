@@ -43,13 +43,20 @@ func InitRoot(root *cobra.Command) {
 	CompleteValues(root, "color", "auto", "always", "never")
 }
 
-// Execute runs one command line, reports its error and returns the exit code.
+// Program runs one command line and returns the exit code. The end of ctx interrupts it.
+type Program func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int
+
+// RunProcess runs a program with the arguments, the streams and the signals of this process.
 // The first interrupt ends the command cleanly, the second one at once.
-func Execute(root *cobra.Command, args []string) int {
+func RunProcess(program Program) int {
 	signal.Ignore(syscall.SIGPIPE) // a reader that left is an error of the write, so that we clean up
 	ctx, stop := untilSignal()
 	defer stop()
+	return program(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
+}
 
+// Execute runs one command line, reports its error and returns the exit code. The end of ctx counts as an interrupt.
+func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	useCommonSyntax(root)
 	root.SetArgs(args)
 	started := false

@@ -171,3 +171,20 @@ func writeFlags(b *strings.Builder, flags []flagHelp) {
 		fmt.Fprintf(b, "| `%s` | %s |\n", strings.ReplaceAll(f.syntax, "|", `\|`), cell(f.meaning))
 	}
 }
+
+// KeepLines makes blocks that Markdown leaves alone of indented lines.
+func KeepLines(text string) string {
+	var b strings.Builder
+	within := false
+	for line := range strings.Lines(text) {
+		if indented := strings.HasPrefix(line, "  "); indented != within {
+			within = indented
+			b.WriteByte('\n')
+		}
+		if within {
+			b.WriteString("    ")
+		}
+		b.WriteString(line)
+	}
+	return b.String()
+}

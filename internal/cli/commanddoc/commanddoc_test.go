@@ -39,3 +39,7 @@ func TestPages(t *testing.T) {
 	require.Contains(t, pages["log.md"], "| `--addr string` | another address |", "the same name with another meaning is not shared")
 	require.Contains(t, pages["log.md"], "|---|\n| `-n, --limit N` | at most N \\| all (default 10) |\n\nIt takes the [connection flags](README.md#connection-flags).")
 }
+
+func TestKeepLines(t *testing.T) {
+	require.Equal(t, "a\nb\n\n      c\n      d\n\ne", KeepLines("a\nb\n  c\n  d\ne"))
+}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -27,7 +26,11 @@ func Admin(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func(
 	closeNode := func() error { return nil }
 	if t.Bucket != "" {
 		t.warnOfIgnoredSettings(cmd)
-		n, closer, err := openFor(ctx, t, cmd, node.Config{Listen: "127.0.0.1:0"})
+		config, err := listenOnLoopback(ctx)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		n, closer, err := openFor(ctx, t, cmd, config)
 		if err != nil {
 			return nil, nil, nil, err
 		}
@@ -46,7 +49,7 @@ func Admin(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func(
 func (t Target) DialAdmin(ctx context.Context) (*client.Admin, error) {
 	dialing, cancel := context.WithTimeout(ctx, dialWait)
 	defer cancel()
-	a, err := client.DialAdmin(dialing, t.ClientConfig())
+	a, err := client.DialAdmin(dialing, t.ClientConfig(ctx))
 	return a, t.unreachable(err)
 }
 
@@ -62,7 +65,12 @@ func (t Target) List() (addrs []string) {
 
 // AdminAt connects to the admin service of exactly one server, without credentials.
 func AdminAt(ctx context.Context, addr string) (*client.Admin, error) {
-	return client.DialAdmin(ctx, client.Config{Addrs: []string{addr}})
+	return client.DialAdmin(ctx, ConfigAt(ctx, addr))
+}
+
+// ConfigAt configures a client of exactly one server, without credentials.
+func ConfigAt(ctx context.Context, addr string) client.Config {
+	return client.Config{Addrs: []string{addr}, Dialer: dialerOf(ctx)}
 }
 
 // AddServerFlags adds the flags of commands that are about a server and nothing

@@ -245,7 +245,7 @@ func (t Target) dial(ctx context.Context) (_ *wpd.Client, cluster string, _ erro
 	memory.TakeBallast(memory.ClientBallast)
 	dialing, cancel := context.WithTimeout(ctx, dialWait)
 	defer cancel()
-	config := t.ClientConfig()
+	config := t.ClientConfig(ctx)
 	config.CallerLimitsBytes = true
 	s, err := client.Dial(dialing, config)
 	if err != nil {

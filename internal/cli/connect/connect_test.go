@@ -56,5 +56,5 @@ func TestTarget(t *testing.T) {
 
 func TestZoneFromEnvironment(t *testing.T) {
 	t.Setenv("WPD_ZONE", "eu-west-1a")
-	require.Equal(t, "eu-west-1a", Target{}.ClientConfig().Zone)
+	require.Equal(t, "eu-west-1a", Target{}.ClientConfig(t.Context()).Zone)
 }

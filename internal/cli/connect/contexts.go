@@ -123,7 +123,7 @@ func NewContext(cmd *cobra.Command) (Context, error) {
 	}
 	err := t.load()
 	if err == nil {
-		err = t.ClientConfig().Check()
+		err = t.ClientConfig(cmd.Context()).Check()
 	}
 	if err != nil {
 		return Context{}, exit.UsageError(cmd, err)

@@ -129,8 +129,8 @@ func (t *Target) load() (err error) {
 }
 
 // ClientConfig is the configuration of a client of the target.
-func (t Target) ClientConfig() client.Config {
-	c := client.Config{Addrs: t.List(), Token: t.token, Zone: os.Getenv(zoneEnv)}
+func (t Target) ClientConfig(ctx context.Context) client.Config {
+	c := client.Config{Addrs: t.List(), Token: t.token, Zone: os.Getenv(zoneEnv), Dialer: dialerOf(ctx)}
 	if file := t.credentials.TokenFile; certs.Rereadable(file) {
 		c.Token, c.TokenFile = "", file
 	}

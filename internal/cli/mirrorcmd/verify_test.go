@@ -23,7 +23,7 @@ func newSides(t *testing.T) sides {
 		n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir(), Listen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, n.Close()) })
-		return clitest.TopicWorld{World: &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}, Node: n}
+		return clitest.TopicWorld{World: &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}, Node: n}}
 	}
 	t.Parallel()
 	return sides{start(), start()}

@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -57,7 +58,7 @@ func TestAdviceWorks(t *testing.T) {
 
 // Every command and flag that advice names exists.
 func TestAdviceNamesRealCommands(t *testing.T) {
-	root := New()
+	root := New(nil, io.Discard, io.Discard)
 	flags := map[string]bool{"help": true}
 	each(root, func(cmd *cobra.Command) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { flags[f.Name] = true })

@@ -2,6 +2,7 @@ package rootcmd
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,8 +18,7 @@ import (
 
 // Every command says how it is used: what for, the long of it, and an example.
 func TestHelp(t *testing.T) {
-	root := New()
-	addCompletionCommand(root)
+	root := New(nil, io.Discard, io.Discard)
 	n := 0
 	each(root, func(cmd *cobra.Command) {
 		if cmd.Hidden || cmd.Name() == "help" {
@@ -100,10 +100,6 @@ func TestManPages(t *testing.T) {
 	require.Equal(t, exit.Unexpected, code)
 }
 
-func TestKeepLines(t *testing.T) {
-	require.Equal(t, "a\nb\n\n      c\n      d\n\ne", keepLines("a\nb\n  c\n  d\ne"))
-}
-
 func TestEveryConnectingCommandTakesCredentials(t *testing.T) {
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
@@ -116,5 +112,5 @@ func TestEveryConnectingCommandTakesCredentials(t *testing.T) {
 			visit(sub)
 		}
 	}
-	visit(New())
+	visit(New(nil, io.Discard, io.Discard))
 }

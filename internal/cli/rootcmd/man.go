@@ -3,12 +3,12 @@ package rootcmd
 import (
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
+	"github.com/wpd-io/wpd/internal/cli/commanddoc"
 )
 
 func newManCommand() *cobra.Command {
@@ -28,7 +28,7 @@ func writeManPages(root *cobra.Command, dir string) error {
 		return err
 	}
 	each(root, func(cmd *cobra.Command) {
-		cmd.Long = keepLines(cmd.Long)
+		cmd.Long = commanddoc.KeepLines(cmd.Long)
 		cmd.DisableAutoGenTag = true // with it, no two builds give the same pages
 	})
 	header := &doc.GenManHeader{Section: "1", Source: "wpd " + buildinfo.Read().Version, Manual: "wpd"}
@@ -44,21 +44,4 @@ func each(cmd *cobra.Command, do func(*cobra.Command)) {
 	for _, c := range cmd.Commands() {
 		each(c, do)
 	}
-}
-
-// keepLines makes blocks that Markdown leaves alone of indented lines.
-func keepLines(text string) string {
-	var b strings.Builder
-	within := false
-	for line := range strings.Lines(text) {
-		if indented := strings.HasPrefix(line, "  "); indented != within {
-			within = indented
-			b.WriteByte('\n')
-		}
-		if within {
-			b.WriteString("    ")
-		}
-		b.WriteString(line)
-	}
-	return b.String()
 }

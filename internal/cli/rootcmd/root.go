@@ -1,6 +1,7 @@
 package rootcmd
 
 import (
+	"context"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -37,17 +38,13 @@ import (
 	_ "github.com/wpd-io/wpd/internal/security/keys/services" // for --master-key-url
 )
 
-// Run runs one command line and returns the exit code.
-func Run(args []string, stdout, stderr io.Writer) int {
-	root := New()
-	root.SetOut(stdout)
-	root.SetErr(stderr)
-	addCompletionCommand(root)
-	return cmdline.Execute(root, args)
+// Run runs one command line and returns the exit code. It is a [cmdline.Program].
+func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	return cmdline.Execute(ctx, New(stdin, stdout, stderr), args)
 }
 
 // New returns wpd with all its commands.
-func New() *cobra.Command {
+func New(stdin io.Reader, stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "wpd",
 		Short: "A write-ahead log service on object storage",
@@ -83,6 +80,9 @@ Exit codes:
 			return cmd.Help()
 		},
 	}
+	root.SetIn(stdin)
+	root.SetOut(stdout)
+	root.SetErr(stderr)
 	root.Flags().Bool("version", false, "print the version, as wpd version does")
 	cmdline.InitRoot(root)
 	addGroup(root, "Logs and entries",
@@ -139,6 +139,7 @@ Exit codes:
 		doctorcmd.NewRacerCommand(),
 		proof.NewNodeCommand(),
 	)
+	addCompletionCommand(root)
 	return root
 }
 

@@ -104,6 +104,6 @@ func TestBrokenPipeIsQuiet(t *testing.T) {
 	require.NoError(t, r.Close())
 	defer w.Close() //nolint:errcheck // a pipe
 	var stderr bytes.Buffer
-	require.Equal(t, exit.Pipe, Run([]string{"version"}, w, &stderr))
+	require.Equal(t, exit.Pipe, clitest.RunTo([]string{"version"}, w, &stderr))
 	require.Empty(t, stderr.String())
 }

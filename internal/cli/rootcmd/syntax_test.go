@@ -19,10 +19,8 @@ import (
 )
 
 func TestSyntaxOfEveryFlag(t *testing.T) {
-	root := New()
-	root.SetOut(io.Discard)
-	addCompletionCommand(root)
-	require.Zero(t, cmdline.Execute(root, []string{"version"}))
+	root := New(nil, io.Discard, io.Discard)
+	require.Zero(t, cmdline.Execute(t.Context(), root, []string{"version"}))
 	texts := []string{"string", "stringSlice", "stringArray", "name", "dir", "file", "URL", "address", "addresses", "origins", "word", "listeners", "names", "claim", "type"}
 	numbers := 0
 	each(root, func(cmd *cobra.Command) {

@@ -65,7 +65,7 @@ A ready server does not mean that another may be stopped: see wpd cluster wait.`
 func askHealth(ctx context.Context, t connect.Target) error {
 	ctx, cancel := context.WithTimeout(ctx, connect.HealthTry)
 	defer cancel()
-	return connect.AdviseTLS(client.CheckHealth(ctx, t.ClientConfig()))
+	return connect.AdviseTLS(client.CheckHealth(ctx, t.ClientConfig(ctx)))
 }
 
 // tellHealth asks until the server serves or patience is over, and prints the

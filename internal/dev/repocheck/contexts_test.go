@@ -29,6 +29,7 @@ var contextValues = map[string]struct {
 	"blobstore/azure_list.go":                   {1, "through Azure's SDK to a policy of its pipeline"},
 	"blobstore/transport.go":                    {1, "through the SDKs to the HTTP transport"},
 	"internal/base/cloudcreds/renewing.go":      {1, "through AWS's SDK to the provider of credentials"},
+	"internal/cli/connect/network.go":           {1, "a test's network in memory, through cobra to the commands"},
 	"internal/frontend/httpapi/pace.go":         {1, "through net/http to the handlers"},
 	"internal/tools/mirror/source/sasl.go":      {1, "package oauth2 takes its HTTP client this way"},
 	"internal/security/keys/services/google.go": {1, "package oauth2 takes its HTTP client this way"},
