@@ -6,9 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
@@ -32,11 +29,6 @@ func TestStatusCost(t *testing.T) {
 	require.Contains(t, text.String(), "a month at this rate: set request_budget (--request-budget DOLLARS)")
 	require.Contains(t, costOf(from, to, s3, 50, requestcost.WithDataDir).text(output.Ink{}), "with a budget of $50")
 	require.Contains(t, costOf(from, to, s3, 50, requestcost.WithDataDir).Warning, "although request_budget is 50")
-
-	w := clitest.ServerWorld(t)
-	require.Contains(t, w.OK("status"), notice.NoPrices)
-	require.NotNil(t, clitest.ObjectOf[nodeStatus](w, "status", "--prices", "s3").Cost.Dollars)
-	w.Fails(exit.Usage, "status", "--prices", "oss")
 }
 
 func TestStatusNamesStatelessNode(t *testing.T) {

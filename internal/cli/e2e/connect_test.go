@@ -1,0 +1,85 @@
+package e2e
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+// A node that waits for its first peers has bound its address, and does not serve it yet.
+func TestSilentServer(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer func() { require.NoError(t, l.Close()) }()
+	code, _, said := clitest.Run("log", "list", "--addr", l.Addr().String())
+	require.Equal(t, exit.Unavailable, code, said)
+	require.Contains(t, said, l.Addr().String()+": takes the connection, but does not answer (a node is silent while it waits for its first peers")
+	require.Contains(t, said, "try: if the node waits for its peers")
+}
+
+func TestBucketWithoutClusterIsNotFound(t *testing.T) {
+	empty := t.TempDir()
+	for _, args := range []string{"log list", "read a", "topic read a", "pg backups a", "verify"} {
+		code, out, said := clitest.Run(append(strings.Fields(args), "--bucket", empty)...)
+		require.Equal(t, exit.NotFound, code, "%s: %s", args, said)
+		require.Empty(t, out, args)
+		require.Contains(t, said, "holds no wpd cluster", args)
+	}
+
+	w := clitest.EmbeddedWorld(t, t.TempDir())
+	w.OK("log", "list")
+	code, _, said := clitest.Run("log", "list", "--bucket", w.Bucket)
+	require.Zero(t, code, "a cluster without logs: %s", said)
+}
+
+func TestEmbeddedNodeRequiresExisting(t *testing.T) {
+	dir := t.TempDir()
+	w := clitest.EmbeddedWorld(t, dir)
+	t.Setenv("WPD_REQUIRE_EXISTING", "true")
+	for _, args := range []string{"log create a", "log list", "log delete a --dry-run", "topic list"} {
+		require.Contains(t, w.Fails(exit.NotFound, strings.Fields(args)...), "unset WPD_REQUIRE_EXISTING", args)
+	}
+	created, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	require.Empty(t, created)
+
+	t.Setenv("WPD_REQUIRE_EXISTING", "perhaps")
+	require.Contains(t, w.Fails(exit.Usage, "log", "create", "a"), "want true or false")
+	t.Setenv("WPD_REQUIRE_EXISTING", "false")
+	w.OK("log", "create", "a")
+	t.Setenv("WPD_REQUIRE_EXISTING", "true")
+	w.OK("log", "create", "b")
+}
+
+func TestEmbeddedNodeEncryptsNewLogs(t *testing.T) {
+	dir := t.TempDir()
+	w := clitest.EmbeddedWorld(t, dir)
+	t.Setenv("WPD_ENCRYPT_NEW_LOGS", "true")
+	require.Contains(t, w.Said("log", "create", "plain"), "NOT encrypted")
+
+	master := filepath.Join(dir, "master.key")
+	code, _, said := clitest.Run("key", "generate", master)
+	require.Zero(t, code, said)
+	t.Setenv("WPD_KEY_STORE", filepath.Join(dir, "keys"))
+	t.Setenv("WPD_MASTER_KEY_FILE", master)
+	require.NotContains(t, w.Said("log", "create", "a"), "ignores")
+	require.Contains(t, w.OK("log", "show", "a", "-o", "json"), `"encrypted":true`)
+}
+
+func TestEmbeddedNodeWarnsOfIgnoredSettings(t *testing.T) {
+	w := clitest.EmbeddedWorld(t, t.TempDir())
+	t.Setenv("WPD_MIN_FREE", "1GiB")
+	t.Setenv("WPD_CONFIG", "wpd.yaml")
+	t.Setenv("WPD_BUCKET", "mem://") // the flag overrides it
+	t.Setenv("WPD_SERVICE_HOST", "set by Kubernetes")
+	for _, noun := range []string{"log", "topic"} {
+		require.Equal(t, 1, strings.Count(w.Said(noun, "list"), "an embedded node ignores WPD_CONFIG, WPD_MIN_FREE;"), noun)
+	}
+}

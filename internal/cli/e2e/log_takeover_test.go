@@ -1,0 +1,100 @@
+package e2e
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/tools/export"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// The writer of a journal log dies with 100 entries that are not uploaded, and the seal is held up.
+func TestCommandsDuringTakeover(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := testcluster.New(t, 3, testcluster.WithConfig(func(_ int, c *node.Config) {
+			c.Log.UploadInterval, c.Cluster.MovesPerSecond = 10*time.Minute, -1
+		}))
+		time.Sleep(time.Second) // each node has heard of the others' leases
+		client := c.Node(1).Client()
+		cli := clitest.OnHost(t, c.Net.Host(testcluster.ClientHost)).At("--addr", c.Node(1).Addr())
+		fill := func(name string, d wpd.Durability) *wpd.Log {
+			log, err := client.Create(ctx, name, wpd.LogConfig{Durability: d})
+			require.NoError(t, err)
+			_, err = c.Node(0).Node().MoveLog(ctx, name, c.Node(0).Name)
+			require.NoError(t, err)
+			w, err := log.Writer(ctx)
+			require.NoError(t, err)
+			ack, err := w.AppendBatch(ctx, make([]wpd.Entry, 100))
+			require.NoError(t, err)
+			require.Equal(t, d, ack.Durability)
+			require.NoError(t, w.Close())
+			_, err = log.SetCursor(ctx, "c", wpd.Earliest)
+			require.NoError(t, err)
+			return log
+		}
+		require.NoError(t, fill("unread", wpd.DurabilityJournal).DeleteCursor(ctx, "c"))
+		log := fill("journal", wpd.DurabilityJournal) // last on its chain: attaching a log starts an upload
+		fill("plain", wpd.DurabilityBucket)
+		cursor, err := log.CursorReader(ctx, "reader", wpd.Earliest)
+		require.NoError(t, err)
+		defer cursor.Close()
+		info, err := log.Info(ctx)
+		require.NoError(t, err)
+		var held []*blobtest.Rule
+		for _, i := range []int{1, 2} {
+			held = append(held, c.Node(i).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: fragment.ChainPrefix(info.Epoch), Hang: true}))
+		}
+		c.Kill(0)
+		c.Await("the sealer's first create", func() bool { return held[0].Hits()+held[1].Hits() > 0 })
+
+		code, stdout, stderr := cli.Run("log", "show", "journal", "-o", "json")
+		require.Zero(t, code, stderr)
+		require.Contains(t, stdout, `"first_lsn":1,"tail_lsn":1,`, "the node's tail is stale")
+		require.Contains(t, stderr, "log journal may have acknowledged entries beyond the tail shown")
+
+		code, stdout, stderr = cli.Run("cursor", "list")
+		require.Equal(t, exit.Unknown, code, stderr)
+		require.Regexp(t, `plain +c +1 +100 `, stdout)
+		require.Contains(t, stderr, "not listed: log journal: ")
+		require.NotContains(t, stderr, "unread", "it has no cursor, so its tail does not matter")
+
+		cli.Fails(exit.Unavailable, "log", "trim", "journal", "--before", "50", "--yes")
+		cli.Fails(exit.Unavailable, "log", "trim", "journal", "--before-time", "latest", "--yes")
+
+		for name, call := range map[string]func() error{
+			"Trim":          func() error { return log.Trim(ctx, 50) },
+			"TrimBefore":    func() error { return errorOf(log.TrimBefore(ctx, time.Now())) },
+			"Fork":          func() error { return errorOf(log.Fork(ctx, "fork", wpd.ForkOptions{})) },
+			"SetCursor":     func() error { return errorOf(log.SetCursor(ctx, "c", wpd.Tail)) },
+			"Commit":        func() error { return cursor.CommitTo(ctx, 50) },
+			"export bounds": func() error { return errorOf(export.FromLog(log).Bounds(ctx)) },
+		} {
+			require.ErrorIs(t, call(), wpd.ErrUnavailable, name)
+		}
+		_, err = log.Hold(ctx, "h", 60)
+		require.NoError(t, err, "a hold needs no tail")
+
+		time.AfterFunc(time.Second, func() {
+			for _, r := range held {
+				r.Release()
+			}
+		})
+		cli.OK("log", "trim", "journal", "--before", "50", "--yes")
+		info, err = log.Info(ctx)
+		require.NoError(t, err)
+		require.Equal(t, []wpd.LSN{50, 101}, []wpd.LSN{info.First, info.Tail})
+	})
+}
+
+func errorOf[T any](_ T, err error) error { return err }
