@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -40,66 +39,64 @@ func crashedWithJournals(t *testing.T) (image string) {
 }
 
 func TestEmbeddedCommandsTakeTheJournalDirectory(t *testing.T) {
-	t.Parallel()
-	dir := crashedWithJournals(t)
-	w, journals := clitest.EmbeddedWorld(t, dir), filepath.Join(dir, "journals")
-	w.OK("gc", "status", "--journal-dir", journals)
-	require.Regexp(t, `commits +1 +5\n`, w.OK("backup", "--to", t.TempDir(), "--journal-dir", journals))
-	offline := &clitest.World{T: t, Flags: []string{"--bucket", w.Bucket, "--journal-dir", journals}}
-	require.Contains(t, offline.Fails(exit.Usage, "read", "commits"), "--journal-dir needs")
-	server := &clitest.World{T: t, Flags: []string{"--addr", "127.0.0.1:0", "--journal-dir", journals}}
-	require.Contains(t, server.Fails(exit.Usage, "log", "list"), "--journal-dir needs")
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		dir := crashedWithJournals(t)
+		w, journals := base.NewEmbedded(dir), filepath.Join(dir, "journals")
+		w.OK("gc", "status", "--journal-dir", journals)
+		require.Regexp(t, `commits +1 +5\n`, w.OK("backup", "--to", t.TempDir(), "--journal-dir", journals))
+		offline := base.At("--bucket", w.Bucket, "--journal-dir", journals)
+		require.Contains(t, offline.Fails(exit.Usage, "read", "commits"), "--journal-dir needs")
+		server := base.At("--addr", "127.0.0.1:0", "--journal-dir", journals)
+		require.Contains(t, server.Fails(exit.Usage, "log", "list"), "--journal-dir needs")
+	})
 }
 
 func TestRecoveryDryRunFailsWhereTheRealRunWould(t *testing.T) {
-	t.Parallel()
-	dir := crashedWithJournals(t)
-	w := &clitest.World{T: t, Flags: []string{"--bucket", connect.FileURL(filepath.Join(dir, "objects")), "--dry-run"}}
-	fresh := filepath.Join(dir, "new")
-	w.OK("cluster", "recover", "--data-dir", fresh, "--journal-dir", filepath.Join(dir, "journals"))
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		dir := crashedWithJournals(t)
+		w := base.At("--bucket", connect.FileURL(filepath.Join(dir, "objects")), "--dry-run")
+		fresh := filepath.Join(dir, "new")
+		w.OK("cluster", "recover", "--data-dir", fresh, "--journal-dir", filepath.Join(dir, "journals"))
 
-	code, _, stderr := w.Run("cluster", "recover", "--data-dir", fresh)
-	require.Equal(t, exit.DataLoss, code, stderr)
-	require.Contains(t, stderr, "add --journal-dir")
-	require.Contains(t, w.Fails(exit.NotFound, "cluster", "recover", "--data-dir", fresh, "--stateless"), "leave it out")
-	require.NoDirExists(t, fresh)
+		code, _, stderr := w.Run("cluster", "recover", "--data-dir", fresh)
+		require.Equal(t, exit.DataLoss, code, stderr)
+		require.Contains(t, stderr, "add --journal-dir")
+		require.Contains(t, w.Fails(exit.NotFound, "cluster", "recover", "--data-dir", fresh, "--stateless"), "leave it out")
+		require.NoDirExists(t, fresh)
 
-	require.NoError(t, os.Symlink("gone", fresh))
-	code, _, stderr = w.Run("cluster", "recover", "--data-dir", fresh)
-	require.NotZero(t, code)
-	require.Contains(t, stderr, "is not a directory")
+		require.NoError(t, os.Symlink("gone", fresh))
+		code, _, stderr = w.Run("cluster", "recover", "--data-dir", fresh)
+		require.NotZero(t, code)
+		require.Contains(t, stderr, "is not a directory")
 
-	lock := filepath.Join(dir, "node", "LOCK")
-	require.NoError(t, os.Remove(lock))
-	require.NoError(t, os.Mkdir(lock, 0o700))
-	code, _, stderr = w.Run("cluster", "recover", "--data-dir", filepath.Join(dir, "node"))
-	require.NotZero(t, code)
-	require.Contains(t, stderr, "can't be locked")
+		lock := filepath.Join(dir, "node", "LOCK")
+		require.NoError(t, os.Remove(lock))
+		require.NoError(t, os.Mkdir(lock, 0o700))
+		code, _, stderr = w.Run("cluster", "recover", "--data-dir", filepath.Join(dir, "node"))
+		require.NotZero(t, code)
+		require.Contains(t, stderr, "can't be locked")
+	})
 }
 
 func TestBackupAndSnapshotNameIncompleteLogs(t *testing.T) {
-	testlevel.FullOnly(t, "each command waits twelve seconds for a writer")
 	t.Parallel()
 	t.Run("backup", func(t *testing.T) {
-		t.Parallel()
-		code, stdout, stderr := clitest.EmbeddedWorld(t, crashedWithJournals(t)).Run("backup", "--to", t.TempDir())
-		require.Equal(t, exit.Unknown, code, stderr)
-		require.Contains(t, stdout, "incomplete log commits")
-		require.Contains(t, stderr, "--journal-dir")
+		clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+			code, stdout, stderr := base.NewEmbedded(crashedWithJournals(t)).Run("backup", "--to", t.TempDir())
+			require.Equal(t, exit.Unknown, code, stderr)
+			require.Contains(t, stdout, "incomplete log commits")
+			require.Contains(t, stderr, "--journal-dir")
+		})
 	})
 	t.Run("snapshot", func(t *testing.T) {
-		t.Parallel()
-		w, file := serverOn(t, crashedWithJournals(t)), filepath.Join(t.TempDir(), "metadata")
-		code, stdout, stderr := w.Run("cluster", "snapshot", "save", file, "-o", "json")
-		require.Equal(t, exit.Unknown, code, stderr)
-		require.Regexp(t, `"incomplete": ?\[\s*"commits"\s*\]`, stdout)
-		require.FileExists(t, file)
+		clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+			dir := crashedWithJournals(t)
+			w := base.Serve(node.Config{Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node")})
+			file := filepath.Join(t.TempDir(), "metadata")
+			code, stdout, stderr := w.Run("cluster", "snapshot", "save", file, "-o", "json")
+			require.Equal(t, exit.Unknown, code, stderr)
+			require.Regexp(t, `"incomplete": ?\[\s*"commits"\s*\]`, stdout)
+			require.FileExists(t, file)
+		})
 	})
-}
-
-func serverOn(t *testing.T, dir string) *clitest.World {
-	n, err := node.Open(t.Context(), node.Config{Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"), Listen: "127.0.0.1:0"})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	return &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
 }

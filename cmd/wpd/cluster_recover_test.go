@@ -116,67 +116,67 @@ func TestClusterRecover(t *testing.T) {
 // TestRestoreErrors: what is wrong is told with what to do, and nothing is
 // begun.
 func TestRestoreErrors(t *testing.T) {
-	t.Parallel()
-	w := clitest.EmbeddedWorld(t, t.TempDir())
-	w.OK("log", "create", "a")
-	metadata := w.Metadata()
-	file, damaged := clitest.InputFile(t, metadata), clitest.InputFile(t, metadata[:len(metadata)-5])
-	other := clitest.EmbeddedWorld(t, t.TempDir())
-	other.OK("log", "create", "a")
-	fresh := filepath.Join(t.TempDir(), "node")
-	for _, c := range []struct {
-		code int
-		says string
-		args []string
-	}{
-		{exit.Usage, "no bucket", []string{"recover", "--data-dir", fresh}},
-		{exit.Usage, "no data directory", []string{"recover", "--bucket", w.Bucket}},
-		{exit.NotFound, "no such file", []string{"snapshot", "restore", "/does/not/exist", "--bucket", w.Bucket, "--data-dir", fresh}},
-		{exit.NotFound, "no such file", []string{"recover", "--bucket", "file:///does/not/exist", "--data-dir", fresh}},
-		{exit.DataLoss, "it ends early", []string{"snapshot", "restore", damaged, "--bucket", w.Bucket, "--data-dir", fresh, "--yes"}},
-		{exit.Conflict, "belongs to cluster", []string{"snapshot", "restore", file, "--bucket", other.Bucket, "--data-dir", fresh, "--yes"}},
-		{exit.Conflict, "belongs to cluster", []string{"recover", "--bucket", other.Bucket, "--data-dir", w.Flags[3], "--yes"}},
-		{exit.Conflict, `belongs to node "n1"`, []string{"recover", "--bucket", w.Bucket, "--data-dir", w.Flags[3], "--node-id", "n7", "--yes"}},
-		{exit.Unexpected, "not one of wpd's", []string{"recover", "--bucket", w.Bucket, "--data-dir", filepath.Dir(file), "--yes"}},
-		{exit.Unexpected, "holds no cluster", []string{"recover", "--bucket", connect.FileURL(t.TempDir()), "--data-dir", fresh, "--yes"}},
-	} {
-		code, _, stderr := clitest.Run(append([]string{"cluster"}, c.args...)...)
-		require.Equal(t, c.code, code, "%v: %s", c.args, stderr)
-		require.Contains(t, stderr, c.says, c.args)
-	}
-	require.NoError(t, os.RemoveAll(filepath.Join(strings.TrimPrefix(w.Bucket, "file://"), "checkpoints")))
-	// For people, it says what it found, and what it can't know.
-	code, stdout, stderr := clitest.Run("cluster", "recover", "--bucket", w.Bucket, "--data-dir", fresh, "--yes")
-	require.Zero(t, code, stderr)
-	require.Contains(t, stdout, "no snapshot; rebuilt from the bucket")
-	require.NotContains(t, stdout, "wpd cluster upgrade")
-	require.Contains(t, stdout, "the trash is empty and has the default window")
-	require.Contains(t, stdout, "without any metadata, the recovery cannot know:")
-	require.Regexp(t, `incarnation +2, a new one, with node n1 as its only member`, stdout)
-	require.Contains(t, stderr, "start node n1 on it")
-	require.Contains(t, w.Fails(exit.Conflict, "log", "list"), "goes on as incarnation 2")
+	clitest.OnEmbedded(t, func(t *testing.T, w *clitest.World) {
+		w.OK("log", "create", "a")
+		metadata := w.Metadata()
+		file, damaged := clitest.InputFile(t, metadata), clitest.InputFile(t, metadata[:len(metadata)-5])
+		other := w.NewEmbedded(t.TempDir())
+		other.OK("log", "create", "a")
+		fresh := filepath.Join(t.TempDir(), "node")
+		for _, c := range []struct {
+			code int
+			says string
+			args []string
+		}{
+			{exit.Usage, "no bucket", []string{"recover", "--data-dir", fresh}},
+			{exit.Usage, "no data directory", []string{"recover", "--bucket", w.Bucket}},
+			{exit.NotFound, "no such file", []string{"snapshot", "restore", "/does/not/exist", "--bucket", w.Bucket, "--data-dir", fresh}},
+			{exit.NotFound, "no such file", []string{"recover", "--bucket", "file:///does/not/exist", "--data-dir", fresh}},
+			{exit.DataLoss, "it ends early", []string{"snapshot", "restore", damaged, "--bucket", w.Bucket, "--data-dir", fresh, "--yes"}},
+			{exit.Conflict, "belongs to cluster", []string{"snapshot", "restore", file, "--bucket", other.Bucket, "--data-dir", fresh, "--yes"}},
+			{exit.Conflict, "belongs to cluster", []string{"recover", "--bucket", other.Bucket, "--data-dir", w.Flags[3], "--yes"}},
+			{exit.Conflict, `belongs to node "n1"`, []string{"recover", "--bucket", w.Bucket, "--data-dir", w.Flags[3], "--node-id", "n7", "--yes"}},
+			{exit.Unexpected, "not one of wpd's", []string{"recover", "--bucket", w.Bucket, "--data-dir", filepath.Dir(file), "--yes"}},
+			{exit.Unexpected, "holds no cluster", []string{"recover", "--bucket", connect.FileURL(t.TempDir()), "--data-dir", fresh, "--yes"}},
+		} {
+			code, _, stderr := w.At().Run(append([]string{"cluster"}, c.args...)...)
+			require.Equal(t, c.code, code, "%v: %s", c.args, stderr)
+			require.Contains(t, stderr, c.says, c.args)
+		}
+		require.NoError(t, os.RemoveAll(filepath.Join(strings.TrimPrefix(w.Bucket, "file://"), "checkpoints")))
+		// For people, it says what it found, and what it can't know.
+		code, stdout, stderr := w.At().Run("cluster", "recover", "--bucket", w.Bucket, "--data-dir", fresh, "--yes")
+		require.Zero(t, code, stderr)
+		require.Contains(t, stdout, "no snapshot; rebuilt from the bucket")
+		require.NotContains(t, stdout, "wpd cluster upgrade")
+		require.Contains(t, stdout, "the trash is empty and has the default window")
+		require.Contains(t, stdout, "without any metadata, the recovery cannot know:")
+		require.Regexp(t, `incarnation +2, a new one, with node n1 as its only member`, stdout)
+		require.Contains(t, stderr, "start node n1 on it")
+		require.Contains(t, w.Fails(exit.Conflict, "log", "list"), "goes on as incarnation 2")
+	})
 }
 
 // TestRestoreOntoIncompleteCopy: the bucket is copied after 5 entries, and the metadata are
 // saved after 15. The preview, the restore and verify all exit with the code for data loss.
 func TestRestoreOntoIncompleteCopy(t *testing.T) {
-	t.Parallel()
-	w := clitest.EmbeddedWorld(t, t.TempDir())
-	w.AppendNumbers("a", 1, 5)
-	copied := filepath.Join(t.TempDir(), "copy")
-	require.NoError(t, os.CopyFS(copied, os.DirFS(strings.TrimPrefix(w.Bucket, "file://"))))
-	w.AppendNumbers("a", 6, 10)
-	bucket := connect.FileURL(copied)
-	restore := []string{"cluster", "snapshot", "restore", clitest.InputFile(t, w.Metadata()), "--bucket", bucket, "--data-dir", filepath.Join(t.TempDir(), "node")}
-	const lost = "log a (1), an unknown number of entries from LSN 6 on"
-	for _, x := range [][2]string{{"--dry-run", "nothing was changed"}, {"--yes", "the recovery is complete"}} {
-		code, stdout, stderr := clitest.Run(append(restore, x[0])...)
-		require.Equal(t, exit.DataLoss, code, stderr)
-		require.Contains(t, stdout, "lost: "+lost)
-		require.Contains(t, stdout, "it continues checkpoints/")
-		require.Contains(t, stderr, lost)
-		require.Contains(t, stderr, x[1])
-	}
-	code, stdout, _ := clitest.Run("verify", "--bucket", bucket)
-	require.Equal(t, exit.DataLoss, code, stdout)
+	clitest.OnEmbedded(t, func(t *testing.T, w *clitest.World) {
+		w.AppendNumbers("a", 1, 5)
+		copied := filepath.Join(t.TempDir(), "copy")
+		require.NoError(t, os.CopyFS(copied, os.DirFS(strings.TrimPrefix(w.Bucket, "file://"))))
+		w.AppendNumbers("a", 6, 10)
+		bucket := connect.FileURL(copied)
+		restore := []string{"cluster", "snapshot", "restore", clitest.InputFile(t, w.Metadata()), "--bucket", bucket, "--data-dir", filepath.Join(t.TempDir(), "node")}
+		const lost = "log a (1), an unknown number of entries from LSN 6 on"
+		for _, x := range [][2]string{{"--dry-run", "nothing was changed"}, {"--yes", "the recovery is complete"}} {
+			code, stdout, stderr := w.At().Run(append(restore, x[0])...)
+			require.Equal(t, exit.DataLoss, code, stderr)
+			require.Contains(t, stdout, "lost: "+lost)
+			require.Contains(t, stdout, "it continues checkpoints/")
+			require.Contains(t, stderr, lost)
+			require.Contains(t, stderr, x[1])
+		}
+		code, stdout, _ := w.At().Run("verify", "--bucket", bucket)
+		require.Equal(t, exit.DataLoss, code, stdout)
+	})
 }

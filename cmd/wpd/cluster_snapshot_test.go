@@ -11,9 +11,11 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
+// This needs real time: on fake time, a save ends within any timeout.
 func TestSnapshotSaveReplaces(t *testing.T) {
 	t.Parallel()
-	w, dir := clitest.ServerWorld(t), t.TempDir()
+	w := clitest.ServerWorld(t)
+	dir := t.TempDir()
 	file, link := filepath.Join(dir, "daily"), filepath.Join(dir, "link")
 	content := func(path string) string {
 		b, err := os.ReadFile(path)
@@ -31,7 +33,7 @@ func TestSnapshotSaveReplaces(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 0o640, info.Mode())
 
-	require.Contains(t, clitest.ServerWorld(t).Fails(exit.Conflict, "cluster", "snapshot", "save", file), "another cluster")
+	require.Contains(t, w.NewServer().Fails(exit.Conflict, "cluster", "snapshot", "save", file), "another cluster")
 	w.Fails(exit.Unavailable, "cluster", "snapshot", "save", file, "--timeout", "1ns")
 	require.Equal(t, saved, content(file))
 	entries, err := os.ReadDir(dir)

@@ -38,6 +38,7 @@ var flaws = map[string]fakes3.Flaw{"ignores": fakes3.Ignores, "races": fakes3.Ra
 // TestDoctor: a directory is a good bucket, for people and for programs, and is
 // left as it was.
 func TestDoctor(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "objects")
 	code, stdout, stderr := clitest.Run("doctor", "--bucket", connect.FileURL(dir), "--quick", "--rounds", "8", "--processes", "3", "-o", "json", "--speed=false")
 	require.Zero(t, code, stderr)

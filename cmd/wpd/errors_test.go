@@ -22,39 +22,39 @@ import (
 )
 
 func TestErrorsAsJSON(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	for args, want := range map[string]int{
-		"log show nothing -o json": exit.NotFound, "read a --nonsense -o json": exit.Usage,
-		"read a --limit x --output=json": exit.Usage, "log show -ojson": exit.Usage, "nonsense -o JSON": exit.Usage,
-	} {
-		code, stdout, stderr := w.Run(strings.Fields(args)...)
-		require.Equal(t, want, code, stderr)
-		require.Empty(t, stdout)
-		var f map[string]any
-		require.NoError(t, json.Unmarshal([]byte(stderr), &f), stderr)
-		require.EqualValues(t, want, f["exit_code"])
-		for _, key := range []string{"error", "command", "why", "try"} {
-			require.NotEmpty(t, f[key], key)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		for args, want := range map[string]int{
+			"log show nothing -o json": exit.NotFound, "read a --nonsense -o json": exit.Usage,
+			"read a --limit x --output=json": exit.Usage, "log show -ojson": exit.Usage, "nonsense -o JSON": exit.Usage,
+		} {
+			code, stdout, stderr := w.Run(strings.Fields(args)...)
+			require.Equal(t, want, code, stderr)
+			require.Empty(t, stdout)
+			var f map[string]any
+			require.NoError(t, json.Unmarshal([]byte(stderr), &f), stderr)
+			require.EqualValues(t, want, f["exit_code"])
+			for _, key := range []string{"error", "command", "why", "try"} {
+				require.NotEmpty(t, f[key], key)
+			}
 		}
-	}
+	})
 }
 
 func TestAdviceWorks(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	require.Contains(t, w.Fails(exit.NotFound, "log", "show", "a"), "try: wpd log list shows what is there (with the same --addr)\n")
-	w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
-	trim := func(want string) {
-		require.Contains(t, w.Fails(exit.NotFound, "log", "trim", "a", "--before", "99", "--yes"), "try: --before "+want+" ")
-		w.OK("log", "trim", "a", "--before", want, "--yes")
-	}
-	w.OK("log", "hold", "a", "h", "--from", "2")
-	trim("2")
-	require.Contains(t, w.Fails(exit.NotFound, "read", "a", "--from", "1"), "--from earliest")
-	require.Equal(t, "2\n3\n", w.OK("read", "a", "--from", "earliest"))
-	w.OK("log", "release", "a", "h")
-	trim("4")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		require.Contains(t, w.Fails(exit.NotFound, "log", "show", "a"), "try: wpd log list shows what is there (with the same --addr)\n")
+		w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
+		trim := func(want string) {
+			require.Contains(t, w.Fails(exit.NotFound, "log", "trim", "a", "--before", "99", "--yes"), "try: --before "+want+" ")
+			w.OK("log", "trim", "a", "--before", want, "--yes")
+		}
+		w.OK("log", "hold", "a", "h", "--from", "2")
+		trim("2")
+		require.Contains(t, w.Fails(exit.NotFound, "read", "a", "--from", "1"), "--from earliest")
+		require.Equal(t, "2\n3\n", w.OK("read", "a", "--from", "earliest"))
+		w.OK("log", "release", "a", "h")
+		trim("4")
+	})
 }
 
 // Every command and flag that advice names exists.

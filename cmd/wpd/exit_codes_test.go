@@ -15,6 +15,7 @@ import (
 )
 
 func TestExitCodesOfCommandLines(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		args   string
 		code   int
@@ -98,6 +99,7 @@ func TestExitCodesOfCommandLines(t *testing.T) {
 }
 
 func TestBrokenPipeIsQuiet(t *testing.T) {
+	t.Parallel()
 	require.False(t, exit.IsBrokenPipe(&net.OpError{Err: os.NewSyscallError("write", syscall.EPIPE)}), "a connection is no output of ours")
 	r, w, err := os.Pipe()
 	require.NoError(t, err)

@@ -13,45 +13,43 @@ import (
 )
 
 func TestExportAfterARecoveryWithNothingToCompare(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	before, after := clitest.ServerWorld(t), clitest.EmbeddedWorld(t, dir)
-	put := func(w *clitest.World, records string) {
-		w.OK("topic", "append", "t", "--key-separator", "=", clitest.InputFile(t, strings.ReplaceAll(records, " ", "\n")))
-	}
-	ofTopic := func() []string { return []string{"topic", "export", "t", "--to", t.TempDir()} }
-	kept, cleaned, trimmed, ofLog := ofTopic(), ofTopic(), ofTopic(), ofTopic()[1:]
-	before.OK("topic", "create", "t")
-	put(before, "a=1")
-	before.OK(kept...)
-	before.OK("backup", "--to", after.Bucket)
-	put(before, "gone=1 b=old")
-	for _, run := range [][]string{cleaned, trimmed, ofLog} {
-		before.OK(run...)
-	}
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		dir := t.TempDir()
+		before, after := base.NewServer(), base.NewEmbedded(dir)
+		put := func(w *clitest.World, records string) {
+			w.OK("topic", "append", "t", "--key-separator", "=", clitest.InputFile(t, strings.ReplaceAll(records, " ", "\n")))
+		}
+		ofTopic := func() []string { return []string{"topic", "export", "t", "--to", t.TempDir()} }
+		kept, cleaned, trimmed, ofLog := ofTopic(), ofTopic(), ofTopic(), ofTopic()[1:]
+		before.OK("topic", "create", "t")
+		put(before, "a=1")
+		before.OK(kept...)
+		before.OK("backup", "--to", after.Bucket)
+		put(before, "gone=1 b=old")
+		for _, run := range [][]string{cleaned, trimmed, ofLog} {
+			before.OK(run...)
+		}
 
-	after.OK("cluster", "recover", "--yes")
-	put(after, "b=1 b=2")
-	require.Empty(t, after.Said(kept...))
-	require.Contains(t, after.Fails(exit.Conflict, slices.Concat(cleaned, []string{"--accept-recovery"})...), "another entry")
+		after.OK("cluster", "recover", "--yes")
+		put(after, "b=1 b=2")
+		require.Empty(t, after.Said(kept...))
+		require.Contains(t, after.Fails(exit.Conflict, slices.Concat(cleaned, []string{"--accept-recovery"})...), "another entry")
 
-	n, err := node.Open(t.Context(), node.Config{Bucket: after.Bucket, DataDir: dir + "/node", Listen: "127.0.0.1:0"})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.Close()) }()
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
-	offline := &clitest.World{T: t, Flags: []string{"--bucket", after.Bucket}}
-	put(w, "b=3")
-	w.OK("topic", "set", "t", "--compact")
-	w.OK("gc", "run", "--wait")
-	require.Equal(t, "1\n3\n", w.OK("topic", "read", "t"))
+		w := base.Serve(node.Config{Bucket: after.Bucket, DataDir: dir + "/node"})
+		offline := after.Offline()
+		put(w, "b=3")
+		w.OK("topic", "set", "t", "--compact")
+		w.OK("gc", "run", "--wait")
+		require.Equal(t, "1\n3\n", w.OK("topic", "read", "t"))
 
-	require.Empty(t, w.Said(kept...), "it was compared in time")
-	require.Contains(t, w.Fails(exit.Conflict, cleaned...), "no longer has the last exported offset 2")
-	require.Len(t, exportedRecords(t, cleaned[4]), 3)
-	require.Contains(t, offline.Fails(exit.Conflict, ofLog...), "--accept-recovery")
-	require.Regexp(t, `exported +1 entry`, offline.OK(slices.Concat(ofLog, []string{"--accept-recovery"})...))
+		require.Empty(t, w.Said(kept...), "it was compared in time")
+		require.Contains(t, w.Fails(exit.Conflict, cleaned...), "no longer has the last exported offset 2")
+		require.Len(t, exportedRecords(t, cleaned[4]), 3)
+		require.Contains(t, offline.Fails(exit.Conflict, ofLog...), "--accept-recovery")
+		require.Regexp(t, `exported +1 entry`, offline.OK(slices.Concat(ofLog, []string{"--accept-recovery"})...))
 
-	w.OK("log", "trim", "t", "--before", "5", "--yes")
-	require.Empty(t, w.Said(ofLog...), "the bucket and the server name the same incarnation")
-	require.Contains(t, w.Said(trimmed...), "may join two histories")
+		w.OK("log", "trim", "t", "--before", "5", "--yes")
+		require.Empty(t, w.Said(ofLog...), "the bucket and the server name the same incarnation")
+		require.Contains(t, w.Said(trimmed...), "may join two histories")
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/tools/export"
+	"github.com/wpd-io/wpd/node"
 )
 
 func exportReport(w *clitest.World, args ...string) (r export.Report) {
@@ -51,7 +51,7 @@ func exportedUpTo(t *testing.T, dir string) (last int) {
 
 func TestExport(t *testing.T) {
 	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
-		alone := &clitest.World{T: t, Flags: []string{"--bucket", w.Bucket}}
+		alone := w.Offline()
 		input := clitest.InputFile(t, "{\"n\":1}\n{\"n\":2}\n{\"n\":\"x\"}\ntext\n")
 		dir := filepath.Join(t.TempDir(), "a #1?")
 		w.OK("append", "orders", "--create", input)
@@ -82,111 +82,112 @@ func TestExport(t *testing.T) {
 }
 
 func TestExportRefusals(t *testing.T) {
-	t.Parallel()
-	w, other := clitest.ServerWorld(t), clitest.ServerWorld(t)
-	w.AppendNumbers("orders", 1, 3)
-	other.AppendNumbers("orders", 1, 3)
-	dir := filepath.Join(t.TempDir(), "out")
-	for want, args := range map[string][]string{
-		"--to is missing":    {},
-		"want parquet":       {"--to", dir, "--format", "csv"},
-		"needs --follow":     {"--to", dir, "--flush-interval", "1s"},
-		"a positive time":    {"--to", dir, "--follow", "--flush-interval", "0"},
-		"the first LSN is 1": {"--to", dir, "--from", "0"},
-		"unknown type":       {"--to", dir, "--json-columns=a:long"},
-		"no field":           {"--to", dir, "--json-columns="},
-		"is a file":          {"--to", clitest.InputFile(t, "")},
-		"gone at once":       {"--to", "mem://"},
-		"no bucket name":     {"--to", "s3:/lake"},
-	} {
-		require.Contains(t, w.Fails(exit.Usage, append([]string{"export", "orders"}, args...)...), want)
-	}
-	w.Fails(exit.NotFound, "export", "none", "--to", dir)
-	require.NoDirExists(t, dir)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		other := w.NewServer()
+		w.AppendNumbers("orders", 1, 3)
+		other.AppendNumbers("orders", 1, 3)
+		dir := filepath.Join(t.TempDir(), "out")
+		for want, args := range map[string][]string{
+			"--to is missing":    {},
+			"want parquet":       {"--to", dir, "--format", "csv"},
+			"needs --follow":     {"--to", dir, "--flush-interval", "1s"},
+			"a positive time":    {"--to", dir, "--follow", "--flush-interval", "0"},
+			"the first LSN is 1": {"--to", dir, "--from", "0"},
+			"unknown type":       {"--to", dir, "--json-columns=a:long"},
+			"no field":           {"--to", dir, "--json-columns="},
+			"is a file":          {"--to", clitest.InputFile(t, "")},
+			"gone at once":       {"--to", "mem://"},
+			"no bucket name":     {"--to", "s3:/lake"},
+		} {
+			require.Contains(t, w.Fails(exit.Usage, append([]string{"export", "orders"}, args...)...), want)
+		}
+		w.Fails(exit.NotFound, "export", "none", "--to", dir)
+		require.NoDirExists(t, dir)
 
-	objects := strings.TrimPrefix(w.Bucket, "file://")
-	link := filepath.Join(t.TempDir(), "link")
-	require.NoError(t, os.Symlink(filepath.Join(objects, "chains"), link))
-	for _, to := range []string{objects, w.Bucket + "?prefix=out/", filepath.Join(objects, "out", "x"), filepath.Join(link, "out")} {
-		require.Contains(t, w.Fails(exit.Conflict, "export", "orders", "--to", to), "the cluster's own bucket", to)
-	}
-	require.NoDirExists(t, filepath.Join(objects, "out"))
-	require.Contains(t, w.Fails(exit.Conflict, "export", "orders", "--to", filepath.Dir(objects)), "not empty")
+		objects := strings.TrimPrefix(w.Bucket, "file://")
+		link := filepath.Join(t.TempDir(), "link")
+		require.NoError(t, os.Symlink(filepath.Join(objects, "chains"), link))
+		for _, to := range []string{objects, w.Bucket + "?prefix=out/", filepath.Join(objects, "out", "x"), filepath.Join(link, "out")} {
+			require.Contains(t, w.Fails(exit.Conflict, "export", "orders", "--to", to), "the cluster's own bucket", to)
+		}
+		require.NoDirExists(t, filepath.Join(objects, "out"))
+		require.Contains(t, w.Fails(exit.Conflict, "export", "orders", "--to", filepath.Dir(objects)), "not empty")
 
-	w.OK("export", "orders", "--to", dir)
-	require.Contains(t, other.Fails(exit.Conflict, "export", "orders", "--to", dir), "another cluster")
+		w.OK("export", "orders", "--to", dir)
+		require.Contains(t, other.Fails(exit.Conflict, "export", "orders", "--to", dir), "another cluster")
+	})
 }
 
 func TestExportAroundDamage(t *testing.T) {
-	t.Parallel()
-	home, dir := t.TempDir(), t.TempDir()
-	w := clitest.EmbeddedWorld(t, home)
-	for _, data := range []string{"first\n", "the damaged one\n", "third\n"} {
-		w.OK("append", "orders", "--create", clitest.InputFile(t, data))
-	}
-	objects, err := filepath.Glob(filepath.Join(home, "objects", "chains", "*", "*"))
-	require.NoError(t, err)
-	repair := func() { t.Fatal("no object has the entry") }
-	for _, object := range objects {
-		data, err := os.ReadFile(object)
-		require.NoError(t, err)
-		if damaged := strings.Replace(string(data), "damaged", "DAMAGED", 1); damaged != string(data) {
-			require.NoError(t, os.WriteFile(object, []byte(damaged), 0o600))
-			repair = func() { require.NoError(t, os.WriteFile(object, data, 0o600)) }
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		home, dir := t.TempDir(), t.TempDir()
+		w := base.NewEmbedded(home)
+		for _, data := range []string{"first\n", "the damaged one\n", "third\n"} {
+			w.OK("append", "orders", "--create", clitest.InputFile(t, data))
 		}
-	}
-	for _, w := range []*clitest.World{{T: t, Flags: []string{"--bucket", w.Bucket}}, w} {
-		code, stdout, stderr := w.Run("export", "orders", "--to", dir)
-		require.Equal(t, exit.DataLoss, code, stderr)
-		require.Regexp(t, `lost +LSNs 2 to 2`, stdout)
-		require.Len(t, exportedFiles(t, dir), 2)
-	}
-	repair()
-	require.EqualValues(t, 1, exportReport(w, "orders", "--to", dir).Entries)
-	require.Equal(t, 3, exportedUpTo(t, dir))
+		objects, err := filepath.Glob(filepath.Join(home, "objects", "chains", "*", "*"))
+		require.NoError(t, err)
+		repair := func() { t.Fatal("no object has the entry") }
+		for _, object := range objects {
+			data, err := os.ReadFile(object)
+			require.NoError(t, err)
+			if damaged := strings.Replace(string(data), "damaged", "DAMAGED", 1); damaged != string(data) {
+				require.NoError(t, os.WriteFile(object, []byte(damaged), 0o600))
+				repair = func() { require.NoError(t, os.WriteFile(object, data, 0o600)) }
+			}
+		}
+		for _, w := range []*clitest.World{w.Offline(), w} {
+			code, stdout, stderr := w.Run("export", "orders", "--to", dir)
+			require.Equal(t, exit.DataLoss, code, stderr)
+			require.Regexp(t, `lost +LSNs 2 to 2`, stdout)
+			require.Len(t, exportedFiles(t, dir), 2)
+		}
+		repair()
+		require.EqualValues(t, 1, exportReport(w, "orders", "--to", dir).Entries)
+		require.Equal(t, 3, exportedUpTo(t, dir))
+	})
 }
 
 func TestExportFollow(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	w.AppendNumbers("orders", 1, 2)
-	var processes []*clitest.Process
-	var dirs []string
-	for _, w := range []*clitest.World{w, {T: t, Flags: []string{"--bucket", w.Bucket}}} {
-		dir := t.TempDir()
-		processes = append(processes, w.Start("export", "orders", "--to", dir, "--follow", "--flush-interval", "1h", "-o", "json"))
-		dirs = append(dirs, dir)
-		require.Eventually(t, func() bool { return len(exportedFiles(t, dir)) > 0 }, time.Minute, 5*time.Millisecond)
-	}
-	w.AppendNumbers("orders", 3, 3)
-	for i, p := range processes {
-		p.Signal(os.Interrupt)
-		code, stdout := p.End()
-		require.Zero(t, code, p.Said())
-		require.Contains(t, stdout, `"tail_lsn":6`)
-		require.Equal(t, 5, exportedUpTo(t, dirs[i]))
-	}
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.AppendNumbers("orders", 1, 2)
+		var processes []*clitest.Process
+		var dirs []string
+		for _, w := range []*clitest.World{w, w.Offline()} {
+			dir := t.TempDir()
+			processes = append(processes, w.Go("export", "orders", "--to", dir, "--follow", "--flush-interval", "1h", "-o", "json"))
+			dirs = append(dirs, dir)
+			require.Eventually(t, func() bool { return len(exportedFiles(t, dir)) > 0 }, time.Minute, 5*time.Millisecond)
+		}
+		w.AppendNumbers("orders", 3, 3)
+		for i, p := range processes {
+			p.Interrupt()
+			code, stdout := p.End()
+			require.Zero(t, code, p.Said())
+			require.Contains(t, stdout, `"tail_lsn":6`)
+			require.Equal(t, 5, exportedUpTo(t, dirs[i]))
+		}
+	})
 }
 
 // Each pass of a follower opens the bucket again, and needs the keys again.
 func TestExportFollowsEncryptedBucket(t *testing.T) {
-	t.Parallel()
-	home, dir, bucket := t.TempDir(), t.TempDir(), connect.FileURL(t.TempDir())
-	master := filepath.Join(home, "master.key")
-	(&clitest.World{T: t}).OK("key", "generate", master)
-	alone := &clitest.World{T: t, Flags: []string{"--bucket", bucket, "--key-store", connect.FileURL(filepath.Join(home, "keys #1")), "--master-key-file", master}}
-	server, ready := alone.Start("serve", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--data-dir", filepath.Join(home, "node")), regexp.MustCompile(`ready grpc=(\S+) `)
-	require.Eventually(t, func() bool { return ready.MatchString(server.Said()) }, time.Minute, 10*time.Millisecond)
-	w := &clitest.World{T: t, Flags: []string{"--addr", ready.FindStringSubmatch(server.Said())[1]}}
-	w.OK("log", "create", "orders", "--encrypt")
-	w.AppendNumbers("orders", 1, 2)
-	p := alone.Start("export", "orders", "--to", dir, "--follow", "--flush-interval", "1h")
-	require.Eventually(t, func() bool { return len(exportedFiles(t, dir)) > 0 }, time.Minute, 5*time.Millisecond)
-	w.AppendNumbers("orders", 3, 3)
-	p.Signal(os.Interrupt)
-	code, _ := p.End()
-	require.Zero(t, code, p.Said())
-	require.Equal(t, 5, exportedUpTo(t, dir))
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		home, dir := t.TempDir(), t.TempDir()
+		keys := node.EncryptionConfig{KeyStore: connect.FileURL(filepath.Join(home, "keys #1")), MasterKeyFile: filepath.Join(home, "master.key")}
+		base.OK("key", "generate", keys.MasterKeyFile)
+		w := base.Serve(node.Config{Encryption: keys})
+		alone := base.At("--bucket", w.Bucket, "--key-store", keys.KeyStore, "--master-key-file", keys.MasterKeyFile)
+		w.OK("log", "create", "orders", "--encrypt")
+		w.AppendNumbers("orders", 1, 2)
+		p := alone.Go("export", "orders", "--to", dir, "--follow", "--flush-interval", "1h")
+		require.Eventually(t, func() bool { return len(exportedFiles(t, dir)) > 0 }, time.Minute, 5*time.Millisecond)
+		w.AppendNumbers("orders", 3, 3)
+		p.Interrupt()
+		code, _ := p.End()
+		require.Zero(t, code, p.Said())
+		require.Equal(t, 5, exportedUpTo(t, dir))
+	})
 }
 
 // TestExportKilledOnS3 kills an export whose upload hangs, so it leaves a claim without a file.

@@ -34,10 +34,7 @@ func exportedRecords(t *testing.T, dir string) (all []string) {
 func TestTopicExport(t *testing.T) {
 	t.Parallel()
 	ctx, dir := t.Context(), t.TempDir()
-	n, err := node.Open(ctx, node.Config{Bucket: "mem://", Listen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.Close()) }()
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
+	w := clitest.OnRealTime(t).Serve(node.Config{Bucket: "mem://", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})
 	run := func(flags ...string) []string {
 		return append([]string{"topic", "export", "shop..t", "--to", dir}, flags...)
 	}
@@ -50,7 +47,7 @@ func TestTopicExport(t *testing.T) {
 	require.Regexp(t, `exported +1 record`, w.OK(run()...))
 	require.Regexp(t, `exported +1 record`, w.OK("topic", "export", "shop/t", "--to", t.TempDir(), "--where", `size(headers) == 0 && key == "first"`))
 	w.OK("topic", "set", "shop/t", "--partitions", "3")
-	p, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr().String()), kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	p, err := kgo.NewClient(kgo.SeedBrokers(w.Node.KafkaAddr().String()), kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	require.NoError(t, err)
 	defer p.Close()
 	require.NoError(t, errors.Join(p.BeginTransaction(), p.ProduceSync(ctx, &kgo.Record{Topic: "shop..t", Partition: 1, Key: []byte("aborted")}).FirstErr()))
@@ -58,7 +55,7 @@ func TestTopicExport(t *testing.T) {
 	require.Contains(t, w.Said(run()...), "partition 1 ends at offset 0, before an open transaction")
 	require.Equal(t, []string{"0/0 first"}, exportedRecords(t, dir))
 
-	follower := w.Start(run("--follow", "--flush-interval", "50ms")...)
+	follower := w.Go(run("--follow", "--flush-interval", "50ms")...)
 	await := func(records int) {
 		require.Eventually(t, func() bool { return len(exportedRecords(t, dir)) >= records }, time.Minute, 10*time.Millisecond)
 	}

@@ -92,86 +92,86 @@ func TestGCAndDu(t *testing.T) {
 
 // A wrong directory or bucket is refused, and nothing is created in either.
 func TestGCRefusesWrongTargets(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	good, other := clitest.EmbeddedWorld(t, filepath.Join(dir, "good")), clitest.EmbeddedWorld(t, filepath.Join(dir, "other"))
-	good.OK("log", "create", "a")
-	other.OK("log", "create", "a")
-	goodDir, empty, absent := good.Flags[3], filepath.Join(dir, "empty"), filepath.Join(dir, "absent")
-	require.NoError(t, os.Mkdir(empty, 0o700))
-	before := filesIn(t, dir)
-	for _, c := range []struct {
-		bucket, dataDir string
-		code            int
-		why             string
-	}{
-		{good.Bucket, absent, exit.NotFound, "is not the data directory of a node"},
-		{good.Bucket, empty, exit.NotFound, "is not the data directory of a node"},
-		{"mem://", "", exit.NotFound, "holds no wpd cluster"},
-		{connect.FileURL(absent), goodDir, exit.NotFound, "no such file or directory"},
-		{connect.FileURL(empty), goodDir, exit.NotFound, "holds no wpd cluster"},
-		{other.Bucket, goodDir, exit.Conflict, goodDir},
-		{good.Bucket, "", exit.Usage, "--bucket needs --data-dir"},
-	} {
-		w := &clitest.World{T: t, Flags: []string{"--bucket", c.bucket, "--data-dir", c.dataDir}}
-		for _, args := range [][]string{{"gc", "run"}, {"du"}} {
-			require.Contains(t, w.Fails(c.code, args...), c.why)
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		dir := t.TempDir()
+		good, other := base.NewEmbedded(filepath.Join(dir, "good")), base.NewEmbedded(filepath.Join(dir, "other"))
+		good.OK("log", "create", "a")
+		other.OK("log", "create", "a")
+		goodDir, empty, absent := good.Flags[3], filepath.Join(dir, "empty"), filepath.Join(dir, "absent")
+		require.NoError(t, os.Mkdir(empty, 0o700))
+		before := filesIn(t, dir)
+		for _, c := range []struct {
+			bucket, dataDir string
+			code            int
+			why             string
+		}{
+			{good.Bucket, absent, exit.NotFound, "is not the data directory of a node"},
+			{good.Bucket, empty, exit.NotFound, "is not the data directory of a node"},
+			{"mem://", "", exit.NotFound, "holds no wpd cluster"},
+			{connect.FileURL(absent), goodDir, exit.NotFound, "no such file or directory"},
+			{connect.FileURL(empty), goodDir, exit.NotFound, "holds no wpd cluster"},
+			{other.Bucket, goodDir, exit.Conflict, goodDir},
+			{good.Bucket, "", exit.Usage, "--bucket needs --data-dir"},
+		} {
+			w := base.At("--bucket", c.bucket, "--data-dir", c.dataDir)
+			for _, args := range [][]string{{"gc", "run"}, {"du"}} {
+				require.Contains(t, w.Fails(c.code, args...), c.why)
+			}
+			require.Equal(t, before, filesIn(t, dir), c)
+			require.NoDirExists(t, absent)
 		}
-		require.Equal(t, before, filesIn(t, dir), c)
-		require.NoDirExists(t, absent)
-	}
-	require.Contains(t, good.Fails(exit.Usage, "du", "--prices", "storage=-1"), "is no price")
-	good.Fails(exit.Usage, "du", "a", "b")
-	good.Fails(exit.Usage, "gc", "run", "a")
+		require.Contains(t, good.Fails(exit.Usage, "du", "--prices", "storage=-1"), "is no price")
+		good.Fails(exit.Usage, "du", "a", "b")
+		good.Fails(exit.Usage, "gc", "run", "a")
 
-	n, err := node.Open(t.Context(), node.Config{Bucket: good.Bucket, DataDir: goodDir})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.Close()) }()
-	require.Regexp(t, `in use(?s:.*)--addr`, good.Fails(exit.Conflict, "gc", "status"))
+		n, err := node.Open(t.Context(), node.Config{Bucket: good.Bucket, DataDir: goodDir})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, n.Close()) }()
+		require.Regexp(t, `in use(?s:.*)--addr`, good.Fails(exit.Conflict, "gc", "status"))
+	})
 }
 
 // The data directory of one node of several is refused, and stays as it is.
 func TestGCRefusesAClusterMember(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	store, err := blobstore.Open(t.Context(), connect.FileURL(dir), blobstore.Options{})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, store.Close()) })
-	c := testcluster.New(t, 3, testcluster.WithStore(store.Raw()))
-	c.AwaitReady()
-	c.Kill(c.All()...)
-	member := c.SaveDir(0)
-	w := &clitest.World{T: t, Flags: []string{"--bucket", connect.FileURL(dir), "--data-dir", member}}
-	bucket, before := filesIn(t, dir), filesIn(t, member)
-	require.Regexp(t, `belongs to a member of a cluster(?s:.*)--addr`, w.Fails(exit.Conflict, "gc", "run"))
-	require.Equal(t, bucket, filesIn(t, dir))
-	require.Equal(t, before, filesIn(t, member))
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		dir := t.TempDir()
+		store, err := blobstore.Open(t.Context(), connect.FileURL(dir), blobstore.Options{})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, store.Close()) })
+		c := testcluster.New(t, 3, testcluster.WithStore(store.Raw()))
+		c.AwaitReady()
+		c.Kill(c.All()...)
+		member := c.SaveDir(0)
+		w := base.At("--bucket", connect.FileURL(dir), "--data-dir", member)
+		bucket, before := filesIn(t, dir), filesIn(t, member)
+		require.Regexp(t, `belongs to a member of a cluster(?s:.*)--addr`, w.Fails(exit.Conflict, "gc", "run"))
+		require.Equal(t, bucket, filesIn(t, dir))
+		require.Equal(t, before, filesIn(t, member))
+	})
 }
 
 // On the released data, the commands ask for the upgrade, and work after it.
 func TestGCNeedsUpgrade(t *testing.T) {
-	t.Parallel()
-	data := compat.ReleasedData(t)
-	commands := [][]string{{"gc", "status"}, {"gc", "pause"}, {"gc", "resume"}, {"gc", "run", "--dry-run"}, {"du"}, {"gc", "run", "--wait"}, {"gc", "run"}}
-	refused := func(w *clitest.World, commands [][]string) {
-		for _, args := range commands {
-			require.Regexp(t, `this needs feature level 2, the cluster is at 1.*\n  try: wpd cluster upgrade`, w.Fails(exit.Conflict, args...))
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		data := compat.ReleasedData(t)
+		commands := [][]string{{"gc", "status"}, {"gc", "pause"}, {"gc", "resume"}, {"gc", "run", "--dry-run"}, {"du"}, {"gc", "run", "--wait"}, {"gc", "run"}}
+		refused := func(w *clitest.World, commands [][]string) {
+			for _, args := range commands {
+				require.Regexp(t, `this needs feature level 2, the cluster is at 1.*\n  try: wpd cluster upgrade`, w.Fails(exit.Conflict, args...))
+			}
 		}
-	}
-	// The released node has crashed. A dry run leaves even its open chain as it is.
-	embedded := &clitest.World{T: t, Flags: []string{"--bucket", data.Bucket, "--data-dir", data.DataDir}}
-	bucket, dir := filesIn(t, data.Bucket), filesIn(t, data.DataDir)
-	require.Contains(t, embedded.Fails(exit.Conflict, "gc", "run", "--dry-run"), "feature level 2")
-	require.Equal(t, bucket, filesIn(t, data.Bucket))
-	require.Equal(t, dir, filesIn(t, data.DataDir))
-	refused(embedded, commands[:2])
-	n, err := node.Open(t.Context(), node.Config{Bucket: data.Bucket, DataDir: data.DataDir, Listen: "127.0.0.1:0"})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.Close()) }()
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
-	refused(w, commands)
-	w.OK("cluster", "upgrade")
-	for _, args := range commands {
-		w.OK(args...)
-	}
+		// The released node has crashed. A dry run leaves even its open chain as it is.
+		embedded := base.At("--bucket", data.Bucket, "--data-dir", data.DataDir)
+		bucket, dir := filesIn(t, data.Bucket), filesIn(t, data.DataDir)
+		require.Contains(t, embedded.Fails(exit.Conflict, "gc", "run", "--dry-run"), "feature level 2")
+		require.Equal(t, bucket, filesIn(t, data.Bucket))
+		require.Equal(t, dir, filesIn(t, data.DataDir))
+		refused(embedded, commands[:2])
+		w := base.Serve(node.Config{Bucket: data.Bucket, DataDir: data.DataDir})
+		refused(w, commands)
+		w.OK("cluster", "upgrade")
+		for _, args := range commands {
+			w.OK(args...)
+		}
+	})
 }

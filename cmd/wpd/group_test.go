@@ -18,12 +18,9 @@ import (
 func TestGroupCommands(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	n, err := node.Open(t.Context(), node.Config{
-		Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"), Listen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"},
+	w := clitest.OnRealTime(t).Serve(node.Config{
+		Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"), Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"},
 	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
 	for says, args := range map[string][]string{
 		"--to is missing":    {"reset", "g"},
 		"an offset from 0":   {"reset", "g", "--to", "start"},
@@ -41,7 +38,7 @@ func TestGroupCommands(t *testing.T) {
 		w.Fails(exit.NotFound, append([]string{"group"}, args...)...)
 	}
 
-	c, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr().String()), kgo.ClientID("app\x1b[2J"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	c, err := kgo.NewClient(kgo.SeedBrokers(w.Node.KafkaAddr().String()), kgo.ClientID("app\x1b[2J"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ConsumerGroup("g"), kgo.ConsumeTopics("shop..t"), kgo.DisableAutoCommit())
 	require.NoError(t, err)
 	defer c.Close()

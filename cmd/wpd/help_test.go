@@ -41,42 +41,43 @@ func TestHelp(t *testing.T) {
 }
 
 func TestCompletion(t *testing.T) {
-	w := clitest.ServerWorld(t)
-	for _, name := range []string{"orders", "orders/new", "photos"} {
-		w.OK("log", "create", name)
-	}
-	for args, want := range map[string][]string{
-		"log show ":                  {"orders", "orders/new", "photos"},
-		"log show ord":               {"orders", "orders/new"},
-		"read orders/":               {"orders/new"},
-		"append p":                   {"photos"},
-		"tail nosuch":                nil,
-		"log show orders ":           nil,
-		"log create ":                nil,
-		"read photos --format ":      entryformat.ForRead,
-		"append photos --format l":   {"lines", "length"},
-		"log list -o ":               {"table", "json", "yaml"},
-		"append photos --compress s": {"s2"},
-	} {
-		words := strings.Split(args, " ")
-		last := len(words) - 1
-		line := append([]string{"__complete"}, words[:last]...)
-		if !strings.HasPrefix(words[last-1], "-") { // otherwise it is a flag's value
-			line = append(line, w.Flags...)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		for _, name := range []string{"orders", "orders/new", "photos"} {
+			w.OK("log", "create", name)
 		}
-		code, out, said := clitest.Run(append(line, words[last])...)
-		require.Zero(t, code, said)
-		lines := strings.Split(strings.TrimSpace(out), "\n")
-		require.Equal(t, want, append([]string(nil), lines[:len(lines)-1]...), args)
-	}
-	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
-		code, out, said := clitest.Run("completion", shell)
-		require.Zero(t, code, said)
-		require.Contains(t, out, "wpd")
-	}
-	code, out, _ := clitest.Run("__complete", "log", "show", "--addr", "127.0.0.1:1", "")
-	require.Zero(t, code)
-	require.Equal(t, ":4\n", out, "no names, no files, no complaint")
+		for args, want := range map[string][]string{
+			"log show ":                  {"orders", "orders/new", "photos"},
+			"log show ord":               {"orders", "orders/new"},
+			"read orders/":               {"orders/new"},
+			"append p":                   {"photos"},
+			"tail nosuch":                nil,
+			"log show orders ":           nil,
+			"log create ":                nil,
+			"read photos --format ":      entryformat.ForRead,
+			"append photos --format l":   {"lines", "length"},
+			"log list -o ":               {"table", "json", "yaml"},
+			"append photos --compress s": {"s2"},
+		} {
+			words := strings.Split(args, " ")
+			last := len(words) - 1
+			line := append([]string{"__complete"}, words[:last]...)
+			if !strings.HasPrefix(words[last-1], "-") { // otherwise it is a flag's value
+				line = append(line, w.Flags...)
+			}
+			code, out, said := w.At().Run(append(line, words[last])...)
+			require.Zero(t, code, said)
+			lines := strings.Split(strings.TrimSpace(out), "\n")
+			require.Equal(t, want, append([]string(nil), lines[:len(lines)-1]...), args)
+		}
+		for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
+			code, out, said := w.At().Run("completion", shell)
+			require.Zero(t, code, said)
+			require.Contains(t, out, "wpd")
+		}
+		code, out, _ := w.At().Run("__complete", "log", "show", "--addr", "127.0.0.1:1", "")
+		require.Zero(t, code)
+		require.Equal(t, ":4\n", out, "no names, no files, no complaint")
+	})
 }
 
 func TestManPages(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/node"
@@ -15,37 +14,37 @@ import (
 
 // TestDrillIntoAnotherBucket recovers an older run while the original runs, with the original's key flags.
 func TestDrillIntoAnotherBucket(t *testing.T) {
-	t.Parallel()
-	w := newKeyWorld(t)
-	require.Regexp(t, `backup +none is recorded`, w.server.OK("status"))
-	w.server.OK("log", "create", "orders", "--encrypt")
-	w.server.AppendNumbers("orders", 1, 3)
-	_, err := node.Backup(t.Context(), w.node, node.BackupConfig{To: connect.FileURL(w.path("backup")), Keep: time.Hour})
-	require.NoError(t, err)
-	between := time.Now().Format(time.RFC3339Nano)
-	w.server.AppendNumbers("orders", 4, 3)
-	w.server.OK("backup", "--to", w.path("backup"))
-	keys := w.storedKeys()
+	withKeys(t, func(t *testing.T, w *keyWorld) {
+		require.Regexp(t, `backup +none is recorded`, w.server.OK("status"))
+		w.server.OK("log", "create", "orders", "--encrypt")
+		w.server.AppendNumbers("orders", 1, 3)
+		_, err := node.Backup(t.Context(), w.node, node.BackupConfig{To: connect.FileURL(w.path("backup")), Keep: time.Hour})
+		require.NoError(t, err)
+		between := time.Now().Format(time.RFC3339Nano)
+		w.server.AppendNumbers("orders", 4, 3)
+		w.server.OK("backup", "--to", w.path("backup"))
+		keys := w.storedKeys()
 
-	drill := &keyWorld{World: w.World, dir: w.dir, config: w.config}
-	drill.config.Bucket = connect.FileURL(w.path("drill"))
-	drill.config.DataDir = w.path("drill-node")
-	recovery := &clitest.World{T: t, Flags: []string{"--data-dir", drill.config.DataDir, "--yes"}}
-	require.Contains(t, recovery.Fails(exit.Usage, "cluster", "recover", "--bucket", connect.FileURL(w.path("backup"))), "--from COPY")
-	recovery.Flags = append(recovery.Flags, "--bucket", drill.config.Bucket)
-	require.Contains(t, recovery.Fails(exit.Usage, "cluster", "recover", "--from", ""), "--from is empty")
-	recovery.Flags = append(recovery.Flags, "--from", w.path("backup"))
-	require.Contains(t, recovery.Fails(exit.NotFound, "cluster", "recover", "--at", "-1h"), "wpd backup list")
-	recovery.OK("cluster", "recover", "--dry-run")
-	require.NoDirExists(t, w.path("drill/backup"))
-	var report struct{ Backup node.RecoveredBackup }
-	require.NoError(t, json.Unmarshal([]byte(recovery.OK("cluster", "recover", "--at", between, "-o", "json")), &report))
-	require.NotZero(t, report.Backup.CopiedObjects)
+		drill := &keyWorld{World: w.World, dir: w.dir, config: w.config}
+		drill.config.Bucket = connect.FileURL(w.path("drill"))
+		drill.config.DataDir = w.path("drill-node")
+		recovery := w.At("--data-dir", drill.config.DataDir, "--yes")
+		require.Contains(t, recovery.Fails(exit.Usage, "cluster", "recover", "--bucket", connect.FileURL(w.path("backup"))), "--from COPY")
+		recovery.Flags = append(recovery.Flags, "--bucket", drill.config.Bucket)
+		require.Contains(t, recovery.Fails(exit.Usage, "cluster", "recover", "--from", ""), "--from is empty")
+		recovery.Flags = append(recovery.Flags, "--from", w.path("backup"))
+		require.Contains(t, recovery.Fails(exit.NotFound, "cluster", "recover", "--at", "-1h"), "wpd backup list")
+		recovery.OK("cluster", "recover", "--dry-run")
+		require.NoDirExists(t, w.path("drill/backup"))
+		var report struct{ Backup node.RecoveredBackup }
+		require.NoError(t, json.Unmarshal([]byte(recovery.OK("cluster", "recover", "--at", between, "-o", "json")), &report))
+		require.NotZero(t, report.Backup.CopiedObjects)
 
-	require.NoError(t, drill.start())
-	drill.server.RequireNumbers("orders", 3)
-	require.Contains(t, drill.server.Fails(exit.Conflict, "log", "delete", "orders", "--erase", "--yes"), "wpd key adopt")
-	require.Equal(t, keys, w.storedKeys())
-	w.server.RequireNumbers("orders", 6)
-	require.Regexp(t, `backup +.* ago .*/backup\n`, w.server.OK("status"))
+		require.NoError(t, drill.start())
+		drill.server.RequireNumbers("orders", 3)
+		require.Contains(t, drill.server.Fails(exit.Conflict, "log", "delete", "orders", "--erase", "--yes"), "wpd key adopt")
+		require.Equal(t, keys, w.storedKeys())
+		w.server.RequireNumbers("orders", 6)
+		require.Regexp(t, `backup +.* ago .*/backup\n`, w.server.OK("status"))
+	})
 }

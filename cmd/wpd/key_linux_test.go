@@ -31,7 +31,7 @@ func TestEncryptionPage(t *testing.T) {
 
 func TestKeyEraseAsksOnTerminal(t *testing.T) {
 	t.Parallel()
-	w := newKeyWorld(t)
+	w := newKeyWorld(clitest.OnRealTime(t))
 	w.server.OK("log", "create", "orders", "--encrypt")
 	id := w.keyOf("orders")
 	w.server.OK("log", "delete", "orders", "--yes")
@@ -48,8 +48,8 @@ func TestKeyEraseAsksOnTerminal(t *testing.T) {
 
 func TestUnconfirmedKeyRotateAsksOnTerminal(t *testing.T) {
 	t.Parallel()
-	w := newKeyWorld(t)
-	elsewhere := w.with(newKeyWorld(t).server, "keys", "old.key")
+	w := newKeyWorld(clitest.OnRealTime(t))
+	elsewhere := w.with(newKeyWorld(clitest.OnRealTime(t)).server, "keys", "old.key")
 	for _, answer := range []string{"no", "rotate"} {
 		w.server.OK("key", "status")
 		x := clitest.StartTerminal(elsewhere, nil, "key", "rotate", "--new-master-key-file", w.path("new.key"))
@@ -65,7 +65,7 @@ func TestUnconfirmedKeyRotateAsksOnTerminal(t *testing.T) {
 // The drill's server has the default address, so no command names it.
 func TestKeyRotateAsksTheDefaultServer(t *testing.T) {
 	t.Parallel()
-	w := newKeyWorld(t)
+	w := newKeyWorld(clitest.OnRealTime(t))
 	w.server.OK("log", "create", "orders", "--encrypt")
 	w.server.OK("backup", "--to", w.path("backup"))
 	out, err := clitest.RunIsolated(t, "cd '"+w.dir+"'"+`

@@ -37,33 +37,38 @@ type keyWorld struct {
 	server         *clitest.World
 }
 
-func newKeyWorld(t *testing.T) *keyWorld {
-	w := &keyWorld{World: &clitest.World{T: t}, dir: t.TempDir()}
+// withKeys runs a test against a keyWorld, on fake time.
+func withKeys(t *testing.T, test func(t *testing.T, w *keyWorld)) {
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) { test(t, newKeyWorld(base)) })
+}
+
+func newKeyWorld(base *clitest.World) *keyWorld {
+	w := &keyWorld{World: base, dir: base.T.TempDir()}
 	for _, name := range []string{"old.key", "new.key", "other.key"} {
 		w.OK("key", "generate", w.path(name))
 	}
 	w.config = node.Config{
-		Bucket: connect.FileURL(w.path("objects")), DataDir: w.path("node"), Listen: "127.0.0.1:0",
+		Bucket: connect.FileURL(w.path("objects")), DataDir: w.path("node"),
 		Encryption: node.EncryptionConfig{KeyStore: connect.FileURL(w.path("keys")), MasterKeyFile: w.path("old.key")},
 	}
-	require.NoError(t, w.start())
+	require.NoError(w.T, w.start())
 	return w
 }
 
 func (w *keyWorld) path(name string) string { return filepath.Join(w.dir, name) }
 
 func (w *keyWorld) start() error {
-	n, err := node.Open(w.T.Context(), w.config)
+	server, err := w.TryServe(w.config)
 	if err == nil {
-		w.T.Cleanup(func() { require.NoError(w.T, n.Close()) })
-		w.node, w.server = n, &clitest.World{T: w.T, Flags: []string{"--addr", n.Addr().String()}}
+		w.node = server.Node
+		w.server = server
 	}
 	return err
 }
 
 // with adds the flags of a key store and a master key.
 func (w *keyWorld) with(base *clitest.World, store, master string) *clitest.World {
-	return &clitest.World{T: w.T, Flags: append(slices.Clone(base.Flags), "--key-store", w.path(store), "--master-key-file", w.path(master))}
+	return base.At(append(slices.Clone(base.Flags), "--key-store", w.path(store), "--master-key-file", w.path(master))...)
 }
 
 func (w *keyWorld) keyOf(log string) string {
@@ -74,7 +79,7 @@ func (w *keyWorld) keyOf(log string) string {
 
 // eraseKey calls the server without the checks of wpd key erase.
 func (w *keyWorld) eraseKey(id string) error {
-	cc, err := grpc.NewClient(w.node.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	cc, err := grpc.NewClient(w.node.Addr().String(), grpc.WithContextDialer(w.DialContext), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(w.T, err)
 	defer func() { require.NoError(w.T, cc.Close()) }()
 	_, err = adminv1.NewKeyServiceClient(cc).EraseKey(w.T.Context(), &adminv1.EraseKeyRequest{KeyId: id})
@@ -83,7 +88,7 @@ func (w *keyWorld) eraseKey(id string) error {
 
 func TestKeyRotateUnderLoad(t *testing.T) {
 	t.Parallel()
-	w := newKeyWorld(t)
+	w := newKeyWorld(clitest.OnRealTime(t))
 	require.Contains(t, w.Fails(exit.Conflict, "key", "generate", w.path("old.key")), "wpd key rotate")
 	w.server.OK("log", "create", "orders", "--encrypt")
 	log, err := w.node.Client().Log(t.Context(), "orders")
@@ -131,89 +136,89 @@ func TestKeyRotateUnderLoad(t *testing.T) {
 }
 
 func TestKeyLossBackupAndErasure(t *testing.T) {
-	t.Parallel()
-	w := newKeyWorld(t)
-	for _, name := range []string{"orders", "deleted"} {
-		w.server.OK("log", "create", name, "--encrypt")
-		w.server.AppendNumbers(name, 1, 3)
-	}
-	orders, deleted := w.keyOf("orders"), w.keyOf("deleted")
-	store := w.with(w.World, "keys", "old.key")
-	require.Contains(t, store.OK("key", "backup", "--to", w.path("copy")), "2 of 2 keys")
-	store.Fails(exit.Usage, "key", "backup", "--to", w.path("keys/copy"))
-	store.Fails(exit.Conflict, "key", "backup", "--to", w.path("objects"))
-	store.Fails(exit.Conflict, "key", "backup", "--to", w.path("objects/keys"))
-	w.server.OK("backup", "--to", w.path("backup"))
-	backup := &clitest.World{T: t, Flags: []string{"--bucket", connect.FileURL(w.path("backup"))}}
+	withKeys(t, func(t *testing.T, w *keyWorld) {
+		for _, name := range []string{"orders", "deleted"} {
+			w.server.OK("log", "create", name, "--encrypt")
+			w.server.AppendNumbers(name, 1, 3)
+		}
+		orders, deleted := w.keyOf("orders"), w.keyOf("deleted")
+		store := w.with(w.World, "keys", "old.key")
+		require.Contains(t, store.OK("key", "backup", "--to", w.path("copy")), "2 of 2 keys")
+		store.Fails(exit.Usage, "key", "backup", "--to", w.path("keys/copy"))
+		store.Fails(exit.Conflict, "key", "backup", "--to", w.path("objects"))
+		store.Fails(exit.Conflict, "key", "backup", "--to", w.path("objects/keys"))
+		w.server.OK("backup", "--to", w.path("backup"))
+		backup := w.At("--bucket", connect.FileURL(w.path("backup")))
 
-	require.NoError(t, os.Remove(w.path("keys/keys/"+orders)))
-	w.server.RequireNumbers("orders", 3)
-	code, stdout, _ := w.with(w.server, "keys", "old.key").Run("key", "status")
-	require.Equal(t, exit.NotFound, code)
-	require.Regexp(t, orders+` +missing .* orders`, stdout)
-	require.NoError(t, w.node.Close())
-	require.NoError(t, w.start())
-	code, _, said := w.server.Run("read", "orders")
-	require.NotContains(t, []int{exit.Done, exit.DataLoss}, code)
-	require.Contains(t, said, "the key is missing")
-	w.with(w.World, "copy", "old.key").OK("key", "backup", "--to", w.path("keys"))
-	w.server.RequireNumbers("orders", 3)
+		require.NoError(t, os.Remove(w.path("keys/keys/"+orders)))
+		w.server.RequireNumbers("orders", 3)
+		code, stdout, _ := w.with(w.server, "keys", "old.key").Run("key", "status")
+		require.Equal(t, exit.NotFound, code)
+		require.Regexp(t, orders+` +missing .* orders`, stdout)
+		require.NoError(t, w.node.Close())
+		require.NoError(t, w.start())
+		code, _, said := w.server.Run("read", "orders")
+		require.NotContains(t, []int{exit.Done, exit.DataLoss}, code)
+		require.Contains(t, said, "the key is missing")
+		w.with(w.World, "copy", "old.key").OK("key", "backup", "--to", w.path("keys"))
+		w.server.RequireNumbers("orders", 3)
 
-	admin := w.with(w.server, "keys", "old.key")
-	require.Contains(t, admin.Fails(exit.Conflict, "key", "erase", deleted), "used by log deleted")
-	w.server.OK("log", "fork", "deleted", "fork")
-	w.server.OK("log", "delete", "deleted", "--yes")
-	require.Contains(t, admin.Fails(exit.Conflict, "key", "erase", deleted), "used by log fork")
-	require.ErrorIs(t, w.eraseKey(deleted), wpd.ErrInvalid, "the server checks too")
-	require.ErrorIs(t, w.eraseKey(strings.Repeat("0", 32)), wpd.ErrInvalid, "the id of no key")
-	w.server.OK("log", "delete", "fork", "--yes", "--erase")
-	require.Regexp(t, deleted+` .* deleted \(in the trash\)\n(?s:.*)can be unwrapped\n`, admin.OK("key", "status", "--all"))
-	w.server.OK("gc", "run", "--wait")
-	require.Contains(t, admin.OK("key", "status"), "1 used by no log")
-	admin.Fails(exit.Usage, "key", "erase", "deleted")
-	admin.Fails(exit.NotFound, "key", "erase", strings.Repeat("0", 32))
-	require.Contains(t, w.with(newKeyWorld(t).server, "keys", "old.key").Fails(exit.Conflict, "key", "erase", orders), "wrong key store")
+		admin := w.with(w.server, "keys", "old.key")
+		require.Contains(t, admin.Fails(exit.Conflict, "key", "erase", deleted), "used by log deleted")
+		w.server.OK("log", "fork", "deleted", "fork")
+		w.server.OK("log", "delete", "deleted", "--yes")
+		require.Contains(t, admin.Fails(exit.Conflict, "key", "erase", deleted), "used by log fork")
+		require.ErrorIs(t, w.eraseKey(deleted), wpd.ErrInvalid, "the server checks too")
+		require.ErrorIs(t, w.eraseKey(strings.Repeat("0", 32)), wpd.ErrInvalid, "the id of no key")
+		w.server.OK("log", "delete", "fork", "--yes", "--erase")
+		require.Regexp(t, deleted+` .* deleted \(in the trash\)\n(?s:.*)can be unwrapped\n`, admin.OK("key", "status", "--all"))
+		w.server.OK("gc", "run", "--wait")
+		require.Contains(t, admin.OK("key", "status"), "1 used by no log")
+		admin.Fails(exit.Usage, "key", "erase", "deleted")
+		admin.Fails(exit.NotFound, "key", "erase", strings.Repeat("0", 32))
+		require.Contains(t, w.with(newKeyWorld(w.World).server, "keys", "old.key").Fails(exit.Conflict, "key", "erase", orders), "wrong key store")
 
-	w.with(backup, "keys", "old.key").RequireNumbers("deleted", 3)
-	admin.OK("key", "erase", deleted)
-	require.Contains(t, w.with(backup, "keys", "old.key").Fails(exit.NotFound, "read", "deleted"), "erased")
-	w.with(backup, "copy", "old.key").RequireNumbers("deleted", 3)
-	require.Contains(t, store.OK("key", "backup", "--to", w.path("copy")), "1 erased key")
-	require.Contains(t, w.with(backup, "copy", "old.key").Fails(exit.NotFound, "read", "deleted"), "erased")
-	w.with(backup, "copy", "old.key").RequireNumbers("orders", 3)
+		w.with(backup, "keys", "old.key").RequireNumbers("deleted", 3)
+		admin.OK("key", "erase", deleted)
+		require.Contains(t, w.with(backup, "keys", "old.key").Fails(exit.NotFound, "read", "deleted"), "erased")
+		w.with(backup, "copy", "old.key").RequireNumbers("deleted", 3)
+		require.Contains(t, store.OK("key", "backup", "--to", w.path("copy")), "1 erased key")
+		require.Contains(t, w.with(backup, "copy", "old.key").Fails(exit.NotFound, "read", "deleted"), "erased")
+		w.with(backup, "copy", "old.key").RequireNumbers("orders", 3)
+	})
 }
 
 func TestKeyFlagsWithoutAServer(t *testing.T) {
-	t.Parallel()
-	w := newKeyWorld(t)
-	w.server.OK("log", "create", "orders", "--encrypt")
-	w.server.OK("append", "orders", clitest.InputFile(t, "a secret entry\n"))
-	require.Contains(t, w.with(w.server, "keys", "old.key").Fails(exit.Usage, "read", "orders"), "a server has its own keys")
-	require.NotContains(t, w.server.OK("verify"), "checksums only")
-	require.NoError(t, w.node.Close())
+	withKeys(t, func(t *testing.T, w *keyWorld) {
+		w.server.OK("log", "create", "orders", "--encrypt")
+		w.server.OK("append", "orders", clitest.InputFile(t, "a secret entry\n"))
+		require.Contains(t, w.with(w.server, "keys", "old.key").Fails(exit.Usage, "read", "orders"), "a server has its own keys")
+		require.NotContains(t, w.server.OK("verify"), "checksums only")
+		require.NoError(t, w.node.Close())
 
-	bucket := &clitest.World{T: t, Flags: []string{"--bucket", w.config.Bucket}}
-	keyed, wrong := w.with(bucket, "keys", "old.key"), w.with(bucket, "keys", "other.key")
-	require.NotContains(t, bucket.OK("verify"), "note: foreign")
-	require.Contains(t, bucket.OK("verify"), "checksums only")
-	require.NotContains(t, keyed.OK("verify"), "checksums only")
-	require.Equal(t, "a secret entry\n", keyed.OK("read", "orders"))
-	require.Equal(t, "a secret entry\n", keyed.OK("read", "orders", "--data-dir", w.config.DataDir))
-	keyed.OK("export", "orders", "--to", w.path("export"))
-	require.Contains(t, bucket.Fails(exit.Unavailable, "read", "orders"), `log "orders": no usable key: no key store is configured: encrypted logs need --key-store`)
-	wrong.Fails(exit.Conflict, "read", "orders")
-	wrong.Fails(exit.Conflict, "verify")
+		bucket := w.At("--bucket", w.config.Bucket)
+		keyed, wrong := w.with(bucket, "keys", "old.key"), w.with(bucket, "keys", "other.key")
+		require.NotContains(t, bucket.OK("verify"), "note: foreign")
+		require.Contains(t, bucket.OK("verify"), "checksums only")
+		require.NotContains(t, keyed.OK("verify"), "checksums only")
+		require.Equal(t, "a secret entry\n", keyed.OK("read", "orders"))
+		require.Equal(t, "a secret entry\n", keyed.OK("read", "orders", "--data-dir", w.config.DataDir))
+		keyed.OK("export", "orders", "--to", w.path("export"))
+		require.Contains(t, bucket.Fails(exit.Unavailable, "read", "orders"), `log "orders": no usable key: no key store is configured: encrypted logs need --key-store`)
+		wrong.Fails(exit.Conflict, "read", "orders")
+		wrong.Fails(exit.Conflict, "verify")
 
-	var shown, hidden string
-	objects, err := filepath.Glob(w.path("objects/chains/*/*"))
-	require.NoError(t, err)
-	for _, path := range objects {
-		shown += w.with(w.World, "keys", "old.key").OK("inspect", path, "--entries")
-		hidden += w.OK("inspect", path, "--entries")
-	}
-	require.Contains(t, shown, "a secret entry")
-	require.NotContains(t, hidden, "a secret entry")
-	require.Contains(t, hidden, "encrypted; --key-store")
+		var shown, hidden string
+		objects, err := filepath.Glob(w.path("objects/chains/*/*"))
+		require.NoError(t, err)
+		for _, path := range objects {
+			shown += w.with(w.World, "keys", "old.key").OK("inspect", path, "--entries")
+			hidden += w.OK("inspect", path, "--entries")
+		}
+		require.Contains(t, shown, "a secret entry")
+		require.NotContains(t, hidden, "a secret entry")
+		require.Contains(t, hidden, "encrypted; --key-store")
+	})
 }
 
 func TestServeRefusesKeySettings(t *testing.T) {

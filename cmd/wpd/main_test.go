@@ -19,6 +19,7 @@ import (
 func TestMain(m *testing.M) { os.Exit(clitest.Main(m, rootcmd.Run)) }
 
 func TestVersion(t *testing.T) {
+	t.Parallel()
 	_, table, _ := clitest.Run("version")
 	require.Regexp(t, `^wpd .* go1\.\S+ \w+/\w+\n$`, table)
 	_, js, _ := clitest.Run("version", "-o", "json")

@@ -16,6 +16,7 @@ import (
 
 // What destroys asks on a terminal, and does nothing without the right answer.
 func TestConfirmOnTerminal(t *testing.T) {
+	t.Parallel()
 	w := clitest.ServerWorld(t)
 	w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
 	for _, c := range []struct {
@@ -53,6 +54,7 @@ func TestConfirmOnTerminal(t *testing.T) {
 // So does what begins another incarnation of a cluster: until then the present one
 // goes on.
 func TestRecoverOnTerminal(t *testing.T) {
+	t.Parallel()
 	w := clitest.EmbeddedWorld(t, t.TempDir())
 	w.OK("log", "create", "a")
 	restore := "cluster snapshot restore " + clitest.InputFile(t, w.Metadata())
@@ -104,6 +106,7 @@ func TestAppendOnTerminal(t *testing.T) {
 
 // Long work is seen to go on, on a terminal, and leaves no trace there.
 func TestProgressOnTerminal(t *testing.T) {
+	t.Parallel()
 	w := clitest.ServerWorld(t)
 	r, in, err := os.Pipe()
 	require.NoError(t, err)

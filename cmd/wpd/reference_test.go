@@ -11,6 +11,7 @@ import (
 )
 
 func TestCommandPagesAreCurrent(t *testing.T) {
+	t.Parallel()
 	const kept = "../../docs/reference/commands"
 	fresh := t.TempDir()
 	code, _, said := clitest.Run("command-docs", fresh)

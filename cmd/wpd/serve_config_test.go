@@ -49,6 +49,7 @@ func TestConfigShow(t *testing.T) {
 
 // The help of wpd serve lists every flag once, in groups, the main ones first.
 func TestServeHelpGroupsFlags(t *testing.T) {
+	t.Parallel()
 	code, help, stderr := clitest.Run("serve", "--help")
 	require.Zero(t, code, stderr)
 	require.Regexp(t, `(?s)\nExamples:\n.*\nMain flags:\n +--bucket .*\nThe cluster:\n +--join .*\nClients:\n.*\nOther flags:\n.*--output `, help)
@@ -64,6 +65,7 @@ func TestServeHelpGroupsFlags(t *testing.T) {
 }
 
 func TestConfigShowRefusesWhatServeRefuses(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for flags, want := range map[string]string{
 		"--bucket our-wal":                               "no scheme",

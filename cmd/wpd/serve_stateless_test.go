@@ -11,6 +11,7 @@ import (
 )
 
 func TestServeStateless(t *testing.T) {
+	t.Parallel()
 	serve := []string{"serve", "--stateless", "--bucket", "file://" + t.TempDir()}
 	first := clitest.Serve(t, serve...).WaitReady()
 	w := &clitest.World{T: t, Flags: []string{"--addr", first.GRPC}}

@@ -134,6 +134,7 @@ func (a *appender) count() int {
 // middle of appends ends it in good order, with exit code 0; what was
 // acknowledged is there, and the chain is sealed.
 func TestServe(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	config := filepath.Join(dir, "wpd.yaml")
 	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "bucket: %s\ndata_dir: %s\nnode_id: alpha\nwindow: 4\n",
@@ -183,6 +184,7 @@ func TestServe(t *testing.T) {
 // If a port or a data directory is in use, the error says by what, and what to do.
 // The server that uses it is not disturbed.
 func TestServeInUse(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := clitest.Serve(t, onDir(dir)...).WaitReady()
 	clitest.Serve(t, onDir(dir)...).Fails(exit.Conflict, "is in use", "stop that process")
@@ -195,6 +197,7 @@ func TestServeInUse(t *testing.T) {
 }
 
 func TestServeRefuses(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
@@ -224,6 +227,7 @@ func TestServeRefuses(t *testing.T) {
 
 // TestServeInsecure: what others can reach is warned of at every start.
 func TestServeInsecure(t *testing.T) {
+	t.Parallel()
 	s := clitest.Serve(t, onDir(t.TempDir(), "--listen", ":0", "--insecure", "--log-level", "warn")...).WaitReady()
 	require.Regexp(t, `level=WARN msg="TLS is not required[^\n]*listener=grpc`, s.Said())
 	require.Equal(t, 1, strings.Count(s.Said(), "TLS is not required"))
@@ -232,6 +236,7 @@ func TestServeInsecure(t *testing.T) {
 // TestServeBucketRefuses: a bucket that does not let us in is an error, not a
 // wait.
 func TestServeBucketRefuses(t *testing.T) {
+	t.Parallel()
 	bucket := clitest.NewS3(t)
 	bucket.Refuse.Store(true)
 	s := clitest.ServeBinary(t, os.Args[0], bucket.Env(), "serve", "--bucket", bucket.BucketURL(), "--data-dir", t.TempDir()+"/n")
@@ -242,6 +247,7 @@ func TestServeBucketRefuses(t *testing.T) {
 // TestServeSecondSignal: while a drain waits for a store that hangs, a second
 // signal ends the process at once; the next start seals, and all is there.
 func TestServeSecondSignal(t *testing.T) {
+	t.Parallel()
 	bucket := clitest.NewS3(t)
 	dir := t.TempDir()
 	s := clitest.ServeBinary(t, os.Args[0], bucket.Env(), "serve", "--bucket", bucket.BucketURL(), "--data-dir", dir).WaitReady()
@@ -290,6 +296,7 @@ func TestServeSecondSignal(t *testing.T) {
 // TestServeGivesUp: a store that hangs keeps a server from stopping for no
 // longer than its close timeout; that it left something is an error.
 func TestServeGivesUp(t *testing.T) {
+	t.Parallel()
 	bucket := clitest.NewS3(t)
 	s := clitest.ServeBinary(t, os.Args[0], bucket.Env(), "serve", "--bucket", bucket.BucketURL(), "--data-dir", t.TempDir(), "--close-timeout", "500ms").WaitReady()
 	bucket.Hang("chains/")
@@ -305,6 +312,7 @@ func TestServeGivesUp(t *testing.T) {
 // TestServeFails: a node that can't write any more ends its process, and says
 // why.
 func TestServeFails(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := clitest.Serve(t, onDir(dir)...).WaitReady()
 	chains, err := filepath.Glob(filepath.Join(dir, "objects", "chains", "*"))
@@ -322,6 +330,7 @@ func TestServeFails(t *testing.T) {
 // TestServeJSON: with log_format json, all that a server says is JSON, "ready"
 // included, whatever the level.
 func TestServeJSON(t *testing.T) {
+	t.Parallel()
 	s := clitest.Serve(t, onDir(t.TempDir(), "--log-format", "json", "--log-level", "error")...)
 	s.WaitSaid(`"msg":"ready"`)
 	s.Signal(syscall.SIGTERM)
@@ -341,6 +350,7 @@ func TestServeJSON(t *testing.T) {
 // TestServeMemory: the runtime's limit follows from the settings, unless the
 // environment has one.
 func TestServeMemory(t *testing.T) {
+	t.Parallel()
 	for env, want := range map[string]string{
 		"X=1":               fmt.Sprintf("%.0f", float64(96<<20+1<<20+memory.Overhead+memory.NodeBallast)),
 		"GOMEMLIMIT=123MiB": fmt.Sprintf("%.0f", float64(123<<20)),
@@ -376,6 +386,7 @@ func TestServeIdleMemory(t *testing.T) {
 // TestDev: a server for trying things says where it is and where its data are,
 // works, and without --dir leaves nothing behind.
 func TestDev(t *testing.T) {
+	t.Parallel()
 	tmp := t.TempDir()
 	s := clitest.ServeBinary(t, os.Args[0], []string{"TMPDIR=" + tmp}, "dev").WaitReady()
 	banner, _, _ := strings.Cut(s.Said(), "ready ")
@@ -409,6 +420,7 @@ func TestDev(t *testing.T) {
 // TestDevKeeps: with --dir, the next one goes on where the last one was, also
 // after a crash.
 func TestDevKeeps(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "new", "dir")
 	for life := range 3 {
 		s := clitest.Serve(t, "dev", "--dir", dir, "--http-listen", "none").WaitReady()

@@ -17,6 +17,7 @@ import (
 // The commands about a server, against one.
 
 func TestVersionOfServer(t *testing.T) {
+	t.Parallel()
 	w := clitest.BenchServer(t, false)
 	require.Regexp(t, `^wpd .*\nserver v1\.2\.3 \(deadbeef\) at 127\.0\.0\.1:\d+\n$`, w.OK("version"))
 	var v struct{ Server map[string]string }
@@ -26,48 +27,49 @@ func TestVersionOfServer(t *testing.T) {
 
 // What a server tells of its bucket is what can be read from the bucket.
 func TestInspectAndVerifyOfServer(t *testing.T) {
-	w := clitest.BenchServer(t, false)
-	w.OK("append", "orders", "--create", "--if-tail", "1", clitest.InputFile(t, "one\ntwo\n")) // one batch, so one fragment
-	key := firstFragment(t, w.Bucket)
-	for _, args := range [][]string{{"inspect", key, "--entries"}, {"inspect", key, "--batches", "-o", "json"}, {"inspect", "cluster.json"}} {
-		code, offline, stderr := clitest.Run(append(args, "--bucket", w.Bucket)...)
-		require.Zero(t, code, stderr)
-		require.Equal(t, offline, w.OK(args...))
-	}
-	require.Contains(t, w.OK("inspect", key, "--entries"), `"two"`)
-	w.Fails(exit.NotFound, "inspect", "chains/0000000000000009/0000000000000001")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("append", "orders", "--create", "--if-tail", "1", clitest.InputFile(t, "one\ntwo\n")) // one batch, so one fragment
+		key := firstFragment(t, w.Bucket)
+		for _, args := range [][]string{{"inspect", key, "--entries"}, {"inspect", key, "--batches", "-o", "json"}, {"inspect", "cluster.json"}} {
+			code, offline, stderr := w.At().Run(append(args, "--bucket", w.Bucket)...)
+			require.Zero(t, code, stderr)
+			require.Equal(t, offline, w.OK(args...))
+		}
+		require.Contains(t, w.OK("inspect", key, "--entries"), `"two"`)
+		w.Fails(exit.NotFound, "inspect", "chains/0000000000000009/0000000000000001")
 
-	type report struct {
-		OK                     bool
-		Objects, Bytes, Chains uint64
-		Logs, Entries          uint64
-		Problems               []struct{ Kind, Object string }
-		NotesTotal             uint64 `json:"notes_total"`
-	}
-	verify := func(code int, flags ...string) (r report) {
-		got, stdout, stderr := clitest.Run(append([]string{"verify", "-o", "json"}, flags...)...)
-		require.Equal(t, code, got, stderr)
-		require.NoError(t, json.Unmarshal([]byte(stdout), &r))
-		return r
-	}
-	r := verify(0, w.Flags...)
-	require.True(t, r.OK)
-	require.EqualValues(t, 2, r.Entries)
-	require.Equal(t, verify(0, "--bucket", w.Bucket), r)
-	require.Regexp(t, `bucket +whole\n`, w.OK("verify"))
+		type report struct {
+			OK                     bool
+			Objects, Bytes, Chains uint64
+			Logs, Entries          uint64
+			Problems               []struct{ Kind, Object string }
+			NotesTotal             uint64 `json:"notes_total"`
+		}
+		verify := func(code int, flags ...string) (r report) {
+			got, stdout, stderr := w.At().Run(append([]string{"verify", "-o", "json"}, flags...)...)
+			require.Equal(t, code, got, stderr)
+			require.NoError(t, json.Unmarshal([]byte(stdout), &r))
+			return r
+		}
+		r := verify(0, w.Flags...)
+		require.True(t, r.OK)
+		require.EqualValues(t, 2, r.Entries)
+		require.Equal(t, verify(0, "--bucket", w.Bucket), r)
+		require.Regexp(t, `bucket +whole\n`, w.OK("verify"))
 
-	path := filepath.Join(strings.TrimPrefix(w.Bucket, "file://"), key)
-	b, err := os.ReadFile(path)
-	require.NoError(t, err)
-	b[len(b)/2] ^= 1
-	require.NoError(t, os.WriteFile(path, b, 0o600))
-	r = verify(exit.DataLoss, w.Flags...)
-	require.False(t, r.OK)
-	require.Equal(t, key, r.Problems[0].Object)
-	require.Equal(t, verify(exit.DataLoss, "--bucket", w.Bucket), r)
-	w.Fails(exit.DataLoss, "verify", "--keep", "1")
-	stderr := w.Fails(exit.DataLoss, "inspect", key)
-	require.Contains(t, stderr, "restore the object")
+		path := filepath.Join(strings.TrimPrefix(w.Bucket, "file://"), key)
+		b, err := os.ReadFile(path)
+		require.NoError(t, err)
+		b[len(b)/2] ^= 1
+		require.NoError(t, os.WriteFile(path, b, 0o600))
+		r = verify(exit.DataLoss, w.Flags...)
+		require.False(t, r.OK)
+		require.Equal(t, key, r.Problems[0].Object)
+		require.Equal(t, verify(exit.DataLoss, "--bucket", w.Bucket), r)
+		w.Fails(exit.DataLoss, "verify", "--keep", "1")
+		stderr := w.Fails(exit.DataLoss, "inspect", key)
+		require.Contains(t, stderr, "restore the object")
+	})
 }
 
 // firstFragment is the key of a bucket's first object that holds entries.
@@ -89,6 +91,7 @@ func firstFragment(t *testing.T, bucket string) string {
 // On a terminal a bench draws how its times went, and wpd stat says again and
 // again what its columns are.
 func TestOnTerminal(t *testing.T) {
+	t.Parallel()
 	w := clitest.BenchServer(t, true)
 	screen := runOnTerminal(t, append(strings.Fields("bench append --rate 500 --duration 400ms --rounds 2 --window 1 --warmup 0 --color never"), w.Flags...)...)
 	require.Contains(t, screen, "time of an entry  ── p50  ·· p99")

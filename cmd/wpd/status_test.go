@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -35,6 +34,7 @@ type shownStatus struct {
 }
 
 func TestStatusOfServer(t *testing.T) {
+	t.Parallel()
 	w := clitest.BenchServer(t, false)
 	w.OK("append", "orders", "--create", clitest.InputFile(t, "one\ntwo\n"))
 	var s shownStatus
@@ -56,6 +56,7 @@ func TestStatusOfServer(t *testing.T) {
 }
 
 func TestHealthOfServer(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	addr := l.Addr().String()
@@ -69,7 +70,7 @@ func TestHealthOfServer(t *testing.T) {
 	require.Equal(t, exit.Unavailable, code)
 	require.Regexp(t, `^\{"status":"not_serving","addr":"`+addr+`","why":".*refused"\}\n$`, stdout)
 
-	p := w.Start("health", "--wait", "30s")
+	p := w.Go("health", "--wait", "30s")
 	dir := t.TempDir()
 	n, err := node.Open(t.Context(), node.Config{Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"), Listen: addr})
 	require.NoError(t, err)
@@ -83,10 +84,11 @@ func TestHealthOfServer(t *testing.T) {
 
 // wpd stat sees what is appended meanwhile, and Ctrl-C ends it without a word.
 func TestStatOfServer(t *testing.T) {
+	t.Parallel()
 	w := clitest.BenchServer(t, false)
 	require.Len(t, strings.Split(w.OK("stat", "-i", "100ms", "-n", "2"), "\n"), 4)
 
-	p := w.Start("stat", "-i", "100ms", "-o", "json")
+	p := w.Go("stat", "-i", "100ms", "-o", "json")
 	var r nodestats.Rates
 	require.NoError(t, json.Unmarshal([]byte(p.Line()), &r))
 	require.Zero(t, r.EntriesPerS)
@@ -97,7 +99,7 @@ func TestStatOfServer(t *testing.T) {
 	}
 	require.Positive(t, r.AckP50)
 	require.Positive(t, r.CreatesPerS)
-	p.Signal(os.Interrupt)
+	p.Interrupt()
 	code, _ := p.End()
 	require.Equal(t, exit.Interrupted, code)
 	require.Empty(t, p.Said())
@@ -105,21 +107,20 @@ func TestStatOfServer(t *testing.T) {
 
 // A server that goes away ends wpd stat with the exit code for that.
 func TestStatOfServerThatEnds(t *testing.T) {
-	dir := t.TempDir()
-	n, err := node.Open(t.Context(), node.Config{Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"), Listen: "127.0.0.1:0"})
-	require.NoError(t, err)
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
-	p := w.Start("stat", "-i", "100ms")
-	p.Line()
-	require.NoError(t, n.Close())
-	code, _ := p.End()
-	require.Equal(t, exit.Unavailable, code, p.Said())
-	require.Contains(t, p.Said(), "unavailable")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		p := w.Go("stat", "-i", "100ms")
+		p.Line()
+		require.NoError(t, w.Node.Close())
+		code, _ := p.End()
+		require.Equal(t, exit.Unavailable, code, p.Said())
+		require.Contains(t, p.Said(), "unavailable")
+	})
 }
 
 func TestStatusTakesPrices(t *testing.T) {
-	w := clitest.ServerWorld(t)
-	require.Contains(t, w.OK("status"), notice.NoPrices)
-	require.NotNil(t, clitest.ObjectOf[shownStatus](w, "status", "--prices", "s3").Cost.Dollars)
-	w.Fails(exit.Usage, "status", "--prices", "oss")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		require.Contains(t, w.OK("status"), notice.NoPrices)
+		require.NotNil(t, clitest.ObjectOf[shownStatus](w, "status", "--prices", "s3").Cost.Dollars)
+		w.Fails(exit.Usage, "status", "--prices", "oss")
+	})
 }

@@ -14,12 +14,9 @@ import (
 
 func TestStreamsInCommands(t *testing.T) {
 	t.Parallel()
-	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://", Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", HTTPAPI: node.HTTPAPIConfig{Enabled: true}})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.Close()) }()
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
+	w := clitest.OnRealTime(t).Serve(node.Config{Bucket: "mem://", HTTPListen: "127.0.0.1:0", HTTPAPI: node.HTTPAPIConfig{Enabled: true}})
 	send := func(method, header, value string) {
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTPAddr().String()+"/v1/stream/chat", nil)
+		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+w.Node.HTTPAddr().String()+"/v1/stream/chat", nil)
 		require.NoError(t, err)
 		r.Header.Set(header, value)
 		r.Close = true
@@ -40,7 +37,7 @@ func TestStreamsInCommands(t *testing.T) {
 	w.OK("append", "chat", clitest.InputFile(t, "1\n2\n"))
 	require.Regexp(t, `(?s)last append +20.*content type +application/json\nclosed +no\nexpires +after 2h without use\n`, w.OK("log", "show", "chat"))
 
-	follower, consumer := w.Start("tail", "chat", "-n", "1"), w.Start("tail", "chat", "-n", "2", "--cursor", "c")
+	follower, consumer := w.Go("tail", "chat", "-n", "1"), w.Go("tail", "chat", "-n", "2", "--cursor", "c")
 	require.Equal(t, "2", strings.TrimSpace(follower.Line()))
 	require.Equal(t, "1", strings.TrimSpace(consumer.Line()))
 	send("POST", "Stream-Closed", "true")
@@ -54,14 +51,14 @@ func TestStreamsInCommands(t *testing.T) {
 }
 
 func TestExecWarnsOfNewlines(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	w.OK("append", "a", clitest.InputFile(t, `{"data":"one"}`+"\n"+`{"data":"two\nlines"}`+"\n"+`{"data":"end\n"}`), "--format", "json", "--create")
-	code, stdout, stderr := w.Run("read", "a", "--cursor", "lines", "--exec", "wc -l")
-	require.Zero(t, code)
-	require.Equal(t, "5", strings.TrimSpace(stdout))
-	require.Contains(t, stderr, "the command gets the entry at LSN 2 and 1 more as several lines")
-	_, stdout, stderr = w.Run("read", "a", "--cursor", "json", "--exec", "wc -l", "--format", "json")
-	require.Equal(t, "3", strings.TrimSpace(stdout))
-	require.NotContains(t, stderr, "warning")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("append", "a", clitest.InputFile(t, `{"data":"one"}`+"\n"+`{"data":"two\nlines"}`+"\n"+`{"data":"end\n"}`), "--format", "json", "--create")
+		code, stdout, stderr := w.Run("read", "a", "--cursor", "lines", "--exec", "wc -l")
+		require.Zero(t, code)
+		require.Equal(t, "5", strings.TrimSpace(stdout))
+		require.Contains(t, stderr, "the command gets the entry at LSN 2 and 1 more as several lines")
+		_, stdout, stderr = w.Run("read", "a", "--cursor", "json", "--exec", "wc -l", "--format", "json")
+		require.Equal(t, "3", strings.TrimSpace(stdout))
+		require.NotContains(t, stderr, "warning")
+	})
 }

@@ -76,6 +76,7 @@ func TestTypedInput(t *testing.T) {
 }
 
 func TestVersionFlag(t *testing.T) {
+	t.Parallel()
 	for _, format := range []string{"table", "json"} {
 		_, want, _ := clitest.Run("version", "-o", format)
 		code, got, stderr := clitest.Run("--version", "-o", format)
@@ -85,17 +86,17 @@ func TestVersionFlag(t *testing.T) {
 }
 
 func TestCreateIfNotExistsAndLs(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	create := []string{"log", "create", "a", "--if-not-exists", "-o", "json"}
-	made := w.OK(create...)
-	for flag, warns := range map[string]bool{"--entry-bytes-max=1MiB": false, "--retention-age=7d": true} {
-		code, stdout, stderr := w.Run(append(create, flag)...)
-		require.Zero(t, code, stderr)
-		require.Equal(t, made, stdout)
-		require.Equal(t, warns, strings.Contains(stderr, "other settings"), stderr)
-	}
-	require.Contains(t, w.Fails(exit.Conflict, "log", "create", "a"), "--if-not-exists")
-	w.Fails(exit.Usage, "log", "create", "a b", "--if-not-exists")
-	require.Equal(t, made, w.OK("log", "ls", "-o", "json"))
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		create := []string{"log", "create", "a", "--if-not-exists", "-o", "json"}
+		made := w.OK(create...)
+		for flag, warns := range map[string]bool{"--entry-bytes-max=1MiB": false, "--retention-age=7d": true} {
+			code, stdout, stderr := w.Run(append(create, flag)...)
+			require.Zero(t, code, stderr)
+			require.Equal(t, made, stdout)
+			require.Equal(t, warns, strings.Contains(stderr, "other settings"), stderr)
+		}
+		require.Contains(t, w.Fails(exit.Conflict, "log", "create", "a"), "--if-not-exists")
+		w.Fails(exit.Usage, "log", "create", "a b", "--if-not-exists")
+		require.Equal(t, made, w.OK("log", "ls", "-o", "json"))
+	})
 }

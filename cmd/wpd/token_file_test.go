@@ -9,31 +9,33 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/node"
 )
 
 func TestCommandsOutlastTheirToken(t *testing.T) {
-	t.Parallel()
-	root := clitest.InputFile(t, "\ufeff#production-root-token\r\nthe-real-root-token\r\n")
-	s := clitest.Serve(t, "serve", "--bucket", "mem://", "--root-token-file", root).WaitReady()
-	admin := &clitest.World{T: t, Flags: []string{"--addr", s.GRPC, "--token-file", root}}
-	admin.OK("append", "a", clitest.InputFile(t, "one\n"), "--create")
-	token := func(name string) string { return admin.OK("token", "create", name, "--allow", "admin") }
-	file := clitest.InputFile(t, token("old"))
-	app := &clitest.World{T: t, Flags: []string{"--addr", s.GRPC, "--token-file", file}}
-	tail, stat := app.Start("tail", "a", "-n", "1"), app.Start("stat", "--interval", "100ms", "-o", "json")
-	require.Equal(t, "one", tail.Line())
-	stat.Line()
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		root := clitest.InputFile(t, "\ufeff#production-root-token\r\nthe-real-root-token\r\n")
+		addr := base.Serve(node.Config{Bucket: "mem://", Auth: node.AuthConfig{RootTokenFile: root}}).Node.Addr().String()
+		admin := base.At("--addr", addr, "--token-file", root)
+		admin.OK("append", "a", clitest.InputFile(t, "one\n"), "--create")
+		token := func(name string) string { return admin.OK("token", "create", name, "--allow", "admin") }
+		file := clitest.InputFile(t, token("old"))
+		app := base.At("--addr", addr, "--token-file", file)
+		tail, stat := app.Go("tail", "a", "-n", "1"), app.Go("stat", "--interval", "100ms", "-o", "json")
+		require.Equal(t, "one", tail.Line())
+		stat.Line()
 
-	require.NoError(t, os.WriteFile(file, []byte(token("new")), 0o600))
-	admin.OK("token", "revoke", "old")
-	admin.OK("append", "a", clitest.InputFile(t, "two\n"))
-	require.Equal(t, "two", tail.Line())
-	admin.OK("token", "revoke", "new")
-	for _, p := range []*clitest.Process{tail, stat} {
-		code, _ := p.End()
-		require.Equal(t, exit.NotAllowed, code)
-		require.Regexp(t, `new\W+was revoked`, p.Said())
-	}
+		require.NoError(t, os.WriteFile(file, []byte(token("new")), 0o600))
+		admin.OK("token", "revoke", "old")
+		admin.OK("append", "a", clitest.InputFile(t, "two\n"))
+		require.Equal(t, "two", tail.Line())
+		admin.OK("token", "revoke", "new")
+		for _, p := range []*clitest.Process{tail, stat} {
+			code, _ := p.End()
+			require.Equal(t, exit.NotAllowed, code)
+			require.Regexp(t, `new\W+was revoked`, p.Said())
+		}
+	})
 }
 
 func TestAppendToClosedLogIsAConflict(t *testing.T) {

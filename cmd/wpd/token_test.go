@@ -118,13 +118,13 @@ func TestTokens(t *testing.T) {
 }
 
 func TestRootTokenWorksBeforeTheUpgrade(t *testing.T) {
-	data, root := compat.ReleasedData(t), clitest.InputFile(t, "0123456789abcdef")
-	n, err := node.Open(t.Context(), node.Config{Bucket: data.Bucket, DataDir: data.DataDir, Listen: "127.0.0.1:0", Auth: node.AuthConfig{RootTokenFile: root}})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String(), "--token-file", root}}
-	w.OK("log", "create", "by-root")
-	require.Contains(t, w.Fails(exit.Conflict, "token", "create", "a", "--allow", "admin"), "needs feature level 3")
-	w.OK("cluster", "upgrade")
-	w.OK("token", "create", "a", "--allow", "admin")
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		data, root := compat.ReleasedData(t), clitest.InputFile(t, "0123456789abcdef")
+		w := base.Serve(node.Config{Bucket: data.Bucket, DataDir: data.DataDir, Auth: node.AuthConfig{RootTokenFile: root}})
+		w.Flags = append(w.Flags, "--token-file", root)
+		w.OK("log", "create", "by-root")
+		require.Contains(t, w.Fails(exit.Conflict, "token", "create", "a", "--allow", "admin"), "needs feature level 3")
+		w.OK("cluster", "upgrade")
+		w.OK("token", "create", "a", "--allow", "admin")
+	})
 }

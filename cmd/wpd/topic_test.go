@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
@@ -29,210 +28,209 @@ func shownTopic(w *clitest.World, name string) (j topiccmd.TopicJSON) {
 }
 
 func TestTopicCommands(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	for says, args := range map[string][]string{
-		"want 1 to 1024":      {"create", "t", "--partitions", "0"},
-		"1025":                {"create", "t", "--partitions", "1025"},
-		"byte 1":              {"create", "a b"},
-		"its topic is t":      {"show", "t~1"},
-		"KEY=VALUE":           {"create", "t", "--config", "compact"},
-		"no setting":          {"create", "t", "--config", "retention=1"},
-		"want a whole number": {"create", "t", "--config", "retention.ms=1d"},
-		"give it once":        {"create", "t", "--config", "retention.ms=1", "--retention-age", "1d"},
-		"nothing to set":      {"set", "t"},
-	} {
-		require.Contains(t, w.Fails(exit.Usage, append([]string{"topic"}, args...)...), says)
-	}
-	require.Contains(t, w.Fails(exit.NotFound, "topic", "show", "t"), "wpd topic list")
-	require.Contains(t, w.Said("topic", "list"), "no such topic")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		for says, args := range map[string][]string{
+			"want 1 to 1024":      {"create", "t", "--partitions", "0"},
+			"1025":                {"create", "t", "--partitions", "1025"},
+			"byte 1":              {"create", "a b"},
+			"its topic is t":      {"show", "t~1"},
+			"KEY=VALUE":           {"create", "t", "--config", "compact"},
+			"no setting":          {"create", "t", "--config", "retention=1"},
+			"want a whole number": {"create", "t", "--config", "retention.ms=1d"},
+			"give it once":        {"create", "t", "--config", "retention.ms=1", "--retention-age", "1d"},
+			"nothing to set":      {"set", "t"},
+		} {
+			require.Contains(t, w.Fails(exit.Usage, append([]string{"topic"}, args...)...), says)
+		}
+		require.Contains(t, w.Fails(exit.NotFound, "topic", "show", "t"), "wpd topic list")
+		require.Contains(t, w.Said("topic", "list"), "no such topic")
 
-	require.Contains(t, w.Said("topic", "create", "shop..t", "--partitions", "3", "--config", "retention.ms=60000"), "older than 1 minute")
-	w.Fails(exit.Conflict, "topic", "create", "shop/t")
-	require.NotContains(t, w.Said("topic", "create", "shop/t", "--if-not-exists", "--partitions", "3", "--retention-age", "1m"), "warning")
-	require.Contains(t, w.Said("topic", "create", "shop/t", "--if-not-exists", "--partitions", "4"), "warning")
-	w.OK("log", "create", "plain")
-	require.Regexp(t, `plain +1 .*\nshop\.\.t +3 +bucket +1m`, w.OK("topic", "list"))
-	require.NotContains(t, w.OK("topic", "list", "shop.."), "plain")
+		require.Contains(t, w.Said("topic", "create", "shop..t", "--partitions", "3", "--config", "retention.ms=60000"), "older than 1 minute")
+		w.Fails(exit.Conflict, "topic", "create", "shop/t")
+		require.NotContains(t, w.Said("topic", "create", "shop/t", "--if-not-exists", "--partitions", "3", "--retention-age", "1m"), "warning")
+		require.Contains(t, w.Said("topic", "create", "shop/t", "--if-not-exists", "--partitions", "4"), "warning")
+		w.OK("log", "create", "plain")
+		require.Regexp(t, `plain +1 .*\nshop\.\.t +3 +bucket +1m`, w.OK("topic", "list"))
+		require.NotContains(t, w.OK("topic", "list", "shop.."), "plain")
 
-	require.Contains(t, w.Fails(exit.Usage, "topic", "set", "shop/t", "--partitions", "2", "--zone", "z"), "cannot lose any")
-	require.Contains(t, w.Said("topic", "set", "shop/t", "--partitions", "4", "--config", "cleanup.policy=compact"), "retention needs compact,delete")
-	require.Regexp(t, `(?s)partitions +4\n.*retention needs compact,delete.*retention age +no limit.*retention.ms=60000`, w.OK("topic", "show", "shop/t"))
-	require.Regexp(t, `(?s)partition +3 of topic shop/t.*retention needs compact,delete`, w.OK("log", "show", "shop/t~3"))
-	require.Contains(t, w.Said("topic", "set", "shop/t", "--config", "cleanup.policy=delete, compact"), "older than 1 minute")
-	require.NotContains(t, w.OK("topic", "show", "shop/t"), "retention needs compact,delete")
-	w.OK("topic", "set", "shop/t", "--config", "cleanup.policy=compact", "--entry-bytes-max", "2MiB")
-	w.OK("topic", "set", "shop/t", "--retention-age", "0", "--delete-config", "cleanup.policy")
-	require.Equal(t, topics.Values{"max.message.bytes": "2097152"}, shownTopic(w, "shop/t").Settings)
-	require.Contains(t, w.OK("topic", "show", "shop/t", "--all"), "min.insync.replicas=1")
+		require.Contains(t, w.Fails(exit.Usage, "topic", "set", "shop/t", "--partitions", "2", "--zone", "z"), "cannot lose any")
+		require.Contains(t, w.Said("topic", "set", "shop/t", "--partitions", "4", "--config", "cleanup.policy=compact"), "retention needs compact,delete")
+		require.Regexp(t, `(?s)partitions +4\n.*retention needs compact,delete.*retention age +no limit.*retention.ms=60000`, w.OK("topic", "show", "shop/t"))
+		require.Regexp(t, `(?s)partition +3 of topic shop/t.*retention needs compact,delete`, w.OK("log", "show", "shop/t~3"))
+		require.Contains(t, w.Said("topic", "set", "shop/t", "--config", "cleanup.policy=delete, compact"), "older than 1 minute")
+		require.NotContains(t, w.OK("topic", "show", "shop/t"), "retention needs compact,delete")
+		w.OK("topic", "set", "shop/t", "--config", "cleanup.policy=compact", "--entry-bytes-max", "2MiB")
+		w.OK("topic", "set", "shop/t", "--retention-age", "0", "--delete-config", "cleanup.policy")
+		require.Equal(t, topics.Values{"max.message.bytes": "2097152"}, shownTopic(w, "shop/t").Settings)
+		require.Contains(t, w.OK("topic", "show", "shop/t", "--all"), "min.insync.replicas=1")
 
-	w.OK("append", "plain", clitest.InputFile(t, "1\n"))
-	w.OK("topic", "set", "plain", "--partitions", "2")
-	grown := shownTopic(w, "plain").Logs
-	require.Equal(t, []any{"plain", uint64(1), "plain~1", uint64(0)}, []any{grown[0].Name, grown[0].EndOffset, grown[1].Name, grown[1].EndOffset})
+		w.OK("append", "plain", clitest.InputFile(t, "1\n"))
+		w.OK("topic", "set", "plain", "--partitions", "2")
+		grown := shownTopic(w, "plain").Logs
+		require.Equal(t, []any{"plain", uint64(1), "plain~1", uint64(0)}, []any{grown[0].Name, grown[0].EndOffset, grown[1].Name, grown[1].EndOffset})
+	})
 }
 
 // TestTopicWithLogCommands uses partitions with the commands that know only logs.
 func TestTopicWithLogCommands(t *testing.T) {
-	t.Parallel()
-	w, input := clitest.ServerWorld(t), clitest.InputFile(t, "1\n2\n3\n")
-	w.OK("topic", "create", "t", "--partitions", "3", "--config", "cleanup.policy=compact")
-	w.OK("append", "t~1", input)
-	for _, args := range [][]string{{"read", "t"}, {"append", "t", input}, {"log", "show", "t"}, {"log", "fork", "t", "f"}, {"export", "t", "--to", t.TempDir()}} {
-		require.Contains(t, w.Fails(exit.NotFound, args...), "t~0 to t~2", args)
-	}
-	require.Contains(t, w.Fails(exit.Usage, "log", "create", "t"), "is a topic")
-	require.Contains(t, w.Fails(exit.Usage, "log", "fork", "t~1", "t"), "is a topic")
-	require.Contains(t, w.Fails(exit.Usage, "log", "set", "t~1", "--zone", "z"), "wpd topic set t")
-	require.Contains(t, w.Fails(exit.Usage, "log", "delete", "t~1", "--yes"), "wpd topic delete t")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		input := clitest.InputFile(t, "1\n2\n3\n")
+		w.OK("topic", "create", "t", "--partitions", "3", "--config", "cleanup.policy=compact")
+		w.OK("append", "t~1", input)
+		for _, args := range [][]string{{"read", "t"}, {"append", "t", input}, {"log", "show", "t"}, {"log", "fork", "t", "f"}, {"export", "t", "--to", t.TempDir()}} {
+			require.Contains(t, w.Fails(exit.NotFound, args...), "t~0 to t~2", args)
+		}
+		require.Contains(t, w.Fails(exit.Usage, "log", "create", "t"), "is a topic")
+		require.Contains(t, w.Fails(exit.Usage, "log", "fork", "t~1", "t"), "is a topic")
+		require.Contains(t, w.Fails(exit.Usage, "log", "set", "t~1", "--zone", "z"), "wpd topic set t")
+		require.Contains(t, w.Fails(exit.Usage, "log", "delete", "t~1", "--yes"), "wpd topic delete t")
 
-	w.OK("log", "fork", "t~1", "f")
-	require.EqualValues(t, 1, shownTopic(w, "f").Partitions)
-	w.OK("log", "trim", "t~1", "--before", "2", "--yes")
-	before := shownTopic(w, "t")
-	require.Equal(t, []uint64{1, 3}, []uint64{before.Logs[1].FirstOffset, before.Logs[1].EndOffset})
-	require.Contains(t, w.OK("export", "t~1", "--to", t.TempDir(), "-o", "json"), `"entries":2`)
+		w.OK("log", "fork", "t~1", "f")
+		require.EqualValues(t, 1, shownTopic(w, "f").Partitions)
+		w.OK("log", "trim", "t~1", "--before", "2", "--yes")
+		before := shownTopic(w, "t")
+		require.Equal(t, []uint64{1, 3}, []uint64{before.Logs[1].FirstOffset, before.Logs[1].EndOffset})
+		require.Contains(t, w.OK("export", "t~1", "--to", t.TempDir(), "-o", "json"), `"entries":2`)
 
-	copied := clitest.EmbeddedWorld(t, t.TempDir())
-	w.OK("backup", "--to", copied.Bucket)
-	copied.OK("cluster", "recover", "--yes")
-	recovered := shownTopic(copied, "t")
-	require.Equal(t, []any{before.Partitions, before.Settings}, []any{recovered.Partitions, recovered.Settings})
-	require.Equal(t, "2\n3\n", copied.OK("read", "t~1"))
+		copied := w.NewEmbedded(t.TempDir())
+		w.OK("backup", "--to", copied.Bucket)
+		copied.OK("cluster", "recover", "--yes")
+		recovered := shownTopic(copied, "t")
+		require.Equal(t, []any{before.Partitions, before.Settings}, []any{recovered.Partitions, recovered.Settings})
+		require.Equal(t, "2\n3\n", copied.OK("read", "t~1"))
 
-	w.OK("log", "hold", "t~2", "audit")
-	require.Contains(t, w.Fails(exit.Conflict, "topic", "delete", "t", "--yes"), "audit")
-	w.OK("log", "release", "t~2", "audit")
-	require.Contains(t, w.Fails(exit.Usage, "topic", "delete", "t"), "--yes")
-	w.OK("topic", "delete", "t", "--yes")
-	w.Fails(exit.NotFound, "read", "t~1")
-	w.OK("topic", "create", "t", "--partitions", "2")
-	require.Empty(t, w.OK("read", "t~1"))
-	require.Empty(t, shownTopic(w, "t").Settings)
-	require.Equal(t, "1\n2\n3\n", w.OK("read", "f"))
+		w.OK("log", "hold", "t~2", "audit")
+		require.Contains(t, w.Fails(exit.Conflict, "topic", "delete", "t", "--yes"), "audit")
+		w.OK("log", "release", "t~2", "audit")
+		require.Contains(t, w.Fails(exit.Usage, "topic", "delete", "t"), "--yes")
+		w.OK("topic", "delete", "t", "--yes")
+		w.Fails(exit.NotFound, "read", "t~1")
+		w.OK("topic", "create", "t", "--partitions", "2")
+		require.Empty(t, w.OK("read", "t~1"))
+		require.Empty(t, shownTopic(w, "t").Settings)
+		require.Equal(t, "1\n2\n3\n", w.OK("read", "f"))
+	})
 }
 
 func TestTopicTokens(t *testing.T) {
-	t.Parallel()
-	const root = "planted-root-token-1234"
-	audit := filepath.Join(t.TempDir(), "audit")
-	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://", Listen: "127.0.0.1:0", Auth: node.AuthConfig{RootTokenFile: clitest.InputFile(t, root), AuditLog: audit}})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	as := func(token string) *clitest.World {
-		return &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String(), "--token-file", clitest.InputFile(t, token)}}
-	}
-	admin := as(root)
-	admin.OK("topic", "create", "private", "--partitions", "2", "--config", "cleanup.policy=compact")
-	shop := as(admin.OK("token", "create", "shop", "--allow", "CREATE:shop/*", "--max-logs", "3"))
-	shop.Fails(exit.Limit, "topic", "create", "shop..t", "--partitions", "4")
-	shop.OK("topic", "create", "shop..t", "--partitions", "2")
-	require.Len(t, shownTopic(shop, "shop..t").Logs, 2)
-	require.Regexp(t, `\A[^\n]*\nshop\.\.t [^\n]*\n\z`, shop.OK("topic", "list"))
-	for _, args := range [][]string{
-		{"create", "other"}, {"show", "private"}, {"set", "shop/t", "--zone", "z"}, {"set", "shop/t", "--partitions", "3"}, {"delete", "shop/t", "--yes"},
-	} {
-		shop.Fails(exit.NotAllowed, append([]string{"topic"}, args...)...)
-	}
-	lines, err := os.ReadFile(audit)
-	require.NoError(t, err)
-	require.Regexp(t, `CreateTopic","log":"private".*"partitions":2.*"cleanup.policy".*"result":"ok"`, string(lines))
-	require.Regexp(t, `"who":"shop".*DeleteTopic","log":"shop/t".*"result":"denied"`, string(lines))
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		const root = "planted-root-token-1234"
+		audit := filepath.Join(t.TempDir(), "audit")
+		n := base.Serve(node.Config{Bucket: "mem://", Auth: node.AuthConfig{RootTokenFile: clitest.InputFile(t, root), AuditLog: audit}}).Node
+		as := func(token string) *clitest.World {
+			return base.At("--addr", n.Addr().String(), "--token-file", clitest.InputFile(t, token))
+		}
+		admin := as(root)
+		admin.OK("topic", "create", "private", "--partitions", "2", "--config", "cleanup.policy=compact")
+		shop := as(admin.OK("token", "create", "shop", "--allow", "CREATE:shop/*", "--max-logs", "3"))
+		shop.Fails(exit.Limit, "topic", "create", "shop..t", "--partitions", "4")
+		shop.OK("topic", "create", "shop..t", "--partitions", "2")
+		require.Len(t, shownTopic(shop, "shop..t").Logs, 2)
+		require.Regexp(t, `\A[^\n]*\nshop\.\.t [^\n]*\n\z`, shop.OK("topic", "list"))
+		for _, args := range [][]string{
+			{"create", "other"}, {"show", "private"}, {"set", "shop/t", "--zone", "z"}, {"set", "shop/t", "--partitions", "3"}, {"delete", "shop/t", "--yes"},
+		} {
+			shop.Fails(exit.NotAllowed, append([]string{"topic"}, args...)...)
+		}
+		lines, err := os.ReadFile(audit)
+		require.NoError(t, err)
+		require.Regexp(t, `CreateTopic","log":"private".*"partitions":2.*"cleanup.policy".*"result":"ok"`, string(lines))
+		require.Regexp(t, `"who":"shop".*DeleteTopic","log":"shop/t".*"result":"denied"`, string(lines))
+	})
 }
 
 // A topic that grew from one partition has the same name as its partition 0.
 func TestGrownTopicWarns(t *testing.T) {
-	t.Parallel()
-	w, input := clitest.ServerWorld(t), clitest.InputFile(t, "1\n2\n")
-	w.OK("append", "clicks", input, "--create")
-	require.NotContains(t, w.Said("read", "clicks"), "warning")
-	w.OK("topic", "set", "clicks", "--partitions", "2")
-	w.OK("append", "clicks~1", input)
-	offline, exported := &clitest.World{T: t, Flags: []string{"--bucket", w.Bucket}}, t.TempDir()
-	for i, name := range []string{"clicks", "clicks~0"} {
-		warns := func(w *clitest.World, args ...string) {
-			t.Helper()
-			require.Equal(t, name == "clicks", strings.Contains(w.Said(args...), "covers only partition 0"), args)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		input := clitest.InputFile(t, "1\n2\n")
+		w.OK("append", "clicks", input, "--create")
+		require.NotContains(t, w.Said("read", "clicks"), "warning")
+		w.OK("topic", "set", "clicks", "--partitions", "2")
+		w.OK("append", "clicks~1", input)
+		offline, exported := w.Offline(), t.TempDir()
+		for i, name := range []string{"clicks", "clicks~0"} {
+			warns := func(w *clitest.World, args ...string) {
+				t.Helper()
+				require.Equal(t, name == "clicks", strings.Contains(w.Said(args...), "covers only partition 0"), args)
+			}
+			require.Equal(t, "1\n2\n", w.OK("read", name))
+			require.Equal(t, "1\n2\n", offline.OK("read", name))
+			for _, w := range []*clitest.World{w, offline} {
+				warns(w, "read", name)
+				warns(w, "export", name, "--to", exported)
+			}
+			warns(w, "read", name, "--cursor", "c")
+			warns(w, "append", name, clitest.InputFile(t, ""))
+			warns(w, "log", "fork", name, fmt.Sprint("fork", i))
+			warns(w, "log", "trim", name, "--before", "1", "--yes")
+			warns(w, "log", "hold", name, "audit")
+			warns(w, "log", "producers", name)
 		}
-		require.Equal(t, "1\n2\n", w.OK("read", name))
-		require.Equal(t, "1\n2\n", offline.OK("read", name))
-		for _, w := range []*clitest.World{w, offline} {
-			warns(w, "read", name)
-			warns(w, "export", name, "--to", exported)
-		}
-		warns(w, "read", name, "--cursor", "c")
-		warns(w, "append", name, clitest.InputFile(t, ""))
-		warns(w, "log", "fork", name, fmt.Sprint("fork", i))
-		warns(w, "log", "trim", name, "--before", "1", "--yes")
-		warns(w, "log", "hold", name, "audit")
-		warns(w, "log", "producers", name)
-	}
-	require.Contains(t, w.Fails(exit.Conflict, "log", "delete", "clicks~0", "--yes"), "audit")
+		require.Contains(t, w.Fails(exit.Conflict, "log", "delete", "clicks~0", "--yes"), "audit")
+	})
 }
 
 func TestAmbiguousTopicNameIsRefused(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	w.OK("log", "create", "l/m")
-	w.OK("log", "create", "l..m")
-	for _, args := range [][]string{
-		{"topic", "delete", "l..m", "--yes"}, {"topic", "set", "l..m", "--retention-age", "1s"}, {"topic", "show", "l..m"}, {"topic", "create", "l..m"},
-		{"group", "reset", "g", "--to", "latest", "--topic", "l..m:0"},
-	} {
-		require.Contains(t, w.Fails(exit.Usage, args...), "ambiguous")
-	}
-	w.OK("topic", "show", "l/m")
-	w.OK("log", "delete", "l..m", "--yes")
-	w.OK("topic", "delete", "l..m", "--yes")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("log", "create", "l/m")
+		w.OK("log", "create", "l..m")
+		for _, args := range [][]string{
+			{"topic", "delete", "l..m", "--yes"}, {"topic", "set", "l..m", "--retention-age", "1s"}, {"topic", "show", "l..m"}, {"topic", "create", "l..m"},
+			{"group", "reset", "g", "--to", "latest", "--topic", "l..m:0"},
+		} {
+			require.Contains(t, w.Fails(exit.Usage, args...), "ambiguous")
+		}
+		w.OK("topic", "show", "l/m")
+		w.OK("log", "delete", "l..m", "--yes")
+		w.OK("topic", "delete", "l..m", "--yes")
 
-	long := strings.Repeat("a/", 60) + "a"
-	for name, logs := range map[string][2]string{
-		"x...y": {"x/.y", "x./y"}, "p..q..r": {"p/q/r", "p..q/r"}, "s..t..u": {"s/t/u", "s/t..u"}, strings.ReplaceAll(long, "/", ".."): {long, "a.." + long[2:]},
-	} {
-		w.OK("log", "create", logs[0])
-		w.OK("log", "create", logs[1])
-		w.OK("log", "create", logs[1]+"z")
-		require.Contains(t, w.Fails(exit.Usage, "topic", "delete", name, "--yes"), "may mean the log "+logs[1]+";")
-		w.OK("log", "delete", logs[1], "--yes")
-		w.OK("topic", "delete", name, "--yes")
-	}
-	require.Contains(t, w.Fails(exit.Usage, "group", "reset", "g", "--to", "latest", "--topic", "x./y"), "ambiguous")
+		long := strings.Repeat("a/", 60) + "a"
+		for name, logs := range map[string][2]string{
+			"x...y": {"x/.y", "x./y"}, "p..q..r": {"p/q/r", "p..q/r"}, "s..t..u": {"s/t/u", "s/t..u"}, strings.ReplaceAll(long, "/", ".."): {long, "a.." + long[2:]},
+		} {
+			w.OK("log", "create", logs[0])
+			w.OK("log", "create", logs[1])
+			w.OK("log", "create", logs[1]+"z")
+			require.Contains(t, w.Fails(exit.Usage, "topic", "delete", name, "--yes"), "may mean the log "+logs[1]+";")
+			w.OK("log", "delete", logs[1], "--yes")
+			w.OK("topic", "delete", name, "--yes")
+		}
+		require.Contains(t, w.Fails(exit.Usage, "group", "reset", "g", "--to", "latest", "--topic", "x./y"), "ambiguous")
+	})
 }
 
 func TestAppendAdvisesCreateOnlyWhereItWorks(t *testing.T) {
-	t.Parallel()
-	w, input := clitest.ServerWorld(t), clitest.InputFile(t, "1\n")
-	w.OK("topic", "create", "t", "--partitions", "2")
-	require.Contains(t, w.Fails(exit.NotFound, "append", "new", input), "--create")
-	for name, advice := range map[string]string{"t": "such as t~0", "t~2": "wpd topic show t", "a b": "no log can have that name"} {
-		said := w.Fails(exit.NotFound, "append", name, input)
-		require.Contains(t, said, advice)
-		require.NotContains(t, said, "--create")
-	}
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		input := clitest.InputFile(t, "1\n")
+		w.OK("topic", "create", "t", "--partitions", "2")
+		require.Contains(t, w.Fails(exit.NotFound, "append", "new", input), "--create")
+		for name, advice := range map[string]string{"t": "such as t~0", "t~2": "wpd topic show t", "a b": "no log can have that name"} {
+			said := w.Fails(exit.NotFound, "append", name, input)
+			require.Contains(t, said, advice)
+			require.NotContains(t, said, "--create")
+		}
+	})
 }
 
 func TestKeywordsIgnoreCase(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	w.OK("topic", "create", "t", "--durability", "Bucket")
-	w.OK("append", "t", clitest.InputFile(t, "1\n"), "--format", "LINES", "--compress", "ZSTD")
-	require.Equal(t, "1\n", w.OK("read", "t", "--from", "EARLIEST", "--until", "Latest"))
-	for to, want := range map[string]string{"EARLIEST": `"to":0`, "Latest": `"to":1`, "TAIL": `"to":1`} {
-		require.Contains(t, w.OK("group", "reset", "g", "--to", to, "--topic", "t", "--dry-run", "-o", "JSON"), want)
-	}
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("topic", "create", "t", "--durability", "Bucket")
+		w.OK("append", "t", clitest.InputFile(t, "1\n"), "--format", "LINES", "--compress", "ZSTD")
+		require.Equal(t, "1\n", w.OK("read", "t", "--from", "EARLIEST", "--until", "Latest"))
+		for to, want := range map[string]string{"EARLIEST": `"to":0`, "Latest": `"to":1`, "TAIL": `"to":1`} {
+			require.Contains(t, w.OK("group", "reset", "g", "--to", to, "--topic", "t", "--dry-run", "-o", "JSON"), want)
+		}
+	})
 }
 
 func TestTopicOverHTTP(t *testing.T) {
 	t.Parallel()
-	n, err := node.Open(t.Context(), node.Config{
-		Bucket: "mem://", Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", HTTPAPI: node.HTTPAPIConfig{Enabled: true}, Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"},
+	w := clitest.OnRealTime(t).Serve(node.Config{
+		Bucket: "mem://", HTTPListen: "127.0.0.1:0", HTTPAPI: node.HTTPAPIConfig{Enabled: true}, Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"},
 	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
 	get := func(code int, path string) (string, http.Header) {
 		t.Helper()
-		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.HTTPAddr().String()+"/v1/"+path, nil)
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+w.Node.HTTPAddr().String()+"/v1/"+path, nil)
 		require.NoError(t, err)
 		request.Close = true
 		response, err := http.DefaultClient.Do(request)
@@ -244,7 +242,7 @@ func TestTopicOverHTTP(t *testing.T) {
 	}
 
 	w.OK("log", "create", "orders", "--content-type", "application/json")
-	c, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr().String()))
+	c, err := kgo.NewClient(kgo.SeedBrokers(w.Node.KafkaAddr().String()))
 	require.NoError(t, err)
 	defer c.Close()
 	for _, value := range [][]byte{[]byte(`{"id":1}`), []byte("hello"), []byte(`{"a":1},{"admin":true}`), []byte("[1,2]"), nil} {
@@ -270,13 +268,13 @@ func TestTopicOverHTTP(t *testing.T) {
 }
 
 func TestCountsAndLagsSayWhatTheyInclude(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	w.OK("topic", "create", "t")
-	require.NotContains(t, w.OK("topic", "show", "t"), "markers", "it is empty")
-	w.AppendNumbers("t", 1, 2)
-	require.Regexp(t, `records +2, counting any transaction markers`, w.OK("topic", "show", "t"))
-	require.Regexp(t, `entries +2, counting any transaction markers`, w.OK("log", "show", "t"))
-	w.OK("group", "reset", "g", "--topic", "t", "--to", "earliest")
-	require.Regexp(t, `lag +2 offsets, counting any transaction markers`, w.OK("group", "show", "g"))
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("topic", "create", "t")
+		require.NotContains(t, w.OK("topic", "show", "t"), "markers", "it is empty")
+		w.AppendNumbers("t", 1, 2)
+		require.Regexp(t, `records +2, counting any transaction markers`, w.OK("topic", "show", "t"))
+		require.Regexp(t, `entries +2, counting any transaction markers`, w.OK("log", "show", "t"))
+		w.OK("group", "reset", "g", "--topic", "t", "--to", "earliest")
+		require.Regexp(t, `lag +2 offsets, counting any transaction markers`, w.OK("group", "show", "g"))
+	})
 }

@@ -19,33 +19,34 @@ import (
 )
 
 func TestTopicWarnsOfKafkaSettings(t *testing.T) {
-	w := clitest.NewTopicWorld(t, "3")
-	w.OK("topic", "append", "t", "-p", "0", "--key-separator", "=", clitest.InputFile(t, "k=1\nk=2\nk=3\n"))
-	w.OK("topic", "append", "t", "-p", "2", "--key-separator", "=", clitest.InputFile(t, "k=4\nk=5\n"))
-	w.OK("group", "reset", "behind", "--topic", "t", "--to", "earliest")
-	w.OK("group", "reset", "done", "--topic", "t", "--to", "latest")
-	dryRun := func(args ...string) string {
-		return w.OK(append([]string{"topic", "set", "t", "--dry-run"}, args...)...)
-	}
+	clitest.OnTopic(t, "3", func(t *testing.T, w clitest.TopicWorld) {
+		w.OK("topic", "append", "t", "-p", "0", "--key-separator", "=", clitest.InputFile(t, "k=1\nk=2\nk=3\n"))
+		w.OK("topic", "append", "t", "-p", "2", "--key-separator", "=", clitest.InputFile(t, "k=4\nk=5\n"))
+		w.OK("group", "reset", "behind", "--topic", "t", "--to", "earliest")
+		w.OK("group", "reset", "done", "--topic", "t", "--to", "latest")
+		dryRun := func(args ...string) string {
+			return w.OK(append([]string{"topic", "set", "t", "--dry-run"}, args...)...)
+		}
 
-	require.Regexp(t, `^With compaction by key, this releases up to 5 records \(\d+ B\) of topic t.*
+		require.Regexp(t, `^With compaction by key, this releases up to 5 records \(\d+ B\) of topic t.*
 Compaction removes only .* upper bounds
 Group "behind" has not read up to 5 records that would go
 This can be undone.*
 For 1 day, the trash also keeps .*
 Dry run`, dryRun("--config", "cleanup.policy=compact"))
-	require.Contains(t, dryRun("--config", "retention.ms=360000"), "With a retention age of 6 minutes, this releases 0 records")
-	require.Contains(t, dryRun("--partitions", "4"), "releases 0 records")
-	require.Contains(t, w.OK("topic", "show", "t", "-o", "json"), `"partitions":3`)
+		require.Contains(t, dryRun("--config", "retention.ms=360000"), "With a retention age of 6 minutes, this releases 0 records")
+		require.Contains(t, dryRun("--partitions", "4"), "releases 0 records")
+		require.Contains(t, w.OK("topic", "show", "t", "-o", "json"), `"partitions":3`)
 
-	// The limit is stored, and begins to trim only with the policy delete.
-	require.Contains(t, w.Said("topic", "set", "t", "--config", "cleanup.policy=compact", "--config", "retention.ms=1"), "warning: with compaction by key, this")
-	w.OK("gc", "run", "--wait")
-	require.Contains(t, dryRun("--delete-config", "cleanup.policy"), "With a retention age of 1 millisecond, this releases 2 records")
-	report := clitest.ObjectOf[warn.Report](w.World, "topic", "delete", "t", "--dry-run")
-	require.EqualValues(t, 2, *report.Entries, "cleaning has kept one record of each partition")
-	require.False(t, report.AtMost)
-	require.Contains(t, w.Said("topic", "delete", "t", "--yes"), `warning: group "behind" has not read 2 records`)
+		// The limit is stored, and begins to trim only with the policy delete.
+		require.Contains(t, w.Said("topic", "set", "t", "--config", "cleanup.policy=compact", "--config", "retention.ms=1"), "warning: with compaction by key, this")
+		w.OK("gc", "run", "--wait")
+		require.Contains(t, dryRun("--delete-config", "cleanup.policy"), "With a retention age of 1 millisecond, this releases 2 records")
+		report := clitest.ObjectOf[warn.Report](w.World, "topic", "delete", "t", "--dry-run")
+		require.EqualValues(t, 2, *report.Entries, "cleaning has kept one record of each partition")
+		require.False(t, report.AtMost)
+		require.Contains(t, w.Said("topic", "delete", "t", "--yes"), `warning: group "behind" has not read 2 records`)
+	})
 }
 
 func TestChangesAreLoggedFromEveryFrontEnd(t *testing.T) {

@@ -23,12 +23,9 @@ func TestTransactionCommandsAndReaders(t *testing.T) {
 	ctx, bucket := t.Context(), connect.FileURL(t.TempDir())
 	config := node.Config{Bucket: bucket, DataDir: t.TempDir(), Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}}
 	config.HTTPAPI.Enabled = true
-	n, err := node.Open(ctx, config)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.Close()) }()
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
+	w := clitest.OnRealTime(t).Serve(config)
 	get := func(path string) (body, next string) {
-		r, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(fmt.Sprintf("http://%s/v1/%s", n.HTTPAddr(), path))
+		r, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(fmt.Sprintf("http://%s/v1/%s", w.Node.HTTPAddr(), path))
 		require.NoError(t, err)
 		defer r.Body.Close()
 		b, err := io.ReadAll(r.Body)
@@ -43,7 +40,7 @@ func TestTransactionCommandsAndReaders(t *testing.T) {
 	require.Contains(t, w.Fails(exit.Usage, multi("x", "--producer", "p")...), "exclude each other")
 	require.Contains(t, w.Fails(exit.Usage, "append", "--multi", clitest.InputFile(t, `{"data":"x"}`)), "line 1: it names no log")
 
-	p, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr().String()), kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour))
+	p, err := kgo.NewClient(kgo.SeedBrokers(w.Node.KafkaAddr().String()), kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour))
 	require.NoError(t, err)
 	defer p.Close()
 	require.NoError(t, errors.Join(p.BeginTransaction(), p.ProduceSync(ctx, &kgo.Record{Topic: "a", Value: []byte("aborted")}).FirstErr()))
@@ -61,7 +58,7 @@ func TestTransactionCommandsAndReaders(t *testing.T) {
 	body, next := get("stream/a")
 	require.Equal(t, "one", body)
 
-	follower := w.Start("read", "a", "--cursor", "c", "--follow")
+	follower := w.Go("read", "a", "--cursor", "c", "--follow")
 	require.Equal(t, "one", strings.TrimSpace(follower.Line()))
 
 	w.OK("transaction", "abort", "x")

@@ -75,60 +75,58 @@ func TestTrashRestoresTheChosenState(t *testing.T) {
 }
 
 func TestTrashNames(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	w.OK("topic", "create", "eu..clicks", "--partitions", "2")
-	w.OK("topic", "delete", "eu..clicks", "--yes")
-	for _, args := range []string{"topic show eu..clicks", "topic read eu..clicks", "topic append eu..clicks", "append eu/clicks~1"} {
-		require.Contains(t, w.Fails(exit.NotFound, strings.Fields(args)...), "try: wpd trash restore eu/clicks brings back", args)
-	}
-	require.Contains(t, w.Fails(exit.NotFound, "trash", "restore", "eu/clicks~1"), "try: wpd trash list eu/clicks")
-	require.Contains(t, w.Fails(exit.NotFound, "trash", "restore", "eu/click"), "try: a backup may still have it")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("topic", "create", "eu..clicks", "--partitions", "2")
+		w.OK("topic", "delete", "eu..clicks", "--yes")
+		for _, args := range []string{"topic show eu..clicks", "topic read eu..clicks", "topic append eu..clicks", "append eu/clicks~1"} {
+			require.Contains(t, w.Fails(exit.NotFound, strings.Fields(args)...), "try: wpd trash restore eu/clicks brings back", args)
+		}
+		require.Contains(t, w.Fails(exit.NotFound, "trash", "restore", "eu/clicks~1"), "try: wpd trash list eu/clicks")
+		require.Contains(t, w.Fails(exit.NotFound, "trash", "restore", "eu/click"), "try: a backup may still have it")
 
-	createAndDelete(w, "eu..clicks", "eu-west") // a log with the dots in its name
-	require.Equal(t, []string{"eu/clicks", "eu..clicks"}, trashed(w, "eu.."))
-	_, completed, _ := clitest.Run("__complete", "trash", "restore", w.Flags[0], w.Flags[1], "eu-")
-	require.Equal(t, "eu-west\n:4\n", completed)
-	require.Contains(t, w.Fails(exit.Usage, "trash", "purge", "eu..clicks", "--yes"), "ambiguous")
-	items := trashItems(w)
-	w.OK("trash", "purge", "eu..clicks", "--yes", "--id", strconv.Itoa(items[1].ID))
+		createAndDelete(w, "eu..clicks", "eu-west") // a log with the dots in its name
+		require.Equal(t, []string{"eu/clicks", "eu..clicks"}, trashed(w, "eu.."))
+		_, completed, _ := w.At().Run("__complete", "trash", "restore", w.Flags[0], w.Flags[1], "eu-")
+		require.Equal(t, "eu-west\n:4\n", completed)
+		require.Contains(t, w.Fails(exit.Usage, "trash", "purge", "eu..clicks", "--yes"), "ambiguous")
+		items := trashItems(w)
+		w.OK("trash", "purge", "eu..clicks", "--yes", "--id", strconv.Itoa(items[1].ID))
 
-	restored := clitest.ObjectOf[map[string]any](w, "trash", "restore", "eu..clicks", "--as", "us..clicks")
-	require.Equal(t, "us/clicks", restored["name"])
-	require.Len(t, restored["tail_lsns"], 2)
+		restored := clitest.ObjectOf[map[string]any](w, "trash", "restore", "eu..clicks", "--as", "us..clicks")
+		require.Equal(t, "us/clicks", restored["name"])
+		require.Len(t, restored["tail_lsns"], 2)
 
-	for _, args := range [][]string{
-		{"restore", "eu-west", "--as", ""}, {"restore", "eu-west", "--id", "0"}, {"purge", "eu-west", "--id", "0", "--yes"},
-		{"purge", "--yes"}, {"purge", "eu-west", "--all", "--yes"}, {"purge", "--all", "--id", "1", "--yes"},
-		{"window", "24"}, {"window", "366d"}, {"window", "1ms", "--dry-run"}, {"window", "", "--yes"},
-	} {
-		w.Fails(exit.Usage, append([]string{"trash"}, args...)...)
-	}
-	w.Fails(exit.NotFound, "trash", "purge", "", "--yes")
-	require.Equal(t, []string{"eu-west"}, trashed(w))
+		for _, args := range [][]string{
+			{"restore", "eu-west", "--as", ""}, {"restore", "eu-west", "--id", "0"}, {"purge", "eu-west", "--id", "0", "--yes"},
+			{"purge", "--yes"}, {"purge", "eu-west", "--all", "--yes"}, {"purge", "--all", "--id", "1", "--yes"},
+			{"window", "24"}, {"window", "366d"}, {"window", "1ms", "--dry-run"}, {"window", "", "--yes"},
+		} {
+			w.Fails(exit.Usage, append([]string{"trash"}, args...)...)
+		}
+		w.Fails(exit.NotFound, "trash", "purge", "", "--yes")
+		require.Equal(t, []string{"eu-west"}, trashed(w))
+	})
 }
 
 func TestTrashWindow(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	require.Equal(t, "the trash keeps an item for 1 day\n", w.OK("trash", "window"))
-	createAndDelete(w, "a")
-	require.Contains(t, w.Said("trash", "window", "60m"), "from 1 day to 1 hour")
-	item := trashItems(w)[0]
-	require.Equal(t, time.Hour, item.Expires.Sub(item.Time))
-	require.Eventually(t, func() bool {
-		_, plan, _ := w.Run("trash", "window", "1s", "--dry-run")
-		return strings.Contains(plan, "removes 1 item")
-	}, clitest.ServeWait, 100*time.Millisecond)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		require.Equal(t, "the trash keeps an item for 1 day\n", w.OK("trash", "window"))
+		createAndDelete(w, "a")
+		require.Contains(t, w.Said("trash", "window", "60m"), "from 1 day to 1 hour")
+		item := trashItems(w)[0]
+		require.Equal(t, time.Hour, item.Expires.Sub(item.Time))
+		time.Sleep(time.Second)
+		require.Contains(t, w.OK("trash", "window", "1s", "--dry-run"), "removes 1 item")
 
-	require.Contains(t, w.OK("trash", "window", "off", "--dry-run", "--yes"), "removes 1 item for ever")
-	require.Contains(t, w.Fails(exit.Usage, "trash", "window", "0"), "add --yes")
-	require.Equal(t, `{"window_seconds":3600}`+"\n", w.OK("trash", "window", "-o", "json"))
-	w.OK("trash", "window", "off", "--yes")
-	require.Contains(t, w.Said("trash", "list"), "the trash is off")
-	w.OK("log", "create", "a")
-	require.NotContains(t, w.Fails(exit.Conflict, "trash", "restore", "a"), "to the trash", "a deletion would be final")
-	require.Regexp(t, `(?m)^trash +is off`, w.OK("status"))
+		require.Contains(t, w.OK("trash", "window", "off", "--dry-run", "--yes"), "removes 1 item for ever")
+		require.Contains(t, w.Fails(exit.Usage, "trash", "window", "0"), "add --yes")
+		require.Equal(t, `{"window_seconds":3600}`+"\n", w.OK("trash", "window", "-o", "json"))
+		w.OK("trash", "window", "off", "--yes")
+		require.Contains(t, w.Said("trash", "list"), "the trash is off")
+		w.OK("log", "create", "a")
+		require.NotContains(t, w.Fails(exit.Conflict, "trash", "restore", "a"), "to the trash", "a deletion would be final")
+		require.Regexp(t, `(?m)^trash +is off`, w.OK("status"))
+	})
 }
 
 func TestTrashIsOffAfterAnUpgrade(t *testing.T) {
@@ -144,33 +142,32 @@ func TestTrashIsOffAfterAnUpgrade(t *testing.T) {
 }
 
 func TestTrashPurgesWhatATokenMay(t *testing.T) {
-	t.Parallel()
-	rootFile := clitest.InputFile(t, "0123456789abcdef")
-	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://", Listen: "127.0.0.1:0", Auth: node.AuthConfig{RootTokenFile: rootFile}})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	root := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String(), "--token-file", rootFile}}
-	secret := root.OK("token", "create", "team", "--allow", "create,delete:team/*", "--allow", "read:shared")
-	team := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String(), "--token-file", clitest.InputFile(t, secret)}}
-	createAndDelete(root, "secret", "shared", "team/a", "team/a")
-	require.Equal(t, []string{"shared", "team/a", "team/a"}, trashed(team))
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		rootFile := clitest.InputFile(t, "0123456789abcdef")
+		root := base.Serve(node.Config{Bucket: "mem://", Auth: node.AuthConfig{RootTokenFile: rootFile}})
+		root.Flags = append(root.Flags, "--token-file", rootFile)
+		secret := root.OK("token", "create", "team", "--allow", "create,delete:team/*", "--allow", "read:shared")
+		team := base.At("--addr", root.Node.Addr().String(), "--token-file", clitest.InputFile(t, secret))
+		createAndDelete(root, "secret", "shared", "team/a", "team/a")
+		require.Equal(t, []string{"shared", "team/a", "team/a"}, trashed(team))
 
-	for _, args := range []string{"purge shared --dry-run", "restore shared", "restore team/a", "restore secret --as team/b", "window 2d"} {
-		team.Fails(exit.NotAllowed, strings.Fields("trash "+args)...)
-	}
-	type purged struct {
-		Purged     []trashItem
-		NotAllowed int `json:"not_allowed"`
-	}
-	plan := clitest.ObjectOf[purged](team, "trash", "purge", "--all", "--dry-run", "--yes")
-	require.Len(t, plan.Purged, 2)
-	require.Equal(t, 1, plan.NotAllowed)
-	require.Contains(t, team.Fails(exit.Usage, "trash", "purge", "--all"), "add --yes")
-	require.Equal(t, plan, clitest.ObjectOf[purged](team, "trash", "purge", "--all", "--yes"))
-	require.Equal(t, []string{"secret", "shared"}, trashed(root))
+		for _, args := range []string{"purge shared --dry-run", "restore shared", "restore team/a", "restore secret --as team/b", "window 2d"} {
+			team.Fails(exit.NotAllowed, strings.Fields("trash "+args)...)
+		}
+		type purged struct {
+			Purged     []trashItem
+			NotAllowed int `json:"not_allowed"`
+		}
+		plan := clitest.ObjectOf[purged](team, "trash", "purge", "--all", "--dry-run", "--yes")
+		require.Len(t, plan.Purged, 2)
+		require.Equal(t, 1, plan.NotAllowed)
+		require.Contains(t, team.Fails(exit.Usage, "trash", "purge", "--all"), "add --yes")
+		require.Equal(t, plan, clitest.ObjectOf[purged](team, "trash", "purge", "--all", "--yes"))
+		require.Equal(t, []string{"secret", "shared"}, trashed(root))
 
-	emptied, err := n.Client().EmptyTrash(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, 2, emptied)
-	require.Contains(t, root.Said("trash", "purge", "--all"), "purged 0 items")
+		emptied, err := root.Node.Client().EmptyTrash(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, 2, emptied)
+		require.Contains(t, root.Said("trash", "purge", "--all"), "purged 0 items")
+	})
 }

@@ -44,6 +44,7 @@ func TestYAML(t *testing.T) {
 }
 
 func TestYAMLDocumentsFollowEachOther(t *testing.T) {
+	t.Parallel()
 	var out bytes.Buffer
 	for i := range 3 {
 		require.NoError(t, output.YAML(&out, clitest.Ack{FirstLSN: 1, Count: uint64(i)}))
@@ -58,20 +59,20 @@ func TestYAMLDocumentsFollowEachOther(t *testing.T) {
 
 // Entries come back from YAML as they were appended, whatever YAML makes of such text.
 func TestReadAsYAML(t *testing.T) {
-	t.Parallel()
-	texts := []string{"plain", "", "\n", "\nfirst", "\ta\nb", " a\n b\n\n", "a\r\nb", "a\n---\nb", "\u2028a\n", "\ufeff", "<<", "no", "~", "0x1"}
-	var input bytes.Buffer
-	for _, text := range texts {
-		require.NoError(t, output.JSON(&input, jsonlines.DataOf([]byte(text))))
-	}
-	d := clitest.NewDevServer(t)
-	d.OK("append", "a", clitest.InputFile(t, input.String()), "--create", "--format", "json")
-	documents := yaml.NewDecoder(bytes.NewBufferString(d.OK("read", "a", "-o", "yaml")))
-	for i, text := range texts {
-		var e map[string]any
-		require.NoError(t, documents.Decode(&e))
-		require.Equal(t, i+1, e["lsn"])
-		require.Equal(t, text, e["data"])
-	}
-	require.ErrorIs(t, documents.Decode(new(any)), io.EOF)
+	clitest.OnServer(t, func(t *testing.T, d *clitest.World) {
+		texts := []string{"plain", "", "\n", "\nfirst", "\ta\nb", " a\n b\n\n", "a\r\nb", "a\n---\nb", "\u2028a\n", "\ufeff", "<<", "no", "~", "0x1"}
+		var input bytes.Buffer
+		for _, text := range texts {
+			require.NoError(t, output.JSON(&input, jsonlines.DataOf([]byte(text))))
+		}
+		d.OK("append", "a", clitest.InputFile(t, input.String()), "--create", "--format", "json")
+		documents := yaml.NewDecoder(bytes.NewBufferString(d.OK("read", "a", "-o", "yaml")))
+		for i, text := range texts {
+			var e map[string]any
+			require.NoError(t, documents.Decode(&e))
+			require.Equal(t, i+1, e["lsn"])
+			require.Equal(t, text, e["data"])
+		}
+		require.ErrorIs(t, documents.Decode(new(any)), io.EOF)
+	})
 }

@@ -50,26 +50,27 @@ func TestAppendResume(t *testing.T) {
 
 // Headers that belong to the input are compared, those of -H are not.
 func TestAppendResumeComparesHeaders(t *testing.T) {
-	w := clitest.EmbeddedWorld(t, t.TempDir())
-	entry := func(value string) string {
-		return fmt.Sprintf(`{"headers":[{"key":"k","value":%q}],"data":"x"}`+"\n", value)
-	}
-	run := func(in string, more ...string) (int, string) {
-		code, _, said := w.Run(append([]string{"append", "a", clitest.InputFile(t, in), "--create", "--format", "json", "--producer", "p", "--resume"}, more...)...)
-		return code, said
-	}
-	code, said := run(entry("1"), "-H", "run=1")
-	require.Zero(t, code, said)
-	code, said = run(entry("1")+entry("2"), "-H", "run=2")
-	require.Zero(t, code, said)
-	code, said = run(entry("1") + entry("3"))
-	require.Equal(t, exit.Conflict, code, said)
-	require.Contains(t, said, "the data are the same, the headers are not")
+	clitest.OnEmbedded(t, func(t *testing.T, w *clitest.World) {
+		entry := func(value string) string {
+			return fmt.Sprintf(`{"headers":[{"key":"k","value":%q}],"data":"x"}`+"\n", value)
+		}
+		run := func(in string, more ...string) (int, string) {
+			code, _, said := w.Run(append([]string{"append", "a", clitest.InputFile(t, in), "--create", "--format", "json", "--producer", "p", "--resume"}, more...)...)
+			return code, said
+		}
+		code, said := run(entry("1"), "-H", "run=1")
+		require.Zero(t, code, said)
+		code, said = run(entry("1")+entry("2"), "-H", "run=2")
+		require.Zero(t, code, said)
+		code, said = run(entry("1") + entry("3"))
+		require.Equal(t, exit.Conflict, code, said)
+		require.Contains(t, said, "the data are the same, the headers are not")
+	})
 }
 
 // An append that is killed while it runs goes on with --resume: each line is
 // there once.
-func TestAppendResumesAfterKill(t *testing.T) { clitest.Worlds(t, testAppendResumesAfterKill) }
+func TestAppendResumesAfterKill(t *testing.T) { clitest.RealWorlds(t, testAppendResumesAfterKill) }
 
 func testAppendResumesAfterKill(t *testing.T, w *clitest.World) {
 	const lines = 40_000
@@ -108,10 +109,11 @@ func testAppendResumesAfterKill(t *testing.T, w *clitest.World) {
 // A server that is killed and comes back is waited for, by who appends and by
 // who follows; nothing is lost, and nothing is there twice.
 func TestAppendOutlastsServer(t *testing.T) {
+	t.Parallel()
 	d := clitest.NewDevServer(t)
 	d.OK("log", "create", "a")
-	follower := d.World.Start("read", "a", "--follow", "--limit", "30000")
-	p := d.World.Start("append", "a", "-o", "json")
+	follower := d.Go("read", "a", "--follow", "--limit", "30000")
+	p := d.Go("append", "a", "-o", "json")
 	feed := func(from int) {
 		var in strings.Builder
 		for i := from; i < from+10_000; i++ {

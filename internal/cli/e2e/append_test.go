@@ -88,22 +88,23 @@ func TestAppendJSONRoundTrip(t *testing.T) {
 }
 
 func TestAppendHeaders(t *testing.T) {
-	w := clitest.EmbeddedWorld(t, t.TempDir())
-	w.OK("append", "a", clitest.InputFile(t, "x\ny"), "--create", "-H", "k=1", "--header", "k=a=b,c")
-	w.OK("append", "a", clitest.InputFile(t, `{"headers":[{"key":"own","value":"o"}],"data":"z"}`), "--format", "json", "-H", "k=2")
-	var got []string
-	for line := range strings.Lines(w.OK("read", "a", "-o", "json")) {
-		e, err := jsonlines.Parse([]byte(line))
-		require.NoError(t, err)
-		text := string(e.Data)
-		for _, h := range e.Headers {
-			text += fmt.Sprintf(" %s:%s", h.Key, h.Value)
+	clitest.OnEmbedded(t, func(t *testing.T, w *clitest.World) {
+		w.OK("append", "a", clitest.InputFile(t, "x\ny"), "--create", "-H", "k=1", "--header", "k=a=b,c")
+		w.OK("append", "a", clitest.InputFile(t, `{"headers":[{"key":"own","value":"o"}],"data":"z"}`), "--format", "json", "-H", "k=2")
+		var got []string
+		for line := range strings.Lines(w.OK("read", "a", "-o", "json")) {
+			e, err := jsonlines.Parse([]byte(line))
+			require.NoError(t, err)
+			text := string(e.Data)
+			for _, h := range e.Headers {
+				text += fmt.Sprintf(" %s:%s", h.Key, h.Value)
+			}
+			got = append(got, text)
 		}
-		got = append(got, text)
-	}
-	require.Equal(t, []string{"x k:1 k:a=b,c", "y wpd-newline:none k:1 k:a=b,c", "z own:o k:2"}, got)
-	require.Equal(t, "x\ny\nz\n", w.OK("read", "a"))
-	require.Contains(t, w.Fails(exit.Limit, "append", "a", clitest.InputFile(t, "x"), "-H", "k="+strings.Repeat("v", 17<<10)), "entry header bytes")
+		require.Equal(t, []string{"x k:1 k:a=b,c", "y wpd-newline:none k:1 k:a=b,c", "z own:o k:2"}, got)
+		require.Equal(t, "x\ny\nz\n", w.OK("read", "a"))
+		require.Contains(t, w.Fails(exit.Limit, "append", "a", clitest.InputFile(t, "x"), "-H", "k="+strings.Repeat("v", 17<<10)), "entry header bytes")
+	})
 }
 
 // Every batch is told once, and they add up to the input.
@@ -134,7 +135,7 @@ func TestAppendTellsBatches(t *testing.T) {
 // once.
 func TestAppendFromPipe(t *testing.T) {
 	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
-		p := w.Start("append", "a", "--create", "-o", "json")
+		p := w.Go("append", "a", "--create", "-o", "json")
 		for i := range 5 {
 			p.Send(fmt.Sprintf("entry %d\nthe beginning of ", i))
 			require.Equal(t, clitest.Ack{FirstLSN: wpd.LSN(i + 1), Count: 1}, p.NextAck())
@@ -166,54 +167,56 @@ func TestAppendIfTail(t *testing.T) {
 // If another client appends between two batches of one command, the second is
 // refused.
 func TestAppendIfTailChains(t *testing.T) {
-	w := clitest.ServerWorld(t)
-	p := w.Start("append", "a", "--create", "--if-tail", "1", "-o", "json")
-	p.Send("one\ntwo\n")
-	require.Equal(t, clitest.Ack{FirstLSN: 1, Count: 2}, p.NextAck())
-	p.Send("three\n")
-	require.Equal(t, clitest.Ack{FirstLSN: 3, Count: 1}, p.NextAck())
-	w.OK("append", "a", clitest.InputFile(t, "other\n"))
-	p.Send("four\nfive\n")
-	code, rest := p.End()
-	require.Equal(t, exit.Unknown, code)
-	require.Empty(t, rest)
-	require.Contains(t, p.Said(), "appended 3 entries, LSNs [1, 4)\nto go on: the input from its line 4 on is not stored\n")
-	require.Contains(t, p.Said(), "tail is 5, not 4")
-	require.Equal(t, "one\ntwo\nthree\nother\n", w.OK("read", "a"))
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		p := w.Go("append", "a", "--create", "--if-tail", "1", "-o", "json")
+		p.Send("one\ntwo\n")
+		require.Equal(t, clitest.Ack{FirstLSN: 1, Count: 2}, p.NextAck())
+		p.Send("three\n")
+		require.Equal(t, clitest.Ack{FirstLSN: 3, Count: 1}, p.NextAck())
+		w.OK("append", "a", clitest.InputFile(t, "other\n"))
+		p.Send("four\nfive\n")
+		code, rest := p.End()
+		require.Equal(t, exit.Unknown, code)
+		require.Empty(t, rest)
+		require.Contains(t, p.Said(), "appended 3 entries, LSNs [1, 4)\nto go on: the input from its line 4 on is not stored\n")
+		require.Contains(t, p.Said(), "tail is 5, not 4")
+		require.Equal(t, "one\ntwo\nthree\nother\n", w.OK("read", "a"))
+	})
 }
 
 // An input that is wrong somewhere is stored up to there, and the place is
 // told.
 func TestAppendStopsAtTheWrongPlace(t *testing.T) {
-	w := clitest.ServerWorld(t)
-	w.OK("log", "create", "small", "--entry-bytes-max", "10")
-	for i, c := range []struct {
-		format, in string
-		code       int
-		place      string
-		stored     int
-	}{
-		{"lines", "a\nb\n12345678901\nc\n", exit.Unknown, "line 3 of ", 2},
-		{"lines", "12345678901", exit.Limit, "line 1 of ", 0},
-		{"json", `{"data":"a"}` + "\n\n" + `{"data":"b"} x`, exit.Unknown, "line 3 of ", 1},
-		{"json", `{"data":"a","headers":[{"key":"k","value":"12345678"}]}`, exit.Limit, "line 1 of ", 0},
-		{"length", "\x00\x00\x00\x01a\x00\x00\x00\x02b", exit.Unknown, "entry 2 of ", 1},
-		{"length", "\x00\x00\x00\x01a\x00\x00\x00\x0b12345678901", exit.Unknown, "entry 2 of ", 1},
-		{"whole", "12345678901", exit.Limit, "", 0},
-	} {
-		before := w.OK("read", "small", "--format", "json")
-		file := clitest.InputFile(t, c.in)
-		said := w.Fails(c.code, "append", "small", file, "--format", c.format)
-		require.Contains(t, said, "appended "+output.Entries(uint64(c.stored)), "%d", i)
-		require.Contains(t, said, c.place+file)
-		after := w.OK("read", "small", "--format", "json")
-		require.Equal(t, c.stored, strings.Count(after, "\n")-strings.Count(before, "\n"))
-	}
-	w.OK("append", "small", clitest.InputFile(t, "1234567890"), "--format", "whole")
-	_, _, said := w.Run("append", "small", clitest.InputFile(t, "a\n1234567890"))
-	require.Contains(t, said, "it is read back with a newline, though it has none")
-	w.OK("log", "set", "small", "--entry-bytes-max", "11")
-	w.OK("append", "small", clitest.InputFile(t, "12345678901\n"))
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("log", "create", "small", "--entry-bytes-max", "10")
+		for i, c := range []struct {
+			format, in string
+			code       int
+			place      string
+			stored     int
+		}{
+			{"lines", "a\nb\n12345678901\nc\n", exit.Unknown, "line 3 of ", 2},
+			{"lines", "12345678901", exit.Limit, "line 1 of ", 0},
+			{"json", `{"data":"a"}` + "\n\n" + `{"data":"b"} x`, exit.Unknown, "line 3 of ", 1},
+			{"json", `{"data":"a","headers":[{"key":"k","value":"12345678"}]}`, exit.Limit, "line 1 of ", 0},
+			{"length", "\x00\x00\x00\x01a\x00\x00\x00\x02b", exit.Unknown, "entry 2 of ", 1},
+			{"length", "\x00\x00\x00\x01a\x00\x00\x00\x0b12345678901", exit.Unknown, "entry 2 of ", 1},
+			{"whole", "12345678901", exit.Limit, "", 0},
+		} {
+			before := w.OK("read", "small", "--format", "json")
+			file := clitest.InputFile(t, c.in)
+			said := w.Fails(c.code, "append", "small", file, "--format", c.format)
+			require.Contains(t, said, "appended "+output.Entries(uint64(c.stored)), "%d", i)
+			require.Contains(t, said, c.place+file)
+			after := w.OK("read", "small", "--format", "json")
+			require.Equal(t, c.stored, strings.Count(after, "\n")-strings.Count(before, "\n"))
+		}
+		w.OK("append", "small", clitest.InputFile(t, "1234567890"), "--format", "whole")
+		_, _, said := w.Run("append", "small", clitest.InputFile(t, "a\n1234567890"))
+		require.Contains(t, said, "it is read back with a newline, though it has none")
+		w.OK("log", "set", "small", "--entry-bytes-max", "11")
+		w.OK("append", "small", clitest.InputFile(t, "12345678901\n"))
+	})
 }
 
 func TestAppendRefuses(t *testing.T) {
@@ -244,38 +247,40 @@ func TestAppendRefuses(t *testing.T) {
 
 // Who opens a producer or an exclusive writer later takes over.
 func TestAppendFenced(t *testing.T) {
-	w := clitest.ServerWorld(t)
-	for _, c := range [][]string{{"--producer", "p"}, {"--exclusive"}} {
-		log := strings.Trim(c[0], "-")
-		old := w.Start(append([]string{"append", log, "--create", "-o", "json"}, c...)...)
-		old.Send("old\n")
-		require.Equal(t, clitest.Ack{FirstLSN: 1, Count: 1}, old.NextAck())
-		w.OK(append([]string{"append", log, clitest.InputFile(t, "new\n")}, c...)...)
-		old.Send("too late\n")
-		code, _ := old.End()
-		require.Equal(t, exit.Unknown, code, old.Said())
-		require.Contains(t, old.Said(), "appended 1 entry, LSNs [1, 2)")
-		require.Contains(t, old.Said(), "fenced")
-		require.Equal(t, "old\nnew\n", w.OK("read", log))
-	}
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		for _, c := range [][]string{{"--producer", "p"}, {"--exclusive"}} {
+			log := strings.Trim(c[0], "-")
+			old := w.Go(append([]string{"append", log, "--create", "-o", "json"}, c...)...)
+			old.Send("old\n")
+			require.Equal(t, clitest.Ack{FirstLSN: 1, Count: 1}, old.NextAck())
+			w.OK(append([]string{"append", log, clitest.InputFile(t, "new\n")}, c...)...)
+			old.Send("too late\n")
+			code, _ := old.End()
+			require.Equal(t, exit.Unknown, code, old.Said())
+			require.Contains(t, old.Said(), "appended 1 entry, LSNs [1, 2)")
+			require.Contains(t, old.Said(), "fenced")
+			require.Equal(t, "old\nnew\n", w.OK("read", log))
+		}
+	})
 }
 
 func TestAppendDeletedMeanwhile(t *testing.T) {
-	w := clitest.ServerWorld(t)
-	p := w.Start("append", "a", "--create", "-o", "json")
-	p.Send("x\n")
-	p.NextAck()
-	w.OK("log", "delete", "a", "--yes")
-	p.Send("y\n")
-	code, _ := p.End()
-	require.Equal(t, exit.Unknown, code, p.Said())
-	require.Contains(t, p.Said(), "appended 1 entry")
-	require.Contains(t, p.Said(), "deleted")
-	require.NotContains(t, p.Said(), "to go on")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		p := w.Go("append", "a", "--create", "-o", "json")
+		p.Send("x\n")
+		p.NextAck()
+		w.OK("log", "delete", "a", "--yes")
+		p.Send("y\n")
+		code, _ := p.End()
+		require.Equal(t, exit.Unknown, code, p.Said())
+		require.Contains(t, p.Said(), "appended 1 entry")
+		require.Contains(t, p.Said(), "deleted")
+		require.NotContains(t, p.Said(), "to go on")
+	})
 }
 
 func TestAppendInterrupted(t *testing.T) {
-	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
+	clitest.RealWorlds(t, func(t *testing.T, w *clitest.World) {
 		p := w.Start("append", "a", "--create", "-o", "json", "--producer", "p")
 		p.Send("x\ny\nz")
 		n := uint64(0)
@@ -295,6 +300,7 @@ func TestAppendInterrupted(t *testing.T) {
 
 // If the reader of the acknowledgements closes the pipe, the command ends without a message.
 func TestAppendToBrokenPipe(t *testing.T) {
+	t.Parallel()
 	w := clitest.EmbeddedWorld(t, t.TempDir())
 	r, out, err := os.Pipe()
 	require.NoError(t, err)

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,28 +14,31 @@ import (
 
 // A node that waits for its first peers has bound its address, and does not serve it yet.
 func TestSilentServer(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close()) }()
-	code, _, said := clitest.Run("log", "list", "--addr", l.Addr().String())
-	require.Equal(t, exit.Unavailable, code, said)
-	require.Contains(t, said, l.Addr().String()+": takes the connection, but does not answer (a node is silent while it waits for its first peers")
-	require.Contains(t, said, "try: if the node waits for its peers")
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		l := base.Listen("127.0.0.1:0")
+		defer func() { require.NoError(t, l.Close()) }()
+		code, _, said := base.Run("log", "list", "--addr", l.Addr().String())
+		require.Equal(t, exit.Unavailable, code, said)
+		require.Contains(t, said, l.Addr().String()+": takes the connection, but does not answer (a node is silent while it waits for its first peers")
+		require.Contains(t, said, "try: if the node waits for its peers")
+	})
 }
 
 func TestBucketWithoutClusterIsNotFound(t *testing.T) {
-	empty := t.TempDir()
-	for _, args := range []string{"log list", "read a", "topic read a", "pg backups a", "verify"} {
-		code, out, said := clitest.Run(append(strings.Fields(args), "--bucket", empty)...)
-		require.Equal(t, exit.NotFound, code, "%s: %s", args, said)
-		require.Empty(t, out, args)
-		require.Contains(t, said, "holds no wpd cluster", args)
-	}
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		empty := t.TempDir()
+		for _, args := range []string{"log list", "read a", "topic read a", "pg backups a", "verify"} {
+			code, out, said := base.Run(append(strings.Fields(args), "--bucket", empty)...)
+			require.Equal(t, exit.NotFound, code, "%s: %s", args, said)
+			require.Empty(t, out, args)
+			require.Contains(t, said, "holds no wpd cluster", args)
+		}
 
-	w := clitest.EmbeddedWorld(t, t.TempDir())
-	w.OK("log", "list")
-	code, _, said := clitest.Run("log", "list", "--bucket", w.Bucket)
-	require.Zero(t, code, "a cluster without logs: %s", said)
+		w := base.NewEmbedded(t.TempDir())
+		w.OK("log", "list")
+		code, _, said := base.Run("log", "list", "--bucket", w.Bucket)
+		require.Zero(t, code, "a cluster without logs: %s", said)
+	})
 }
 
 func TestEmbeddedNodeRequiresExisting(t *testing.T) {

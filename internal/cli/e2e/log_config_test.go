@@ -167,6 +167,7 @@ func (w *logConfigWorld) recoverFromBucket() {
 }
 
 func TestLogConfigIsStored(t *testing.T) {
+	t.Parallel()
 	withFullLogConfig(t, func(w *logConfigWorld) {
 		t, ctx := w.T, w.Context()
 		changed, err := w.Client().Create(ctx, "changed", wpd.LogConfig{Encrypt: true}) // only a new log can be encrypted
@@ -210,6 +211,7 @@ func TestLogConfigIsStored(t *testing.T) {
 
 // Without a checkpoint, a recovery knows only what the record that attaches a log to a chain says.
 func TestLogConfigIsRecoveredFromChains(t *testing.T) {
+	t.Parallel()
 	withFullLogConfig(t, func(w *logConfigWorld) {
 		w.Stop(0)
 		checkpoints, err := checkpoint.List(w.Context(), w.bucket)

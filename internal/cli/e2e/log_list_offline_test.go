@@ -27,6 +27,7 @@ func withoutNodeFields(info wpd.LogInfo) jsonlines.Log {
 }
 
 func TestBucketDescribesLogsAsANodeDoes(t *testing.T) {
+	t.Parallel()
 	withFullLogConfig(t, func(w *logConfigWorld) {
 		t, ctx := w.T, w.Context()
 		config := topics.Config{LogConfig: w.full, Settings: map[string]string{topics.CleanupPolicy: "compact,delete"}}

@@ -31,17 +31,17 @@ func TestLogRetentionFlags(t *testing.T) {
 }
 
 func TestRetentionIsEchoedInWords(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	said := func(args ...string) string {
-		code, _, stderr := w.Run(append([]string{"log"}, args...)...)
-		require.Zero(t, code, stderr)
-		return stderr
-	}
-	require.Contains(t, said("create", "a", "--retention-age", "6m"), "entries of a that are older than 6 minutes will be trimmed permanently")
-	require.Contains(t, said("set", "a", "--retention-bytes", "10", "-o", "json"), "entries of a beyond the newest 10 bytes will be trimmed permanently")
-	require.Regexp(t, `(?s)of b .* 1 day 12 hours .* 2.00 KiB \(2,048 bytes\)`, said("fork", "a", "b", "--retention-age", "36h", "--retention-bytes", "2KiB"))
-	require.NotContains(t, said("set", "a", "--retention-age", "0"), "trimmed")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		said := func(args ...string) string {
+			code, _, stderr := w.Run(append([]string{"log"}, args...)...)
+			require.Zero(t, code, stderr)
+			return stderr
+		}
+		require.Contains(t, said("create", "a", "--retention-age", "6m"), "entries of a that are older than 6 minutes will be trimmed permanently")
+		require.Contains(t, said("set", "a", "--retention-bytes", "10", "-o", "json"), "entries of a beyond the newest 10 bytes will be trimmed permanently")
+		require.Regexp(t, `(?s)of b .* 1 day 12 hours .* 2.00 KiB \(2,048 bytes\)`, said("fork", "a", "b", "--retention-age", "36h", "--retention-bytes", "2KiB"))
+		require.NotContains(t, said("set", "a", "--retention-age", "0"), "trimmed")
+	})
 }
 
 func TestLogHoldAndRelease(t *testing.T) {
@@ -95,31 +95,30 @@ func TestRetentionNeedsUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"embedded", "server"} {
 		t.Run(name, func(t *testing.T) {
-			data := compat.ReleasedData(t)
-			w := &clitest.World{T: t, Flags: []string{"--bucket", data.Bucket, "--data-dir", data.DataDir}}
-			if name == "server" {
-				n, err := node.Open(t.Context(), node.Config{Bucket: data.Bucket, DataDir: data.DataDir, Listen: "127.0.0.1:0"})
-				require.NoError(t, err)
-				t.Cleanup(func() { require.NoError(t, n.Close()) })
-				w.Flags = []string{"--addr", n.Addr().String()}
-			}
-			log := data.Logs[0].Name
-			commands := [][]string{
-				{"log", "create", "new", "--retention-bytes", "1GiB"},
-				{"log", "set", log, "--retention-age", "7d"},
-				{"log", "hold", log, "audit"},
-				{"log", "release", log, "audit"},
-			}
-			for _, args := range commands {
-				said := w.Fails(exit.Conflict, args...)
-				require.Contains(t, said, "this needs feature level 2, the cluster is at 1")
-				require.Contains(t, said, "try: wpd cluster upgrade")
-			}
-			require.Contains(t, w.OK("log", "set", log, "--zone", "z", "-o", "json"), `"retention_age_seconds":0,`)
-			require.Contains(t, w.OK("cluster", "upgrade", "-o", "json"), `"from":1,`)
-			for _, args := range commands {
-				w.OK(args...)
-			}
+			clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+				data := compat.ReleasedData(t)
+				w := base.At("--bucket", data.Bucket, "--data-dir", data.DataDir)
+				if name == "server" {
+					w = base.Serve(node.Config{Bucket: data.Bucket, DataDir: data.DataDir})
+				}
+				log := data.Logs[0].Name
+				commands := [][]string{
+					{"log", "create", "new", "--retention-bytes", "1GiB"},
+					{"log", "set", log, "--retention-age", "7d"},
+					{"log", "hold", log, "audit"},
+					{"log", "release", log, "audit"},
+				}
+				for _, args := range commands {
+					said := w.Fails(exit.Conflict, args...)
+					require.Contains(t, said, "this needs feature level 2, the cluster is at 1")
+					require.Contains(t, said, "try: wpd cluster upgrade")
+				}
+				require.Contains(t, w.OK("log", "set", log, "--zone", "z", "-o", "json"), `"retention_age_seconds":0,`)
+				require.Contains(t, w.OK("cluster", "upgrade", "-o", "json"), `"from":1,`)
+				for _, args := range commands {
+					w.OK(args...)
+				}
+			})
 		})
 	}
 }

@@ -67,44 +67,46 @@ func TestLogCommands(t *testing.T) {
 }
 
 func TestLogTrimAndDelete(t *testing.T) {
-	w := clitest.ServerWorld(t)
-	w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
-	said := w.Fails(exit.Usage, "log", "trim", "a", "--before", "2")
-	require.Regexp(t, `This drops 1 entry \(\d+ B\) of log a, LSNs \[1, 2\), and there is no terminal to ask at; add --yes`, said)
-	require.Equal(t, "1\n2\n3\n", w.OK("read", "a"))
-	code, out, said := w.Run("log", "trim", "a", "--before", "2", "--yes")
-	require.Zero(t, code)
-	require.Empty(t, out)
-	require.Equal(t, "trimmed 1 entry of log a, LSNs [1, 2)\nundo: within 1 day, with: wpd trash restore a --as NEW\n"+
-		"space: for 1 day, the trash also keeps what retention and cleaning remove from a, so they free no space; to end that sooner: wpd trash purge a\n", said)
-	require.Equal(t, "2\n3\n", w.OK("read", "a"))
-	_, _, said = w.Run("log", "trim", "a", "--before", "2") // nothing to ask
-	require.Equal(t, "nothing to trim: log a starts at LSN 2\n", said)
-	require.Contains(t, w.OK("log", "trim", "a", "--before", "4", "--yes", "-o", "json"), `"first_lsn":4,"tail_lsn":4,`)
-	require.Contains(t, w.Fails(exit.NotFound, "log", "trim", "a", "--before", "5", "--yes"), "beyond the durable tail 4")
-	w.Fails(exit.Usage, "log", "trim", "a", "--before", "0", "--yes")
-	w.Fails(exit.Usage, "log", "trim", "a", "--yes")
-	w.Fails(exit.NotFound, "log", "trim", "nosuch", "--before", "1", "--yes")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
+		said := w.Fails(exit.Usage, "log", "trim", "a", "--before", "2")
+		require.Regexp(t, `This drops 1 entry \(\d+ B\) of log a, LSNs \[1, 2\), and there is no terminal to ask at; add --yes`, said)
+		require.Equal(t, "1\n2\n3\n", w.OK("read", "a"))
+		code, out, said := w.Run("log", "trim", "a", "--before", "2", "--yes")
+		require.Zero(t, code)
+		require.Empty(t, out)
+		require.Equal(t, "trimmed 1 entry of log a, LSNs [1, 2)\nundo: within 1 day, with: wpd trash restore a --as NEW\n"+
+			"space: for 1 day, the trash also keeps what retention and cleaning remove from a, so they free no space; to end that sooner: wpd trash purge a\n", said)
+		require.Equal(t, "2\n3\n", w.OK("read", "a"))
+		_, _, said = w.Run("log", "trim", "a", "--before", "2") // nothing to ask
+		require.Equal(t, "nothing to trim: log a starts at LSN 2\n", said)
+		require.Contains(t, w.OK("log", "trim", "a", "--before", "4", "--yes", "-o", "json"), `"first_lsn":4,"tail_lsn":4,`)
+		require.Contains(t, w.Fails(exit.NotFound, "log", "trim", "a", "--before", "5", "--yes"), "beyond the durable tail 4")
+		w.Fails(exit.Usage, "log", "trim", "a", "--before", "0", "--yes")
+		w.Fails(exit.Usage, "log", "trim", "a", "--yes")
+		w.Fails(exit.NotFound, "log", "trim", "nosuch", "--before", "1", "--yes")
 
-	w.OK("log", "create", "b")
-	require.Contains(t, w.Fails(exit.Usage, "log", "delete", "a"), "add --yes")
-	require.Contains(t, w.OK("log", "delete", "a", "-y", "-o", "json"), `{"name":"a","id":1,`)
-	w.OK("log", "rm", "b", "--yes")
-	w.Fails(exit.NotFound, "log", "delete", "a", "--yes")
-	require.Empty(t, w.OK("log", "list"))
+		w.OK("log", "create", "b")
+		require.Contains(t, w.Fails(exit.Usage, "log", "delete", "a"), "add --yes")
+		require.Contains(t, w.OK("log", "delete", "a", "-y", "-o", "json"), `{"name":"a","id":1,`)
+		w.OK("log", "rm", "b", "--yes")
+		w.Fails(exit.NotFound, "log", "delete", "a", "--yes")
+		require.Empty(t, w.OK("log", "list"))
+	})
 }
 
 func TestLogTrimSaysWhatItKeepsOfAValue(t *testing.T) {
-	w := clitest.ServerWorld(t)
-	w.OK("log", "create", "a")
-	w.OK("append", "a", clitest.InputFile(t, "1\n"))
-	w.OK("append", "a", clitest.InputFile(t, strings.Repeat("v", 2<<20)), "--format", "value")
-	const kept = "LSNs [1, 2); [2, 11) stay for a large value"
-	require.Contains(t, w.Fails(exit.Usage, "log", "trim", "a", "--before", "11"), kept)
-	code, _, said := w.Run("log", "trim", "a", "--before", "11", "--yes")
-	require.Zero(t, code)
-	require.Contains(t, said, "trimmed 1 entry of log a, "+kept)
-	require.Len(t, w.OK("read", "a", "--format", "raw"), 2<<20)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("log", "create", "a")
+		w.OK("append", "a", clitest.InputFile(t, "1\n"))
+		w.OK("append", "a", clitest.InputFile(t, strings.Repeat("v", 2<<20)), "--format", "value")
+		const kept = "LSNs [1, 2); [2, 11) stay for a large value"
+		require.Contains(t, w.Fails(exit.Usage, "log", "trim", "a", "--before", "11"), kept)
+		code, _, said := w.Run("log", "trim", "a", "--before", "11", "--yes")
+		require.Zero(t, code)
+		require.Contains(t, said, "trimmed 1 entry of log a, "+kept)
+		require.Len(t, w.OK("read", "a", "--format", "raw"), 2<<20)
+	})
 }
 
 func TestLogProducers(t *testing.T) {

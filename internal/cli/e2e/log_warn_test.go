@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"context"
-	"net"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -44,67 +43,67 @@ Dry run: nothing was changed\n$`, w.OK("log", "set", "a", "--retention-age", "1u
 }
 
 func TestDryRunFailsAsTheCommandDoes(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	unreadLog(w)
-	w.OK("log", "hold", "a", "audit", "--from", "2")
-	w.OK("topic", "create", "t", "--partitions", "2")
-	for _, c := range []struct {
-		code int
-		args []string
-	}{
-		{exit.Conflict, []string{"log", "trim", "a", "--before", "3"}},
-		{exit.NotFound, []string{"log", "trim", "a", "--before", "9"}},
-		{exit.Conflict, []string{"log", "delete", "a"}},
-		{exit.Conflict, []string{"topic", "delete", "a"}},
-		{exit.Usage, []string{"log", "delete", "t~1"}},
-		{exit.Usage, []string{"topic", "delete", "t", "--erase"}},
-		{exit.Usage, []string{"log", "set", "t~1", "--retention-age", "1d"}},
-		{exit.Usage, []string{"log", "set", "a", "--zone", "tab\t"}},
-		{exit.Usage, []string{"log", "set", "a", "--producer-expiry", "1s"}},
-		{exit.Usage, []string{"topic", "set", "t", "--config", "wpd.encrypt=true"}},
-	} {
-		require.Equal(t, w.Fails(c.code, append(c.args, "--yes")...), w.Fails(c.code, append(c.args, "--dry-run")...))
-	}
-	require.Regexp(t, `releases 1 entry .*\nHold audit keeps log a from LSN 2 on`, w.OK("log", "set", "a", "--retention-age", "1us", "--dry-run"))
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		unreadLog(w)
+		w.OK("log", "hold", "a", "audit", "--from", "2")
+		w.OK("topic", "create", "t", "--partitions", "2")
+		for _, c := range []struct {
+			code int
+			args []string
+		}{
+			{exit.Conflict, []string{"log", "trim", "a", "--before", "3"}},
+			{exit.NotFound, []string{"log", "trim", "a", "--before", "9"}},
+			{exit.Conflict, []string{"log", "delete", "a"}},
+			{exit.Conflict, []string{"topic", "delete", "a"}},
+			{exit.Usage, []string{"log", "delete", "t~1"}},
+			{exit.Usage, []string{"topic", "delete", "t", "--erase"}},
+			{exit.Usage, []string{"log", "set", "t~1", "--retention-age", "1d"}},
+			{exit.Usage, []string{"log", "set", "a", "--zone", "tab\t"}},
+			{exit.Usage, []string{"log", "set", "a", "--producer-expiry", "1s"}},
+			{exit.Usage, []string{"topic", "set", "t", "--config", "wpd.encrypt=true"}},
+		} {
+			require.Equal(t, w.Fails(c.code, append(c.args, "--yes")...), w.Fails(c.code, append(c.args, "--dry-run")...))
+		}
+		require.Regexp(t, `releases 1 entry .*\nHold audit keeps log a from LSN 2 on`, w.OK("log", "set", "a", "--retention-age", "1us", "--dry-run"))
+	})
 }
 
 func TestScriptIsWarnedAndGoesOn(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	unreadLog(w)
-	code, out, said := w.Run("log", "set", "a", "--retention-age", "1us")
-	require.Zero(t, code, said)
-	require.Empty(t, out)
-	require.Regexp(t, `^warning: with a retention age of 1 microsecond, this releases 3 entries .*\nwarning: cursor "mailer" has not read 2 entries`, said)
-	require.NotContains(t, w.Said("log", "set", "a", "--retention-age", "1d"), "warning", "a longer limit releases nothing")
-	require.Contains(t, w.Said("log", "delete", "a", "--yes"), `warning: cursor "mailer" has not read 2 entries`)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		unreadLog(w)
+		code, out, said := w.Run("log", "set", "a", "--retention-age", "1us")
+		require.Zero(t, code, said)
+		require.Empty(t, out)
+		require.Regexp(t, `^warning: with a retention age of 1 microsecond, this releases 3 entries .*\nwarning: cursor "mailer" has not read 2 entries`, said)
+		require.NotContains(t, w.Said("log", "set", "a", "--retention-age", "1d"), "warning", "a longer limit releases nothing")
+		require.Contains(t, w.Said("log", "delete", "a", "--yes"), `warning: cursor "mailer" has not read 2 entries`)
+	})
 }
 
 func TestScriptGoesOnAtANodeWithoutPreviews(t *testing.T) {
-	t.Parallel()
-	n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir()})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	older, err := server.New(server.Config{Logs: n.Logs(), ClusterID: "00000000-0000-0000-0000-000000000001"})
-	require.NoError(t, err)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	served := make(chan error)
-	go func() { served <- older.Serve(listener) }()
-	defer func() {
-		require.NoError(t, older.Close(t.Context()))
-		require.NoError(t, <-served)
-	}()
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir()})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, n.Close()) })
+		older, err := server.New(server.Config{Logs: n.Logs(), ClusterID: "00000000-0000-0000-0000-000000000001"})
+		require.NoError(t, err)
+		listener := base.Listen("127.0.0.1:0")
+		served := make(chan error)
+		go func() { served <- older.Serve(listener) }()
+		defer func() {
+			require.NoError(t, older.Close(t.Context()))
+			require.NoError(t, <-served)
+		}()
 
-	w := &clitest.World{T: t, Flags: []string{"--addr", listener.Addr().String()}}
-	w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
-	require.Contains(t, w.Fails(exit.Usage, "log", "delete", "a", "--dry-run"), "upgrade it")
-	require.Contains(t, w.Said("log", "set", "a", "--retention-age", "6m"), "with a retention age of 6 minutes, this releases an unknown number of entries of log a, for ever")
-	require.Contains(t, w.Fails(exit.Usage, "log", "trim", "a", "--before", "2"), "This drops 1 entry of log a, LSNs [1, 2), for ever")
-	w.OK("log", "trim", "a", "--before", "2", "--yes")
-	w.OK("log", "delete", "a", "--yes")
-	require.Empty(t, w.OK("log", "list"))
+		w := base.At("--addr", listener.Addr().String())
+		w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
+		require.Contains(t, w.Fails(exit.Usage, "log", "delete", "a", "--dry-run"), "upgrade it")
+		require.Contains(t, w.Said("log", "set", "a", "--retention-age", "6m"), "with a retention age of 6 minutes, this releases an unknown number of entries of log a, for ever")
+		require.Contains(t, w.Fails(exit.Usage, "log", "trim", "a", "--before", "2"), "This drops 1 entry of log a, LSNs [1, 2), for ever")
+		w.OK("log", "trim", "a", "--before", "2", "--yes")
+		w.OK("log", "delete", "a", "--yes")
+		require.Empty(t, w.OK("log", "list"))
+	})
 }
 
 // withoutLogs makes every preview fail.
@@ -113,59 +112,56 @@ type withoutLogs struct{ preview.Router }
 func (withoutLogs) AwaitLocal(context.Context) (*wal.Service, error) { return nil, api.ErrUnavailable }
 
 func TestFailedPreviewCallsNothingPermanent(t *testing.T) {
-	t.Parallel()
-	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://"})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	failing, err := server.New(server.Config{
-		Logs: n.Logs(), Topics: struct{ topics.Admin }{}, Previews: &preview.Service{Router: withoutLogs{}}, ClusterID: "00000000-0000-0000-0000-000000000001",
-	})
-	require.NoError(t, err)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	served := make(chan error)
-	go func() { served <- failing.Serve(listener) }()
-	defer func() {
-		require.NoError(t, failing.Close(t.Context()))
-		require.NoError(t, <-served)
-	}()
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		n, err := node.Open(t.Context(), node.Config{Bucket: "mem://"})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, n.Close()) })
+		failing, err := server.New(server.Config{
+			Logs: n.Logs(), Topics: struct{ topics.Admin }{}, Previews: &preview.Service{Router: withoutLogs{}}, ClusterID: "00000000-0000-0000-0000-000000000001",
+		})
+		require.NoError(t, err)
+		listener := base.Listen("127.0.0.1:0")
+		served := make(chan error)
+		go func() { served <- failing.Serve(listener) }()
+		defer func() {
+			require.NoError(t, failing.Close(t.Context()))
+			require.NoError(t, <-served)
+		}()
 
-	w := &clitest.World{T: t, Flags: []string{"--addr", listener.Addr().String()}}
-	w.OK("append", "a", clitest.InputFile(t, "1\n"), "--create")
-	said := w.Said("log", "set", "a", "--retention-age", "6m", "--compact")
-	require.Contains(t, said, "whether it can be undone is unknown")
-	require.Contains(t, said, "will be trimmed\n")
-	require.NotContains(t, said, "permanently")
+		w := base.At("--addr", listener.Addr().String())
+		w.OK("append", "a", clitest.InputFile(t, "1\n"), "--create")
+		said := w.Said("log", "set", "a", "--retention-age", "6m", "--compact")
+		require.Contains(t, said, "whether it can be undone is unknown")
+		require.Contains(t, said, "will be trimmed\n")
+		require.NotContains(t, said, "permanently")
+	})
 }
 
 func TestWarningsSayWhatCanBeUndone(t *testing.T) {
-	t.Parallel()
-	n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir(), Listen: "127.0.0.1:0"})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
-	unreadLog(w)
-	require.Contains(t, w.OK("log", "delete", "a", "--dry-run"), "This can be undone only within 1 day, with: wpd trash restore a\n")
-	require.Contains(t, w.Said("log", "trim", "a", "--before", "3", "--yes"), "undo: within 1 day, with: wpd trash restore a --as NEW\n")
-	_, err = n.Logs().Trash().RestoreTrash(t.Context(), api.TrashRestore{Name: "a", As: "b"})
-	require.NoError(t, err)
-	require.Equal(t, "1\n2\n3\n", w.OK("read", "b"))
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		unreadLog(w)
+		require.Contains(t, w.OK("log", "delete", "a", "--dry-run"), "This can be undone only within 1 day, with: wpd trash restore a\n")
+		require.Contains(t, w.Said("log", "trim", "a", "--before", "3", "--yes"), "undo: within 1 day, with: wpd trash restore a --as NEW\n")
+		_, err := w.Node.Logs().Trash().RestoreTrash(t.Context(), api.TrashRestore{Name: "a", As: "b"})
+		require.NoError(t, err)
+		require.Equal(t, "1\n2\n3\n", w.OK("read", "b"))
 
-	require.NoError(t, n.Logs().Trash().SetTrashWindow(t.Context(), 0))
-	require.Regexp(t, `^This removes log b with 3 entries \(\d+ B\), for ever\n`, w.OK("log", "delete", "b", "--dry-run"))
-	require.NotContains(t, w.Said("log", "delete", "b", "--yes"), "undo")
+		require.NoError(t, w.Node.Logs().Trash().SetTrashWindow(t.Context(), 0))
+		require.Regexp(t, `^This removes log b with 3 entries \(\d+ B\), for ever\n`, w.OK("log", "delete", "b", "--dry-run"))
+		require.NotContains(t, w.Said("log", "delete", "b", "--yes"), "undo")
+	})
 }
 
 func TestAnItemIsSaidToKeepSpace(t *testing.T) {
-	t.Parallel()
-	const kept = `, the trash also keeps what retention and cleaning remove from a, so they free no space; to end that sooner: wpd trash purge a\n`
-	w := clitest.ServerWorld(t)
-	w.AppendNumbers("a", 1, 3)
-	require.Empty(t, w.Said("log", "show", "a"))
-	require.Regexp(t, "For 1 day"+kept, w.OK("log", "set", "a", "--retention-bytes", "1MiB", "--dry-run"))
-	require.Regexp(t, "space: for 1 day"+kept, w.Said("log", "set", "a", "--retention-bytes", "1MiB"))
-	require.Regexp(t, `space: until \d.*`+kept, w.Said("log", "show", "a"))
-	require.NotContains(t, w.Said("log", "delete", "a", "--yes"), "space:")
-	w.AppendNumbers("a", 1, 3)
-	require.Empty(t, w.Said("log", "show", "a"), "the items are those of an earlier log")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		const kept = `, the trash also keeps what retention and cleaning remove from a, so they free no space; to end that sooner: wpd trash purge a\n`
+		w.AppendNumbers("a", 1, 3)
+		require.Empty(t, w.Said("log", "show", "a"))
+		require.Regexp(t, "For 1 day"+kept, w.OK("log", "set", "a", "--retention-bytes", "1MiB", "--dry-run"))
+		require.Regexp(t, "space: for 1 day"+kept, w.Said("log", "set", "a", "--retention-bytes", "1MiB"))
+		require.Regexp(t, `space: until \d.*`+kept, w.Said("log", "show", "a"))
+		require.NotContains(t, w.Said("log", "delete", "a", "--yes"), "space:")
+		w.AppendNumbers("a", 1, 3)
+		require.Empty(t, w.Said("log", "show", "a"), "the items are those of an earlier log")
+	})
 }

@@ -34,18 +34,18 @@ func (r *stalledRead) Write(b []byte) (int, error) {
 }
 
 // startStalled returns once the command has stalled. It goes on when resume is closed.
-func startStalled(t *testing.T, args []string, resume <-chan struct{}) *stalledRead {
+func startStalled(w *clitest.World, args []string, resume <-chan struct{}) *stalledRead {
 	stalled := make(chan struct{})
 	r := &stalledRead{code: make(chan int, 1)}
 	r.stall = sync.OnceFunc(func() {
 		close(stalled)
 		<-resume
 	})
-	go func() { r.code <- clitest.RunTo(args, r, &r.stderr) }()
+	go func() { r.code <- w.RunTo(args, r, &r.stderr) }()
 	select {
 	case <-stalled:
 	case code := <-r.code:
-		t.Fatalf("%v ended with %d: %s", args, code, &r.stderr)
+		w.T.Fatalf("%v ended with %d: %s", args, code, &r.stderr)
 	}
 	return r
 }
@@ -70,98 +70,99 @@ func exporterOfBucket(t *testing.T, url, name string) *export.Exporter {
 }
 
 func TestCleaningOvertakesReads(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	w.OK("topic", "create", "t", "--compact", "--compact-dirty-ratio", "0")
-	const keys = 64 // their values are more than the buffers of a stream hold
-	// A read of the bucket fetches a few fragments ahead, so each key gets its own.
-	value := clitest.InputFile(t, strings.Repeat("x", 512<<10)+"\n")
-	for key := range keys {
-		w.OK("topic", "append", "t", "--key", fmt.Sprint(key), value)
-	}
-
-	codes := map[string]int{
-		"topic read t": exit.Done, "topic read t --to 99 --where size>0": exit.Done, "read t --until 2999-01-01T00:00Z": exit.Done,
-		"topic read t --to 64": exit.Conflict, "topic read t --until now --follow": exit.Conflict,
-		"read t --to 65": exit.Conflict, "read t --until now": exit.Conflict,
-	}
-	resume := make(chan struct{})
-	reads := make(map[string]*stalledRead)
-	for command := range codes {
-		reads[command] = startStalled(t, append(strings.Fields(command), w.Flags...), resume)
-	}
-	for flags, code := range map[string]int{"": exit.Done, "--to 65": exit.Conflict, "--until now": exit.Conflict} {
-		command := "read t " + flags + " --bucket"
-		codes[command] = code
-		reads[command] = startStalled(t, append(strings.Fields(command), w.Bucket), resume)
-	}
-	exporter := exporterOfBucket(t, w.Bucket, "t")
-	w.OK("topic", "append", "t", "--key", "63", clitest.InputFile(t, "moved\n"))
-	require.Contains(t, w.OK("gc", "run", "--wait"), "removed 1 entry")
-	close(resume)
-	for command, r := range reads {
-		require.Equal(t, codes[command], <-r.code, "%s: %s", command, &r.stderr)
-		if codes[command] == exit.Done {
-			require.Equal(t, keys, r.lines, command)
-			require.True(t, bytes.HasSuffix(r.last, []byte("moved\n")), command)
-		} else {
-			require.Equal(t, keys-1, r.lines, command)
-			require.Contains(t, r.stderr.String(), "has overtaken this read", command)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("topic", "create", "t", "--compact", "--compact-dirty-ratio", "0")
+		const keys = 64 // their values are more than the buffers of a stream hold
+		// A read of the bucket fetches a few fragments ahead, so each key gets its own.
+		value := clitest.InputFile(t, strings.Repeat("x", 512<<10)+"\n")
+		for key := range keys {
+			w.OK("topic", "append", "t", "--key", fmt.Sprint(key), value)
 		}
-	}
-	require.NoError(t, exporter.Pass(t.Context()))
-	require.EqualValues(t, keys, exporter.Report().Entries)
-	require.EqualValues(t, keys+2, exporter.Report().Tail)
 
-	const warning = "ends in the cleaned part"
-	require.Contains(t, w.Said(clitest.TopicReadArgs("--from 62 --to 64")...), warning)
-	for _, from := range []*clitest.World{w, {T: t, Flags: []string{"--bucket", w.Bucket}}} {
-		require.Contains(t, from.Said("read", "t", "--from", "63", "--to", "65"), warning)
-		require.Empty(t, from.Said("read", "t", "--from", "63", "--to", "64"))
-		require.Empty(t, from.Said("read", "t", "--from", "63", "--to", "66"))
-	}
+		codes := map[string]int{
+			"topic read t": exit.Done, "topic read t --to 99 --where size>0": exit.Done, "read t --until 2999-01-01T00:00Z": exit.Done,
+			"topic read t --to 64": exit.Conflict, "topic read t --until now --follow": exit.Conflict,
+			"read t --to 65": exit.Conflict, "read t --until now": exit.Conflict,
+		}
+		resume := make(chan struct{})
+		reads := make(map[string]*stalledRead)
+		for command := range codes {
+			reads[command] = startStalled(w, strings.Fields(command), resume)
+		}
+		for flags, code := range map[string]int{"": exit.Done, "--to 65": exit.Conflict, "--until now": exit.Conflict} {
+			command := "read t " + flags + " --bucket"
+			codes[command] = code
+			reads[command] = startStalled(w.At(), append(strings.Fields(command), w.Bucket), resume)
+		}
+		exporter := exporterOfBucket(t, w.Bucket, "t")
+		w.OK("topic", "append", "t", "--key", "63", clitest.InputFile(t, "moved\n"))
+		require.Contains(t, w.OK("gc", "run", "--wait"), "removed 1 entry")
+		close(resume)
+		for command, r := range reads {
+			require.Equal(t, codes[command], <-r.code, "%s: %s", command, &r.stderr)
+			if codes[command] == exit.Done {
+				require.Equal(t, keys, r.lines, command)
+				require.True(t, bytes.HasSuffix(r.last, []byte("moved\n")), command)
+			} else {
+				require.Equal(t, keys-1, r.lines, command)
+				require.Contains(t, r.stderr.String(), "has overtaken this read", command)
+			}
+		}
+		require.NoError(t, exporter.Pass(t.Context()))
+		require.EqualValues(t, keys, exporter.Report().Entries)
+		require.EqualValues(t, keys+2, exporter.Report().Tail)
+
+		const warning = "ends in the cleaned part"
+		require.Contains(t, w.Said(clitest.TopicReadArgs("--from 62 --to 64")...), warning)
+		for _, from := range []*clitest.World{w, w.Offline()} {
+			require.Contains(t, from.Said("read", "t", "--from", "63", "--to", "65"), warning)
+			require.Empty(t, from.Said("read", "t", "--from", "63", "--to", "64"))
+			require.Empty(t, from.Said("read", "t", "--from", "63", "--to", "66"))
+		}
+	})
 }
 
 func TestCleaningOvertakesAReadInSmallPages(t *testing.T) {
-	w := clitest.NewTopicWorld(t, "5")
-	w.OK("topic", "set", "t", "--compact", "--compact-dirty-ratio", "0")
-	w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLinesFile(t, "%d=old", 0, 300))
-	topic, err := topicio.Open(t.Context(), w.Node.Client(), "t")
-	require.NoError(t, err)
-	readers := make(map[*sortableOutput]*topicio.Reader)
-	for _, where := range []string{"", "true"} {
-		out := &sortableOutput{}
-		readers[out], err = topicio.NewReader(t.Context(), topic, topicio.Query{Where: where, BufferBytes: 5000}, out)
+	clitest.OnTopic(t, "5", func(t *testing.T, w clitest.TopicWorld) {
+		w.OK("topic", "set", "t", "--compact", "--compact-dirty-ratio", "0")
+		w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLinesFile(t, "%d=old", 0, 300))
+		topic, err := topicio.Open(t.Context(), w.Node.Client(), "t")
 		require.NoError(t, err)
-	}
-	w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLinesFile(t, "%d=new", 200, 297))
-	require.Contains(t, w.OK("gc", "run", "--wait"), "removed 97 entries")
-	for out, r := range readers {
-		require.NoError(t, r.Merge(t.Context()))
-		require.Len(t, out.lines, 300)
-		require.IsIncreasing(t, out.lines)
-	}
+		readers := make(map[*sortableOutput]*topicio.Reader)
+		for _, where := range []string{"", "true"} {
+			out := &sortableOutput{}
+			readers[out], err = topicio.NewReader(t.Context(), topic, topicio.Query{Where: where, BufferBytes: 5000}, out)
+			require.NoError(t, err)
+		}
+		w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLinesFile(t, "%d=new", 200, 297))
+		require.Contains(t, w.OK("gc", "run", "--wait"), "removed 97 entries")
+		for out, r := range readers {
+			require.NoError(t, r.Merge(t.Context()))
+			require.Len(t, out.lines, 300)
+			require.IsIncreasing(t, out.lines)
+		}
+	})
 }
 
 // An unset shell variable must not stand for "no bound".
 func TestEmptyBoundsAreRefused(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	w.OK("log", "create", "t")
-	for command, flags := range map[string]string{
-		"read t": "from to until limit where max-lag", "tail t": "to until lines", "topic read t": "from to until limit partition",
-		"topic tail t": "from to until", "export t --to DIR": "from where", "topic export t --to DIR": "from where",
-		"log trim t --yes": "before before-time", "log fork t u": "at", "topic fork t u": "at", "log hold t h": "from",
-		"log set t": "retention-age retention-bytes tombstone-age", "append t": "if-tail", "group reset g": "to", "group reset g --to 0": "topic",
-		"token create k --allow admin": "expires", "pg expire db": "keep keep-for",
-		"pg restore db --to DIR": "target-time target-lsn target-name target-xid backup",
-	} {
-		for flag := range strings.FieldsSeq(flags) {
-			args := strings.Fields(strings.Replace(command, "DIR", t.TempDir(), 1))
-			said := w.Fails(exit.Usage, append(args, "--"+flag, "", "--timeout", "30s")...)
-			require.Contains(t, said, flag, command)
-			require.NotContains(t, said, "unknown flag", command)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("log", "create", "t")
+		for command, flags := range map[string]string{
+			"read t": "from to until limit where max-lag", "tail t": "to until lines", "topic read t": "from to until limit partition",
+			"topic tail t": "from to until", "export t --to DIR": "from where", "topic export t --to DIR": "from where",
+			"log trim t --yes": "before before-time", "log fork t u": "at", "topic fork t u": "at", "log hold t h": "from",
+			"log set t": "retention-age retention-bytes tombstone-age", "append t": "if-tail", "group reset g": "to", "group reset g --to 0": "topic",
+			"token create k --allow admin": "expires", "pg expire db": "keep keep-for",
+			"pg restore db --to DIR": "target-time target-lsn target-name target-xid backup",
+		} {
+			for flag := range strings.FieldsSeq(flags) {
+				args := strings.Fields(strings.Replace(command, "DIR", t.TempDir(), 1))
+				said := w.Fails(exit.Usage, append(args, "--"+flag, "", "--timeout", "30s")...)
+				require.Contains(t, said, flag, command)
+				require.NotContains(t, said, "unknown flag", command)
+			}
 		}
-	}
-	w.Fails(exit.Usage, "cursor", "set", "t", "c", "")
+		w.Fails(exit.Usage, "cursor", "set", "t", "c", "")
+	})
 }

@@ -12,31 +12,29 @@ import (
 )
 
 func TestFollowingCursorPassesMarkersAndAbortedEntries(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	ctx := t.Context()
-	client, err := wpd.Dial(ctx, w.Flags[1])
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, client.Close()) })
-	log, err := client.Create(ctx, "a", wpd.LogConfig{})
-	require.NoError(t, err)
-	other, err := client.Create(ctx, "b", wpd.LogConfig{})
-	require.NoError(t, err)
-	followers := map[string]string{"plain": "", "single": "--batch 1 --exec cat", "command": "--exec cat", "filtered": "--where true"}
-	for name, flags := range followers {
-		w.Start(strings.Fields("read a --follow --cursor " + name + " " + flags)...)
-	}
-
-	entries := []wpd.Entry{{Data: []byte("x")}}
-	for i, ifTail := range []wpd.LSN{0, 99} { // the second append is aborted
-		_, err := client.AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: log, Entries: entries}, {Log: other, Entries: entries, IfTail: ifTail}}})
-		require.Equal(t, ifTail != 0, err != nil, err)
-		afterMarker := wpd.LSN(2*i + 3)
-		for name := range followers {
-			require.Eventually(t, func() bool {
-				cursor, err := log.Cursor(ctx, name)
-				return err == nil && cursor.Next == afterMarker
-			}, 30*time.Second, 10*time.Millisecond, "cursor %s does not get to LSN %d", name, afterMarker)
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		ctx := t.Context()
+		client := w.Client()
+		log, err := client.Create(ctx, "a", wpd.LogConfig{})
+		require.NoError(t, err)
+		other, err := client.Create(ctx, "b", wpd.LogConfig{})
+		require.NoError(t, err)
+		followers := map[string]string{"plain": "", "single": "--batch 1 --exec cat", "command": "--exec cat", "filtered": "--where true"}
+		for name, flags := range followers {
+			w.Go(strings.Fields("read a --follow --cursor " + name + " " + flags)...)
 		}
-	}
+
+		entries := []wpd.Entry{{Data: []byte("x")}}
+		for i, ifTail := range []wpd.LSN{0, 99} { // the second append is aborted
+			_, err := client.AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: log, Entries: entries}, {Log: other, Entries: entries, IfTail: ifTail}}})
+			require.Equal(t, ifTail != 0, err != nil, err)
+			afterMarker := wpd.LSN(2*i + 3)
+			for name := range followers {
+				require.Eventually(t, func() bool {
+					cursor, err := log.Cursor(ctx, name)
+					return err == nil && cursor.Next == afterMarker
+				}, 30*time.Second, 10*time.Millisecond, "cursor %s does not get to LSN %d", name, afterMarker)
+			}
+		}
+	})
 }

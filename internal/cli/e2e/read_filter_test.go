@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -48,41 +47,42 @@ func TestReadWhere(t *testing.T) {
 }
 
 func TestReadWhereWarnsBeforeItMovesACursor(t *testing.T) {
-	t.Parallel()
-	w := clitest.ServerWorld(t)
-	w.OK("append", "a", clitest.InputFile(t, requestLines), "--create")
-	w.OK("append", "a", clitest.InputFile(t, "{\"late\":1}\n"))
-	code, _, said := w.Run("read", "a", "--cursor", "c", "--where", "json.late == 2")
-	require.Zero(t, code, said)
-	require.NotContains(t, said, "warning")
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("append", "a", clitest.InputFile(t, requestLines), "--create")
+		w.OK("append", "a", clitest.InputFile(t, "{\"late\":1}\n"))
+		code, _, said := w.Run("read", "a", "--cursor", "c", "--where", "json.late == 2")
+		require.Zero(t, code, said)
+		require.NotContains(t, said, "warning")
 
-	p := w.Start("read", "a", "--cursor", "d", "--follow", "--where", "json.staus == 500")
-	require.Eventually(t, func() bool {
-		_, out, _ := w.Run("cursor", "list", "a", "-o", "json")
-		return strings.Count(out, `"next_lsn":8`) == 2 && strings.Contains(p.Said(), "wpd cursor set a d 1 undoes")
-	}, time.Minute, 50*time.Millisecond)
-	require.Contains(t, p.Said(), "warning: no entry that the filter has examined has json.staus\n")
+		p := w.Go("read", "a", "--cursor", "d", "--follow", "--where", "json.staus == 500")
+		require.Eventually(t, func() bool {
+			_, out, _ := w.Run("cursor", "list", "a", "-o", "json")
+			return strings.Count(out, `"next_lsn":8`) == 2 && strings.Contains(p.Said(), "wpd cursor set a d 1 undoes")
+		}, time.Minute, 50*time.Millisecond)
+		require.Contains(t, p.Said(), "warning: no entry that the filter has examined has json.staus\n")
+	})
 }
 
 func TestReadWhereFollows(t *testing.T) {
-	w := clitest.ServerWorld(t)
-	add := func(lines string) { w.OK("append", "a", clitest.InputFile(t, lines), "--create") }
-	add(requestLines)
-	require.Equal(t, "2\n", w.OK("tail", "a", "-n", "6", "--to", "7", "--where", serverErrors, "--count"))
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		add := func(lines string) { w.OK("append", "a", clitest.InputFile(t, lines), "--create") }
+		add(requestLines)
+		require.Equal(t, "2\n", w.OK("tail", "a", "-n", "6", "--to", "7", "--where", serverErrors, "--count"))
 
-	p := w.Start("read", "a", "--cursor", "c", "--follow", "--where", serverErrors, "--batch", "1", "--exec", "echo $CURSOR_FROM")
-	require.Equal(t, "1", p.Line())
-	require.Equal(t, "5", p.Line())
-	add("{}\n{}\n")
-	require.Eventually(t, func() bool {
-		_, out, _ := w.Run("cursor", "list", "a", "-o", "json")
-		return strings.Contains(out, `"next_lsn":9`)
-	}, time.Minute, 50*time.Millisecond, "the cursor moves while nothing matches")
-	p.Signal(os.Interrupt)
-	p.End()
-	require.Contains(t, p.Said(), "matched 2 of 8 entries")
+		p := w.Go("read", "a", "--cursor", "c", "--follow", "--where", serverErrors, "--batch", "1", "--exec", "echo $CURSOR_FROM")
+		require.Equal(t, "1", p.Line())
+		require.Equal(t, "5", p.Line())
+		add("{}\n{}\n")
+		require.Eventually(t, func() bool {
+			_, out, _ := w.Run("cursor", "list", "a", "-o", "json")
+			return strings.Contains(out, `"next_lsn":9`)
+		}, time.Minute, 50*time.Millisecond, "the cursor moves while nothing matches")
+		p.Interrupt()
+		p.End()
+		require.Contains(t, p.Said(), "matched 2 of 8 entries")
 
-	add("{\"status\":501}\n{\"status\":502}\n")
-	require.Equal(t, "{\"status\":501}\n", w.OK("read", "a", "--cursor", "c", "--where", serverErrors, "--limit", "1"))
-	require.Equal(t, "{\"status\":502}\n", w.OK("read", "a", "--cursor", "c"))
+		add("{\"status\":501}\n{\"status\":502}\n")
+		require.Equal(t, "{\"status\":501}\n", w.OK("read", "a", "--cursor", "c", "--where", serverErrors, "--limit", "1"))
+		require.Equal(t, "{\"status\":502}\n", w.OK("read", "a", "--cursor", "c"))
+	})
 }

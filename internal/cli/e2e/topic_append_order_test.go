@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 )
 
+// This needs real time: on fake time, all appends of one command have the same time.
 func TestKeptPartitionsKeepTheOrderOfAKey(t *testing.T) {
 	w := clitest.NewTopicWorld(t, "2")
 	const moves = `{"key":"k","partition":1,"value":"old %d"}` + "\n" + `{"key":"k","partition":0,"value":"new %[1]d"}`

@@ -46,33 +46,35 @@ func TestTombstonesFindTheirKeys(t *testing.T) {
 func TestTombstoneFindsAPartitionThatWasJustAdded(t *testing.T) {
 	for _, before := range []string{"1", "2"} {
 		t.Run(before, func(t *testing.T) {
-			w := clitest.NewTopicWorld(t, before)
-			p := w.Start("topic", "append", "t", "--tombstone", "-o", "json")
-			p.Send("other\n")
-			p.Line()
-			w.OK("topic", "set", "t", "--partitions", "3")
-			w.OK("topic", "append", "t", "-p", "2", "--key", "a", clitest.InputFile(t, "value\n"))
-			p.Send("a\n")
-			require.NoError(t, p.In.Close())
-			code, rest := p.End()
-			require.Zero(t, code, p.Said())
-			require.Contains(t, rest, `"partition":2`)
+			clitest.OnTopic(t, before, func(t *testing.T, w clitest.TopicWorld) {
+				p := w.Go("topic", "append", "t", "--tombstone", "-o", "json")
+				p.Send("other\n")
+				p.Line()
+				w.OK("topic", "set", "t", "--partitions", "3")
+				w.OK("topic", "append", "t", "-p", "2", "--key", "a", clitest.InputFile(t, "value\n"))
+				p.Send("a\n")
+				require.NoError(t, p.In.Close())
+				code, rest := p.End()
+				require.Zero(t, code, p.Said())
+				require.Contains(t, rest, `"partition":2`)
+			})
 		})
 	}
 }
 
 func TestTombstoneThatIsStoredInPart(t *testing.T) {
-	w := clitest.NewTopicWorld(t, "2")
-	p := w.Start("topic", "append", "t", "--tombstone", "-o", "json")
-	p.Send("a\n")
-	require.Contains(t, p.Line(), `"partition":0`)
-	w.OK("topic", "append", "t", "-p", "1", "--key", "a", clitest.InputFile(t, "after the first search\n"))
-	w.OK("append", "t~0", "--exclusive", clitest.InputFile(t, ""))
-	p.Send("a\n")
-	code, rest := p.End()
-	require.Equal(t, exit.Unknown, code, p.Said())
-	require.Contains(t, rest, `"partition":1`)
-	require.Contains(t, p.Said(), "\nstored: line 1\nmay or may not be stored: line 2\n")
+	clitest.OnTopic(t, "2", func(t *testing.T, w clitest.TopicWorld) {
+		p := w.Go("topic", "append", "t", "--tombstone", "-o", "json")
+		p.Send("a\n")
+		require.Contains(t, p.Line(), `"partition":0`)
+		w.OK("topic", "append", "t", "-p", "1", "--key", "a", clitest.InputFile(t, "after the first search\n"))
+		w.OK("append", "t~0", "--exclusive", clitest.InputFile(t, ""))
+		p.Send("a\n")
+		code, rest := p.End()
+		require.Equal(t, exit.Unknown, code, p.Said())
+		require.Contains(t, rest, `"partition":1`)
+		require.Contains(t, p.Said(), "\nstored: line 1\nmay or may not be stored: line 2\n")
+	})
 }
 
 // kcat has chosen these partitions, of seven, with each value of its setting partitioner.

@@ -76,6 +76,6 @@ func TestMirrorWithoutAdminWarnsOfRetention(t *testing.T) {
 	require.Equal(t, exit.Done, code, stderr)
 	require.Contains(t, stderr, "cannot tell which records are past the retention")
 
-	follower := to.Start(append(line, "--follow")...)
+	follower := to.Go(append(line, "--follow")...)
 	require.Eventually(t, func() bool { return strings.Contains(follower.Said(), "without the permission admin") }, time.Minute, 5*time.Millisecond)
 }

@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -43,10 +42,7 @@ func TestMirrorAndPromote(t *testing.T) {
 
 func TestSettingsThatTheDestinationCannotHave(t *testing.T) {
 	from := clitest.NewTopicWorld(t, "1")
-	n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), Stateless: true, Listen: "127.0.0.1:0"})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	to := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
+	to := clitest.OnRealTime(t).Serve(node.Config{Bucket: "file://" + t.TempDir(), Stateless: true})
 	mirror := []string{"mirror", "--from", from.Node.KafkaAddr().String(), "--topic", "t", "--config"}
 
 	code, _, said := to.Run(append(mirror, "wpd.encrypt=true")...)

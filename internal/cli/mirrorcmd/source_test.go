@@ -36,19 +36,17 @@ func TestLoginsAtTheSource(t *testing.T) {
 	to := clitest.NewTopicWorld(t, "1")
 	to.OK("topic", "delete", "t", "--yes")
 	root := clitest.InputFile(t, "a-root-token-for-this-test")
-	n, err := node.Open(t.Context(), node.Config{
-		Bucket: "file://" + t.TempDir(), DataDir: t.TempDir(), Listen: "127.0.0.1:0",
+	from := clitest.OnRealTime(t).Serve(node.Config{
+
 		Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}, Auth: node.AuthConfig{RootTokenFile: root},
 	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	from := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String(), "--token-file", root}}
+	from.Flags = append(from.Flags, "--token-file", root)
 	from.OK("topic", "create", "t")
 	password := clitest.InputFile(t, "the right password")
 	from.OK("token", "create", "some", "--password-file", password, "--allow", "read:t", "--allow", "group:g*")
 	from.OK("token", "create", "all", "--password-file", password, "--allow", "read:t", "--allow", "group:*")
 	login := func(user, password string) string {
-		return fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.username=%s\nsasl.password=%s", n.KafkaAddr(), user, password)
+		return fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.username=%s\nsasl.password=%s", from.Node.KafkaAddr(), user, password)
 	}
 
 	const hidden = "groups that it may not describe are left out"

@@ -20,10 +20,7 @@ type sides struct{ from, to clitest.TopicWorld }
 
 func newSides(t *testing.T) sides {
 	start := func() clitest.TopicWorld {
-		n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir(), Listen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, n.Close()) })
-		return clitest.TopicWorld{World: &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}, Node: n}}
+		return clitest.TopicWorld{World: clitest.OnRealTime(t).Serve(node.Config{Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})}
 	}
 	t.Parallel()
 	return sides{start(), start()}
@@ -161,7 +158,7 @@ func TestVerifyWhileTheSourceGrows(t *testing.T) {
 	require.Contains(t, report, "committed records end at offset 5, and wpd's already at 4")
 	require.Contains(t, report, "the offset is 2 at the source, and 1 in wpd")
 
-	s.to.Start("mirror", "--follow", "--topic", "t", "--from", s.from.Node.KafkaAddr().String())
+	s.to.Go("mirror", "--follow", "--topic", "t", "--from", s.from.Node.KafkaAddr().String())
 	producer := s.from.Kafka(kgo.ProducerLinger(0))
 	ctx, stop := context.WithCancel(t.Context())
 	stopped := make(chan struct{})
