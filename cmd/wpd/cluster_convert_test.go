@@ -4,14 +4,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -27,16 +26,12 @@ func TestConvertAndRepairCommands(t *testing.T) {
 	require.Contains(t, w.OK("cluster", "convert", "--to", "stateless", "-o", "json"), `"changed":false`)
 	w.Fails(exit.Conflict, "log", "list")
 
-	// A checkpoint would replace the record that is damaged below. So the node collects no garbage,
-	// and has written the checkpoint of its start before that record.
-	n, err := node.Open(t.Context(), node.Config{Bucket: w.Bucket, Stateless: true, Listen: "127.0.0.1:0", GC: node.GCConfig{Interval: -1}})
-	require.NoError(t, err)
-	require.Eventually(t, func() bool {
-		saved, err := filepath.Glob(filepath.Join(dir, "objects", checkpoint.InterimPrefix, checkpoint.Prefix, "*-*"))
-		return err == nil && len(saved) > 0
-	}, time.Minute, 10*time.Millisecond)
+	// A checkpoint would replace the record that is damaged below. So the node writes only one, before that record.
+	server := w.Serve(node.Config{Bucket: w.Bucket, Stateless: true, Jobs: jobs.Held(jobs.Checkpoint, jobs.Collection)})
+	server.Step(jobs.Checkpoint)
+	n := server.Node
 	require.Contains(t, w.Fails(exit.Conflict, "cluster", "convert", "--to", "data-dir"), n.Addr().String())
-	_, err = n.Client().Create(t.Context(), "only-in-a-record", wpd.LogConfig{})
+	_, err := n.Client().Create(t.Context(), "only-in-a-record", wpd.LogConfig{})
 	require.NoError(t, err)
 	records, err := filepath.Glob(filepath.Join(dir, "objects", "metadata", "*-*"))
 	require.NoError(t, err)

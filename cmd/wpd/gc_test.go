@@ -6,10 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -47,6 +45,7 @@ func filesIn(t *testing.T, dir string) map[string]uint32 {
 
 func TestGCAndDu(t *testing.T) {
 	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
+		w.HoldJobs()
 		w.OK("append", "kept", clitest.InputFile(t, "1\n2\n"), "--create")
 		w.OK("append", "old", clitest.InputFile(t, strings.Repeat("x", 100_000)+"\n"), "--create")
 		w.OK("trash", "window", "0")
@@ -65,11 +64,6 @@ func TestGCAndDu(t *testing.T) {
 		require.Contains(t, w.Fails(exit.Conflict, "gc", "run", "--wait"), "try: wpd gc resume")
 		w.Fails(exit.Conflict, "gc", "run")
 
-		embedded := slices.Contains(w.Flags, "--data-dir")
-		require.Eventually(t, func() bool { // a server stores the pause a little later
-			interim, _ := filepath.Glob(filepath.Join(strings.TrimPrefix(w.Bucket, "file://"), "interim", "checkpoints", "*"))
-			return embedded || len(interim) > 0
-		}, time.Minute, 10*time.Millisecond)
 		before := filesIn(t, w.Bucket)
 		require.Regexp(t, `(?s)chains/\S+  no live entries\n.*a cycle would delete \d+ objects`, w.OK("gc", "run", "--dry-run"))
 		plan := resultOf[gccmd.Plan](w, "gc", "run", "--dry-run")

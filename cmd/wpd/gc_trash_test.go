@@ -13,6 +13,7 @@ import (
 
 func TestGCAndDuWithTrash(t *testing.T) {
 	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
+		w.HoldJobs()
 		const size = 100_000
 		big := clitest.InputFile(t, strings.Repeat("x", size)+"\n")
 		w.OK("append", "gone", big, "--create")

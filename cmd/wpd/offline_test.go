@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -20,7 +21,7 @@ func TestOfflineCommandsOnCollectedBucket(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
 		root := t.TempDir()
 		url := connect.FileURL(root)
-		server := base.Serve(node.Config{Bucket: url, DataDir: t.TempDir(), GC: node.GCConfig{Interval: -1}})
+		server := base.Serve(node.Config{Bucket: url, DataDir: t.TempDir(), Jobs: jobs.Held()})
 		bucket := base.At("--bucket", url)
 		keys := func(pattern string) (all []string) {
 			paths, err := filepath.Glob(filepath.Join(root, pattern))
@@ -111,7 +112,7 @@ type statelessWorld struct {
 
 func newStatelessWorld(base *clitest.World) *statelessWorld {
 	root := base.T.TempDir()
-	server := base.Serve(node.Config{Bucket: connect.FileURL(root), Stateless: true, GC: node.GCConfig{Interval: -1}})
+	server := base.Serve(node.Config{Bucket: connect.FileURL(root), Stateless: true, Jobs: jobs.Held()})
 	return &statelessWorld{T: base.T, root: root, node: server.Node, server: server, bucket: server.Offline()}
 }
 

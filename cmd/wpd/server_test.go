@@ -28,6 +28,7 @@ func TestVersionOfServer(t *testing.T) {
 // What a server tells of its bucket is what can be read from the bucket.
 func TestInspectAndVerifyOfServer(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.HoldJobs()
 		w.OK("append", "orders", "--create", "--if-tail", "1", clitest.InputFile(t, "one\ntwo\n")) // one batch, so one fragment
 		key := firstFragment(t, w.Bucket)
 		for _, args := range [][]string{{"inspect", key, "--entries"}, {"inspect", key, "--batches", "-o", "json"}, {"inspect", "cluster.json"}} {

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc"
@@ -29,7 +30,9 @@ type World struct {
 	Flags  []string // that lead there
 	Bucket string   // URL
 
-	Node *node.Node // of a server in this process
+	// Of a server in this process.
+	Node *node.Node
+	Jobs *jobs.Set
 
 	host *testcluster.Host // the network of a world on fake time; nil on real time
 }
@@ -135,6 +138,7 @@ func (w *World) TryServe(c node.Config) (*World, error) {
 		c.Bucket = connect.FileURL(filepath.Join(dir, "objects"))
 		c.DataDir = filepath.Join(dir, "node")
 	}
+	c.Jobs = cmp.Or(c.Jobs, &jobs.Set{})
 	c.Listen = cmp.Or(c.Listen, "127.0.0.1:0")
 	if w.host != nil {
 		c.Listener = w.Listen(c.Listen)
@@ -148,6 +152,7 @@ func (w *World) TryServe(c node.Config) (*World, error) {
 	server := w.At("--addr", n.Addr().String())
 	server.Bucket = c.Bucket
 	server.Node = n
+	server.Jobs = c.Jobs
 	return server, nil
 }
 
@@ -158,6 +163,21 @@ func (w *World) Serve(c node.Config) *World {
 	server, err := w.TryServe(c)
 	require.NoError(w.T, err)
 	return server
+}
+
+// HoldJobs stops the periodic jobs of the world's server, so that a test can count objects, requests or dollars.
+// An embedded world on fake time needs no hold: its node ends with the command, before a round is due.
+func (w *World) HoldJobs() {
+	w.T.Helper()
+	if w.Jobs != nil {
+		require.NoError(w.T, w.Jobs.Hold(w.T.Context()))
+	}
+}
+
+// Step runs one round of a periodic job of the world's server.
+func (w *World) Step(name jobs.Name) {
+	w.T.Helper()
+	require.NoError(w.T, w.Jobs.Step(w.T.Context(), name))
 }
 
 // NewServer is Serve with the defaults.

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/tools/export"
@@ -23,7 +24,8 @@ func TestCommandsDuringTakeover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		c := testcluster.New(t, 3, testcluster.WithConfig(func(_ int, c *node.Config) {
-			c.Log.UploadInterval, c.Cluster.MovesPerSecond = 10*time.Minute, -1
+			c.Log.UploadInterval = 10 * time.Minute
+			c.Jobs = jobs.Held(jobs.Balance)
 		}))
 		time.Sleep(time.Second) // each node has heard of the others' leases
 		client := c.Node(1).Client()
