@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"context"
+	"flag"
 	"io"
 	"os"
 	"slices"
@@ -10,11 +11,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // RunEnv makes the test binary run as wpd: commands start themselves again.
 const RunEnv = "WPD_TEST_RUN"
+
+// memoryLimit is Go's soft limit for the test's process. Child processes set their own.
+const memoryLimit = 1 << 30
 
 // program is the command line under test.
 var program cmdline.Program
@@ -26,6 +31,9 @@ func Main(m *testing.M, run cmdline.Program) int {
 		os.Exit(cmdline.RunProcess(run))
 	}
 	testenv.Prepare()
+	if flag.Lookup("test.bench").Value.String() == "" { // a benchmark measures a command under its own limit
+		memory.FixLimit(memoryLimit)
+	}
 	os.Setenv(RunEnv, "1") //nolint:errcheck // for our children
 	program = run
 	code := m.Run()

@@ -31,6 +31,16 @@ var softLimit struct {
 	bounds  bounds
 	ballast int64
 	applied int64
+	fixed   bool // by FixLimit
+}
+
+// FixLimit sets Go's limit for good. It is for a test that runs many commands and nodes in one process.
+// Under the limit that suits one of them, Go would collect almost without a pause.
+func FixLimit(bytes int64) {
+	softLimit.mu.Lock()
+	defer softLimit.mu.Unlock()
+	softLimit.fixed = true
+	debug.SetMemoryLimit(bytes)
 }
 
 // setBounds sets the limit at once, and again after each collection.
@@ -57,6 +67,9 @@ func adjustLimit() {
 	s := &softLimit
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.fixed {
+		return
+	}
 	limit := s.bounds.limit(bytesInUse()-s.ballast) + s.ballast // Go counts the ballast
 	if limit != s.applied {                                     // setting it stops the world
 		debug.SetMemoryLimit(limit)
