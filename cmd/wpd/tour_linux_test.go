@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"strings"
@@ -9,15 +10,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
-// TestTourNode runs the single node of docs/start/tour.md as it is written.
+// TestTourNode runs the single node of docs/start/tour.md. The gate runs it at the size that is written there.
 func TestTourNode(t *testing.T) {
 	t.Parallel()
-	out := runTourScript(t, "## Run it",
-		"wpd dev", "log create", "wpd append", "wpd tail", "kill -9", "--resume", "wpd read", "wpd verify", "wpd bench")
-	require.Contains(t, out, "2,000,000", "what log show says")
+	script := tourScript(t, "## Run it",
+		"wpd dev", "log create", "wpd append", "wpd tail", "kill -9", "--resume", "wpd read", "wpd verify", "wpd bench", " 2000000 ", " 64MiB ")
+	lines, benchMiB := testlevel.Scale(500_000, 2_000_000), testlevel.Scale(4, 64)
+	out := runScript(t, strings.NewReplacer(" 2000000 ", fmt.Sprintf(" %d ", lines), " 64MiB ", fmt.Sprintf(" %dMiB ", benchMiB)).Replace(script))
+	require.Contains(t, out, output.Count(lines), "what log show says")
 	require.Contains(t, out, "whole", "what verify says")
 	require.Contains(t, out, "Killed", "the shell saw the node die")
 }
@@ -26,8 +30,8 @@ func TestTourNode(t *testing.T) {
 func TestTourCluster(t *testing.T) {
 	testlevel.Slow(t)
 	t.Parallel()
-	out := runTourScript(t, "## Run several",
-		"wpd serve", "wpd cluster nodes", "wpd append", "kill -9", "wpd read", "wpd verify")
+	out := runScript(t, tourScript(t, "## Run several",
+		"wpd serve", "wpd cluster nodes", "wpd append", "kill -9", "wpd read", "wpd verify"))
 	require.Contains(t, out, "leader", "what cluster nodes says")
 	require.Contains(t, out, "whole", "what verify says")
 
@@ -45,14 +49,13 @@ func TestTourCluster(t *testing.T) {
 func TestTourSecured(t *testing.T) {
 	testlevel.Slow(t)
 	t.Parallel()
-	out := runTourScript(t, "## Run it secured", "wpd cert ca", "--tls-cert", "--gossip-key-file", "wpd token create")
+	out := runScript(t, tourScript(t, "## Run it secured", "wpd cert ca", "--tls-cert", "--gossip-key-file", "wpd token create"))
 	require.Contains(t, out, "\norder 1\n", "what read prints")
 	require.Contains(t, out, "exit code 9")
 }
 
-// runTourScript runs the script below a title of docs/start/tour.md, which must have some words,
-// and returns what it said.
-func runTourScript(t *testing.T, title string, must ...string) string {
+// tourScript returns the script below a title of docs/start/tour.md, which must have some words.
+func tourScript(t *testing.T, title string, must ...string) string {
 	page, err := os.ReadFile("../../docs/start/tour.md")
 	require.NoError(t, err)
 	_, tour, found := strings.Cut(string(page), title+"\n")
@@ -65,7 +68,12 @@ func runTourScript(t *testing.T, title string, must ...string) string {
 		require.Contains(t, tour, word)
 	}
 
-	out, err := clitest.RunIsolated(t, tour)
+	return tour
+}
+
+// runScript returns what a script said, which must succeed.
+func runScript(t *testing.T, script string) string {
+	out, err := clitest.RunIsolated(t, script)
 	require.NoError(t, err, "%s", out)
 	return out
 }
