@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // resultOf runs a command with -o json, and decodes the last line that it prints.
@@ -127,7 +128,8 @@ func TestGCRefusesWrongTargets(t *testing.T) {
 
 // The data directory of one node of several is refused, and stays as it is.
 func TestGCRefusesAClusterMember(t *testing.T) {
-	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		store, err := blobstore.Open(t.Context(), connect.FileURL(dir), blobstore.Options{})
 		require.NoError(t, err)
@@ -136,7 +138,7 @@ func TestGCRefusesAClusterMember(t *testing.T) {
 		c.AwaitReady()
 		c.Kill(c.All()...)
 		member := c.SaveDir(0)
-		w := base.At("--bucket", connect.FileURL(dir), "--data-dir", member)
+		w := clitest.OnHost(t, c.Net.Host(testcluster.ClientHost)).At("--bucket", connect.FileURL(dir), "--data-dir", member)
 		bucket, before := filesIn(t, dir), filesIn(t, member)
 		require.Regexp(t, `belongs to a member of a cluster(?s:.*)--addr`, w.Fails(exit.Conflict, "gc", "run"))
 		require.Equal(t, bucket, filesIn(t, dir))

@@ -22,6 +22,7 @@ const (
 // The other worlds of the test must come from that one, for example by [World.Serve] or [World.At].
 //
 // The clock starts at the real time, so that released data and the times of files lie in the past.
+// A testcluster.Cluster needs the clock of a plain bubble: use [OnHost] with it.
 func OnFakeTime(t *testing.T, test func(t *testing.T, base *World)) {
 	t.Helper()
 	t.Parallel()
