@@ -1,4 +1,4 @@
-package main
+package e2e
 
 import (
 	"fmt"
@@ -20,13 +20,13 @@ import (
 // reportsEnv is the variable that makes TestDoctorReports rewrite the reports
 // from full examinations:
 //
-//	WPD_TEST_UPDATE=1 go test -run TestDoctorReports ./cmd/wpd
+//	WPD_TEST_UPDATE=1 go test -run TestDoctorReports ./internal/cli/e2e
 const reportsEnv = "WPD_TEST_UPDATE"
 
 // reportPath returns the file that holds the named report, between marks.
 func reportPath(name string) string {
 	if name == "s3" {
-		return "../../docs/operations/stores.md"
+		return "../../../docs/operations/stores.md"
 	}
 	return "testdata/doctor-reports.md"
 }
