@@ -3,11 +3,13 @@ package e2e
 import (
 	"context"
 	"iter"
+	"path"
 	"slices"
 	"strings"
 	"sync"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
 )
 
 // pageKeys is how many keys one request of a listing returns. Nodes reach their bucket through a network that asks for 100.
@@ -76,8 +78,16 @@ func (s *metered) Create(ctx context.Context, key string, parts [][]byte) error 
 
 func (s *metered) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	data, size, err := s.Mem.ReadRange(ctx, key, offset, length)
-	s.meter.add(key, 1, len(data))
+	if !s.isLatestBoot(key) {
+		s.meter.add(key, 1, len(data))
+	}
 	return data, size, err
+}
+
+// isLatestBoot reports whether key is the record of a node's latest boot. A node reads that if a peer connects
+// before the metadata know its boot, so the number of these reads depends on a race, and not on the cluster's age.
+func (s *metered) isLatestBoot(key string) bool {
+	return strings.HasPrefix(key, fragment.NodesPrefix()) && len(s.page(path.Dir(key)+"/", key)) == 0
 }
 
 func (s *metered) Delete(ctx context.Context, key string) error {
