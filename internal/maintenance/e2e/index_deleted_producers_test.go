@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -57,6 +58,9 @@ func TestRemovedProducerStaysGone(t *testing.T) {
 	for how, remove := range removals {
 		for _, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 			t.Run(fmt.Sprint(how, " ", durability), func(t *testing.T) {
+				if how == "expired" && durability == wpd.DurabilityJournal {
+					testlevel.Slow(t)
+				}
 				inIndexWorld(t, 3, tiny, cutOften, func(w *indexWorld) {
 					w.configure("log0", func(c *wpd.LogConfig) { c.Durability = durability })
 					w.round(3)

@@ -78,7 +78,7 @@ var lostKinds = []lostKind{
 func TestEveryLostObjectHasAWayForward(t *testing.T) {
 	old := indexstore.Limits
 	indexstore.Limits = indexstore.Sizes{Block: 60, RowPart: 1000, StatePart: 100} // each log's state has a part of its own
-	defer func() { indexstore.Limits = old }()
+	t.Cleanup(func() { indexstore.Limits = old })
 	for _, stateless := range []bool{false, true} {
 		for _, kind := range lostKinds {
 			if kind.statelessOnly && !stateless || kind.clusterOnly && stateless {
@@ -88,6 +88,7 @@ func TestEveryLostObjectHasAWayForward(t *testing.T) {
 				if mainCase := kind.recovers && !kind.sealed; !stateless && !mainCase {
 					testlevel.FullOnly(t, "restarts three nodes several times")
 				}
+				t.Parallel()
 				inDamaged(t, stateless, func(d *damaged) { d.survive(kind) })
 			})
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/membership/nodestate"
 	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
@@ -171,7 +172,8 @@ func limitsUsed(t *testing.T, registry *prometheus.Registry) map[string]float64 
 func TestShardAboveOneEntryIsRecovered(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	inWorld(t, 1, func(c *node.Config) { c.Registerer = registry }, func(w *world) {
-		for i := range 25 {
+		// The limits grow with each 8,192 logs, and three times the first ones admit more than an entry.
+		for i := range testlevel.Scale(17, 25) {
 			w.CreateTopic(fmt.Sprint("wide", i), 1000)
 		}
 		names, metadata := inShard("g", 3), strings.Repeat("m", 4096)
@@ -181,7 +183,7 @@ func TestShardAboveOneEntryIsRecovered(t *testing.T) {
 		}
 		w.settle(w.member(names[0]), w.member(names[0]))
 		used := limitsUsed(w.T, registry)
-		require.InDelta(w, 0.5, used["group_offsets"], 0.01)
+		require.InDelta(w, testlevel.Scale(0.66, 0.5), used["group_offsets"], 0.01)
 		require.Equal(w, 0.002, used["group_members"])
 
 		w.gc() // its checkpoint tells the recovery the feature level
