@@ -36,6 +36,7 @@ const measuringWeeks = 4
 
 // TestAgeing lets a cluster live for N, 2N and 4N weeks. With -v it prints the figures of docs/reference/benchmarks.md.
 func TestAgeing(t *testing.T) {
+	t.Parallel()
 	n := testlevel.Pick(2, 39)
 	bubble.Test(t, func(t *testing.T) {
 		w := newAgeingWorld(t)

@@ -26,6 +26,7 @@ func bytesIn(mem *blobtest.Mem) (n int) {
 // The cluster compacts between the runs. It keeps fragments of 1 MiB or more as they are, and packs
 // smaller ones, of which the history then has both forms.
 func TestHistoryOfAGrowingLogSharesItsBytes(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		fragments, entryBytes int
 		most                  float64

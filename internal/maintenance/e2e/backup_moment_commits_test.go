@@ -53,6 +53,7 @@ func (w *momentWorld) committer() func(context.Context) error {
 }
 
 func TestCommitsGoOnWhileTheMetadataAreSent(t *testing.T) {
+	t.Parallel()
 	inMomentWorld(t, 3, func(w *momentWorld) {
 		commit := w.committer()
 		require.NoError(w, commit(w.Context()))

@@ -128,6 +128,7 @@ func (w *momentWorld) requireRecovers(want *node.BackupReport) {
 }
 
 func TestBackupHoldsAPrefixOfDependentWrites(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		nodes int
 		steps func(w *momentWorld) []func()

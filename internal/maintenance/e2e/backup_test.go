@@ -166,6 +166,7 @@ func TestLogsMoveDuringBackup(t *testing.T) {
 // A second backup is killed after each of its writes. The copy is then exactly the first
 // backup or exactly the second, and the next run finishes the second.
 func TestBackupKilledAtEveryWrite(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		w := newBackupWorld(t)
 		w.append("a", 3)

@@ -167,6 +167,7 @@ func TestRecoveryOfEachRunIntoAnotherBucket(t *testing.T) {
 }
 
 func TestRecoveryIntoAnotherBucketKilledAtEveryWrite(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		w := newBackupWorld(t)
 		// No attempt may ask for the original's journals.

@@ -23,6 +23,7 @@ import (
 // Random appends, limits, holds, trims and restarts. After each cycle, which also compacts,
 // the log begins exactly where a list of its batches says.
 func TestTrimPointsEqualAModel(t *testing.T) {
+	t.Parallel()
 	for seed := range testlevel.Pick[uint64](1, 20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) { runModel(t, rand.New(rand.NewPCG(seed, 0))) })
@@ -247,6 +248,7 @@ func TestManyLogs(t *testing.T) {
 
 // Every node takes every call, and the background trims logs wherever they are written.
 func TestRetentionInACluster(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 3, testcluster.WithConfig(func(_ int, c *node.Config) { c.GC.Interval = interval / 2 }))
 		ctx := t.Context()

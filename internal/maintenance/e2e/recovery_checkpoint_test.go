@@ -183,6 +183,7 @@ func TestDamagedInterimCheckpointIsSkipped(t *testing.T) {
 }
 
 func TestFrequentChangesCostLittle(t *testing.T) {
+	t.Parallel()
 	for level, most := range map[uint64]int{5: 6, 6: 11} {
 		inWorld(t, 1, atLevel(level), func(w *world) {
 			log := w.limitedLog()

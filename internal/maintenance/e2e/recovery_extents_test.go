@@ -15,6 +15,7 @@ import (
 
 // A node keeps all but a log's last two extents in runs of 64. Each entry here has an extent of its own.
 func TestLogWithRunsOfExtents(t *testing.T) {
+	t.Parallel()
 	const entries, trimmed, forkAt = 140, 30, 100
 	inWorld(t, 3, nil, func(w *world) {
 		log := w.create("a", wpd.LogConfig{})

@@ -18,6 +18,7 @@ import (
 
 // The old node appends every 2 ms, and is nearer to the bucket than the recovery. The times are fake.
 func TestForcedRecoveryFencesABusyNode(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 1, nil, func(w *world) {
 		ctx, cancel := context.WithTimeout(w.Context(), 30*time.Second)
 		defer cancel()

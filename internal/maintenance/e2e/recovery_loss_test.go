@@ -42,6 +42,7 @@ func TestMoveWithoutAppendIsNoLoss(t *testing.T) {
 
 // The last node has no majority, so only the bucket can show that its journal chain has ended.
 func TestStopOneByOneNeedsNoJournals(t *testing.T) {
+	t.Parallel()
 	for name, goOn := range map[string]func(*world){
 		"recovery": func(w *world) {
 			for _, i := range w.All() {

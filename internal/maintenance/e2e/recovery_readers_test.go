@@ -19,6 +19,7 @@ import (
 // TestReadersAgree reads random histories through a node, offline and by a restore. All three must get the same
 // entries and the same losses, and those must fit a model.
 func TestReadersAgree(t *testing.T) {
+	t.Parallel()
 	for seed := range testlevel.Pick(testlevel.Scale[uint64](1, 2), 24) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			inRestoreWorld(t, 1, func(w *restoreWorld) {

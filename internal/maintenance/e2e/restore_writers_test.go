@@ -58,6 +58,7 @@ func (w *restoreWorld) appendAs(l *wpd.Log, producer string, entries int, opts .
 }
 
 func TestRestoredLogKeepsProducersAndTerm(t *testing.T) {
+	t.Parallel()
 	afterEachRestore(t, func(w *restoreWorld, bringBack func(name, as string)) {
 		for name, config := range map[string]wpd.LogConfig{"plain": {}, "secret": {Encrypt: true, Durability: wpd.DurabilityJournal}} {
 			l := w.create(name, config)
@@ -98,6 +99,7 @@ func TestRestoredLogKeepsTermOf64Bits(t *testing.T) {
 }
 
 func TestRestoredStreamStaysClosed(t *testing.T) {
+	t.Parallel()
 	afterEachRestore(t, func(w *restoreWorld, bringBack func(name, as string)) {
 		post := func(p streams.Post) streams.Result {
 			request := streams.Request{Log: w.log("s").ID(), Post: &p}

@@ -93,6 +93,7 @@ func (k *keyedTopic) check(start int64) {
 }
 
 func TestCleanedTopic(t *testing.T) {
+	t.Parallel()
 	for codec, setting := range [][]string{{"message.timestamp.type", "LogAppendTime"}, {"wpd.durability", "journal"}, {"wpd.encrypt", "true"}} {
 		t.Run(setting[0], func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

@@ -77,6 +77,7 @@ func consumeRounds(t *testing.T, conn *kafkatest.Conn, partitions, rounds, size 
 }
 
 func TestConsumerReadsEachObjectOnce(t *testing.T) {
+	t.Parallel()
 	const rounds, size = 48, 4 << 10
 	many := testlevel.Pick(32, 1000)
 	for _, c := range []struct {
@@ -124,6 +125,7 @@ func TestConsumerReadsEachObjectOnce(t *testing.T) {
 // Compaction keeps every other round in its fragments, and copies the rest into packs. A pack then holds early and late
 // slices of a few partitions, and the late ones must not take the memory that the early ones of the others need.
 func TestConsumerOfPacksKeepsRequestsInFlight(t *testing.T) {
+	t.Parallel()
 	const partitions, rounds, size, prefetch = 16, 12, 260 << 10, 8 << 20
 	configure := func(c *node.Config) { c.Log.CacheBytes, c.Log.PrefetchNodeBytes = 1<<20, prefetch }
 	onOneNode(t, partitions, configure, func(t *testing.T, cluster *kafkatest.Cluster, conn *kafkatest.Conn) {

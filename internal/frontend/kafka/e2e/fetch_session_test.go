@@ -190,6 +190,7 @@ func TestSessionChecksTheToken(t *testing.T) {
 
 // The decoded requests alone would exceed their budget, and have to take turns.
 func TestIdleConsumersAllWait(t *testing.T) {
+	t.Parallel()
 	consumers, partitions := testlevel.Pick(40, 100), 1000
 	registry := prometheus.NewRegistry()
 	onOneNode(t, int32(partitions), func(c *node.Config) { c.Registerer = registry }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {

@@ -59,6 +59,7 @@ func (z *zoned) crossed() (bytes int) {
 }
 
 func TestConsumersStayInTheirZone(t *testing.T) {
+	t.Parallel()
 	for _, durability := range []string{"bucket", "journal"} {
 		t.Run(durability, func(t *testing.T) {
 			inThreeZones(t, durability, func(t *testing.T, z *zoned) {
@@ -96,6 +97,7 @@ func TestConsumersStayInTheirZone(t *testing.T) {
 }
 
 func TestLeaderServesWhatNoReplicaCan(t *testing.T) {
+	t.Parallel()
 	inThreeZones(t, "bucket", func(t *testing.T, z *zoned) {
 		for rack, label := range map[string]string{"": "unknown", "n1": "same", "without nodes": "other"} {
 			p := onlyPartition(z.leader, pollFrom(rack, 0))

@@ -33,6 +33,7 @@ func (w *world) requireIdle() {
 }
 
 func TestLagHistory(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 3, nil, func(w *world) {
 		const name = "a/b. <i>"
 		w.produce(10)

@@ -65,6 +65,7 @@ func TestLimitsOfMembers(t *testing.T) {
 }
 
 func TestLimitsOfOffsets(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 1, nil, func(w *world) {
 		var same []*member // of one shard
 		for _, name := range inShard("g", 4) {
@@ -157,6 +158,7 @@ func TestEmptyGroupsExpire(t *testing.T) {
 
 // Each group commits once a second, at its own moment. The request budget pays for about 16 creates a second.
 func TestCostOfManyGroups(t *testing.T) {
+	t.Parallel()
 	const seconds = 10
 	cases := []struct {
 		journal    bool

@@ -170,6 +170,7 @@ func limitsUsed(t *testing.T, registry *prometheus.Registry) map[string]float64 
 
 // The first entry after a recovery has every offset of the shard.
 func TestShardAboveOneEntryIsRecovered(t *testing.T) {
+	t.Parallel()
 	registry := prometheus.NewRegistry()
 	inWorld(t, 1, func(c *node.Config) { c.Registerer = registry }, func(w *world) {
 		// The limits grow with each 8,192 logs, and three times the first ones admit more than an entry.
@@ -201,6 +202,7 @@ func TestShardAboveOneEntryIsRecovered(t *testing.T) {
 
 // The shard's log still has the offsets in the deleted topics, and no entry could hold them all.
 func TestOffsetsOfDeletedTopicsDoNotBlockARecovery(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 1, func(c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelShardParts - 1 }, func(w *world) {
 		m, metadata := w.member("g"), strings.Repeat("m", 4096)
 		for i := range 5 {

@@ -41,6 +41,7 @@ func (w *world) dieStoring(stored bool, send func()) {
 }
 
 func TestMembersGoOnWithoutARebalance(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(w *world, at int){
 		"kill": func(w *world, at int) { w.Kill(at) },
 		"stop": func(w *world, at int) { w.Stop(at) },
@@ -82,6 +83,7 @@ func TestMembersGoOnWithoutARebalance(t *testing.T) {
 }
 
 func TestCoordinatorDiesWhileItStores(t *testing.T) {
+	t.Parallel()
 	for _, stored := range []bool{false, true} {
 		t.Run(fmt.Sprint("a commit, stored=", stored), func(t *testing.T) {
 			inWorld(t, 3, nil, func(w *world) {
@@ -131,6 +133,7 @@ func TestCoordinatorDiesWhileItStores(t *testing.T) {
 
 // The old coordinator still reaches its clients and the bucket.
 func TestOldCoordinatorCommitsNothing(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 3, nil, func(w *world) {
 		stale := w.member("g")
 		w.settle(stale)

@@ -79,6 +79,7 @@ func (m *member) snapshotShard(topic string) {
 }
 
 func TestOffsetsComeBackWithTheirTopic(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 3, nil, func(w *world) {
 		w.produce(10)
 		g, other := w.member("g"), w.member("other")
@@ -177,6 +178,7 @@ func inShardOf(group string) string {
 }
 
 func TestAnInterruptedRestoreHasItsOffsets(t *testing.T) {
+	t.Parallel()
 	faults := blobtest.NewFaults(blobtest.NewMem())
 	inWorld(t, 3, nil, func(w *world) {
 		w.produce(10)
@@ -231,6 +233,7 @@ func TestOffsetsOfATransactionThatOutlastsADeletion(t *testing.T) {
 }
 
 func TestTheTrashTakesNoneOfAGroupsRoom(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 1, nil, func(w *world) {
 		const partitions = 480 // with their metadata, nearly all that a group may have
 		g := w.member("g")

@@ -94,6 +94,7 @@ func TestMalformedRequests(t *testing.T) {
 }
 
 func TestStalledClients(t *testing.T) {
+	t.Parallel()
 	registry := prometheus.NewRegistry()
 	onOneNode(t, 8, func(c *node.Config) { c.Registerer, c.MemoryLimit = registry, 256<<20 }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
 		const clients, budget = 12, 32 << 20

@@ -174,6 +174,7 @@ func TestPromoteAcceptsAGroupWithoutLag(t *testing.T) {
 }
 
 func TestRetentionResumesAfterPromotion(t *testing.T) {
+	t.Parallel()
 	inMirrorWorld(t, func(w *mirrorWorld) {
 		w.backfill("moved")
 		w.backfill("orphan")

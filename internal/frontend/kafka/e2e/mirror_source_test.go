@@ -282,6 +282,7 @@ func TestMirrorFollowerWaitsForItsSourceAtTheStart(t *testing.T) {
 }
 
 func TestMirrorFetchesInItsRack(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		zoned := kafkatest.Start(t, 3, func(c *node.Config) { c.Cluster.Zone = c.Name })
 		w := &foreignWorld{mirrorWorld: &mirrorWorld{t, mirrorSideOf(t, zoned), newMirrorSide(t, 1)}, options: []kgo.Opt{kgo.Rack("n3")}}

@@ -132,6 +132,7 @@ func TestMirrorStaysStopped(t *testing.T) {
 
 // No run sees the source while it is short, and the cleaning leaves nothing in which the two could differ.
 func TestMirrorNeedsProofOfACleanedOverlap(t *testing.T) {
+	t.Parallel()
 	test := func(w *mirrorWorld) {
 		cases := map[string]struct{ lost, regrown, want string }{
 			"key":       {keyed(0, 100, "lost"), keyed(20, 120, "1") + keyed(20, 120, "2"), "neither the copy's record at offset 2 nor a later one with its key (keys in all: 20)"},
@@ -245,6 +246,7 @@ func (s *mirrorSide) trashed(name string) (items int) {
 }
 
 func TestOverrideHoldsUntilItIsTakenBack(t *testing.T) {
+	t.Parallel()
 	inMirrorWorld(t, func(w *mirrorWorld) {
 		w.archive("t", "86400000", "-1")
 		s := w.copyOne("t", mirror.Config{})

@@ -24,6 +24,7 @@ import (
 )
 
 func TestMirrorKeepsOffsets(t *testing.T) {
+	t.Parallel()
 	inMirrorWorld(t, func(w *mirrorWorld) {
 		w.from.CreateTopic("t", 4, "retention.ms", "86400000", "max.message.bytes", "3000000")
 		w.from.produce("t", 0, "a b c")
@@ -83,6 +84,7 @@ func TestMirrorRetentionCountsFromTimestamps(t *testing.T) {
 }
 
 func TestMirrorFollows(t *testing.T) {
+	t.Parallel()
 	inMirrorWorld(t, func(w *mirrorWorld) {
 		w.from.CreateTopic("t", 1)
 		for round := range 4 { // each kill comes at another stage
@@ -321,6 +323,7 @@ func TestMirrorStandsByForAnother(t *testing.T) {
 
 // The standby has never written the new partition. After a recovery of the copy, it has written one that is gone.
 func TestStandbyTakesOverForAPartitionThatTheCopyLacks(t *testing.T) {
+	t.Parallel()
 	inMirrorWorld(t, func(w *mirrorWorld) {
 		w.from.CreateTopic("t", 1)
 		first := w.follow()
@@ -343,6 +346,7 @@ func TestStandbyTakesOverForAPartitionThatTheCopyLacks(t *testing.T) {
 }
 
 func TestMirrorThroughTakeOvers(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		w := &mirrorWorld{t, newMirrorSide(t, 3), newMirrorSide(t, 3, testcluster.WithEncryption())}
 		w.from.CreateTopic("t", 1)

@@ -278,6 +278,7 @@ func countGets() (testcluster.Option, *blobtest.Faults, *atomic.Int64) {
 // A log of 10 GB has 1,280 full fragments. Here each has one small batch, and every search is the
 // first after a restart. docs/reference/benchmarks.md has the figures of the full test.
 func TestSearchByTimeNeedsFewGets(t *testing.T) {
+	t.Parallel()
 	fragments := testlevel.Pick[int64](80, 1280)
 	for _, x := range []struct {
 		name             string

@@ -32,6 +32,7 @@ func leadsAny(conn *kafkatest.Conn, node string) bool {
 
 // The sick node coordinates a group and writes partition 0. The other partitions have no writer.
 func TestClientsLeaveSickNode(t *testing.T) {
+	t.Parallel()
 	faults := map[string]func(t *testing.T, c *kafkatest.Cluster, sick, well int) (mend func()){
 		"silent": func(_ *testing.T, c *kafkatest.Cluster, sick, _ int) func() {
 			c.Pause(sick)

@@ -135,6 +135,7 @@ func TestAppendTimeIsFetched(t *testing.T) {
 // The same records are stored before and after an upgrade. Every reader gets the same of both,
 // also after a trim and a fork inside a batch, a compaction and a restart.
 func TestBothKindsOfBatch(t *testing.T) {
+	t.Parallel()
 	for _, encrypt := range []string{"false", "true"} {
 		onOneNode(t, 1, beforeUpgrade, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
 			const n = 1200

@@ -100,6 +100,7 @@ func TestProducersFollowTheLog(t *testing.T) {
 
 // A batch of 10,000 records meets a crash at every step on its way.
 func TestLargeBatchIsAtomic(t *testing.T) {
+	t.Parallel()
 	const count = 10_000
 	eachDurability(t, func(t *testing.T, d api.Durability) {
 		inTopicWorld(t, 3, func(w *topicWorld) {

@@ -28,6 +28,7 @@ func (w *topicWorld) await(watcher topics.Watcher, log fragment.LogID, wanted fu
 
 // Appends race a watcher's registrations on 1,000 logs.
 func TestNoWakeUpIsLost(t *testing.T) {
+	t.Parallel()
 	inTopicWorld(t, 1, func(w *topicWorld) {
 		partitions := w.create("t", 1000, api.DurabilityBucket).Partitions
 		watcher := w.at(0).Watch()

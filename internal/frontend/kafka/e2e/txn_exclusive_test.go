@@ -112,6 +112,7 @@ func TestPartIsFencedWhileItJoins(t *testing.T) {
 
 // The successor opens one log after both have their parts. Node 0 is the coordinator, and node 1 has that log.
 func TestSuccessorReplaysAllThatItsPredecessorCommits(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		victim int
 		want   string

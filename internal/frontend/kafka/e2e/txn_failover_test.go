@@ -53,6 +53,7 @@ func (w *world) holdAt(log *wpd.Log, lsn wpd.LSN, run func() error) <-chan error
 
 // The reads begin while the predecessor's part at LSN 3 has no marker. Node 0 is the coordinator, and node 1 has the log.
 func TestSuccessorsPositionIsPastTheMarker(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		durability wpd.Durability
 		aborted    bool

@@ -51,6 +51,7 @@ func (w *world) dieAt(victim, n int, lands bool, work func() error) (died bool) 
 
 // Node 0 is the coordinator, node 1 has the partitions, and node 2 the group.
 func TestNodeDiesAtEveryWrite(t *testing.T) {
+	t.Parallel()
 	inBothVersions(t, 3, func(w *world, p *producer) {
 		w.ok(p.write(1), p.end(true))
 		want, n := []int64{1}, int64(1)
@@ -77,6 +78,7 @@ func TestNodeDiesAtEveryWrite(t *testing.T) {
 }
 
 func TestAtomicAppendIsStoredOnceThroughKills(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 3, nil, func(w *world) {
 		var want []string
 		next := func() error {
@@ -243,6 +245,7 @@ func TestStableLSNWaitsForTheDurableMarker(t *testing.T) {
 }
 
 func TestBackupUnderLoadHoldsWholeTransactions(t *testing.T) {
+	t.Parallel()
 	for _, journal := range []bool{false, true} {
 		t.Run(fmt.Sprint("journal=", journal), func(t *testing.T) {
 			inWorld(t, 3, func(c *node.Config) { c.Kafka.GroupJournal = journal }, func(w *world) {

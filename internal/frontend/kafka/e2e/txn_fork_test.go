@@ -74,6 +74,7 @@ func (w *world) betweenMarkers(logs []*wpd.Log) (times []int64) {
 }
 
 func TestTopicForkSplitsNoTransaction(t *testing.T) {
+	t.Parallel()
 	for _, durability := range []string{"bucket", "journal"} {
 		t.Run(durability, func(t *testing.T) {
 			inWorld(t, 3, nil, func(w *world) {
@@ -181,6 +182,7 @@ func TestTopicForkOfCleanedTopic(t *testing.T) {
 }
 
 func TestTopicForkCopiesGroups(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 3, nil, func(w *world) {
 		offset := func(group, topic string) string {
 			o := must(ask(w, &kmsg.OffsetFetchRequest{Version: 7, Group: group, RequireStable: true, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: topic, Partitions: []int32{0}}}},

@@ -15,6 +15,7 @@ import (
 
 // The client asks node 0, node 1 is the coordinator, and node 2 has the logs.
 func TestLargestAtomicAppendCrossesNodes(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 3, nil, func(w *world) {
 		ctx, c := w.Context(), w.Dial("far", 0)
 		config := wpd.LogConfig{EntryBytesMax: fragment.EntryBytesMax, Encrypt: true, Durability: wpd.DurabilityJournal}

@@ -121,6 +121,7 @@ func TestFetchFromEveryOffsetWithEveryLimit(t *testing.T) {
 
 // The log's state has forgotten the first aborts, and a fork's knows none.
 func TestStateAndLookaheadAgree(t *testing.T) {
+	t.Parallel()
 	inWorld(t, 2, nil, func(w *world) {
 		h, ctx := w.interleave(90), w.Context()
 		check := func(name string, first, end int) {

@@ -17,6 +17,7 @@ import (
 
 // The markers of a commit reach the partitions at different times, and after its acknowledgement.
 func TestTrashSplitsNoTransaction(t *testing.T) {
+	t.Parallel()
 	for name, mistake := range map[string]func(*world) error{
 		"deletion": func(w *world) error { return w.firstAdmin().DeleteTopic(w.Context(), "t", 0) },
 		"retention": func(w *world) error {
