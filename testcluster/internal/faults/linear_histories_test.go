@@ -26,6 +26,9 @@ const (
 	faultsMin  = 3   // nodes killed, paused, cut off
 )
 
+// spareHistories are those of TestHistories' first cluster. They save TestPlanted a cluster of its own.
+var spareHistories []*history
+
 // tally adds up what clusters have shown.
 type tally struct {
 	mu                            sync.Mutex
@@ -78,7 +81,11 @@ func TestHistories(t *testing.T) {
 			seed := fixedSeed() + k
 			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 				t.Parallel()
-				y.judge(t, live(t, seed, min(left, logsMax), 0))
+				hs := live(t, seed, min(left, logsMax), 0)
+				if k == 0 {
+					spareHistories = hs.all
+				}
+				y.judge(t, hs)
 			})
 		}
 	})

@@ -116,16 +116,20 @@ func (p plant) in(h *history, rnd *rand.Rand) *history {
 
 // TestPlanted: whatever is wrong with a history of a real cluster is found.
 func TestPlanted(t *testing.T) {
-	const want = 50
+	const want, logs = 50, 5
 	rnd := rand.New(rand.NewPCG(fixedSeed(), 0))
-	hs := live(t, fixedSeed(), 5, 0)
-	for _, h := range hs.all {
+	all := spareHistories
+	spareHistories = nil
+	if all == nil {
+		all = live(t, fixedSeed(), logs, 0).all
+	}
+	for _, h := range all[:logs] {
 		require.Equal(t, porcupine.Ok, h.check(), "before anything is planted")
 	}
 	planted, found := 0, 0
 	for tries := 0; planted < want; tries++ {
 		require.Less(t, tries, 10*want, "there is hardly a place to plant anything")
-		p, h := plants[tries%len(plants)], hs.all[rnd.IntN(len(hs.all))]
+		p, h := plants[tries%len(plants)], all[rnd.IntN(logs)]
 		spoilt := p.in(h, rnd)
 		if spoilt == nil {
 			continue
