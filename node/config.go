@@ -293,6 +293,7 @@ func (c *Config) storeLogger() *slog.Logger {
 //	}
 //
 //	func (e *BucketError) Error() string
+//
 //	func (e *BucketError) Unwrap() error
 type BucketError = openerr.BucketError
 

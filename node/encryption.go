@@ -58,6 +58,7 @@ func (e *EncryptionConfig) on() bool { return e.KeyStore != "" || e.Store != nil
 //	type KeyError struct{ Err error }
 //
 //	func (e *KeyError) Error() string
+//
 //	func (e *KeyError) Unwrap() error
 type KeyError = openerr.KeyError
 

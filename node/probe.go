@@ -21,6 +21,7 @@ import (
 //	}
 //
 //	func (e *UnsafeBucketError) Error() string
+//
 //	func (e *UnsafeBucketError) Unwrap() error
 type UnsafeBucketError = openerr.UnsafeBucketError
 

@@ -61,6 +61,7 @@ func (t *TLSConfig) transitional() bool { return t.Mode == TLSAccept || t.Mode =
 //	type CredentialsError struct{ Err error }
 //
 //	func (e *CredentialsError) Error() string
+//
 //	func (e *CredentialsError) Unwrap() error
 type CredentialsError = openerr.CredentialsError
 
