@@ -53,16 +53,14 @@ func newWorldWithToken(t *testing.T, grants ...string) *clitest.World {
 }
 
 func TestCheckNamesMissingPermissions(t *testing.T) {
-	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
-		from := clitest.NewTopicWorld(t, "1")
-		from.OK("topic", "create", "allowed")
-		from.OK("group", "reset", "g", "--topic", "allowed", "--to", "earliest")
-		to := newWorldWithToken(t, "--allow", "create,append,read:allowed", "--allow", "create:t", "--allow", "describe:*")
+	from := clitest.NewTopicWorld(t, "1")
+	from.OK("topic", "create", "allowed")
+	from.OK("group", "reset", "g", "--topic", "allowed", "--to", "earliest")
+	to := newWorldWithToken(t, "--allow", "create,append,read:allowed", "--allow", "create:t", "--allow", "describe:*")
 
-		report := sides{from, clitest.TopicWorld{World: to}}.mirror(exit.Conflict, "check --topic *")
-		require.Contains(t, report, "2 problems")
-		require.Contains(t, report, "warning: topic allowed: the token lacks admin:allowed")
-		require.Regexp(t, `problem: topic t: .*lacks the permission append`, report)
-		require.Regexp(t, `problem: group g: .*lacks the permission group`, report)
-	})
+	report := sides{from, clitest.TopicWorld{World: to}}.mirror(exit.Conflict, "check --topic *")
+	require.Contains(t, report, "2 problems")
+	require.Contains(t, report, "warning: topic allowed: the token lacks admin:allowed")
+	require.Regexp(t, `problem: topic t: .*lacks the permission append`, report)
+	require.Regexp(t, `problem: group g: .*lacks the permission group`, report)
 }
