@@ -19,7 +19,7 @@ func (c *chaos) startTable() (finish func()) {
 	const pause = 100 * time.Millisecond
 	table := &tableload.Table{Name: c.log("table"), Seed: *seedFlag, Quick: 5 * time.Second}
 	table.Config.Compaction = wpd.Compaction{Enabled: true, TombstoneAge: 2 * table.Quick, MaxLag: time.Second}
-	require.NoError(c, table.Create(c.ctx, c.client))
+	c.create(table.Name, table.Config)
 	replay := func(ctx context.Context) error {
 		_, err := table.Replay(ctx, c.client, true, 2*pause)
 		return err
@@ -50,7 +50,7 @@ func (c *chaos) startTable() (finish func()) {
 		log, err := c.client.Log(c.ctx, table.Name)
 		require.NoError(c, err)
 		// The audit needs a bucket that does not change.
-		require.NoError(c, log.Configure(c.ctx, func(config *wpd.LogConfig) { config.Compaction.Enabled = false }))
+		c.configure(log, func(config *wpd.LogConfig) { config.Compaction.Enabled = false })
 		require.NoError(c, replay(c.ctx))
 		c.replays = table.Replays()
 		c.Logf("replays over cleaned LSNs: %d", c.replays)

@@ -44,8 +44,7 @@ func (c *chaos) startTopic() *chaosTopic {
 	require.NoError(c, t.withClient(c.ctx, waitMax, t.create))
 	// A collection after the faults would delete the chains that the test counts and audits.
 	c.await("a replay over cleaned offsets", func() bool {
-		_, err := c.client.RunGC(c.ctx)
-		require.NoError(c, err)
+		c.runGC()
 		require.NoError(c, t.round(c.ctx, waitMax))
 		return t.topicReplays > 0
 	})

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"math"
 	"net/http"
 	"slices"
 	"time"
@@ -22,17 +23,21 @@ func (c *chaos) happen(want map[string]int) {
 	for name, s := range c.sicknesses() {
 		begin[name] = func() { c.sicken(name, s) }
 	}
-	for {
+	for fewest := math.MaxInt; ; {
 		var missing []string // each as often as it is
 		for name, n := range want {
 			missing = append(missing, slices.Repeat([]string{name}, max(0, n-c.faults[name]))...)
+		}
+		if len(missing) < fewest {
+			fewest = len(missing)
+			c.late = time.Now().Add(chaosStallMax)
 		}
 		if len(missing) == 0 {
 			return
 		}
 		slices.Sort(missing)
 		name := missing[c.rnd.IntN(len(missing))]
-		c.Logf("%s: %s", time.Now().Format("15:04:05.000"), name)
+		c.note(name)
 		begin[name]()
 		c.pass(c.draw(0, 2*leaseTTL))
 	}

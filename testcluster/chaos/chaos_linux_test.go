@@ -18,8 +18,9 @@ import (
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
 
-// chaosMax is how long all that happens to a cluster may take.
-const chaosMax = 6 * time.Minute
+// chaosStallMax is how long a run may go on without coming nearer to the faults that it wants. The whole run has no
+// limit of its own, because its time depends on the machine.
+const chaosStallMax = 6 * time.Minute
 
 // chaosLogs are the logs that are written, by a client each.
 var chaosLogs = map[string]testcluster.Load{
@@ -41,7 +42,7 @@ type chaos struct {
 	dues    []due          // the next one first
 	kafka   map[string]int // what the Kafka clients did
 	replays int            // of the compacted log, over cleaned LSNs
-	late    time.Time      // for faults to end
+	late    time.Time      // for the next progress
 
 	topicReplays int // of the compacted topic, over cleaned offsets
 
@@ -85,7 +86,7 @@ func (c *chaos) run() {
 func (c *chaos) underLoad(script func(kafka *kafkaload.Running)) {
 	topic := c.startTopic()
 	finishTable := c.startTable()
-	c.late = time.Now().Add(chaosMax)
+	c.late = time.Now().Add(chaosStallMax)
 	stop := c.switchDurability("c")
 	c.kafkaLoad = c.startKafka()
 	script(c.kafkaLoad)
@@ -152,10 +153,8 @@ func newChaos(t *testing.T, change func(cl *cluster)) *chaos {
 			t.Logf("the nodes say:\n%s", cl.said())
 		}
 	})
-	_, err = c.client.Create(ctx, c.log(chaosJournalLog), wpd.LogConfig{Durability: wpd.DurabilityJournal, Encrypt: true})
-	require.NoError(t, err)
-	_, err = c.client.Create(ctx, c.log("a"), wpd.LogConfig{Encrypt: true})
-	require.NoError(t, err)
+	c.create(c.log(chaosJournalLog), wpd.LogConfig{Durability: wpd.DurabilityJournal, Encrypt: true})
+	c.create(c.log("a"), wpd.LogConfig{Encrypt: true})
 	for _, name := range slices.Sorted(maps.Keys(chaosLogs)) {
 		c.users = append(c.users, newChaosClient(c.scenario, c.log(name), chaosLogs[name]))
 	}

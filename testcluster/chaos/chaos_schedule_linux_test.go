@@ -1,7 +1,10 @@
 package chaos
 
 import (
+	"os"
+	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -21,13 +24,23 @@ func (c *chaos) in(d time.Duration, do func()) {
 	slices.SortStableFunc(c.dues, func(a, b due) int { return a.at.Compare(b.at) })
 }
 
+// note logs an event with its time and the machine's load. A node that gets too little of the cores loses its lease
+// without any fault, so a failure cannot be judged without the load.
+func (c *chaos) note(event string) {
+	c.Helper()
+	averages, err := os.ReadFile("/proc/loadavg")
+	require.NoError(c, err)
+	load, _, _ := strings.Cut(string(averages), " ")
+	c.Logf("%s, load %s on %d cores: %s", time.Now().Format("15:04:05.000"), load, runtime.NumCPU(), event)
+}
+
 // draw is a time between two others.
 func (c *chaos) draw(from, to time.Duration) time.Duration {
 	return from + time.Duration(c.rnd.Int64N(int64(to-from)))
 }
 
-// chaosExits are the exit codes that a starting node may have: the store is out, or the
-// leader died before it granted a chain epoch.
+// chaosExits are the exit codes that a starting node may have: the store is out, or, for a released
+// node, the leader died before it granted a chain epoch.
 var chaosExits = []int{exit.Unavailable, exit.Unknown}
 
 // watch starts nodes again that gave up, and fails the test if one ended for
@@ -48,7 +61,7 @@ func (c *chaos) pass(d time.Duration) {
 			next = c.dues[0].at
 		}
 		<-time.After(time.Until(next))
-		require.True(c, time.Now().Before(c.late), "not done after %v: %v", chaosMax, c.faults)
+		require.True(c, time.Now().Before(c.late), "no progress for %v: %v", chaosStallMax, c.faults)
 		if next == until {
 			return
 		}

@@ -29,8 +29,7 @@ func TestChaosSecured(t *testing.T) {
 	require.ErrorIs(t, err, wpd.ErrNotAllowed, "a client without TLS")
 
 	name := c.log("expiring")
-	log, err := c.client.Create(t.Context(), name, wpd.LogConfig{Durability: wpd.DurabilityJournal, RetentionAge: chaosRetention})
-	require.NoError(t, err)
+	log := c.create(name, wpd.LogConfig{Durability: wpd.DurabilityJournal, RetentionAge: chaosRetention})
 	c.users = append(c.users, newChaosClient(c.scenario, name, testcluster.Load{Anonymous: 1, Named: 1}))
 	// These rules end with the faults.
 	deletes := c.store.fail(tamper.Fault{Do: tamper.Slow, Kind: tamper.Delete, Delay: time.Microsecond})
@@ -72,11 +71,10 @@ func (c *chaos) endRetention(log *wpd.Log) wpd.LSN {
 		require.NoError(c, err)
 		return first() > before || before == tail
 	})
-	require.NoError(c, log.Configure(ctx, func(config *wpd.LogConfig) { config.RetentionAge = 0 }))
+	c.configure(log, func(config *wpd.LogConfig) { config.RetentionAge = 0 })
 	ended := time.Now()
-	_, err := c.client.RunGC(ctx)
-	require.NoError(c, err)
-	require.NoError(c, c.client.SetGCPaused(ctx, true))
+	c.runGC()
+	c.persist("pause the collection", func() error { return c.client.SetGCPaused(ctx, true) })
 	c.await("the last cycles to end", func() bool {
 		status, err := c.client.GCStatus(ctx)
 		require.NoError(c, err)

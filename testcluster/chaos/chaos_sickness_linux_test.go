@@ -1,14 +1,11 @@
 package chaos
 
 import (
-	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -49,7 +46,7 @@ func (c *chaos) sicken(name string, begin sickness) {
 	began := time.Now()
 	about := ", beside " + c.nodes[i].name + " with the fault " + name
 
-	c.passUntil("other writers of all logs"+about, func() bool { return c.othersWrite(i) })
+	c.passUntilOthersWrite(i, about)
 	moved := time.Since(began)
 	c.passUntilServed(about)
 	require.Less(c, time.Since(began), liveWithin, "the time until all clients were served"+about)
@@ -61,23 +58,19 @@ func (c *chaos) sicken(name string, begin sickness) {
 	})
 }
 
-// othersWrite reports whether each log has a running writer other than node i. It does not ask
-// that node, whose metadata may be stale.
-func (c *chaos) othersWrite(i int) bool {
-	addrs := c.addrs(c.others(i)...)
-	if len(addrs) == 0 {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, leaseTTL)
-	defer cancel()
-	others, err := wpd.Dial(ctx, strings.Join(addrs, ","), c.secure.options()...)
-	if err != nil {
-		return false // they may be down for now
-	}
-	defer others.Close() //nolint:errcheck // it only asked
-	return !slices.ContainsFunc(c.users, func(x *chaosClient) bool {
-		writer := c.tryWriterBy(others, x.log)
-		return writer < 0 || writer == i
+// passUntilOthersWrite lets time pass until no log is left with the sick node, and logs what it waits for.
+func (c *chaos) passUntilOthersWrite(sick int, about string) {
+	c.Helper()
+	probe := c.newWriterProbe()
+	defer probe.close()
+	var said string
+	c.passUntil("other writers of all logs"+about, func() bool {
+		err := probe.othersWrite(sick)
+		if err != nil && err.Error() != said {
+			said = err.Error()
+			c.note(said)
+		}
+		return err == nil
 	})
 }
 

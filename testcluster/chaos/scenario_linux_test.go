@@ -188,6 +188,50 @@ func (sc *scenario) ackedTo(log string, more int) {
 	})
 }
 
+// persist repeats a call, which must be safe to repeat, until the cluster answers it. Even before and after the faults,
+// a node on a busy machine can fall silent for long enough to lose its lease and its clients.
+func (sc *scenario) persist(what string, call func() error) {
+	sc.Helper()
+	var err error
+	sc.await("an answer to the call to "+what, func() bool {
+		err = call()
+		again := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, wpd.ErrUncertain)
+		if again {
+			sc.Logf("%s: %v", what, err)
+		}
+		return !again
+	})
+	require.NoError(sc, err, what)
+}
+
+// create creates a log.
+func (sc *scenario) create(name string, config wpd.LogConfig) (log *wpd.Log) {
+	sc.Helper()
+	sc.persist("create "+name, func() (err error) {
+		log, err = sc.client.Create(sc.ctx, name, config)
+		if errors.Is(err, wpd.ErrExists) { // by an earlier attempt
+			log, err = sc.client.Log(sc.ctx, name)
+		}
+		return err
+	})
+	return log
+}
+
+// configure changes a log's settings.
+func (sc *scenario) configure(log *wpd.Log, change func(*wpd.LogConfig)) {
+	sc.Helper()
+	sc.persist("configure "+log.Name(), func() error { return log.Configure(sc.ctx, change) })
+}
+
+// runGC starts a cycle of garbage collection.
+func (sc *scenario) runGC() {
+	sc.Helper()
+	sc.persist("start a collection", func() error {
+		_, err := sc.client.RunGC(sc.ctx)
+		return err
+	})
+}
+
 // writer is the node that writes a log.
 func (sc *scenario) writer(log string) (i int) {
 	sc.Helper()
@@ -199,12 +243,10 @@ func (sc *scenario) writer(log string) (i int) {
 }
 
 // tryWriter returns the node that writes a log, or -1 if no running node does or the lookup fails.
-func (sc *scenario) tryWriter(log string) int { return sc.tryWriterBy(sc.client, log) }
-
-func (sc *scenario) tryWriterBy(c *wpd.Client, log string) int {
+func (sc *scenario) tryWriter(log string) int {
 	ctx, cancel := context.WithTimeout(sc.Context(), leaseTTL)
 	defer cancel()
-	l, err := c.Log(ctx, log)
+	l, err := sc.client.Log(ctx, log)
 	if err != nil {
 		return -1
 	}
