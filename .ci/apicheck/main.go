@@ -87,7 +87,7 @@ func compare(oldDir, newDir string) ([]string, error) {
 // load merges the packages of the module in dir into one. It also returns the paths
 // of the importable ones.
 func load(dir string) (merged *types.Package, importable []string, err error) {
-	mode := packages.NeedName | packages.NeedTypes | packages.NeedModule
+	mode := packages.NeedName | packages.NeedFiles | packages.NeedTypes | packages.NeedModule
 	all, err := packages.Load(&packages.Config{Dir: dir, Mode: mode}, "./...")
 	switch {
 	case err != nil:
@@ -100,7 +100,8 @@ func load(dir string) (merged *types.Package, importable []string, err error) {
 	module := all[0].Module.Path
 	merged = types.NewPackage(module, "merged")
 	for _, p := range all {
-		if p.Name == "main" {
+		onlyTests := len(p.GoFiles) == 0
+		if p.Name == "main" || onlyTests {
 			continue
 		}
 		path, below := strings.CutPrefix(p.PkgPath, module+"/")

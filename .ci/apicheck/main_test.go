@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -64,6 +65,17 @@ func TestCompare(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got:\n%s\n\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+func TestFolderOfTestsMayGo(t *testing.T) {
+	before := module(t, map[string]string{"kept": "", "tests": ""})
+	if err := os.Rename(filepath.Join(before, "tests", "p.go"), filepath.Join(before, "tests", "p_test.go")); err != nil {
+		t.Fatal(err)
+	}
+	got, err := compare(before, module(t, map[string]string{"kept": ""}))
+	if err != nil || len(got) > 0 {
+		t.Errorf("got %q, %v; want no change", got, err)
 	}
 }
 
