@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 // eachData runs a test on a copy of the data of each release that has at least the feature level.
@@ -26,6 +27,15 @@ func eachData(t *testing.T, level uint64, test func(t *testing.T, data compat.Da
 			t.Run(r.Name(), func(t *testing.T) { test(t, r.Data(t)) })
 		}
 	}
+}
+
+// isBrief reports whether a test ends once it has read and continued all of the data. The further steps read back
+// what the current code has written. Outside the gate, they run only at the lowest and the highest released feature level.
+func isBrief(t *testing.T, data compat.Data) bool {
+	t.Helper()
+	releases := compat.Releases()
+	between := data.Level > releases[0].Level(t) && data.Level < releases[len(releases)-1].Level(t)
+	return testlevel.Scale(between, false)
 }
 
 // TestStoredData starts all released nodes on their bucket and data directories, and goes on writing.
@@ -56,13 +66,17 @@ func TestStoredData(t *testing.T) {
 			continueLevel7(t, s, data)
 		}
 		s.wpd(t, "gc", "run", "--wait")
-		useData(t, s, data)
+		if !isBrief(t, data) {
+			useData(t, s, data)
+		}
 		s.stop()
 		verify(t, data.Bucket)
 		if data.KeyStore != "" { // with keys, it also authenticates the entries
 			run(t, current(t), nil, append([]string{"verify", "--bucket", data.Bucket}, keyFlags(data)...)...)
 		}
-		useData(t, serve(t, recoveredBackup(t, copied)), copied)
+		if !isBrief(t, data) {
+			useData(t, serve(t, recoveredBackup(t, copied)), copied)
+		}
 	})
 }
 

@@ -20,10 +20,14 @@ import (
 
 const jsonType = "Content-Type: application/json"
 
-// continueLogs runs a single node, reads every log, appends to it, and does so again after a restart.
+// continueLogs runs a single node, reads every log, appends to it, and does so again after a restart, unless [isBrief].
 func continueLogs(t *testing.T, data compat.Data) {
 	t.Helper()
-	for range 2 {
+	starts := 2
+	if isBrief(t, data) {
+		starts = 1
+	}
+	for range starts {
 		s := serve(t, data)
 		useData(t, s, data)
 		s.stop()

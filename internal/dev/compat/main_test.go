@@ -3,7 +3,6 @@ package compat_test
 import (
 	"bytes"
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,41 +13,35 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 const moduleRoot = "../../.."
 
-var (
-	record   = flag.String("record", "", "write the lists and the data into this directory; only for testdata/record")
-	buildDir string
-)
+var record = flag.String("record", "", "write the lists and the data into this directory; only for testdata/record")
 
+// TestMain runs the current command line if the test binary was started under the name wpd.
 func TestMain(m *testing.M) {
-	testenv.Prepare()
-	var err error
-	if buildDir, err = os.MkdirTemp("", "wpd-compat"); err != nil {
-		panic(err)
+	if filepath.Base(os.Args[0]) == "wpd" {
+		os.Exit(rootcmd.Run(os.Args[1:], os.Stdout, os.Stderr))
 	}
-	defer os.RemoveAll(buildDir) //nolint:errcheck // temporary files
+	testenv.Prepare()
+	for _, v := range os.Environ() {
+		name, _, _ := strings.Cut(v, "=")
+		ofTests := strings.HasPrefix(name, "WPD_TEST_") || name == "WPD_FIGURES"
+		if strings.HasPrefix(name, "WPD_") && !ofTests {
+			_ = os.Unsetenv(name) // it fails only for an invalid name
+		}
+	}
 	m.Run()
 }
 
-var buildCurrent = sync.OnceValues(func() (string, error) {
-	binary := filepath.Join(buildDir, "wpd")
-	// Without debug information the link takes half the time.
-	out, err := exec.Command("go", "build", "-C", moduleRoot, "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "./cmd/wpd").CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("build wpd: %w: %s", err, out)
-	}
-	return binary, nil
-})
-
-// current returns the path of a wpd built from the current code.
+// current returns the path of the current wpd, which is the test binary.
 func current(t *testing.T) string {
 	t.Helper()
-	binary, err := buildCurrent()
+	binary, err := os.Executable()
 	require.NoError(t, err)
 	return binary
 }
@@ -56,6 +49,7 @@ func current(t *testing.T) string {
 // command prepares a run of wpd that sees no WPD_ variables but those in env.
 func command(binary string, env []string, args ...string) *exec.Cmd {
 	cmd := exec.Command(binary, args...)
+	cmd.Args[0] = "wpd"
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WPD_") })
 	cmd.Env = append(cmd.Env, env...)
 	return cmd
@@ -64,12 +58,34 @@ func command(binary string, env []string, args ...string) *exec.Cmd {
 // run runs wpd, requires that it succeeds, and returns its standard output.
 func run(t *testing.T, binary string, env []string, args ...string) string {
 	t.Helper()
+	if binary == current(t) {
+		return runInProcess(t, env, args)
+	}
 	cmd := command(binary, env, args...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	require.NoError(t, err, "wpd %s\n%s", strings.Join(args, " "), &stderr)
 	return string(out)
+}
+
+// environment guards this process's WPD_ variables, which are those of the command that runs in it.
+var environment sync.Mutex
+
+// runInProcess is run without the start of a process, which costs more than most commands.
+func runInProcess(t *testing.T, env, args []string) string {
+	t.Helper()
+	environment.Lock()
+	defer environment.Unlock()
+	for _, v := range env {
+		name, value, _ := strings.Cut(v, "=")
+		require.NoError(t, os.Setenv(name, value))
+		defer func() { require.NoError(t, os.Unsetenv(name)) }()
+	}
+	var stdout, stderr bytes.Buffer
+	code := rootcmd.Run(args, &stdout, &stderr)
+	require.Zero(t, code, "wpd %s\n%s", strings.Join(args, " "), &stderr)
+	return stdout.String()
 }
 
 // eachRelease runs a test for each release. With -record, it runs only for the latest.

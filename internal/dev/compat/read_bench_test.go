@@ -3,6 +3,8 @@ package compat_test
 import (
 	"bufio"
 	"encoding/json"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,8 +18,7 @@ import (
 // its own server and client, and reads 256 MiB, more than the cache holds. They take turns.
 func BenchmarkRead(b *testing.B) {
 	releases := compat.Releases()
-	now, err := buildCurrent()
-	require.NoError(b, err)
+	now := buildCurrent(b)
 	for _, size := range []string{"1KiB", "64KiB"} {
 		b.Run(size, func(b *testing.B) {
 			inTurns(b, readerOf(b, releases[len(releases)-1].Binary(b), size), readerOf(b, now, size))
@@ -30,12 +31,19 @@ func BenchmarkRead(b *testing.B) {
 func BenchmarkEmbeddedRead(b *testing.B) {
 	releases := compat.Releases()
 	i := slices.IndexFunc(releases, func(r compat.Release) bool { return r.Name() == "83decb5ec0e6" })
-	now, err := buildCurrent()
-	require.NoError(b, err)
+	now := buildCurrent(b)
 	reader := func(binary string) func() float64 {
 		return func() float64 { return benchRead(b, binary, "--bytes", "1GiB", "--rounds", "3").MBPerS }
 	}
 	inTurns(b, reader(releases[i].Binary(b)), reader(now))
+}
+
+// buildCurrent builds the current wpd, so that both versions are measured as programs of their own.
+func buildCurrent(b *testing.B) string {
+	binary := filepath.Join(b.TempDir(), "wpd")
+	out, err := exec.Command("go", "build", "-C", moduleRoot, "-buildvcs=false", "-o", binary, "./cmd/wpd").CombinedOutput()
+	require.NoError(b, err, "%s", out)
+	return binary
 }
 
 // inTurns reports the median MB/s of both versions, and the median of their ratios.

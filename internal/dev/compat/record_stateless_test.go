@@ -22,7 +22,6 @@ func TestRecordStateless(t *testing.T) {
 	if *record == "" {
 		t.Skip("only for testdata/record")
 	}
-	current(t) // is built from a relative path
 	t.Chdir(t.TempDir())
 	data := compat.Data{Bucket: "file://" + here + "bucket", DataDir: here + "node", Stateless: true,
 		KeyStore: "file://" + here + "keys", MasterKey: here + "master.key"}

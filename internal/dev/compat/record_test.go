@@ -32,7 +32,6 @@ func TestRecordData(t *testing.T) {
 	if *record == "" {
 		t.Skip("only for testdata/record")
 	}
-	current(t) // is built from a relative path
 	t.Chdir(t.TempDir())
 	data := compat.Data{Bucket: "file://" + here + "bucket", DataDir: here + "node1", Peers: []string{here + "node2", here + "node3"},
 		KeyStore: "file://" + here + "keys", MasterKey: here + "master.key"}

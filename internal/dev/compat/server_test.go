@@ -3,6 +3,7 @@ package compat_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
@@ -26,10 +27,14 @@ import (
 )
 
 // TestServer runs the current server on the released data. It checks the JSON output of
-// the commands, the HTTP routes and the types of the metrics.
+// the commands, the HTTP routes and the types of the metrics. Outside the gate, it leaves out a
+// release that promises nothing beyond the later ones.
 func TestServer(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, r compat.Release) {
+		if isCoveredLater(t, r) {
+			testlevel.Slow(t)
+		}
 		s, data := checkOutput(t, r, current(t))
 		for _, route := range []string{
 			"GET /", "GET /healthz", "GET /readyz", "GET /loglevel", "PUT /loglevel warn",
@@ -51,6 +56,41 @@ func TestServer(t *testing.T) {
 		types = slices.DeleteFunc(types, func(m string) bool { return m == "wpd_blobstore_conflicts_total counter" })
 		checkKept(t, r, "metric_types.txt", types)
 	})
+}
+
+// isCoveredLater reports whether later releases have every line of the lists that TestServer checks for r.
+func isCoveredLater(t *testing.T, r compat.Release) bool {
+	t.Helper()
+	releases := compat.Releases()
+	later := releases[slices.Index(releases, r)+1:]
+	if len(later) == 0 {
+		return false
+	}
+	missing := serverLines(t, r)
+	for _, other := range later {
+		for line := range serverLines(t, other) {
+			delete(missing, line)
+		}
+	}
+	return len(missing) == 0
+}
+
+// serverLines returns the lines of the lists that TestServer checks. It masks the ids of keys, which each release drew anew.
+func serverLines(t *testing.T, r compat.Release) map[string]bool {
+	t.Helper()
+	keyID := regexp.MustCompile(`\.keys\.[0-9a-f]{32}`)
+	lines := map[string]bool{}
+	for _, name := range []string{"output.txt", "http.txt", "metric_types.txt", "kafka_apis.txt", "kafka_settings.txt", "kafka_values.txt"} {
+		b, err := os.ReadFile(filepath.Join("testdata", r.Name(), name))
+		if errors.Is(err, fs.ErrNotExist) { // the release lacks that API
+			continue
+		}
+		require.NoError(t, err)
+		for line := range strings.Lines(keyID.ReplaceAllString(string(b), ".keys.ID")) {
+			lines[name+": "+line] = true
+		}
+	}
+	return lines
 }
 
 // TestReleasedClient runs the released command lines against the current server.
