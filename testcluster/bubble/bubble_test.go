@@ -27,6 +27,20 @@ func TestTimers(t *testing.T) {
 	require.Equal(t, before, runtime.GOMAXPROCS(0))
 }
 
+func TestOneProcessorForEachBubble(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	want := []int{1, 2, 2, 2, 1, 2}
+	if raceDetector {
+		want = []int{1, 1, 1, 1, 1, 2}
+	}
+	var got []int
+	for _, n := range []int{1, 1, 1, -1, -1, -1} {
+		addBubbles(n)
+		got = append(got, runtime.GOMAXPROCS(0))
+	}
+	require.Equal(t, want, got)
+}
+
 func poll() {
 	k := time.NewTicker(5 * time.Nanosecond)
 	defer k.Stop()

@@ -2,4 +2,4 @@
 
 package bubble
 
-func enter() (leave func()) { return func() {} }
+const raceDetector = false

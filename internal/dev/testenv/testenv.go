@@ -6,6 +6,7 @@ import (
 	"flag"
 	"os"
 	"runtime/debug"
+	"sync/atomic"
 
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
@@ -13,14 +14,25 @@ import (
 // gcPercent suits tests, which allocate much and keep little.
 const gcPercent = 400
 
-// Prepare puts temporary files into memory if the machine has the space, and collects garbage less often.
-// TMPDIR and GOGC take precedence. It changes nothing for benchmarks and for the full run, because those
+var sparesProcessors atomic.Bool
+
+// SparesProcessors reports whether a bubble of testing/synctest, or a lightly loaded node, gets only one processor.
+// Their goroutines mostly wake each other in turn, so further processors add more CPU time than speed. The gate
+// keeps them all, because they allow more interleavings.
+func SparesProcessors() bool { return sparesProcessors.Load() }
+
+// Prepare puts temporary files into memory if the machine has the space, collects garbage less often, and
+// turns [SparesProcessors] on outside the gate.
+// TMPDIR, GOGC and GOMAXPROCS take precedence. It changes nothing for benchmarks and for the full run, because those
 // measure disks and memory.
 func Prepare() {
 	flag.Parse()
 	benchmarks := flag.Lookup("test.bench").Value.String() != ""
 	if benchmarks || testlevel.Full() {
 		return
+	}
+	if os.Getenv("GOMAXPROCS") == "" {
+		sparesProcessors.Store(testlevel.Scale(true, false))
 	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 func TestPrepare(t *testing.T) {
@@ -22,20 +24,23 @@ func TestPrepare(t *testing.T) {
 		bench       string
 		wantDir     string
 		wantPercent int
+		wantSpares  bool
 	}{
-		{name: "quick tests", wantDir: inMemory, wantPercent: gcPercent},
-		{name: "own settings", env: map[string]string{"TMPDIR": "/own", "GOGC": "77"}, wantDir: "/own", wantPercent: before},
+		{name: "quick tests", wantDir: inMemory, wantPercent: gcPercent, wantSpares: testlevel.Scale(true, false)},
+		{name: "own settings", env: map[string]string{"TMPDIR": "/own", "GOGC": "77", "GOMAXPROCS": "3"}, wantDir: "/own", wantPercent: before},
 		{name: "full run", env: map[string]string{"WPD_TEST_FULL": "1"}, wantPercent: before},
 		{name: "benchmarks", bench: ".", wantPercent: before},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for _, name := range []string{"TMPDIR", "GOGC", "WPD_TEST_FULL", "WPD_FIGURES"} {
+			for _, name := range []string{"TMPDIR", "GOGC", "GOMAXPROCS", "WPD_TEST_FULL", "WPD_FIGURES"} {
 				t.Setenv(name, c.env[name])
 			}
 			setArgs(t, "-test.bench="+c.bench)
 			defer debug.SetGCPercent(debug.SetGCPercent(before))
+			defer sparesProcessors.Store(false)
 
 			Prepare()
+			require.Equal(t, c.wantSpares, SparesProcessors())
 			require.Equal(t, c.wantDir, os.Getenv("TMPDIR"))
 			require.Equal(t, c.wantPercent, debug.SetGCPercent(before))
 		})
