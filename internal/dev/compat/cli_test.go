@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -52,16 +51,25 @@ func TestCommands(t *testing.T) {
 	t.Parallel()
 	manDir := t.TempDir()
 	run(t, current(t), nil, "man", manDir)
-	eachRelease(t, func(t *testing.T, r compat.Release) { checkCommands(t, r, manDir) })
+	checked := map[string]bool{}
+	eachRelease(t, func(t *testing.T, r compat.Release) { checkCommands(t, r, manDir, checked) })
 }
 
-func checkCommands(t *testing.T, r compat.Release, manDir string) {
+// checkCommands runs the binary only for aliases and arguments that checked lacks, and adds them.
+func checkCommands(t *testing.T, r compat.Release, manDir string, checked map[string]bool) {
+	isNew := func(key string) bool {
+		known := checked[key]
+		checked[key] = true
+		return !known
+	}
 	settings := releasedSettings(t, r)
 
 	flags := map[string][][]string{} // by command: name, shorthand, type
 	for _, line := range released(t, r, "commands.txt", func() []string { return observeCommands(t, "wpd") }) {
 		if alias, name, ok := strings.Cut(line, " = "); ok {
-			assert.Equal(t, help(t, name), help(t, alias), "alias %s", line)
+			if isNew(line) {
+				assert.Equal(t, help(t, name), help(t, alias), "alias %s", line)
+			}
 			continue
 		}
 		name, flag, _ := strings.Cut(line, ": ")
@@ -87,7 +95,9 @@ func checkCommands(t *testing.T, r compat.Release, manDir string) {
 					value = "s3"
 				}
 				require.NotEmpty(t, value, "no sample for type %s", kind)
-				args = append(args, flag+"="+value)
+				if arg := flag + "=" + value; isNew(name + " " + arg) {
+					args = append(args, arg)
+				}
 				if kind == "hidden" || !assert.Contains(t, listed, flag, "the flag is gone") {
 					continue
 				}
@@ -96,25 +106,17 @@ func checkCommands(t *testing.T, r compat.Release, manDir string) {
 					assert.Equal(t, shorthand, listed[flag][1], "shorthand of %s", flag)
 				}
 			}
-			help(t, name, args...)
+			if len(args) > 0 {
+				help(t, name, args...)
+			}
 		})
 	}
 }
 
-// helps has the results of help by its arguments, most of which are the same for all releases.
-var helps sync.Map
-
 // help parses the flags and returns the help of a command such as "wpd log list".
 func help(t *testing.T, name string, flags ...string) string {
 	t.Helper()
-	args := slices.Concat(strings.Fields(name)[1:], flags, []string{"--help"})
-	key := strings.Join(args, " ")
-	text, ok := helps.Load(key)
-	if !ok {
-		text = run(t, current(t), nil, args...)
-		helps.Store(key, text)
-	}
-	return text.(string)
+	return run(t, current(t), nil, slices.Concat(strings.Fields(name)[1:], flags, []string{"--help"})...)
 }
 
 // observeCommands lists a command and those below it. It reads the layout of help

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -153,7 +152,7 @@ func requireRecords(t *testing.T, s server, topics []compat.Topic) {
 			}
 			name := fmt.Sprint(r.Topic, "/", r.Partition)
 			require.Less(t, len(got[name]), len(want[name]), "%s has a further record at %d", name, r.Offset)
-			require.Empty(t, cmp.Diff(want[name][len(got[name])], record), name)
+			require.Equal(t, want[name][len(got[name])], record, name)
 			got[name] = append(got[name], record)
 			missing--
 		}

@@ -88,13 +88,13 @@ func runInProcess(t *testing.T, env, args []string) string {
 	return stdout.String()
 }
 
-// eachRelease runs a test for each release. With -record, it runs only for the latest.
+// eachRelease runs a test for each release, the latest first. With -record, it runs only for the latest.
 func eachRelease(t *testing.T, test func(t *testing.T, r compat.Release)) {
 	releases := compat.Releases()
 	if *record != "" {
 		releases = releases[len(releases)-1:]
 	}
-	for _, r := range releases {
+	for _, r := range slices.Backward(releases) {
 		t.Run(r.Name(), func(t *testing.T) { test(t, r) })
 	}
 }
@@ -118,7 +118,13 @@ func released(t *testing.T, r compat.Release, name string, observe func() []stri
 // checkKept fails the test for each line of the released list that is not in got.
 func checkKept(t *testing.T, r compat.Release, name string, got []string) {
 	t.Helper()
-	for _, line := range released(t, r, name, func() []string { return got }) {
+	checkLines(t, r, name, released(t, r, name, func() []string { return got }), got)
+}
+
+// checkLines is checkKept for some lines of the list.
+func checkLines(t *testing.T, r compat.Release, name string, lines, got []string) {
+	t.Helper()
+	for _, line := range lines {
 		if !slices.Contains(got, line) {
 			t.Errorf("released, but now missing or changed (testdata/%s/%s): %s", r.Name(), name, line)
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // server is the running nodes of a cluster. The addresses are those of the first node.
@@ -106,7 +107,11 @@ func dataDirs(data compat.Data) []string { return append([]string{data.DataDir},
 // startNode starts a process. The channel gets its addresses, or is closed if it ends before it is ready.
 func startNode(t *testing.T, binary string, kill bool, args []string) (_ <-chan server, stop func()) {
 	t.Helper()
-	cmd := command(binary, nil, args...)
+	var env []string
+	if testenv.SparesProcessors() { // a second one mostly spins
+		env = []string{"GOMAXPROCS=1"}
+	}
+	cmd := command(binary, env, args...)
 	stdin, err := cmd.StdinPipe()
 	require.NoError(t, err)
 	stderr, err := cmd.StderrPipe()

@@ -53,7 +53,7 @@ func checkOutput(t *testing.T, r compat.Release, client string) (server, compat.
 	}
 	o.ofBucket(r.Data(t))
 	if dir := t.TempDir(); r.UnpackPostgres(t, dir) {
-		o.ofPostgres(dir, data.Level)
+		o.ofPostgres(servePostgres(t, dir), data.Level)
 	}
 	checkKept(t, r, "output.txt", o.fields)
 	return s, data

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/dev/compat"
 )
 
-// TestStoredPostgres requires the same bytes from the released backup and WAL as the release gave.
+// TestStoredPostgres requires the same bytes from the released backup and WAL as the release gave, and its JSON fields.
 // A test of internal/tools/postgres/e2e starts PostgreSQL on them.
 func TestStoredPostgres(t *testing.T) {
 	t.Parallel()
@@ -31,12 +31,22 @@ func TestStoredPostgres(t *testing.T) {
 		require.NoError(t, err)
 		var want postgresDigests
 		require.NoError(t, json.Unmarshal(b, &want))
-		got := digestPostgres(t, servePostgres(t, dir), want.WAL)
+		s := servePostgres(t, dir)
+		got := digestPostgres(t, s, want.WAL)
 		require.Equal(t, want.WAL, got.WAL)
 		require.Subset(t, got.Backup, want.Backup)
+
+		o := &output{t: t, client: current(t)}
+		o.ofPostgres(s, r.Level(t))
+		lines := slices.DeleteFunc(released(t, r, "output.txt", nil), func(line string) bool { return !isOfPostgres(line) })
+		require.NotEmpty(t, lines)
+		checkLines(t, r, "output.txt", lines, o.fields)
 	}
 	require.NotZero(t, tested)
 }
+
+// isOfPostgres reports whether a line of output.txt is about wpd pg.
+func isOfPostgres(line string) bool { return strings.HasPrefix(line, "pg ") }
 
 func servePostgres(t *testing.T, dir string) server {
 	return serve(t, compat.Data{Bucket: "file://" + filepath.ToSlash(filepath.Join(dir, "bucket")), DataDir: filepath.Join(dir, "node")})
@@ -70,9 +80,8 @@ func digestPostgres(t *testing.T, s server, wal map[string]string) postgresDiges
 	return d
 }
 
-// ofPostgres runs the commands of wpd pg that need no PostgreSQL.
-func (o *output) ofPostgres(dir string, level uint64) {
-	s := servePostgres(o.t, dir)
+// ofPostgres runs the commands of wpd pg that need no PostgreSQL, and stops the server.
+func (o *output) ofPostgres(s server, level uint64) {
 	defer s.stop()
 	o.env = []string{"WPD_ADDR=" + s.grpc}
 	o.observe("pg status", "db")

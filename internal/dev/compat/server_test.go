@@ -75,10 +75,11 @@ func isCoveredLater(t *testing.T, r compat.Release) bool {
 	return len(missing) == 0
 }
 
-// serverLines returns the lines of the lists that TestServer checks. It masks the ids of keys, which each release drew anew.
+// serverLines returns the lines of the lists that TestServer checks. It leaves out what depends on a release's data: the
+// ids of keys, and the defaults of topics. It also leaves out wpd pg, whose output TestStoredPostgres checks.
 func serverLines(t *testing.T, r compat.Release) map[string]bool {
 	t.Helper()
-	keyID := regexp.MustCompile(`\.keys\.[0-9a-f]{32}`)
+	ofData := regexp.MustCompile(`\.keys\.[0-9a-f]{32}|=.*`)
 	lines := map[string]bool{}
 	for _, name := range []string{"output.txt", "http.txt", "metric_types.txt", "kafka_apis.txt", "kafka_settings.txt", "kafka_values.txt"} {
 		b, err := os.ReadFile(filepath.Join("testdata", r.Name(), name))
@@ -86,8 +87,13 @@ func serverLines(t *testing.T, r compat.Release) map[string]bool {
 			continue
 		}
 		require.NoError(t, err)
-		for line := range strings.Lines(keyID.ReplaceAllString(string(b), ".keys.ID")) {
-			lines[name+": "+line] = true
+		for line := range strings.Lines(string(b)) {
+			if name != "http.txt" { // its routes have queries
+				line = ofData.ReplaceAllString(line, "")
+			}
+			if !isOfPostgres(line) {
+				lines[name+": "+line] = true
+			}
 		}
 	}
 	return lines
