@@ -17,7 +17,7 @@ const cableBytes = 256 << 10
 type cable struct {
 	net  *Switch
 	mu   sync.Mutex // guards all of both ends that changes; taken before that of a link
-	cond *sync.Cond // of all that
+	cond *sync.Cond // of all that; a Read waits for its end's alarm instead
 	ends [2]*end    // the first has dialed
 	held bool       // nothing arrives, because the port that it was dialed to is stalled
 }
@@ -33,9 +33,11 @@ type end struct {
 	in      inflow
 	closed  bool  // Close was called on this end
 	broken  error // by the network
+	reading bool  // one Read at a time
 	writing bool  // one Write at a time
 	readBy  time.Time
 	writeBy time.Time
+	alarm   alarm // of the Read. A Write sets it to the time of arrival, so that a message wakes one goroutine once
 }
 
 // inflow is what is on its way to an end.
@@ -61,8 +63,8 @@ type chunk struct {
 func newCable(s *Switch, from, to *Host, local, remote address, there, back *link) *cable {
 	c := &cable{net: s}
 	c.cond = sync.NewCond(&c.mu)
-	c.ends[0] = &end{cable: c, host: from, local: local, remote: remote, out: there}
-	c.ends[1] = &end{cable: c, host: to, local: remote, remote: local, out: back}
+	c.ends[0] = &end{cable: c, host: from, local: local, remote: remote, out: there, alarm: newAlarm()}
+	c.ends[1] = &end{cable: c, host: to, local: remote, remote: local, out: back, alarm: newAlarm()}
 	c.ends[0].other, c.ends[1].other = c.ends[1], c.ends[0]
 	return c
 }
@@ -90,7 +92,15 @@ func (c *cable) linkChanged(r route, stall, broke bool) {
 			e.in.unacked = 0
 		}
 	}
+	c.wakeLocked()
+}
+
+// wakeLocked makes every Read and Write of both ends look at the cable again.
+func (c *cable) wakeLocked() {
 	c.cond.Broadcast()
+	for _, e := range c.ends {
+		e.alarm.ring()
+	}
 }
 
 // breakLocked breaks both ends at once, and loses what is on its way.
@@ -135,7 +145,7 @@ func (e *end) endLocked(fin error) {
 	if f := &e.other.in; f.fin == nil {
 		f.fin, f.finAt = fin, e.arrivalLocked()
 	}
-	e.cable.cond.Broadcast()
+	e.cable.wakeLocked()
 }
 
 // arrivalLocked draws when what is sent now is at the other end.
@@ -148,17 +158,10 @@ func (e *end) arrivalLocked() time.Time {
 	return f.last
 }
 
-// waitLocked waits for a change, but not beyond the earliest of some times,
-// those that are zero left out.
-func (c *cable) waitLocked(times ...time.Time) {
-	var first time.Time
-	for _, t := range times {
-		if !t.IsZero() && (first.IsZero() || t.Before(first)) {
-			first = t
-		}
-	}
-	if !first.IsZero() {
-		t := time.AfterFunc(time.Until(first), func() {
+// waitLocked waits for a change, but not beyond a time, unless that is zero.
+func (c *cable) waitLocked(until time.Time) {
+	if !until.IsZero() {
+		t := time.AfterFunc(time.Until(until), func() {
 			c.mu.Lock() // so the Broadcast cannot come before the Wait below
 			defer c.mu.Unlock()
 			c.cond.Broadcast()
@@ -195,18 +198,28 @@ func (e *end) Read(b []byte) (int, error) {
 	c := e.cable
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	for e.reading {
+		if err := e.stateLocked(e.readBy); err != nil {
+			return 0, e.opError("read", err)
+		}
+		c.waitLocked(e.readBy)
+	}
+	e.reading = true
+	defer func() {
+		e.reading = false
+		c.cond.Broadcast()
+	}()
 	for {
 		if err := e.stateLocked(e.readBy); err != nil {
 			return 0, e.opError("read", err)
 		}
 		if n := e.takeLocked(b); n > 0 || len(b) == 0 {
-			c.cond.Broadcast()
 			return n, nil
 		}
 		if e.finishedLocked() {
 			return 0, e.opError("read", e.in.fin)
 		}
-		c.waitLocked(e.readBy, e.nextLocked())
+		e.alarm.wait(&c.mu, earlier(e.readBy, e.nextLocked()))
 	}
 }
 
@@ -290,7 +303,7 @@ func (e *end) Write(b []byte) (n int, err error) {
 		if e.in.fin != nil && !c.held && !e.other.out.stalled() {
 			fin = e.in.finAt
 		}
-		c.waitLocked(e.writeBy, fin)
+		c.waitLocked(earlier(e.writeBy, fin))
 	}
 }
 
@@ -306,7 +319,7 @@ func (e *end) sendLocked(b []byte) {
 			n.BytesHeld += len(b)
 		}
 	})
-	e.cable.cond.Broadcast()
+	e.other.alarm.ringBy(e.other.nextLocked())
 }
 
 // Close implements net.Conn. What was written arrives all the same.
@@ -321,7 +334,7 @@ func (e *end) Close() error {
 	if e.broken == nil {
 		e.endLocked(io.EOF)
 	}
-	c.cond.Broadcast()
+	c.wakeLocked()
 	over := e.other.overLocked()
 	c.mu.Unlock()
 	if over {
@@ -356,6 +369,7 @@ func (e *end) setDeadlines(t time.Time, read, write bool) error {
 	}
 	if read {
 		e.readBy = t
+		e.alarm.ringBy(t)
 	}
 	if write {
 		e.writeBy = t

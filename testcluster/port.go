@@ -43,7 +43,7 @@ func (c *cable) portChanged(how Cutting) {
 		c.ends[0].out.count(func(n *Counts) { n.ConnsBroken++ })
 		c.breakLocked()
 	}
-	c.cond.Broadcast()
+	c.wakeLocked()
 }
 
 // RaftAddr is where the other nodes dial the node for Raft.
