@@ -86,7 +86,7 @@ func TestSimulation(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // little is alive, and much is made
 	all := sum{faults: make(map[string]int), vain: make(map[string]int), space: make(map[string]int)}
 	t.Run("seed", func(t *testing.T) {
-		for _, seed := range seeds(200) {
+		for _, seed := range stormSeeds() {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				r, err := simulate(t, seed, run)
@@ -177,6 +177,15 @@ func TestQuietRuns(t *testing.T) {
 	figures.Record(t, figures.QuietOneJournal, all.space[ofOneJournal])
 	figures.Record(t, figures.QuietNoCheckpoint, all.space[withBase+"none"])
 	figures.Record(t, figures.QuietIdleMoves, all.space[idleMoves])
+}
+
+// stormSeeds are those of TestSimulation. Outside the gate it is only the first, which has the most kinds of clients.
+func stormSeeds() []uint64 {
+	all := seeds(200)
+	if *seedFlag != 0 || *seedsFlag != 0 {
+		return all
+	}
+	return testlevel.Scale(all[:1], all)
 }
 
 // seeds are those to run. A run for the record has so many fixed ones.
