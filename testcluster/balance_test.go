@@ -93,6 +93,7 @@ func moved(before, now map[string]string) (n int) {
 // new node gets its share, no more than so many a second, and with it the log that asks
 // for its zone.
 func TestBalance(t *testing.T) {
+	t.Parallel()
 	const logs, movesPerSecond = 30, 2
 	bubble.Test(t, func(t *testing.T) {
 		x := &crowd{T: t, Cluster: New(t, 3, WithConfig(func(i int, c *node.Config) {

@@ -18,6 +18,7 @@ import (
 // A burst on six logs of one node moves nothing. When it lasts, four of the six move, and no
 // idle log.
 func TestBalanceByTraffic(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		x := &crowd{T: t, Cluster: New(t, 3, WithConfig(func(_ int, c *node.Config) {
 			c.Cluster.Heartbeat, c.Cluster.LeaseTTL = 2*time.Second, 9*time.Second // fewer messages
@@ -62,6 +63,7 @@ func TestBalanceByTraffic(t *testing.T) {
 
 // An idle leader's writes to the network grow no faster than the cluster.
 func TestIdleLeaderWrites(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		var writes [12]atomic.Int64
 		c := New(t, 3, WithConfig(func(i int, c *node.Config) {

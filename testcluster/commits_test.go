@@ -54,6 +54,7 @@ func (m meters) family(t TB, i int, name string) []*dto.Metric {
 // TestCommits: what is committed by raft grows with moves and chains, and not by
 // one command with ten thousand appends.
 func TestCommits(t *testing.T) {
+	t.Parallel()
 	const commits, appends, creates = "wpd_cluster_commits_total", "wpd_wal_appended_entries_total", "wpd_segment_creates_total"
 	bubble.Test(t, func(t *testing.T) {
 		m := newMeters(3)

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -24,12 +25,16 @@ import (
 // The writer acknowledges only what the seal counted. Seals and gaps stay as they are, and the
 // next cycle deletes a fragment that was created again.
 func TestCreateHeldAcrossCollection(t *testing.T) {
+	t.Parallel()
 	for _, request := range []string{"first", "retried", "hedged"} {
 		for place, scenario := range map[string]func(*heldCreate){
 			"below the seal": (*heldCreate).belowSeal, "at a gap": (*heldCreate).atGap,
 			"at the seal": (*heldCreate).atSeal, "beyond the seal": (*heldCreate).beyondSeal,
 		} {
 			t.Run(request+"/"+place, func(t *testing.T) {
+				if request != "first" && place != "at the seal" {
+					testlevel.Slow(t)
+				}
 				bubble.Test(t, func(t *testing.T) { scenario(newHeldCreate(t, request)) })
 			})
 		}

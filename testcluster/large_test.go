@@ -46,6 +46,7 @@ func (x *steady) loseZone() (silence, comeback time.Duration) {
 
 // A third of the nodes fall silent, and return after a kill. The step "verdicts" of .ci/full has 24 nodes.
 func TestZoneFallsSilentAndReturns(t *testing.T) {
+	t.Parallel()
 	const trials = 3
 	var silences, comebacks []time.Duration
 	for trial := range uint64(trials) {

@@ -254,6 +254,7 @@ func TestRecover(t *testing.T) {
 // with the bucket in reach, while the metadata are restored and go on elsewhere.
 // They stop by themselves, and nothing that they acknowledged is missing.
 func TestRestoreUnderZombies(t *testing.T) {
+	t.Parallel()
 	inWreck(t, map[string]int{"zombie": 3}, func(w *wreck) {
 		saved := w.save()
 		w.moveOn()

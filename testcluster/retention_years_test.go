@@ -35,7 +35,8 @@ const (
 // the metadata are within bounds that do not grow with time, and reads equal a model. At the end
 // all nodes are idle, and then they are down for a year.
 func TestRetentionForYears(t *testing.T) {
-	months := testlevel.Pick(3, 24)
+	t.Parallel()
+	months := testlevel.Pick(testlevel.Scale(2, 3), 24)
 	bubble.Test(t, func(t *testing.T) {
 		y := newYears(t)
 		for month := range months {

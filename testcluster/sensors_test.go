@@ -60,6 +60,7 @@ func (x *journaled) takesLogAgain(i int, want wpd.Durability) {
 }
 
 func TestLogLeavesANodeWithABadWayToTheBucket(t *testing.T) {
+	t.Parallel()
 	faults := map[string]blobtest.Fault{"hangs": {Hang: true}, "fails": {Before: blobtest.ErrFault}, "slow": {Delay: 1500 * time.Millisecond}}
 	for name, fault := range faults {
 		for _, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {

@@ -60,6 +60,7 @@ func (x *failover) askStalledNode(led bool) {
 
 // n1 becomes sick. n3 answers the operator throughout, and tells why and since when.
 func TestOperatorSeesSickNode(t *testing.T) {
+	t.Parallel()
 	pause := func(x *failover) (end func()) {
 		x.Pause(0)
 		return func() { x.Resume(0) }

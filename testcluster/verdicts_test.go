@@ -105,6 +105,7 @@ func (x *steady) requireNewClientAppends(i int) {
 
 // The cluster takes the logs and the leadership from a sick node, and gives it logs again once it is well.
 func TestClusterGoesAroundSickNode(t *testing.T) {
+	t.Parallel()
 	bucket := []health.Cause{health.Bucket}
 	// In fake time a paused node's timers run on, so it mostly passes for silent.
 	paused := []health.Cause{health.Silent, health.Paused}
@@ -116,16 +117,16 @@ func TestClusterGoesAroundSickNode(t *testing.T) {
 		fault    nodeFault
 		causes   []health.Cause
 		journals bool
-		variant  bool // of a case above it
+		variant  bool // of another case with the same kind of fault
 	}{
-		{name: "bucket cut", sick: follower, fault: bucketCut(Stalled), causes: bucket},
+		{name: "bucket cut", sick: follower, fault: bucketCut(Stalled), causes: bucket, variant: true},
 		{name: "bucket cut at the leader", sick: firstLeader, fault: bucketCut(Stalled), causes: bucket, journals: true},
 		{name: "bucket refuses connections", sick: follower, fault: bucketCut(Broken), causes: bucket, journals: true, variant: true},
 		{name: "slow bucket", sick: follower, fault: slowBucket, causes: bucket},
 		{name: "slow bucket at the leader", sick: firstLeader, fault: slowBucket, causes: bucket, variant: true},
 		{name: "starved", sick: follower, fault: starved, causes: paused},
 		{name: "starved leader", sick: firstLeader, fault: starved, causes: paused, journals: true, variant: true},
-		{name: "hung disk", sick: follower, fault: hungDisk, causes: disk[:1]},
+		{name: "hung disk", sick: follower, fault: hungDisk, causes: disk[:1], variant: true},
 		{name: "hung disk at the leader", sick: firstLeader, fault: hungDisk, causes: disk},
 		{name: "hung disk with journals", sick: follower, fault: hungDisk, causes: disk[:2], journals: true, variant: true},
 		{name: "hung disk with journals at the leader", sick: firstLeader, fault: hungDisk, causes: disk, journals: true, variant: true},
@@ -162,6 +163,7 @@ func TestClusterGoesAroundSickNode(t *testing.T) {
 }
 
 func TestNodeWithoutBucketStopsCleanly(t *testing.T) {
+	t.Parallel()
 	for name, journals := range map[string]bool{"bucket": false, "journals": true} {
 		t.Run(name, func(t *testing.T) {
 			inSteady(t, steadySetup{journals: journals, pause: 250 * time.Millisecond}, func(x *steady) {
@@ -203,14 +205,17 @@ func medianPause(t *testing.T, i, trials int, config func(int, *node.Config)) ti
 }
 
 func TestSilentWriterIsReplaced(t *testing.T) {
+	t.Parallel()
 	require.LessOrEqual(t, medianPause(t, follower, 5, nil), 2*time.Second)
 }
 
 func TestSilentLeaderIsReplaced(t *testing.T) {
+	t.Parallel()
 	require.LessOrEqual(t, medianPause(t, firstLeader, 3, nil), 3*time.Second)
 }
 
 func TestNoEarlyVerdicts(t *testing.T) {
+	t.Parallel()
 	off := func(_ int, c *node.Config) { c.Cluster.NoEarlyVerdicts = true }
 	t.Run("a silent node keeps its lease", func(t *testing.T) {
 		require.Greater(t, medianPause(t, follower, 1, off), leaseTTL*4/5, "it renewed every sixth of a lease")
@@ -242,6 +247,7 @@ func (x *steady) requireNothingMoves(ends ...func()) {
 }
 
 func TestNothingMovesIfStoreFailsForAll(t *testing.T) {
+	t.Parallel()
 	throttled := &blobstore.ThrottledError{Err: blobtest.ErrFault}
 	for name, fault := range map[string]nodeFault{
 		"slow":      slowBucket,
@@ -269,6 +275,7 @@ func TestNothingMovesIfStoreFailsForAll(t *testing.T) {
 
 // A fault comes and goes. The node's probation grows from 5 s to 10 s and 20 s, and then outlasts the fault's pauses.
 func TestSickNodeDoesNotFlap(t *testing.T) {
+	t.Parallel()
 	const (
 		sickSpan = 6 * time.Second
 		wellSpan = 12 * time.Second
@@ -302,11 +309,15 @@ func TestSickNodeDoesNotFlap(t *testing.T) {
 
 // A sick node is empty, so a leader that did not know the verdict would give it the next logs.
 func TestVerdictOutlastsLeader(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(x *steady){
 		"transfer": func(x *steady) { x.lead(bystander) },
 		"kill":     func(x *steady) { x.Kill(firstLeader) },
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "transfer" {
+				testlevel.Slow(t)
+			}
 			inSteady(t, steadySetup{nodes: 5, pause: 250 * time.Millisecond}, func(x *steady) {
 				name := x.Node(follower).Name
 				end := slowBucket(x, follower)
@@ -331,6 +342,7 @@ func TestVerdictOutlastsLeader(t *testing.T) {
 
 // The model's slow, failed and hung requests alone cause no verdict. The step "verdicts" of .ci/full simulates a day.
 func TestNoTakeoverWithoutFault(t *testing.T) {
+	t.Parallel()
 	inSteady(t, steadySetup{nodes: 3, journals: true, pause: 2 * time.Second}, func(x *steady) {
 		for began := time.Now(); time.Since(began) < *calmFlag; time.Sleep(time.Minute) {
 			require.Zero(x, x.total(verdictsTotal), "after %v", time.Since(began))

@@ -173,6 +173,8 @@ var quickWeather = map[string]bool{
 
 // TestWeather is the bad weather of a cluster: see the names.
 func TestWeather(t *testing.T) {
+	t.Parallel()
+	zombies := testlevel.Scale(1, 2)
 	for _, c := range []struct {
 		name   string
 		expect map[string]int
@@ -320,8 +322,8 @@ func TestWeather(t *testing.T) {
 			require.Positive(w, c.PacketsReordered)
 			w.Heal()
 		}},
-		{"pause the writer for three leases", map[string]int{"pause": 2}, func(w *weather) {
-			for i := range 2 {
+		{"pause the writer for three leases", map[string]int{"pause": zombies}, func(w *weather) {
+			for i := range zombies {
 				w.zombie(w.logs[i])
 			}
 		}},
