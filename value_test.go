@@ -11,10 +11,12 @@ import (
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -265,7 +267,9 @@ func TestCursorsAtLargeValues(t *testing.T) {
 
 func TestInterruptedValue(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, 1)
+		c := testcluster.New(t, 1, testcluster.WithConfig(func(_ int, c *node.Config) {
+			c.Cluster.Heartbeat, c.Cluster.LeaseTTL = 6*time.Second, 30*time.Second // the idle hours cost fewer ticks
+		}))
 		for _, producer := range []string{"", "named"} {
 			l := newValueLog(t, c.Client(), "log"+producer, smallEntries, wpd.ProducerID(producer), wpd.Exclusive())
 			fails := func(ctx context.Context, f func(), opts ...wpd.AppendOption) error {

@@ -415,7 +415,8 @@ func TestRemoveKeepsMajority(t *testing.T) {
 func TestRemoveDead(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newTown(t)
-		dead := func(c *Config) { c.Autopilot.RemoveDeadAfter = 10 * time.Minute }
+		deadAfter := testlevel.Scale(3*time.Minute, 10*time.Minute)
+		dead := func(c *Config) { c.Autopilot.RemoveDeadAfter = deadAfter }
 		nodes := w.form(3, dead)
 		n4 := w.node("n4", dead)
 		w.startAll(n4)
@@ -428,9 +429,9 @@ func TestRemoveDead(t *testing.T) {
 		}
 		others[0].close()
 		n4.close()
-		time.Sleep(9 * time.Minute)
+		time.Sleep(deadAfter * 9 / 10)
 		require.Len(t, roles(leader.m()), 4)
-		time.Sleep(2 * time.Minute)
+		time.Sleep(deadAfter * 2 / 10)
 		require.Len(t, roles(w.leader(nodes...).m()), 2)
 		leader.m().View(func(s *fsm.State) {
 			removed := 0
@@ -446,7 +447,7 @@ func TestRemoveDead(t *testing.T) {
 		// The last but one stays, dead or not: alone, the leader could not tell
 		// that it is not the one who is partitioned.
 		others[1].close()
-		time.Sleep(testlevel.Pick(11*time.Minute, 30*time.Minute))
+		time.Sleep(testlevel.Pick(deadAfter*11/10, 30*time.Minute))
 		require.Len(t, roles(leader.m()), 2)
 		w.startAll(others[1])
 		proposeAt(t, others[1], "goes-on")

@@ -63,11 +63,11 @@ func TestEveryCreate(t *testing.T) {
 	for _, how := range troubles {
 		t.Run(string(how), func(t *testing.T) {
 			t.Parallel()
-			step := cmp.Or(*everyFlag, testlevel.Pick(7, 1))
+			step := cmp.Or(*everyFlag, testlevel.Pick(testlevel.Scale(13, 7), 1))
 			if testing.Short() {
 				step = max(step, 7)
 			}
-			enough := 3 // how many creates there are, varies by that
+			enough := testlevel.Scale(1, 3) // how many creates there are, varies by that
 			if outside != nil {
 				enough = 1 + 2/step // each takes a run on a real store
 			}

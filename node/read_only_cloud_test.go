@@ -75,10 +75,11 @@ func TestReadOnlyLagOnCloud(t *testing.T) {
 }
 
 func TestReadOnlyIdleCost(t *testing.T) {
-	for _, c := range []struct {
+	cases := []struct {
 		logs   int
 		secure bool
-	}{{0, false}, {1, false}, {30, true}} {
+	}{{30, true}, {0, false}, {1, false}}
+	for _, c := range testlevel.Scale(cases[:1], cases) {
 		bubble.Test(t, func(t *testing.T) {
 			b := newStatelessBucket(t)
 			keyStore := blobtest.NewMem()

@@ -201,6 +201,9 @@ func TestRoundTrips(t *testing.T) {
 	for name, shape := range measuredShapes {
 		for _, c := range measuredCommands {
 			t.Run(name+"/"+c.name, func(t *testing.T) {
+				if shape.chains == 1 {
+					testlevel.Slow(t)
+				}
 				require.LessOrEqual(t, roundTrips(t, shape, c.command), c.most)
 			})
 		}

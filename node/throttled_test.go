@@ -85,7 +85,7 @@ func TestCommandsOutlastThrottling(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			outages := 0
-			for step, hit := 0, true; hit; step += testlevel.Pick(7, 1) {
+			for step, hit := 0, true; hit; step += testlevel.Pick(testlevel.Scale(17, 7), 1) {
 				bubble.Test(t, func(t *testing.T) {
 					t.Logf("the outage begins after %d round trips", step)
 					w := &throttling{rnd: rand.New(rand.NewPCG(uint64(step), 0))}
