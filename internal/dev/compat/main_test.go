@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/internal/dev/testenv"
@@ -25,9 +27,10 @@ var record = flag.String("record", "", "write the lists and the data into this d
 // TestMain runs the current command line if the test binary was started under the name wpd.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "wpd" {
-		os.Exit(rootcmd.Run(os.Args[1:], os.Stdout, os.Stderr))
+		os.Exit(cmdline.RunProcess(rootcmd.Run))
 	}
 	testenv.Prepare()
+	memory.FixLimit(1 << 30) // a command in this process must not set its own
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(v, "=")
 		ofTests := strings.HasPrefix(name, "WPD_TEST_") || name == "WPD_FIGURES"
@@ -83,7 +86,7 @@ func runInProcess(t *testing.T, env, args []string) string {
 		defer func() { require.NoError(t, os.Unsetenv(name)) }()
 	}
 	var stdout, stderr bytes.Buffer
-	code := rootcmd.Run(args, &stdout, &stderr)
+	code := rootcmd.Run(t.Context(), args, strings.NewReader(""), &stdout, &stderr)
 	require.Zero(t, code, "wpd %s\n%s", strings.Join(args, " "), &stderr)
 	return stdout.String()
 }
