@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -280,7 +281,7 @@ func TestRecoveryCutOff(t *testing.T) {
 		metadata []byte
 		dir      bool
 	}{{"the data directory", nil, true}, {"a snapshot", metadata, false}, {"the bucket alone", nil, false}} {
-		for _, after := range []bool{false, true} {
+		for _, after := range testlevel.Scale([]bool{true}, []bool{false, true}) {
 			for n := 1; ; n++ {
 				mem := base.Clone()
 				x := &testcluster.World{Raw: mem, Dir: filepath.Join(t.TempDir(), "node"), Config: w.Config}
@@ -323,7 +324,7 @@ func TestRecoveryCutOff(t *testing.T) {
 			}
 		}
 	}
-	require.Greater(t, interruptions, 20)
+	require.Greater(t, interruptions, testlevel.Scale(10, 20))
 }
 
 // TestRecoveryRefuses: what can't be, is told, and changes nothing.

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/contract/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -65,6 +66,9 @@ func TestLogLeavesANodeWithABadWayToTheBucket(t *testing.T) {
 	for name, fault := range faults {
 		for _, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 			t.Run(name+"/"+durability.String(), func(t *testing.T) {
+				if (name == "hangs") != (durability == wpd.DurabilityJournal) { // one durability for each fault
+					testlevel.Slow(t)
+				}
 				config := func(_ int, c *node.Config) {
 					c.Log.UploadInterval = 200 * time.Millisecond
 				}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/membership/voters"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -87,6 +88,9 @@ func TestOperatorSeesSickNode(t *testing.T) {
 		"leader's disk":   {0, "data_disk", hang},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "silent leader" || name == "follower's disk" {
+				testlevel.Slow(t)
+			}
 			inFailover(t, 3, c.leader, wpd.DurabilityBucket, func(x *failover) {
 				a := x.operator(2)
 				defer a.Close() //nolint:errcheck // a test's
