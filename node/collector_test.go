@@ -401,6 +401,7 @@ func TestGCStatusShowsAFullDisk(t *testing.T) {
 
 // The bucket repeats a refused create for ever, so a cycle or a checkpoint must give up to be seen as failing.
 func TestRefusedCheckpointsAreReported(t *testing.T) {
+	t.Parallel()
 	inCleaning(t, -1, func(c *cleaning) {
 		l := c.create("l", api.LogConfig{})
 		l.put("a", "1")

@@ -17,6 +17,7 @@ import (
 
 // TestConsoleOverview: the overview covers all nodes, and comes promptly while they fail.
 func TestConsoleOverview(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 3, testcluster.WithSecurity())
 		root, err := os.ReadFile(c.Credential("root.token"))

@@ -53,6 +53,7 @@ func TestHeldJobsMakeNoRequests(t *testing.T) {
 }
 
 func TestHeldBalancingMovesNoLog(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		held := jobs.Held(jobs.Balance)
 		c := testcluster.New(t, 3, testcluster.WithConfig(func(_ int, c *node.Config) { c.Jobs = held }))

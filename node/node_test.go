@@ -400,6 +400,7 @@ func TestNamedProducersMax(t *testing.T) {
 // memory: dozens of cuts by age, and no append ever waits for one, though
 // writing an index takes the store half a minute.
 func TestCutsWithoutPause(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		mem := blobtest.NewMem()
 		w := &testcluster.World{Raw: mem}

@@ -20,6 +20,7 @@ func outageAt(t *testing.T, c *testcluster.Cluster, i int) *adminv1.Outage {
 }
 
 func TestJournalLogsKeepNodesReadyInAnOutage(t *testing.T) {
+	t.Parallel()
 	faults := map[string]blobtest.Fault{"refused": {Before: blobtest.ErrFault}, "black hole": {Hang: true}}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {

@@ -68,6 +68,7 @@ func (b *blackout) stop() {
 
 // TestOutageBlackHole: a store answers nothing for five minutes.
 func TestOutageBlackHole(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		b := newBlackout(t)
 		log := create(t, b.p, "asked")
@@ -115,6 +116,7 @@ func TestOutageBlackHole(t *testing.T) {
 // name. What was in it is lost, and called so; whatever is acknowledged from then on
 // is there.
 func TestOutageBucketMadeAgain(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		b := newBlackout(t)
 		gone := b.p.Faults.Add(blobtest.Fault{Before: errors.New("no such bucket")})

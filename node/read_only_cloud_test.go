@@ -75,6 +75,7 @@ func TestReadOnlyLagOnCloud(t *testing.T) {
 }
 
 func TestReadOnlyIdleCost(t *testing.T) {
+	t.Parallel()
 	cases := []struct {
 		logs   int
 		secure bool

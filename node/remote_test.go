@@ -30,6 +30,7 @@ var cutsFlag = flag.Int("cuts", 0, "how many connections TestCuts breaks, in eac
 // next one, and so on. Everything goes on by itself, and in the end the ledger
 // decides: what was acknowledged is there once, in order, and nothing else.
 func TestCuts(t *testing.T) {
+	t.Parallel()
 	for _, follow := range []bool{false, true} { // with it, few bytes that come back are answers
 		t.Run(fmt.Sprint("follow=", follow), func(t *testing.T) {
 			s := seed(t)

@@ -198,6 +198,7 @@ func roundTrips(t *testing.T, shape siteShape, command siteCommand) (trips int) 
 
 // TestRoundTrips bounds the round trips of commands on 1,000 small objects.
 func TestRoundTrips(t *testing.T) {
+	t.Parallel()
 	for name, shape := range measuredShapes {
 		for _, c := range measuredCommands {
 			t.Run(name+"/"+c.name, func(t *testing.T) {
@@ -226,6 +227,7 @@ func laterGCCommand(s *distantSite) func() {
 }
 
 func TestRoundTripsOfCollectionWithManyChains(t *testing.T) {
+	t.Parallel()
 	for name, command := range map[string]siteCommand{"first": gcCommand, "later": laterGCCommand} {
 		t.Run(name, func(t *testing.T) {
 			one := roundTrips(t, siteShape{entries: 960, chains: 1}, command)
@@ -252,6 +254,7 @@ func replayCommand(s *distantSite) func() {
 }
 
 func TestRoundTripsOfReplayWithManyChains(t *testing.T) {
+	t.Parallel()
 	const chains = 100
 	require.LessOrEqual(t, roundTrips(t, siteShape{entries: chains * len(siteLogs), chains: chains}, replayCommand), chains/5)
 }

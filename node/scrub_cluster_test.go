@@ -25,6 +25,7 @@ import (
 // logs are trimmed, made and deleted. None ever says that anything is wrong, until
 // something is: then one does.
 func TestScrubRaisesNoFalseAlarm(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		const rounds = 2
 		said, mem, seed := &lines{}, blobtest.NewMem(), seed(t)

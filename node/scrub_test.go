@@ -27,6 +27,7 @@ import (
 // tells that the entries of these objects are lost, and no others; appends go on.
 // When they are well again, nothing is named any more.
 func TestScrub(t *testing.T) {
+	t.Parallel()
 	// Together, as none of a group tells what another held.
 	groups := []func(s *scrubbed) []string{
 		func(s *scrubbed) []string { // openings, fragments of a sealed and of an open chain, in a cut and in none, a seal

@@ -166,6 +166,7 @@ func (c *spanCluster) appendAsGenerated(i int, parent trace.SpanContext) {
 
 // TestSpansOfOneAppend sends an append through n2 to n1 by each API, and checks shape and times.
 func TestSpansOfOneAppend(t *testing.T) {
+	t.Parallel()
 	for _, d := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 		t.Run(d.String(), func(t *testing.T) {
 			inSpanCluster(t, d, func(t *testing.T, c *spanCluster) {

@@ -28,6 +28,7 @@ func (b *statelessBucket) entryBytes() (n int) {
 }
 
 func TestStatelessShortLivesFreeSpace(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*testing.T, *instance){
 		"closed at once": func(t *testing.T, in *instance) { require.NoError(t, in.Close()) },
 		"killed after 5 s": func(_ *testing.T, in *instance) {

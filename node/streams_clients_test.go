@@ -72,6 +72,7 @@ func TestOffsetsBelongToOneLife(t *testing.T) {
 
 // TestAppendWaitsForItsOutcome: a client would repeat a 504, and the entry would be stored twice.
 func TestAppendWaitsForItsOutcome(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		bubble.Test(t, func(t *testing.T) {
 			c := newStreamCluster(t, nodes)
@@ -234,6 +235,7 @@ func TestSlowClientsAreNotCutOff(t *testing.T) {
 
 // TestStalledClientsGiveWay: they ask for several times the memory that the node has for them.
 func TestStalledClientsGiveWay(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := newStreamCluster(t, 1)
 		client, url := c.pipes(0), "http://localhost/v1/stream/"

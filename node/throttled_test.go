@@ -68,6 +68,7 @@ func (w *throttling) wrap(raw blobstore.Raw) blobstore.Raw {
 // TestCommandsOutlastThrottling runs each user of a bucket again and again. The outage begins later each
 // time, until the command ends before it.
 func TestCommandsOutlastThrottling(t *testing.T) {
+	t.Parallel()
 	var byChance int64
 	for name, command := range map[string]siteCommand{
 		"verify":              verifyCommand,

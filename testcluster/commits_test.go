@@ -132,6 +132,7 @@ func TestCommits(t *testing.T) {
 // be, also while it is cut off from its peers. It refuses an answer that is older than the
 // client allows.
 func TestTailAge(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := New(t, 3)
 		log, err := c.Client().Create(t.Context(), "a", wpd.LogConfig{})

@@ -262,6 +262,7 @@ func TestJournalOutlastsTheBucket(t *testing.T) {
 
 // Execution 18, second part: each change happens with entries that are not uploaded.
 func TestJournalMembersChange(t *testing.T) {
+	t.Parallel()
 	inJournaled(t, 5, nil, func(x *journaled) {
 		peers := func() (all []int) {
 			for _, identity := range x.chain().Journals[1:] {

@@ -88,6 +88,7 @@ func TestWriterEndsAtItsLostEntries(t *testing.T) {
 
 // A producer that the log has forgotten for being idle has lost nothing.
 func TestIdleJournalWriterGoesOn(t *testing.T) {
+	t.Parallel()
 	inJournaled(t, 1, func(_ int, c *node.Config) { c.JournalCopies, c.Log.AnonymousProducersMax = 1, 1 }, func(x *journaled) {
 		x.put(1, wpd.DurabilityJournal)
 		idle := x.writer
@@ -129,6 +130,7 @@ func (c firewalled) Read(b []byte) (int, error) {
 }
 
 func TestJournalLossIsRefusedWhileMembersRun(t *testing.T) {
+	t.Parallel()
 	var closed atomic.Bool
 	// Only the journals' members are cut off: a leader without a majority's renewals would hand over to the writer.
 	inJournaled(t, 5, func(i int, c *node.Config) {

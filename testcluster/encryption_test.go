@@ -83,6 +83,7 @@ func firstError(ctx context.Context, log *wpd.Log) error {
 // TestEncryptedForksSurviveRecovery: a fork writes with its own key and reads with its ancestors'.
 // A recovery knows the keys of "old" from a checkpoint, and the others from attach records.
 func TestEncryptedForksSurviveRecovery(t *testing.T) {
+	t.Parallel()
 	inFamily(t, 1, func(f *family) {
 		f.create("a", encrypted)
 		f.write("a", 40) // more than one chunk of decrypted batches, once it is packed
@@ -218,6 +219,7 @@ func TestForgedBatch(t *testing.T) {
 // TestEncryptedRetryAcrossTakeover: the next writer recognizes a stored batch whose answer was lost,
 // also if the log has got new data keys since.
 func TestEncryptedRetryAcrossTakeover(t *testing.T) {
+	t.Parallel()
 	for _, d := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 		inFamily(t, 3, func(f *family) {
 			f.create("a", wpd.LogConfig{Encrypt: true, Durability: d})
@@ -290,6 +292,7 @@ func TestRecoveryFindsTheLevelOfNewDataKeys(t *testing.T) {
 // TestNewDataKeysUnderLoad: no append fails, every node and both decoders read all, and the keys
 // from before read only what was appended before.
 func TestNewDataKeysUnderLoad(t *testing.T) {
+	t.Parallel()
 	inFamily(t, 3, func(f *family) {
 		f.create("a", encrypted)
 		f.create("busy", wpd.LogConfig{Encrypt: true, Durability: wpd.DurabilityJournal})
@@ -400,6 +403,7 @@ func TestKeyFailures(t *testing.T) {
 
 // TestErase: afterwards no node and no backup gives the entries, not even a node that hears nothing.
 func TestErase(t *testing.T) {
+	t.Parallel()
 	inFamily(t, 3, func(f *family) {
 		for _, name := range []string{"a", "kept"} {
 			f.create(name, encrypted)

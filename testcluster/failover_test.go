@@ -114,6 +114,7 @@ func (x *failover) cutPorts(how Cutting, from []int, addrs ...string) {
 }
 
 func TestCrashedWriterIsReplacedAtOnce(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		nodes, leader int
 		durability    wpd.Durability
@@ -138,6 +139,7 @@ func TestCrashedWriterIsReplacedAtOnce(t *testing.T) {
 // Only refusals at both ports, and at a majority, show a crash. Silence at a majority ends a lease
 // early too, unless early verdicts are off.
 func TestLeaseOutlastsWeakerEvidence(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(x *failover){
 		"paused":      func(x *failover) { x.Pause(0) },
 		"partitioned": func(x *failover) { x.Partition(x.Names(0), x.Names(1, 2)) },
@@ -164,6 +166,7 @@ func TestLeaseOutlastsWeakerEvidence(t *testing.T) {
 
 // A firewall makes a live writer look crashed. It still holds its lease when the next writer acknowledges.
 func TestWrongVerdict(t *testing.T) {
+	t.Parallel()
 	for _, d := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 		t.Run(d.String(), func(t *testing.T) {
 			inFailover(t, 3, 1, d, func(x *failover) {
@@ -220,6 +223,7 @@ func TestSealerCrashesToo(t *testing.T) {
 
 // Raft works, but the leader's gRPC port does not. The followers' journal log must go on.
 func TestLeaderWithoutRenewalsHandsOver(t *testing.T) {
+	t.Parallel()
 	for _, how := range []Cutting{Stalled, Broken} {
 		t.Run(how.String(), func(t *testing.T) {
 			inFailover(t, 3, 1, wpd.DurabilityJournal, func(x *failover) {
@@ -250,6 +254,7 @@ func (x *failover) cutAllPorts(how Cutting, leader int) {
 
 // No other leader would get renewals either. So the leader stays, and writes.
 func TestNoLeaderGetsRenewals(t *testing.T) {
+	t.Parallel()
 	for _, how := range []Cutting{Stalled, Broken} {
 		t.Run(how.String(), func(t *testing.T) {
 			inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
@@ -278,6 +283,7 @@ func TestNoLeaderGetsRenewals(t *testing.T) {
 
 // After the leader has decided to stay, the followers reach each other again.
 func TestSettledLeaderHandsOverWhenThatHelps(t *testing.T) {
+	t.Parallel()
 	inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
 		x.cutAllPorts(Stalled, 1)
 		time.Sleep(3 * leaseTTL)
@@ -296,6 +302,7 @@ func TestSettledLeaderHandsOverWhenThatHelps(t *testing.T) {
 
 // One of the other voters is cut off too. The leader picks the other, whichever comes first.
 func TestLeaderHandsOverToReachableVoter(t *testing.T) {
+	t.Parallel()
 	for _, also := range []int{0, 2} {
 		inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
 			for _, i := range []int{1, also} {
@@ -329,6 +336,7 @@ func TestSealerMustReachJournals(t *testing.T) {
 
 // All nodes but the writer itself cannot reach its gRPC port, while its own calls work.
 func TestCutOffWriterHandsOver(t *testing.T) {
+	t.Parallel()
 	for _, leader := range []int{0, 1} {
 		t.Run(fmt.Sprint("leader n", leader+1), func(t *testing.T) {
 			inFailover(t, 3, leader, wpd.DurabilityJournal, func(x *failover) {
@@ -354,6 +362,7 @@ func TestCutOffWriterHandsOver(t *testing.T) {
 }
 
 func TestNotReadyWithoutTheWriter(t *testing.T) {
+	t.Parallel()
 	inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
 		ready := func(i int) error { return x.Node(i).Node().Ready(x.soon()) }
 		x.cutPorts(Stalled, []int{2}, x.Node(0).Addr())
@@ -376,6 +385,7 @@ func TestNotReadyWithoutTheWriter(t *testing.T) {
 
 // A node that stops says so at once, and serves a log until that log's turn comes.
 func TestStopHandsOverBeforeRefusing(t *testing.T) {
+	t.Parallel()
 	inFailover(t, 3, 1, wpd.DurabilityBucket, func(x *failover) {
 		// More logs than change hands at once are busier than "a", and their hand-overs hang.
 		var blocked []*wpd.Writer

@@ -50,6 +50,7 @@ func (x *failover) requireFollows(call func() error) {
 }
 
 func TestAppendsFollowSilentWriter(t *testing.T) {
+	t.Parallel()
 	paths := map[string]func(x *failover) *wpd.Log{
 		"a client":             func(x *failover) *wpd.Log { return x.log },
 		"a node's own client":  func(x *failover) *wpd.Log { return x.at(2) },
@@ -133,6 +134,7 @@ func TestUnrepeatableCallEndsWithTakeover(t *testing.T) {
 }
 
 func TestReadersAndCursorsFollowSilentWriter(t *testing.T) {
+	t.Parallel()
 	for _, d := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 		t.Run(d.String(), func(t *testing.T) {
 			inFailover(t, 3, 1, d, func(x *failover) {

@@ -218,6 +218,7 @@ func (f *family) checkBucket(store *blobstore.Bucket) {
 // TestForkIsIndependent: forks inside a batch, at the tail, at the start and of forks, on both
 // durabilities. What one log does changes no other, and the bucket keeps exactly what is needed.
 func TestForkIsIndependent(t *testing.T) {
+	t.Parallel()
 	for _, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 		t.Run(durability.String(), func(t *testing.T) {
 			inFamily(t, 3, func(f *family) {
@@ -331,6 +332,7 @@ func TestForkRetention(t *testing.T) {
 // TestForkRaces: a fork races its source's trim or deletion, and a whole cycle. It is refused
 // or has all its entries.
 func TestForkRaces(t *testing.T) {
+	t.Parallel()
 	inFamily(t, 3, func(f *family) {
 		rnd, outcomes := rand.New(rand.NewPCG(*seedFlag, 0)), make(map[string]int)
 		for round := range 12 {

@@ -45,6 +45,7 @@ func TestJournalFallsBackWhenPeersDisksAreFull(t *testing.T) {
 // A chain without appends replaces a lost member too. Otherwise disks that fail months apart
 // would add up to too few journals.
 func TestIdleJournalChainReplacesLostMember(t *testing.T) {
+	t.Parallel()
 	inJournaled(t, 5, nil, func(x *journaled) {
 		x.put(2, wpd.DurabilityJournal)
 		require.NoError(x, x.log.WaitUploaded(x.soon(), 2))

@@ -54,6 +54,7 @@ func (r *remembering) deleted() iter.Seq2[string, []byte] {
 // every deleted object comes back here, each alone and then all together. The logs read as before, and collection
 // deletes the objects again.
 func TestLateDuplicatesAfterCollection(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		store := &remembering{Mem: blobtest.NewMem(), ever: make(map[string][]byte)}
 		c := New(t, 3, WithStore(store), WithConfig(func(_ int, c *node.Config) {

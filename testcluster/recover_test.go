@@ -216,6 +216,7 @@ func TestRestore(t *testing.T) {
 // data directory, and the lost ones come back as new ones. Then the same again,
 // with the bucket alone.
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	inWreck(t, map[string]int{"kill": 6, "wipe": 5}, func(w *wreck) {
 		w.moveOn()
 		w.rest()

@@ -96,6 +96,7 @@ func TestLogLeavesANodeWithABadWayToTheBucket(t *testing.T) {
 }
 
 func TestIdleNodeWithoutBucketIsSick(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := New(t, 3)
 		idle := (c.Leader() + 1) % 3
@@ -179,6 +180,7 @@ func TestLogLeavesANodeWhoseJournalDiskHangs(t *testing.T) {
 }
 
 func TestLogLeavesANodeWhoseCacheDiskHangs(t *testing.T) {
+	t.Parallel()
 	var disks [4]heldDisk
 	dir := t.TempDir()
 	config := func(i int, c *node.Config) {

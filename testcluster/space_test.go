@@ -125,6 +125,7 @@ func TestSpace(t *testing.T) {
 // TestSpaceElsewhere: what a node without room writes goes to nodes that have
 // some; if none has, appends and new logs wait.
 func TestSpaceElsewhere(t *testing.T) {
+	t.Parallel()
 	inNarrow(t, 3, func(x *narrow) {
 		full := x.Writer("a")
 		x.have(leastFree-1, full)

@@ -102,6 +102,7 @@ func healthyVoters(t *testing.T, c *Cluster) int {
 
 // Two nodes restart at each other's addresses, and their names lead to the old ones for 5 s.
 func TestNodesSwapAddresses(t *testing.T) {
+	t.Parallel()
 	for name, grpcOnly := range map[string]bool{"all ports": false, "gRPC": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

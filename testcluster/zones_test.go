@@ -18,6 +18,7 @@ import (
 
 // The status and a metric say that one zone holds a majority, until a node in a third zone has a vote.
 func TestZoneMajorityIsReported(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		m := newMeters(4)
 		c := New(t, 3, WithConfig(func(i int, c *node.Config) {
@@ -112,6 +113,7 @@ func (x *zoned) crossed() (bytes int) {
 }
 
 func TestReadsStayInTheZone(t *testing.T) {
+	t.Parallel()
 	for _, d := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 		t.Run(d.String(), func(t *testing.T) {
 			inZones(t, d, func(x *zoned) {
