@@ -1,6 +1,7 @@
 package fragment
 
 import (
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"strconv"
@@ -74,7 +75,7 @@ func ParseClusterID(s string) (ClusterID, error) {
 
 // String returns the epoch as 16 hexadecimal digits, so that the order of the
 // strings is the order of the epochs; ParseEpoch is its inverse.
-func (e Epoch) String() string { return fmt.Sprintf("%016x", uint64(e)) }
+func (e Epoch) String() string { return hex16(uint64(e)) }
 
 // ParseEpoch parses what Epoch.String prints.
 func ParseEpoch(s string) (Epoch, error) {
@@ -85,12 +86,21 @@ func ParseEpoch(s string) (Epoch, error) {
 	return Epoch(n), nil
 }
 
+// hex16 is fmt's %016x, at a fraction of its cost. Each request to the store needs it for its key.
+func hex16(n uint64) string {
+	var number [8]byte
+	var digits [16]byte
+	binary.BigEndian.PutUint64(number[:], n)
+	hex.Encode(digits[:], number[:])
+	return string(digits[:])
+}
+
 func parseHex16(s string) (uint64, error) {
 	if len(s) != 16 {
 		return 0, fmt.Errorf("%q: want 16 hexadecimal digits", s)
 	}
 	n, err := strconv.ParseUint(s, 16, 64)
-	if err != nil || fmt.Sprintf("%016x", n) != s {
+	if err != nil || hex16(n) != s {
 		return 0, fmt.Errorf("%q: want 16 lower-case hexadecimal digits", s)
 	}
 	return n, nil

@@ -25,7 +25,7 @@ func ChainsPrefix() string { return chainsPrefix }
 func ChainPrefix(e Epoch) string { return chainsPrefix + e.String() + "/" }
 
 // ChainKey is the key of object n of a chain.
-func ChainKey(e Epoch, n uint64) string { return fmt.Sprintf("%s%016x", ChainPrefix(e), n) }
+func ChainKey(e Epoch, n uint64) string { return chainsPrefix + hex16(uint64(e)) + "/" + hex16(n) }
 
 // ParseChainKey is the inverse of ChainKey.
 func ParseChainKey(key string) (Epoch, uint64, error) {
