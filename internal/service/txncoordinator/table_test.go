@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-
 func TestGoldenEntry(t *testing.T) {
 	r := &row{
 		id: "x", token: "k", producer: txn.Producer{ID: 19, Epoch: 4}, previous: txn.Producer{ID: 35, Epoch: 3}, serial: 9, timeout: 100, updated: 101, atomic: true,
