@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -128,6 +129,7 @@ func TestUsageReadsNoObjectForItsSize(t *testing.T) {
 		c.open()
 		for i := range logs {
 			c.log(fmt.Sprint("log", i), wpd.LogConfig{RetentionAge: time.Duration(i%2) * time.Hour})
+			synctest.Wait() // appends take no time here, so they could leave a running cut far behind
 		}
 		time.Sleep(3 * time.Second)
 		var u wpd.Usage
