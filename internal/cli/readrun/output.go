@@ -146,12 +146,12 @@ func (o *readOutput) conclude(what string, err error, stopped func(error) error)
 	}
 	o.summarize()
 	switch {
-	case err != nil && errors.Is(err, flushErr):
-		return stopped(err)
-	case err != nil:
-		return errors.Join(stopped(err), flushErr)
+	case flushErr != nil && errors.Is(err, flushErr): // it is not known how much stdout has taken, so no position is named
+		return err
 	case flushErr != nil:
-		return flushErr
+		return errors.Join(err, flushErr)
+	case err != nil:
+		return stopped(err)
 	case o.losses > 0:
 		why := fmt.Sprintf("%s: %s could not be read", what, output.Plural(o.losses, "range"))
 		if o.options.CountOnly {

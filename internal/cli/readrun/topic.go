@@ -169,9 +169,6 @@ func (o *topicOutput) noteDeletions(ctx context.Context, began time.Time, resume
 
 // stopped tells how far a read got that err ended.
 func (o *topicOutput) stopped(err error) error {
-	if o.w.Flush() != nil {
-		return err // it is not known how much stdout has taken
-	}
 	var offsets []string
 	for _, p := range o.reader.Progress() {
 		offsets = append(offsets, fmt.Sprintf("%d=%d", p.Partition, p.Next-1))
