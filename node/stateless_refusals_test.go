@@ -224,6 +224,7 @@ func TestStatelessKafkaRefusalsShareAConfirmation(t *testing.T) {
 		var network testcluster.Network
 		b := newStatelessBucket(t)
 		b.config.Kafka = node.KafkaConfig{Listener: network.Listen(), Advertise: kafkatest.Addr("node")}
+		b.config.Jobs = jobs.Held(jobs.Confirmation)
 		in := b.start()
 		defer in.kill()
 		_, err := node.Router(in.Node).Topics().Create(t.Context(), "t", 1, topics.Config{}, false)
