@@ -198,7 +198,9 @@ func (a *adoption) cuts() error {
 // feature level to what the chains' openings record, or their content requires.
 func (a *adoption) begin() error {
 	me := a.in.Node.Identity
-	epoch, log, attachment := a.state.HighestEpoch(), a.state.HighestLog(), a.state.HighestAttachment()
+	epoch := a.state.HighestEpoch()
+	log := a.state.HighestLog()
+	attachment := a.state.HighestAttachment()
 	if l := a.in.Local; l != nil {
 		epoch, log, attachment = max(epoch, l.HighestEpoch()), max(log, l.HighestLog()), max(attachment, l.HighestAttachment())
 	}
