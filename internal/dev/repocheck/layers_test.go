@@ -24,7 +24,7 @@ var layers = []struct {
 	{"telemetry", []string{"internal/telemetry"}},
 	{"security", []string{"internal/security"}},
 	{"wire", []string{"rpc"}},
-	{"contract", []string{"internal/contract", "internal/contract/logsettings/stored", "internal/telemetry/changelog"}},
+	{"contract", []string{"internal/contract", "internal/contract/logsettings/stored", "internal/telemetry/changelog", "internal/service/router/logcall"}},
 	{"client", []string{".", "rpc/client"}},
 	{"storage", []string{"internal/storage"}},
 	{"one chain", []string{"segment"}},

@@ -75,7 +75,7 @@ var bans = map[string]map[string]string{
 		module + "/rpc/server":         "the router knows no front end",
 		module + "/internal/frontend/": "the router knows no front end",
 	},
-	"internal/contract/logcall": {
+	"internal/service/router/logcall": {
 		module + "/wal":                     "front ends link it, and see logs through the contract",
 		module + "/fsm":                     "front ends link it, and decide nothing",
 		module + "/internal/service/router": "it is below the router",
