@@ -11,40 +11,42 @@ import (
 
 // Conditional is an append that expects a tail: see Client.AppendIf.
 type Conditional struct {
-	// Entries are 1 to 1,000, whose LSN and Time are ignored. Together they have at most 1,000,000 bytes, in which each
-	// entry and header counts 12 bytes more.
+	// Entries holds 1 to 1,000 entries, whose LSN and Time are ignored. Together they may have at most 1,000,000
+	// bytes, counting 12 extra bytes for each entry and header.
 	Entries []Entry
 	// IfTail is the LSN that the first entry must get: 1 in a new log, and otherwise Ack.To of the last append, or
 	// Reader.Position at the end of a read. It is required.
 	IfTail LSN
-	// ID tells a repeat of this append from another append, even one with equal entries. It is required: 1 to 128 bytes
-	// of UTF-8 that no other append uses, such as a UUID or rand.Text(). The first entry gets it as the header "wpd.id",
-	// and the number of entries as "wpd.count" if there are several.
+	// ID distinguishes a retry of this append from another append, even one with equal entries. It is required: 1 to
+	// 128 bytes of UTF-8 that no other append uses, such as a UUID or rand.Text(). The first entry gets it as the
+	// header "wpd.id", and the number of entries as "wpd.count" if there are several.
 	ID string
 	// Create, unless nil, lets a missing log count as empty. It is created with this configuration if IfTail is 1.
 	// An existing log keeps its own, as with CreateOrOpen.
 	Create *LogConfig
-	// IfLog, unless 0, refuses the append with ErrDeleted unless the log has this ID. Without it, a log that was created
-	// again under the name takes the append if its tail fits, even if the deleted log had stored it.
+	// IfLog, unless 0, refuses the append with ErrDeleted unless the log has this ID. Without it, a log that was
+	// created again under the name accepts the append if its tail matches, even if the deleted log had stored it.
 	IfLog LogID
-	// Origin, unless empty, is what Log.CheckOrigin returned before you learnt IfTail. It implies IfLog, and refuses the
-	// append if a recovery has lost entries before IfTail since. Without it, IfTail may then fit entries that you never saw.
+	// Origin, unless empty, is what Log.CheckOrigin returned before you obtained IfTail. It implies IfLog, and refuses
+	// the append if a recovery has since lost entries before IfTail. Without it, IfTail could then match a tail that
+	// follows entries that you never saw.
 	Origin string
 }
 
-// AppendIf appends entries to the log that has the name, all or none, if its tail is a.IfTail. It needs no Writer, and
-// feature level 7. The call goes on through the failure of a node.
+// AppendIf appends entries to the named log, all or none, if its tail is a.IfTail. It needs feature level 7, but no
+// Writer. The call survives a node failure.
 //
 // It may be repeated with the same a at any time, also by another process. The log stores the entries once, and every
 // repeat gets the original LSNs. The call may have created the log even if it fails. Errors:
 //
-//   - *TailError: the tail is elsewhere. Neither this call nor an earlier one has stored the entries.
+//   - *TailError: the tail is not a.IfTail. Neither this call nor an earlier one has stored the
+//     entries.
 //   - ErrUncertain: they may be stored. Repeat the call to learn the outcome.
-//   - *TrimmedError: the tail has passed IfTail, and a trim or compaction has removed the entry there. Nothing tells any
-//     more whether it was this one. No repeat stores it.
+//   - *TrimmedError: the tail has passed IfTail, and a trim or compaction has removed the entry there. It is no
+//     longer possible to tell whether that entry came from this append. Repeating the call will not store it.
 //   - ErrDeleted: the log is gone, with whatever it had stored.
-//   - ErrOtherLog: Origin is another cluster's, or a recovery has lost entries before IfTail. Build your state anew, as
-//     after the ErrInvalid for an Origin from another recovery of the same backup.
+//   - ErrOtherLog: Origin is another cluster's, or a recovery has lost entries before IfTail. Rebuild your state.
+//     Do the same after the ErrInvalid that is returned for an Origin from a different recovery of the same backup.
 //   - Otherwise this call has stored no entry: ErrNotFound; ErrInvalid, also if the ID is at IfTail with other entries;
 //     ErrLogClosed; *FencedError (the log is exclusive); *LimitError; *LevelError; ErrUnavailable.
 func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack, error) {

@@ -19,13 +19,14 @@ import (
 
 // Atomic is an append to several logs: see Client.AppendAtomic.
 type Atomic struct {
-	// Parts are at most 256, one for each log. Together they have at most 100,000 entries and headers, and
-	// 10 MiB, in which each of those counts 12 bytes more. Below feature level 6 that is 1,000,000 bytes.
+	// Parts holds at most 256 parts, one for each log. Together they may have at most 100,000 entries and
+	// headers, and at most 10 MiB, counting 12 extra bytes for each entry and header. Below feature level
+	// 6 the size limit is 1,000,000 bytes.
 	Parts []Part
 
 	// ID makes the append safe to repeat, even from another process. The cluster remembers the last
-	// Sequence that an ID has committed, and answers its repetition with the same LSNs. So use one ID
-	// for each writer and count Sequence up, or one ID for each append.
+	// Sequence that an ID has committed, and returns the same LSNs if it is repeated. Use one ID for
+	// each writer and increment Sequence, or one ID for each append.
 	ID       string
 	Sequence uint64
 }
@@ -38,11 +39,12 @@ type Part struct {
 	// Reader.Position at the end of a read: markers and aborted entries move the tail too.
 	IfTail LSN
 	// Writer is the log's exclusive Writer, without which an exclusive log refuses the part. It needs feature
-	// level 6. If a newer Writer has fenced it, the whole append fails with *FencedError, and it ends.
+	// level 6. If a newer Writer has fenced it, the whole append fails with *FencedError, and the Writer
+	// ends.
 	//
 	// The part follows the Writer's earlier appends, and its later ones wait for the outcome. If ctx ends
-	// after the append was sent, the call returns ErrUncertain and the append goes on, like one of the Writer.
-	// A refusal counts for StopOnError. Writer.Stored does not count the entries.
+	// after the append was sent, the call returns ErrUncertain and the append continues, as the Writer's own
+	// appends do. A refusal counts for StopOnError. Writer.Stored does not count the entries.
 	Writer *Writer
 }
 
@@ -50,15 +52,15 @@ type Part struct {
 // entries or none. Each log also uses one LSN for the transaction's marker.
 //
 // For a part with a Writer, the marker is at Ack.To, and is stored before the call succeeds and before the Writer's
-// next append. So that append gets the LSN Ack.To+1. This holds once the Writer's program has read the log to its
-// end with Linearizable, because the markers of a predecessor may come until then.
+// next append. So that append gets the LSN Ack.To+1. This holds only after the program has read the log to its end
+// with Linearizable, because markers from a previous writer can still arrive until then.
 //
-// The call goes on through the failure of a node, and stores nothing twice. After ErrUncertain the entries may
-// be stored: if there is an ID, repeat the call. After any other error, this call has committed nothing:
-// *TailError, *SequenceError (the ID is past Sequence, or has used it for other entries), *FencedError (a log
-// has an exclusive writer that is not its part's), *LimitError, *LevelError, ErrDeleted, ErrInvalid,
-// ErrUnavailable, or the error that has ended a part's Writer. ErrStored says that the Sequence was
-// committed before, and that a log of the call is deleted or has no usable key.
+// The call survives a node failure, and stores nothing twice. After ErrUncertain the entries may be stored: if
+// there is an ID, repeat the call. After any other error, this call has committed nothing: *TailError,
+// *SequenceError (the ID is past Sequence, or has used it for other entries), *FencedError (a log has an
+// exclusive writer that is not the part's Writer), *LimitError, *LevelError, ErrDeleted, ErrInvalid,
+// ErrUnavailable, or the error that has ended a part's Writer. ErrStored says that the Sequence was committed
+// before, and that a log of the call is deleted or has no usable key.
 func (c *Client) AppendAtomic(ctx context.Context, a Atomic) (_ []Ack, err error) {
 	service, err := serviceAs[api.Transactions](c)
 	if err != nil {

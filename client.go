@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Client is a program's access to a log service. Safe for concurrent use.
+// Client is a client of a log service. It is safe for concurrent use.
 type Client struct {
 	service   api.Service
 	budget    *inflight.Budget // shared by all writers
@@ -71,8 +71,8 @@ func NewClient(s api.Service, closers ...func() error) *Client {
 	return c
 }
 
-// Create makes an empty log and returns its handle. Errors: ErrExists,
-// ErrInvalid (name or configuration), *LevelError (a retention limit), ErrClosed.
+// Create creates an empty log and returns its handle. Errors: ErrExists, ErrInvalid (name or
+// configuration), *LevelError (a retention limit), ErrClosed.
 func (c *Client) Create(ctx context.Context, name string, config LogConfig) (*Log, error) {
 	if err := c.check(); err != nil {
 		return nil, err
@@ -84,8 +84,8 @@ func (c *Client) Create(ctx context.Context, name string, config LogConfig) (*Lo
 	return newLog(c, info.Name, info.ID), nil
 }
 
-// Log returns the handle of a log. It is bound to the log, not to its name. The
-// object store is not asked. Errors: ErrNotFound, ErrClosed.
+// Log returns the handle of a log. It is bound to the log, not to its name. It makes no request to
+// the object store. Errors: ErrNotFound, ErrClosed.
 func (c *Client) Log(ctx context.Context, name string) (*Log, error) {
 	if err := c.check(); err != nil {
 		return nil, err
@@ -109,8 +109,8 @@ func (c *Client) Logs(ctx context.Context, prefix string) iter.Seq2[LogInfo, err
 	}, func(info LogInfo) string { return info.Name })
 }
 
-// Delete removes the log that has the name now, with all its entries. Its handles return ErrDeleted
-// from then on. While the trash keeps it, RestoreTrash brings it back. Errors: ErrNotFound, *HeldError, ErrClosed.
+// Delete removes the log that currently has the name, with all its entries. Its handles return ErrDeleted from
+// then on. While the trash keeps it, RestoreTrash brings it back. Errors: ErrNotFound, *HeldError, ErrClosed.
 func (c *Client) Delete(ctx context.Context, name string) error {
 	log, err := c.Log(ctx, name)
 	if err != nil {
@@ -119,12 +119,12 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 	return c.service.Delete(ctx, log.id)
 }
 
-// Erase is Delete for an encrypted log, and destroys its key too. What is left of the
-// log in the bucket and in backups can then never be read. A restore or a fork stores entries
-// under another key, which Erase does not destroy. The node logs a warning with such keys, and
-// PreviewChange of package rpc/client returns them beforehand. Further errors: ErrInvalid
-// (the log is not encrypted, or a fork needs its key); ErrKey; ErrUncertain, whose text says
-// how to finish.
+// Erase deletes an encrypted log, as Delete does, and also destroys its key. What is left of the
+// log in the bucket and in backups can then never be read. A restore or a fork stores entries under
+// another key, which Erase does not destroy. The node logs a warning with such keys, and
+// PreviewChange of package rpc/client returns them beforehand. Further errors: ErrInvalid (the log
+// is not encrypted, or a fork needs its key); ErrKey; ErrUncertain, whose message says how to
+// finish.
 func (c *Client) Erase(ctx context.Context, name string) error {
 	eraser, err := serviceAs[api.Eraser](c)
 	if err != nil {
@@ -138,7 +138,8 @@ func (c *Client) Erase(ctx context.Context, name string) error {
 }
 
 // Close closes all open writers, as Writer.Close does, and then the client's connections. It returns
-// their errors. Readers end with ErrClosed. An embedded node runs until its own Close. Idempotent.
+// their errors. Readers end with ErrClosed. An embedded node runs until its own Close. It is safe to
+// call more than once.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() { c.closeErr = c.close((*Writer).Close) })
 	return c.closeErr
@@ -190,13 +191,14 @@ const (
 	deletionCheckWait = time.Second
 )
 
-// CreateOrOpen returns the handle of a log, and creates the log with config if there is none. Of concurrent
-// callers one creates it, and all get the same log. An existing log needs no permission to create.
+// CreateOrOpen returns the handle of a log, and creates the log with config if there is none. If several
+// callers race, one creates the log and all get the same log. Opening an existing log does not need the
+// create permission.
 //
 // An existing log keeps its configuration, even if config differs: Log.Info shows it, and Log.Configure changes
-// it. Only encryption cannot be added later, so with config.Encrypt an unencrypted log is ErrInvalid.
-// Errors: those of Create, with ErrExists if the name belongs to a topic of several logs. The call may be
-// repeated after any error.
+// it. Only encryption cannot be added later, so the call fails with ErrInvalid if config.Encrypt is set and the
+// existing log is not encrypted. Errors: those of Create, with ErrExists if the name belongs to a topic of
+// several logs. The call may be repeated after any error.
 func (c *Client) CreateOrOpen(ctx context.Context, name string, config LogConfig) (*Log, error) {
 	for try := 1; ; try++ {
 		log, missing := c.openExisting(ctx, name, config)
@@ -240,11 +242,11 @@ func (c *Client) openExisting(ctx context.Context, name string, config LogConfig
 	return log, nil
 }
 
-// Shutdown is Close with a time limit: when ctx ends, appends without an answer are given
-// up, and the error Is ErrUncertain and ctx.Err().
+// Shutdown is like Close, but with a time limit: when ctx ends, it abandons unanswered appends, and
+// the error matches both ErrUncertain and ctx.Err().
 //
-// It reports only on appends that were under way when it was called. The error of an
-// earlier AppendAsync stays with its Pending and with Writer.Close.
+// It reports only on appends that were in flight when it was called. The error of an earlier
+// AppendAsync is reported by its Pending and by Writer.Close.
 func (c *Client) Shutdown(ctx context.Context) error {
 	return c.close(func(w *Writer) error { return w.shutdown(ctx) })
 }

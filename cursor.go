@@ -21,7 +21,7 @@ import (
 //		Updated time.Time // when Next was last changed
 //		// Lag and Trimmed are set only when a cursor is looked up or listed.
 //		Lag     uint64 // LSNs from Next to the tail, including transaction markers and those without an entry
-//		Trimmed bool   // Next lies below the first LSN left, so a reader gets a *TrimmedError
+//		Trimmed bool   // Next lies below the oldest retained LSN, so a reader gets a *TrimmedError
 //		// Created is set only in the answer to the open that has created the cursor, not in lookups and lists.
 //		Created bool
 //	}
@@ -43,17 +43,17 @@ type CursorReader struct {
 // does not return them, even after a repair. Other readers ignore it.
 func SkipLost() ReadOption { return func(o *readopts.Options) { o.SkipLost = true } }
 
-// CursorReader opens a reader where the cursor stands, and fences the cursor's earlier readers:
-// their commits fail from now on. A cursor that does not exist is created at start. Its name has
-// 1 to 128 characters of A-Z a-z 0-9 . _ -, and does not begin with a dot. Errors: those of Reader,
-// with a *TrimmedError if the log was trimmed past the cursor; *LimitError; *LevelError; ErrInvalid for Restore.
+// CursorReader opens a reader at the cursor's position, and fences the cursor's earlier readers: their commits
+// fail from now on. A cursor that does not exist is created at start. Its name has 1 to 128 characters of A-Z
+// a-z 0-9 . _ -, and does not begin with a dot. Errors: those of Reader, with a *TrimmedError if the log was
+// trimmed past the cursor; *LimitError; *LevelError; ErrInvalid for Restore.
 func (l *Log) CursorReader(ctx context.Context, name string, start Position, opts ...ReadOption) (*CursorReader, error) {
 	cursors, at, err := l.cursorsAt(start)
 	if err != nil {
 		return nil, err
 	}
 	o := makeOptions(opts)
-	if o.Restore != nil { // a new cursor begins at the first LSN left, and so would pass for a state with all earlier entries
+	if o.Restore != nil { // a new cursor begins at the oldest retained LSN, and so would pass for a state with all earlier entries
 		return nil, fmt.Errorf("%w: a CursorReader takes no Restore, because a cursor does not say which entries a state includes; "+
 			"store the position with the state, and pass it to Log.Reader", ErrInvalid)
 	}
@@ -74,15 +74,15 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch, skipLost: o.SkipLost, holds: c.Hold}, nil
 }
 
-// Commit moves the cursor behind all entries that the reader has returned or filtered out.
-// Errors: those of CommitTo.
+// Commit moves the cursor past all entries that the reader has returned or filtered out. Errors:
+// those of CommitTo.
 func (r *CursorReader) Commit(ctx context.Context) error { return r.CommitTo(ctx, r.Position()) }
 
-// CommitTo moves the cursor forward to next, the LSN of the first entry that is not consumed.
-// It is durable on return. A position behind the cursor changes nothing. Errors: *FencedError (a
-// newer reader or SetCursor came), ErrNotFound (the cursor was deleted), *BeyondTailError (also
-// if the cluster was restored from a copy that ends before next), ErrDeleted;
-// ErrUnavailable and ErrUncertain, after which the call can be repeated.
+// CommitTo moves the cursor forward to next, the LSN of the first entry that is not consumed. It is
+// durable on return. A position before the cursor changes nothing. Errors: *FencedError (a newer
+// reader was opened, or SetCursor was called), ErrNotFound (the cursor was deleted),
+// *BeyondTailError (also if the cluster was restored from a copy that ends before next),
+// ErrDeleted; ErrUnavailable and ErrUncertain, after which the call can be repeated.
 //
 // Without SkipLost, the cursor stops at the first loss that the reader has reported, because a
 // repair may bring those entries back. A commit beyond it moves the cursor up to the loss, and
@@ -116,7 +116,7 @@ type remoteCursors interface {
 	CommitCursorFrom(ctx context.Context, log LogID, name string, epoch uint64, next LSN, incarnation uint64) (Cursor, error)
 }
 
-// SetCursor creates a cursor or moves it, also backward, and fences its reader. Errors:
+// SetCursor creates a cursor or moves it in either direction, and fences its reader. Errors:
 // *TrimmedError, *BeyondTailError, *LimitError, *LevelError, ErrInvalid, ErrDeleted, ErrUncertain.
 func (l *Log) SetCursor(ctx context.Context, name string, to Position) (Cursor, error) {
 	cursors, at, err := l.cursorsAt(to)
@@ -127,9 +127,9 @@ func (l *Log) SetCursor(ctx context.Context, name string, to Position) (Cursor, 
 	return c, l.client.explain(err)
 }
 
-// HoldCursor says whether a cursor holds back retention. While it does, the entries from the
-// cursor on are not trimmed, and the log can't be deleted. Errors: ErrNotFound, *TrimmedError,
-// ErrDeleted, ErrUncertain.
+// HoldCursor sets whether a cursor holds back retention. While it does, the entries from the cursor
+// on are not trimmed, and the log can't be deleted. Errors: ErrNotFound, *TrimmedError, ErrDeleted,
+// ErrUncertain.
 func (l *Log) HoldCursor(ctx context.Context, name string, hold bool) (Cursor, error) {
 	cursors, err := serviceAs[api.Cursors](l.client)
 	if err != nil {

@@ -33,20 +33,20 @@ func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) O
 // nor OnWarning. By default those go to slog.Default, and nothing else is logged.
 func WithLogger(l *slog.Logger) Option { return func(o *dialOptions) { o.config.Logger = l } }
 
-// WithZone names the zone that the program runs in, as the nodes' setting zone does. The client
-// then reads at a node of that zone, which saves the charge for traffic between zones. While none
-// is ready it uses another zone; it returns by itself, and so do open Readers. Appends still go
-// to each log's writer, which [LogConfig].Zone can place.
+// WithZone names the zone that the program runs in, as the zone setting does for a node. The client
+// then reads at a node of that zone, which saves the charge for traffic between zones. While no
+// node there is ready, it uses another zone. The client and its open Readers switch back
+// automatically. Appends still go to each log's writer, whose preferred zone is [LogConfig].Zone.
 func WithZone(zone string) Option { return func(o *dialOptions) { o.config.Zone = zone } }
 
-// WithTLS connects with TLS. With a nil config, the nodes' certificates are verified
-// against the system's authorities.
+// WithTLS connects with TLS. With a nil config, the nodes' certificates are verified against the
+// system's root CAs.
 func WithTLS(config *tls.Config) Option {
 	return func(o *dialOptions) { o.secure, o.tls = true, config }
 }
 
-// WithTLSCA connects with TLS, and verifies the nodes' certificates against the
-// authorities in a PEM file. The file is read again when it changes.
+// WithTLSCA connects with TLS, and verifies the nodes' certificates against the CA certificates in
+// a PEM file. The file is read again when it changes.
 func WithTLSCA(file string) Option {
 	return func(o *dialOptions) { o.secure, o.files.CA = true, file }
 }
@@ -57,13 +57,13 @@ func WithClientCertificate(certFile, keyFile string) Option {
 	return func(o *dialOptions) { o.secure, o.files.Cert, o.files.Key = true, certFile, keyFile }
 }
 
-// WithToken sends a token's secret with every call. Without TLS, Dial refuses any
-// address but the loopback's with ErrInvalid.
+// WithToken sends a token's secret with every call. Without TLS, Dial refuses any non-loopback
+// address with ErrInvalid.
 func WithToken(secret string) Option { return func(o *dialOptions) { o.config.Token = secret } }
 
-// WithTokenFile is WithToken for the first token in a file, in which # begins a comment.
-// The file is read again when it changes. If it has a new token by the time the old
-// one expires or is revoked, Readers and Writers go on.
+// WithTokenFile is like WithToken, but uses the first token in a file, in which # begins a comment.
+// The file is read again when it changes. If it has a new token by the time the old one expires or
+// is revoked, Readers and Writers keep working.
 func WithTokenFile(file string) Option { return func(o *dialOptions) { o.config.TokenFile = file } }
 
 // Dial connects to a log service. addrs lists its nodes as host:port, separated by commas; the
@@ -73,9 +73,9 @@ func WithTokenFile(file string) Option { return func(o *dialOptions) { o.config.
 //
 // The client reconnects after a broken connection or a restart of the service. A call that
 // certainly had no effect is retried for a while, and then fails with ErrUnavailable. A call that
-// changes something and was already sent fails with ErrUncertain. Writers and Readers continue by
-// themselves. If a different cluster ever answers at an address, every call fails with a
-// *WrongClusterError, because the ids of logs mean something else there.
+// changes something and was already sent fails with ErrUncertain. Writers and Readers resume
+// automatically. If a different cluster ever answers at an address, every call fails with a
+// *WrongClusterError, because the same log ids refer to other logs there.
 func Dial(ctx context.Context, addrs string, opts ...Option) (*Client, error) {
 	o := makeOptions(opts)
 	for addr := range strings.SplitSeq(addrs, ",") {

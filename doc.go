@@ -14,14 +14,14 @@
 //
 // # Guarantees
 //
-// An acknowledged entry is durable, and keeps its log sequence number (LSN) through
-// every crash and failover. An LSN is given out again only if the log goes back to an
-// earlier state, as after a recovery from a backup: see [Log.CheckOrigin].
+// An acknowledged entry is durable, and keeps its log sequence number (LSN) through every crash and
+// failover. An LSN is reused only if the log goes back to an earlier state, as after a recovery
+// from a backup: see [Log.CheckOrigin].
 //
-// LSNs start at 1; 0 means none. Ranges are half-open, [from, to). A reader passes over
-// the LSNs of entries that [Compaction] has removed, of transactions' markers and aborted
-// entries, and of the chunks of large values. A restored or mirrored log has no entry
-// where its source had a marker, or a removed or aborted entry.
+// LSNs start at 1; 0 means none. Ranges are half-open, [from, to). A reader skips the LSNs of
+// entries that [Compaction] has removed, of transactions' markers and aborted entries, and of the
+// chunks of large values. A restored or mirrored log has no entry where its source had a marker, or
+// a removed or aborted entry.
 //
 // The entries of one Writer appear in the order of its calls. A batch is stored whole
 // or not at all. docs/use/guarantees.md has all promises and their exceptions.
@@ -42,6 +42,28 @@
 //
 // Client, Log and Writer are safe for concurrent use. A Reader is not. A context
 // bounds only the call that it is passed to.
+//
+// # Packages
+//
+// These packages of the module are for applications:
+//
+//   - [github.com/wpd-io/wpd] appends to logs and reads them.
+//   - [github.com/wpd-io/wpd/node] embeds a node, and backs up and recovers a cluster.
+//   - [github.com/wpd-io/wpd/blobstore] adapts a program's own bucket for a node.
+//   - [github.com/wpd-io/wpd/rpc/client] makes administrative calls to a remote node.
+//   - [github.com/wpd-io/wpd/rpc/wpdpb/adminv1] is the generated code of the gRPC admin API.
+//   - [github.com/wpd-io/wpd/rpc/wpdpb/logv1] is the generated code of the gRPC log API.
+//   - [github.com/wpd-io/wpd/wal/api] defines the service behind [NewClient], and its errors.
+//   - [github.com/wpd-io/wpd/wal/offline] reads and verifies a bucket or a backup without a node.
+//
+// These are for the tests of applications:
+//
+//   - [github.com/wpd-io/wpd/testcluster] runs a cluster in the test's process, and injects faults.
+//   - [github.com/wpd-io/wpd/testcluster/bubble] runs such a test in fake time.
+//   - [github.com/wpd-io/wpd/blobstore/blobtest] has fake and faulty stores, and a conformance suite.
+//
+// All other packages stay importable only for compatibility. Use their names only where a
+// package above refers to them, as node.Config does to wal.Config.
 //
 // The stored format is specified in docs/internals/format.md.
 package wpd

@@ -9,56 +9,57 @@ import (
 
 // The sentinel errors. Test for them with errors.Is.
 var (
-	// ErrNotFound: no log, producer or hold of that name. Is fs.ErrNotExist.
+	// ErrNotFound means that no log, producer or hold has that name. It also matches fs.ErrNotExist.
 	ErrNotFound = api.ErrNotFound
-	// ErrDeleted: the log that the handle is bound to was deleted; a log of
-	// the same name is another log. Is ErrNotFound too.
+	// ErrDeleted means that the handle's log was deleted. A new log with the same name is a different
+	// log. It also matches ErrNotFound.
 	ErrDeleted = api.ErrDeleted
-	// ErrExists: a log of that name is there already. Is fs.ErrExist.
+	// ErrExists means that a log with that name already exists. It also matches fs.ErrExist.
 	ErrExists = api.ErrExists
-	// ErrClosed: the client, writer, reader or service was closed; nothing
-	// was done.
+	// ErrClosed means that the client, writer, reader or service was closed; nothing was done.
 	ErrClosed = api.ErrClosed
-	// ErrUnavailable: the service can't do it now, and nothing was done. The
-	// same call may succeed later. A Writer tries again by itself.
+	// ErrUnavailable means that the service cannot handle the call now, and nothing was done. The same
+	// call may succeed later. A Writer retries automatically.
 	ErrUnavailable = api.ErrUnavailable
-	// ErrUncertain: the outcome of an append is unknown; the entries may be
-	// in the log, or appear in it later.
+	// ErrUncertain means that the outcome of an append is unknown; the entries may be in the log, or
+	// appear in it later.
 	ErrUncertain = api.ErrUncertain
-	// ErrUnknownProducer: the log knows no such producer.
+	// ErrUnknownProducer means that the log has no such producer.
 	ErrUnknownProducer = api.ErrUnknownProducer
-	// ErrStored: the entries are durable in the log, but which LSNs they got
-	// is forgotten. They will not be stored again.
+	// ErrStored means that the entries are durable in the log, but their LSNs are no longer known.
+	// They will not be stored again.
 	ErrStored = api.ErrStored
-	// ErrInvalid: the call itself is malformed; the text says how.
+	// ErrInvalid means that the call itself is malformed; the message says how.
 	ErrInvalid = api.ErrInvalid
-	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and takes no more
-	// entries. It refuses an append, and ends a read with Follow. Is ErrInvalid too.
+	// ErrLogClosed means that the log was closed over HTTP (Stream-Closed) and accepts no more
+	// entries. Appends fail with it, and reads that use Follow end with it. It also matches
+	// ErrInvalid.
 	ErrLogClosed = api.ErrLogClosed
-	// ErrKey: the node cannot get the key of an encrypted log until an operator acts; the
-	// text says why. No entry is lost by this, and nothing was done. Is ErrInvalid too.
+	// ErrKey means that the node cannot get the key of an encrypted log until an operator acts; the
+	// message says why. No entry is lost, and nothing was done. It also matches ErrInvalid.
 	ErrKey = api.ErrKey
-	// ErrErased: the log's key was destroyed on purpose, so its entries can never be read
+	// ErrErased means that the log's key was destroyed on purpose, so its entries can never be read
 	// again. It also matches ErrKey.
 	ErrErased = api.ErrErased
-	// ErrArchived: the store has moved an object to an archive storage class, and an operator
-	// must restore it; the text names it. No entry is lost by this. Is ErrInvalid too.
+	// ErrArchived means that the store has moved an object to an archive storage class, and an
+	// operator must restore it; the message names the object. No entry is lost. It also matches
+	// ErrInvalid.
 	ErrArchived = api.ErrArchived
-	// ErrReadOnly: the call would change something, or needs the writer, and the instance is
-	// read-only. Nothing was done. Is ErrInvalid too.
+	// ErrReadOnly means that the call would change something, or needs the writer, and the instance is
+	// read-only. Nothing was done. It also matches ErrInvalid.
 	ErrReadOnly = api.ErrReadOnly
-	// ErrNotAllowed: the caller's permissions do not cover the call. Nothing was
-	// done. It ends a Writer.
+	// ErrNotAllowed means that the caller's permissions do not cover the call. Nothing was done. It
+	// ends a Writer.
 	ErrNotAllowed = api.ErrNotAllowed
-	// ErrUnauthenticated: the token or certificate is missing, unknown, expired or
-	// revoked; the text says which. Is ErrNotAllowed too.
+	// ErrUnauthenticated means that the token or certificate is missing, unknown, expired or revoked;
+	// the message says which. It also matches ErrNotAllowed.
 	ErrUnauthenticated = api.ErrUnauthenticated
 )
 
 // The errors that carry details. Test for them with errors.As or errors.AsType.
 type (
-	// FencedError: a newer writer has opened the same producer, or has taken the log exclusively.
-	// Nothing was stored.
+	// FencedError reports that a newer writer has opened the same producer, or has taken the log
+	// exclusively. Nothing was stored.
 	//
 	// Its definition:
 	//
@@ -69,7 +70,7 @@ type (
 	//
 	//	func (e *FencedError) Error() string
 	FencedError = api.FencedError
-	// TailError: the tail was not where IfTail wanted it. Nothing was stored.
+	// TailError reports that the tail did not match IfTail. Nothing was stored.
 	//
 	// Its definition:
 	//
@@ -80,17 +81,17 @@ type (
 	//
 	//	func (e *TailError) Error() string
 	TailError = api.TailError
-	// TrimmedError: the LSN was trimmed; First is the first LSN left.
+	// TrimmedError reports that the LSN was trimmed; First is the oldest retained LSN.
 	//
 	// Its definition:
 	//
 	//	type TrimmedError struct {
-	//		LSN, First LSN // the LSN that was asked for, and the first that is left
+	//		LSN, First LSN // the LSN that was asked for, and the oldest retained one
 	//	}
 	//
 	//	func (e *TrimmedError) Error() string
 	TrimmedError = api.TrimmedError
-	// BeyondTailError: the position lies past the durable tail.
+	// BeyondTailError reports that a position is past the durable tail.
 	//
 	// Its definition:
 	//
@@ -103,44 +104,45 @@ type (
 	//
 	//	func (e *BeyondTailError) Error() string
 	BeyondTailError = api.BeyondTailError
-	// SequenceError: a batch did not continue its producer's sequence; most
-	// likely, two writers use one producer name. Nothing was stored.
+	// SequenceError reports that a batch did not continue its producer's sequence; most likely, two
+	// writers use one producer name. Nothing was stored.
 	//
 	// Its definition:
 	//
 	//	type SequenceError struct {
 	//		Have     uint64 // the first sequence of the batch
 	//		Last     uint64 // the producer's last stored sequence
-	//		Conflict bool   // Have is stored, with other bytes
+	//		Conflict bool   // Have is already stored, with different bytes
 	//	}
 	//
 	//	func (e *SequenceError) Error() string
 	SequenceError = api.SequenceError
-	// LimitError: something is over a limit, or a batch can't be one batch.
+	// LimitError reports that a limit was exceeded, or that the entries do not fit in one batch.
 	// Nothing was done.
 	//
 	// Its definition:
 	//
 	//	type LimitError struct {
-	//		What         string // what is limited, for people
+	//		What         string // what is limited, in human-readable form
 	//		Limit, Value uint64 // the most that is allowed, and what the call needed
 	//	}
 	//
 	//	func (e *LimitError) Error() string
 	LimitError = api.LimitError
-	// StaleError: another client changed the configuration in the meantime, or has saved a newer snapshot.
+	// StaleError reports that another client changed the configuration in the meantime, or has saved a
+	// newer snapshot.
 	//
 	// Its definition:
 	//
 	//	type StaleError struct {
-	//		What       string // what has changed, for people
+	//		What       string // what has changed, in human-readable form
 	//		Have, Want uint64 // the caller's version, and the current one
 	//	}
 	//
 	//	func (e *StaleError) Error() string
 	StaleError = api.StaleError
-	// WrongClusterError: another cluster answers at the address that was
-	// dialled. Nothing was done.
+	// WrongClusterError reports that a different cluster answers at the address that was dialled.
+	// Nothing was done.
 	//
 	// Its definition:
 	//
@@ -150,7 +152,7 @@ type (
 	//
 	//	func (e *WrongClusterError) Error() string
 	WrongClusterError = api.WrongClusterError
-	// BusyError: the service is overloaded; nothing was done. Is ErrUnavailable.
+	// BusyError reports that the service is overloaded. Nothing was done. It matches ErrUnavailable.
 	//
 	// Its definition:
 	//
@@ -163,7 +165,7 @@ type (
 	//
 	//	func (e *BusyError) Unwrap() error
 	BusyError = api.BusyError
-	// HeldError: a hold forbids the trim or the deletion. Nothing was done.
+	// HeldError reports that a hold prevents the trim or the deletion. Nothing was done.
 	//
 	// Its definition:
 	//
@@ -174,8 +176,8 @@ type (
 	//
 	//	func (e *HeldError) Error() string
 	HeldError = api.HeldError
-	// LevelError: the call needs a higher feature level than the cluster is at;
-	// wpd cluster upgrade, or a node's UpgradeCluster, raises it. Nothing was done.
+	// LevelError reports that the call needs a higher feature level than the cluster has. To raise the
+	// level, run wpd cluster upgrade or call a node's UpgradeCluster. Nothing was done.
 	//
 	// Its definition:
 	//
@@ -185,8 +187,8 @@ type (
 	//
 	//	func (e *LevelError) Error() string
 	LevelError = api.LevelError
-	// DataLossError: a range of acknowledged entries can't be read any more. The entries before
-	// and after it can.
+	// DataLossError reports that a range of acknowledged entries can no longer be read. The entries
+	// before and after it are still readable.
 	//
 	// Its definition:
 	//

@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// FilterCounts says what became of the entries that a filter has scanned. Each is in at most one of
+// FilterCounts counts, by outcome, the entries that a filter has scanned. Each is in at most one of
 // Matched, MissingField, NotJSON and Failed. For the rest, the expression was false.
 //
 // Its definition:
@@ -29,19 +29,20 @@ type FilterCounts = api.FilterCounts
 //
 //	json.status >= 500 && headers["region"] == "eu"
 //
-// The service evaluates it, so only matches travel. An entry that lacks a field or is not JSON
-// does not match, and Reader.Counts counts it. Limit counts matches, and Last counts all entries.
-// The empty expression means no filter. docs/use/query.md has the details.
+// The service evaluates it, so only matching entries are sent to the client. An entry that lacks a
+// field or is not JSON does not match, and Reader.Counts counts it. Limit counts matches, and Last
+// counts all entries. The empty expression means no filter. docs/use/query.md has the details.
 //
-// Opening the reader gives ErrInvalid if the expression is wrong, or the node is too old to filter.
-// Reading gives ErrInvalid if the expression costs too much for the entry at Reader.Position.
+// Opening the reader fails with ErrInvalid if the expression is invalid, or the node is too old to
+// filter. Reading fails with ErrInvalid if the expression is too expensive to evaluate for the
+// entry at Reader.Position.
 func Where(expression string) ReadOption { return func(o *readopts.Options) { o.Where = expression } }
 
 // CountOnly returns no entries. When the reader has ended, Reader.Counts has the number of matches.
 func CountOnly() ReadOption { return func(o *readopts.Options) { o.CountOnly = true } }
 
-// Counts says what became of the entries scanned so far, including matches that Next has yet to
-// return. It is zero without Where and CountOnly.
+// Counts returns the counts, by outcome, of the entries scanned so far, including matches that Next
+// has yet to return. It is zero without Where and CountOnly.
 func (r *Reader) Counts() FilterCounts {
 	if r.filter == nil {
 		return FilterCounts{}

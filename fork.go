@@ -6,7 +6,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// ForkInfo says where a log was forked; see LogInfo.Fork. It is zero for a log that is no fork.
+// ForkInfo says where a log was forked; see LogInfo.Fork. It is zero for a log that is not a fork.
 //
 // Its definition:
 //
@@ -16,8 +16,8 @@ import (
 //		Source   string
 //		SourceID LogID
 //		At       LSN // the LSN of its first own entry
-//		// SharedBytes is about how many stored bytes hold the entries left before At. They are
-//		// not part of LogInfo.Bytes.
+//		// SharedBytes is the approximate stored size of the retained entries before At. They are not part
+//		// of LogInfo.Bytes.
 //		SharedBytes uint64
 //	}
 type ForkInfo = api.ForkInfo
@@ -27,8 +27,9 @@ type ForkOptions struct {
 	// At is the LSN of the fork's first own entry. 0 means the tail, so that the fork has all
 	// entries that were acknowledged before the call.
 	//
-	// A transaction whose marker is at At or later is aborted in the fork, unless a snapshot that the fork gets
-	// includes it. The fork then begins after the marker, or is refused if other entries lie before that.
+	// A transaction whose marker has an LSN of At or higher is aborted in the fork, unless the fork inherits a
+	// snapshot that includes it. The fork then begins after the marker, or is refused if other entries lie
+	// before that.
 	At LSN
 	// Config is the fork's configuration. nil means the source's, with its retention limits.
 	Config *LogConfig

@@ -9,7 +9,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// ErrGCPaused refuses a cycle while garbage collection is paused. Nothing was done.
+// ErrGCPaused is returned when a cycle is requested while garbage collection is paused. Nothing was
+// done.
 var ErrGCPaused = api.ErrGCPaused
 
 // The types of garbage collection and of [Client.Usage].
@@ -73,15 +74,16 @@ type (
 	//		PurgedItems uint64
 	//	}
 	GCReport = api.GCReport
-	// GCPlan sums up what a cycle would delete. The bucket would shrink by about Bytes - CopiedBytes.
+	// GCPlan summarizes what a cycle would delete. The bucket would shrink by about Bytes -
+	// CopiedBytes.
 	//
 	// Its definition:
 	//
 	//	type GCPlan struct {
-	//		// Objects and Bytes would be deleted, after CopiedBytes of them were written again.
+	//		// Objects and Bytes would be deleted, after CopiedBytes of them are rewritten.
 	//		Objects, Bytes, CopiedBytes uint64
-	//		// Skipped says which parts of the bucket could not be judged, because they are damaged.
-	//		// It has the first hundred.
+	//		// Skipped lists the first 100 parts of the bucket that could not be checked because they are
+	//		// damaged.
 	//		Skipped []string
 	//	}
 	GCPlan = api.GCPlan
@@ -91,9 +93,9 @@ type (
 	//
 	//	type Garbage struct {
 	//		Key    string // in the bucket
-	//		Reason string // for people
+	//		Reason string // human-readable
 	//		Bytes  uint64
-	//		// CopiedBytes estimates how much of it the cycle writes again first: the live entries of
+	//		// CopiedBytes estimates how much of it the cycle rewrites before deleting it: the live entries of
 	//		// a fragment or a pack, and all of a current checkpoint.
 	//		CopiedBytes uint64
 	//	}
@@ -104,8 +106,8 @@ type (
 	//
 	//	type Usage struct {
 	//		Bucket string // its URL, without secrets
-	//		// Space is the total. Beyond the logs, it has indexes, checkpoints, deleted logs, the trash and
-	//		// objects that wait to be deleted.
+	//		// Space is the total. Besides the logs, it includes indexes, checkpoints, deleted logs, the trash
+	//		// and objects that wait to be deleted.
 	//		Space
 	//		// ReclaimableObjects is how many objects a whole cycle would delete, apart from the two
 	//		// checkpoints that it replaces.
@@ -155,7 +157,7 @@ type (
 	//		Bytes uint64
 	//		// LiveBytes is the size of the batches that are neither trimmed nor expired, as stored.
 	//		LiveBytes uint64
-	//		// ReclaimableBytes is by how much a whole cycle would lower Bytes.
+	//		// ReclaimableBytes is how much a full cycle would reduce Bytes.
 	//		ReclaimableBytes uint64
 	//		// Objects counts an object for every log that has entries in it, and once in the total.
 	//		Objects uint64
@@ -179,8 +181,8 @@ func (c *Client) GCStatus(ctx context.Context) (GCStatus, error) {
 	return s.GCStatus(ctx)
 }
 
-// SetGCPaused pauses or resumes compaction and deletion on all nodes. A pause outlasts
-// restarts. Requests to the bucket that are under way still complete. Errors: *LevelError.
+// SetGCPaused pauses or resumes compaction and deletion on all nodes. A pause persists across
+// restarts. Requests to the bucket that are in flight still complete. Errors: *LevelError.
 func (c *Client) SetGCPaused(ctx context.Context, paused bool) error {
 	s, err := c.collector()
 	if err != nil {
@@ -189,10 +191,10 @@ func (c *Client) SetGCPaused(ctx context.Context, paused bool) error {
 	return s.SetGCPaused(ctx, paused)
 }
 
-// RunGC does a whole cycle of retention, compaction and garbage collection for the whole
-// cluster, and returns when the space is free. Nodes do the same in the background, so few
-// programs need it. The cycle stops when ctx ends or the node closes. What it did stays done,
-// and is in the report if it failed. Errors: ErrGCPaused, *LevelError.
+// RunGC runs a full cycle of retention, compaction and garbage collection for the whole cluster,
+// and returns when the space is free. Nodes do the same in the background, so few programs need it.
+// The cycle stops when ctx ends or the node closes. Completed work is not undone, and is in the
+// report even if the cycle fails. Errors: ErrGCPaused, *LevelError.
 //
 // Unlike the background cycles, it first empties the trash. [KeepTrash] prevents that.
 func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
@@ -203,13 +205,13 @@ func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 	return s.RunGC(ctx)
 }
 
-// KeepTrash returns a context with which RunGC, StartGC and PlanGC leave the items of the trash that are
-// within its window.
+// KeepTrash returns a context that makes RunGC, StartGC and PlanGC keep the trash items that have not
+// expired yet.
 func KeepTrash(ctx context.Context) context.Context {
 	return trashcall.WithCycle(ctx, trashcall.Cycle{KeepTrash: true})
 }
 
-// StartGC begins the cycle of RunGC, and does not wait for it. GCStatus tells when it has
+// StartGC starts the same cycle as RunGC, but does not wait for it. GCStatus reports when it has
 // ended and whether it failed. Errors: ErrGCPaused, *LevelError.
 func (c *Client) StartGC(ctx context.Context) error {
 	s, err := c.collector()
@@ -219,9 +221,9 @@ func (c *Client) StartGC(ctx context.Context) error {
 	return s.StartGC(ctx)
 }
 
-// PlanGC is a dry run of RunGC: it calls each for every object that the cycle would delete,
-// and changes nothing. It also works while collection is paused. each may be nil. Its error
-// ends the call, and is returned. Errors: *LevelError.
+// PlanGC is a dry run of RunGC: it calls each for every object that the cycle would delete, and
+// changes nothing. It also works while collection is paused. The function each may be nil. If it
+// returns an error, PlanGC stops and returns that error. Errors: *LevelError.
 func (c *Client) PlanGC(ctx context.Context, each func(Garbage) error) (GCPlan, error) {
 	s, err := c.collector()
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 )
 
 type (
-	// Compaction is the part of a LogConfig that makes a log keep only the last entry of each key.
-	// Durations count from the append time, in whole microseconds. Any but the zero value needs feature level 5.
+	// Compaction is the part of a LogConfig that makes a log keep only the last entry of each key. Durations
+	// count from the append time, in whole microseconds. Any non-zero value needs feature level 5.
 	//
 	// Its definition:
 	//
@@ -18,11 +18,12 @@ type (
 	//		// entries keep their LSNs and times. Entries without a key stay. Retention limits apply as well.
 	//		Enabled bool
 	//		// TombstoneAge is how long a tombstone stays after the cleaning that first passed it. A reader that
-	//		// takes longer for the log may miss a deletion. 0 means 24 hours. Kafka: delete.retention.ms.
+	//		// takes longer than that to read the log may miss a deletion. 0 means 24 hours. Kafka:
+	//		// delete.retention.ms.
 	//		TombstoneAge time.Duration
-	//		// MinLag is how long an entry stays uncleaned at least. Kafka: min.compaction.lag.ms.
+	//		// MinLag is the minimum time that an entry stays uncleaned. Kafka: min.compaction.lag.ms.
 	//		MinLag time.Duration
-	//		// MaxLag makes cleaning due once an uncleaned entry is that old, whatever DirtyRatio says. It is
+	//		// MaxLag makes cleaning due once an uncleaned entry is that old, regardless of DirtyRatio. It is
 	//		// at least MinLag; 0 means no limit. Kafka: max.compaction.lag.ms.
 	//		MaxLag time.Duration
 	//		// DirtyRatio makes cleaning due once that share of the log's bytes is uncleaned. It is at most 1,
@@ -30,7 +31,7 @@ type (
 	//		DirtyRatio float64
 	//	}
 	Compaction = api.Compaction
-	// CleaningInfo is the part of a LogInfo that says how far compaction by key has got.
+	// CleaningInfo is the part of a LogInfo that reports the progress of compaction by key.
 	//
 	// Its definition:
 	//
@@ -40,7 +41,7 @@ type (
 	//		// Entries and Bytes are what the last cleaning kept, and Time is when it ended.
 	//		Entries, Bytes uint64
 	//		Time           time.Time
-	//		// UncleanedBytes is about how many stored bytes hold the entries from To on.
+	//		// UncleanedBytes is the approximate stored size of the entries from To on.
 	//		UncleanedBytes uint64
 	//		// DroppedTombstone is the highest LSN of a tombstone that was removed for its age; 0 if none was.
 	//		// A reader that resumes at or below it may miss a deletion.
@@ -53,14 +54,14 @@ type (
 )
 
 // Keyed returns an entry with a key. In a compacted log it replaces the earlier entries of that key.
-// Any bytes are a key, also none. The key is stored as the header "kafka.key", so it counts towards
-// the limit of the headers, and Kafka consumers get it as the record's key.
+// A key can be any bytes, and may be empty. The key is stored as the header "kafka.key", so it
+// counts towards the limit of the headers, and Kafka consumers get it as the record's key.
 func Keyed(key, data []byte, headers ...Header) Entry {
 	return Entry{Headers: slices.Concat([]Header{fragment.KeyHeader(key)}, headers), Data: data}
 }
 
 // Tombstone returns an entry that deletes a key. Kafka consumers get a null value. Its last header
-// marks it, so pass any further headers here, and append none to the result.
+// marks it, so pass any further headers here, and do not append any to the result.
 func Tombstone(key []byte, headers ...Header) Entry {
 	return Entry{Headers: slices.Concat([]Header{fragment.KeyHeader(key)}, headers, []Header{fragment.TombstoneHeader()})}
 }

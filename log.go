@@ -16,8 +16,8 @@ import (
 )
 
 // Log is the handle of one log. It is bound to the log's id: once the log is deleted, every call
-// returns ErrDeleted, even if a new log has the name. A handle needs no closing. After
-// Client.Close, its calls return ErrClosed. Safe for concurrent use.
+// returns ErrDeleted, even if a new log has the name. A handle does not need to be closed. After
+// Client.Close, its calls return ErrClosed. It is safe for concurrent use.
 type Log struct {
 	client *Client
 	name   string
@@ -26,11 +26,11 @@ type Log struct {
 	reads  *logReads
 }
 
-// Name is the log's name.
+// Name returns the log's name.
 func (l *Log) Name() string { return l.name }
 
-// ID is the log's id, which no other log of its cluster will ever have. To tell logs of different buckets
-// apart, see CheckOrigin.
+// ID returns the log's id, which no other log of its cluster will ever have. To tell logs of different
+// buckets apart, see CheckOrigin.
 func (l *Log) ID() LogID { return l.id }
 
 // Info describes the log as it is now. The log's size comes from the object store. Errors:
@@ -60,14 +60,14 @@ func (l *Log) Configure(ctx context.Context, change func(*LogConfig)) error {
 }
 
 // Tail returns the durable tail: the LSN after the last durable entry, or 1 for a log that never
-// had one. It takes only the options for freshness: AtLeast, Linearizable and MaxLag. Errors:
+// had one. It accepts only the freshness options: AtLeast, Linearizable and MaxLag. Errors:
 // ErrInvalid (another option), ErrUnavailable (older than MaxLag), ErrDeleted.
 func (l *Log) Tail(ctx context.Context, opts ...ReadOption) (LSN, error) {
 	return l.tail(ctx, false, opts)
 }
 
-// Stable is Tail, but returns the first LSN of the oldest open transaction if there is one. Readers
-// get no entry from there on until that transaction ends.
+// Stable is like Tail, but returns the first LSN of the oldest open transaction if there is one.
+// Readers get no entry from there on until that transaction ends.
 func (l *Log) Stable(ctx context.Context, opts ...ReadOption) (LSN, error) {
 	return l.tail(ctx, true, opts)
 }
@@ -85,11 +85,11 @@ func (l *Log) tail(ctx context.Context, stable bool, opts []ReadOption) (LSN, er
 	return l.awaitTail(ctx, level)
 }
 
-// Trim drops all entries before an LSN; it is durable on return. Trimming
-// less than is trimmed already does nothing. It drops less if a large value
-// that ends at before or later, or is still being appended, begins earlier. Errors: *BeyondTailError,
-// *HeldError (also if the newest snapshot needs the entries), ErrDeleted.
-// A primary uses Writer.Trim instead, which a successor fences.
+// Trim drops all entries before an LSN; it is durable on return. It does nothing if those entries are
+// already trimmed. It does not split a large value: it drops less if a value begins earlier and
+// either ends at or after that LSN or is still being appended. Errors: *BeyondTailError, *HeldError
+// (also if the newest snapshot needs the entries), ErrDeleted. A primary should use Writer.Trim
+// instead, which fails once a newer writer has fenced it.
 func (l *Log) Trim(ctx context.Context, before LSN) error {
 	if err := l.client.check(); err != nil {
 		return err
@@ -197,7 +197,8 @@ func (l *Log) Read(ctx context.Context, p Position, opts ...ReadOption) iter.Seq
 	}
 }
 
-// logReads is what a Log knows of the readers that were opened through it. Safe for concurrent use.
+// logReads is what a Log knows of the readers that were opened through it. It is safe for
+// concurrent use.
 type logReads struct {
 	mu sync.Mutex
 	// reached has the highest position of a reader in each incarnation of the cluster. It stays
@@ -273,14 +274,14 @@ func (s *logReads) noteValueError(lsn LSN, err error) {
 	}
 }
 
-// ErrNoEntry is the error of Log.Get for an LSN within the log that has no entry. Compaction by key has
-// removed it, or it belongs to a transaction's marker, to an aborted transaction, or to a chunk of a large value.
+// ErrNoEntry is returned by Log.Get for an LSN within the log that has no entry. Compaction by key has removed
+// it, or it belongs to a transaction's marker, to an aborted transaction, or to a chunk of a large value.
 var ErrNoEntry = errors.New("no entry")
 
-// Get returns the entry at an LSN, in memory of its own. It takes only the options for freshness: AtLeast,
-// Linearizable and MaxLag. Errors: *TrimmedError; *BeyondTailError (the log has not reached the LSN);
-// ErrNoEntry; *OpenTransactionError (AtLeast(lsn) waits for the transaction instead); *DataLossError;
-// *LargeValueError (OpenValue reads those too); ErrInvalid (LSN 0, or another option); ErrUnavailable; ErrDeleted.
+// Get returns the entry at an LSN, in its own memory. It accepts only the freshness options: AtLeast, Linearizable
+// and MaxLag. Errors: *TrimmedError; *BeyondTailError (the log has not reached the LSN); ErrNoEntry;
+// *OpenTransactionError (AtLeast(lsn) waits for the transaction instead); *DataLossError; *LargeValueError
+// (OpenValue reads those too); ErrInvalid (LSN 0, or another option); ErrUnavailable; ErrDeleted.
 func (l *Log) Get(ctx context.Context, lsn LSN, opts ...ReadOption) (Entry, error) {
 	o := makeOptions(opts)
 	level := o.Request.Level
@@ -343,8 +344,8 @@ func (l *Log) get(ctx context.Context, lsn LSN, given readopts.Options) (Entry, 
 	return Entry{}, fmt.Errorf("%w at LSN %d of log %q: it belongs to a transaction's marker, or was aborted", ErrNoEntry, lsn, l.name)
 }
 
-// Durability says when a log's appends are acknowledged, and what an Ack rests on:
-// [DurabilityBucket] or [DurabilityJournal].
+// Durability says when a log's appends are acknowledged, and where the entries of an Ack are
+// durable: [DurabilityBucket] or [DurabilityJournal].
 //
 // Its definition:
 //
@@ -362,7 +363,8 @@ const (
 	DurabilityJournal = api.DurabilityJournal
 )
 
-// ParseDurability returns the durability of a name: bucket or journal. Errors: ErrInvalid.
+// ParseDurability returns the durability with the given name: bucket or journal. Errors:
+// ErrInvalid.
 func ParseDurability(name string) (Durability, error) { return api.ParseDurability(name) }
 
 // WaitUploaded waits until the entry at an LSN, and all before it, are in the bucket. It
@@ -380,7 +382,8 @@ func (l *Log) WaitUploaded(ctx context.Context, lsn LSN) error {
 	return err
 }
 
-// Durability says what the entry's acknowledgement rests on, once Wait has returned without an error.
+// Durability reports where the entry was durable when it was acknowledged. It is valid once Wait has
+// returned without an error.
 func (p *Pending) Durability() Durability {
 	select {
 	case <-p.batch.done:

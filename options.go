@@ -49,14 +49,15 @@ type writerOptions struct {
 // ordinary writers until Log.ReleaseExclusive, even after Close.
 func Exclusive() WriterOption { return func(o *writerOptions) { o.exclusive = true } }
 
-// ExclusiveAt is Exclusive for a writer with a term of its own, such as a database's epoch.
-// If the log has seen a higher term, the open gets a *FencedError and fences no writer. Of equal
-// terms the last to open wins. A log's term never falls, also not by ReleaseExclusive or a
-// recovery, and Exclusive counts as term 0. A higher term needs feature level 4 (*LevelError).
+// ExclusiveAt is like Exclusive, but for a writer with a term of its own, such as a database's
+// epoch. If the log has seen a higher term, opening fails with a *FencedError and fences no writer.
+// Among writers with equal terms, the last to open wins. A log's term never decreases, not even
+// after ReleaseExclusive or a recovery, and Exclusive counts as term 0. A higher term needs feature
+// level 4 (*LevelError).
 func ExclusiveAt(term uint32) WriterOption { return ExclusiveAt64(uint64(term)) }
 
-// ExclusiveAt64 is ExclusiveAt for a term of 64 bits, such as Raft's. Both give the same term of the log, which
-// is LogInfo.Term. A term above math.MaxUint32 needs feature level 7 (*LevelError).
+// ExclusiveAt64 is like ExclusiveAt, but takes a 64-bit term, such as Raft's. Both set the same term of the
+// log, which is LogInfo.Term. A term above math.MaxUint32 needs feature level 7 (*LevelError).
 func ExclusiveAt64(term uint64) WriterOption {
 	return func(o *writerOptions) { o.exclusive, o.term = true, term }
 }
@@ -97,11 +98,11 @@ type appendOptions struct {
 	awaitsChunks bool // and is not sent yet: see value_async.go
 }
 
-// IfTail stores the entries only if the first of them gets this LSN, and
-// refuses them with a *TailError otherwise. 1 asks for an empty log; 0 is
-// ErrInvalid. After a read, pass Reader.Position: the LSN after the last entry may be taken by
-// a transaction's marker or aborted entries, which no reader gets. To pipeline conditional
-// batches, see Writer.AppendBatchAsync.
+// IfTail stores the entries only if the first of them gets this LSN, and refuses them with a
+// *TailError otherwise. IfTail(1) requires an empty log; IfTail(0) fails with ErrInvalid. After a
+// read, pass Reader.Position: the LSN after the last entry may be taken by a transaction's marker
+// or aborted entries, which readers never see. To pipeline conditional batches, see
+// Writer.AppendBatchAsync.
 func IfTail(lsn LSN) AppendOption {
 	return func(o *appendOptions) { o.conditional, o.ifTail = true, lsn }
 }
@@ -109,14 +110,14 @@ func IfTail(lsn LSN) AppendOption {
 // A ReadOption changes what a read returns.
 type ReadOption func(*readopts.Options)
 
-// To ends the read before this LSN. 0 means no end. Any read ends at the
-// durable tail, too, unless it follows. In a compacted log, a read that ends before
-// LogInfo.Cleaning.To lacks the keys that have a newer value after its end: see ReplacedValuesError.
+// To ends the read before this LSN. 0 means no limit. Any read ends at the durable tail, too, unless
+// it follows. In a compacted log, a read that ends before LogInfo.Cleaning.To lacks the keys that
+// have a newer value after its end: see ReplacedValuesError.
 func To(lsn LSN) ReadOption { return func(o *readopts.Options) { o.Request.To = lsn } }
 
-// Until ends the read before the first entry that was appended at t or later.
-// A read that follows ends once the service's clock has reached t and all earlier
-// entries are returned. The zero time means no end. For compacted logs, see To.
+// Until ends the read before the first entry that was appended at t or later. A read that follows
+// ends once the service's clock has reached t and all earlier entries are returned. The zero time
+// means no limit. For compacted logs, see To.
 func Until(t time.Time) ReadOption {
 	return func(o *readopts.Options) {
 		o.Request.Until = 0
@@ -126,22 +127,23 @@ func Until(t time.Time) ReadOption {
 	}
 }
 
-// Limit ends the read after n entries. 0 means no end.
+// Limit ends the read after n entries. 0 means no limit.
 func Limit(n uint64) ReadOption { return func(o *readopts.Options) { o.Request.Limit = n } }
 
-// Follow waits at the durable tail, and goes on as entries become durable. After the last entry
-// of a log that was closed over HTTP, the read ends with ErrLogClosed.
+// Follow waits at the durable tail, and returns new entries as they become durable. After the last
+// entry of a log that was closed over HTTP, the read ends with ErrLogClosed.
 func Follow() ReadOption { return func(o *readopts.Options) { o.Request.Follow = true } }
 
 // AtLeast waits until the entry at this LSN is durable and visible. Pass the LSN of an append to
 // read your own writes. 0 means not to wait.
 func AtLeast(lsn LSN) ReadOption { return func(o *readopts.Options) { o.Request.Level.AtLeast = lsn } }
 
-// Linearizable sees every entry that was acknowledged to any client before the call, and a later
-// linearizable call never sees less. The log's writer must confirm the tail. If it is unreachable
-// and not replaced within some seconds, the call fails with ErrUnavailable. Without Follow, a read
-// ends at the tail that the log had when the read began. If transactions were open then, it waits
-// for them, and its Position passes their markers, unless a later entry comes first.
+// Linearizable makes a read see every entry that was acknowledged to any client before the call,
+// and a later linearizable call never sees less. The log's writer must confirm the tail. If it is
+// unreachable and not replaced within some seconds, the call fails with ErrUnavailable. Without
+// Follow, a read ends at the tail that the log had when the read began. If transactions were open
+// then, it waits for them, and its Position moves past their markers, unless a later entry comes
+// first.
 func Linearizable() ReadOption {
 	return func(o *readopts.Options) { o.Request.Level.Linearizable = true }
 }

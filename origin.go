@@ -14,11 +14,12 @@ import (
 var ErrOtherLog = errors.New("the state does not belong to this log")
 
 // CheckOrigin is for a program that keeps state on its own disk. It checks that the state was built from this
-// log's entries before next, so that the program can read on with From(next). Neither the name nor the ID
-// shows that: other buckets have the same ones, and a restored backup gives LSNs out again.
+// log's entries before next, so that the program can resume reading with From(next). The log's name and ID do
+// not prove that: other buckets use the same names and IDs, and a restored backup reuses LSNs.
 //
 // Pass the origin that is stored with the state, and store the returned one before you apply further entries.
-// An origin is a short, opaque text. An empty state, whose next is 0 or 1, fits every log and needs none.
+// An origin is a short, opaque string. An empty state, whose next is 0 or 1, matches every log and needs no
+// origin.
 //
 // Errors: ErrOtherLog (the state is from another bucket, a deleted log of the same name or a fork's source,
 // or has entries that a restore has lost); ErrDeleted; ErrUnavailable.

@@ -10,7 +10,7 @@ import (
 )
 
 // pipeline holds a writer's producer, and the batches that have sequence numbers of that producer,
-// in order. Not safe for concurrent use.
+// in order. It is not safe for concurrent use.
 //
 // The writer sends the batches of flight in rounds, from front to back. After a failed attempt it
 // waits until every attempt is answered, and then starts a new round at the front. flight has at
@@ -100,23 +100,25 @@ func (p *pipeline) unsent() *batch {
 	return nil
 }
 
-// Pending is the future outcome of one AppendAsync, AppendBatchAsync or AppendValueAsync. Safe for concurrent use.
+// Pending is the future outcome of one AppendAsync, AppendBatchAsync or AppendValueAsync. It is safe for
+// concurrent use.
 type Pending struct {
 	batch *batch
 	index int // of the append's first entry in the batch
 	count int // of its entries
 }
 
-// Done is closed once the outcome is known, that is, once Wait won't block.
+// Done returns a channel that is closed once the outcome is known, that is, once Wait won't block.
 // Entries that share a batch share the channel.
 func (p *Pending) Done() <-chan struct{} { return p.batch.done }
 
 // Wait returns the entry's LSN, or the first of a batch, once it is durable. Errors: those of
-// Writer.Append; one that Is ErrUncertain and ctx.Err() if ctx ends first,
-// after which Wait may be called again.
+// Writer.Append; one that matches both ErrUncertain and ctx.Err() if ctx ends first, after which
+// Wait may be called again.
 func (p *Pending) Wait(ctx context.Context) (LSN, error) { return p.batch.wait(ctx, p.index) }
 
-// Ack is Wait, but returns the LSNs of all the append's entries, with their time and durability.
+// Ack is like Wait, but returns the LSNs of all the append's entries, with their time and
+// durability.
 func (p *Pending) Ack(ctx context.Context) (Ack, error) {
 	from, err := p.Wait(ctx)
 	if err != nil {

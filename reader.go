@@ -15,8 +15,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Reader reads the entries of a log in order, without a gap unless it has a filter
-// (see Where) or compaction by key has removed entries. Not safe for concurrent use.
+// Reader reads the entries of a log in order, without a gap unless it has a filter (see Where) or
+// compaction by key has removed entries. It is not safe for concurrent use.
 //
 // The Reader verifies each batch's checksums again when it opens the batch, so it never returns
 // bytes that were damaged in transit or in memory.
@@ -119,7 +119,8 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 // *MissedDeletionsError and *ReplacedValuesError.
 //
 // If ctx ends during a call, the error may match both ctx.Err() and ErrUnavailable. The error of a call
-// whose ctx had ended before does not match ErrUnavailable, so a loop that repeats after that one ends.
+// whose ctx had ended before does not match ErrUnavailable, so a loop that retries on ErrUnavailable
+// terminates.
 func (r *Reader) Next(ctx context.Context) (Entry, error) {
 	if r.filter != nil {
 		return r.nextMatch(ctx)
@@ -145,10 +146,9 @@ func (r *Reader) Next(ctx context.Context) (Entry, error) {
 	}
 }
 
-// NextBatch returns the entries that come next, at least one and at most
-// 1,000. The slice is used again by the next call; the entries in it may be
-// kept. With Where or CountOnly it may return none, so that the caller sees
-// Position advance while nothing matches. Errors: those of Next.
+// NextBatch returns the entries that come next, at least one and at most 1,000. The slice is reused
+// by the next call; the entries in it may be kept. With Where or CountOnly it may return none, so
+// that the caller sees Position advance while nothing matches. Errors: those of Next.
 func (r *Reader) NextBatch(ctx context.Context) ([]Entry, error) {
 	if r.filter != nil {
 		return r.nextMatches(ctx)
@@ -168,15 +168,15 @@ func (r *Reader) NextBatch(ctx context.Context) ([]Entry, error) {
 	return r.batch, nil
 }
 
-// Position is the LSN of the next entry. Pass it to From to resume the read, or to IfTail. In a
-// compacted log, the entry at that LSN may have been removed.
+// Position returns the LSN of the next entry. Pass it to From to resume the read, or to IfTail. In
+// a compacted log, the entry at that LSN may have been removed.
 func (r *Reader) Position() LSN { return r.pos }
 
 // Tail returns the durable tail as of the service's last response, and an upper bound on how old
 // that information was. The tail is 0 before the first response.
 func (r *Reader) Tail() (LSN, time.Duration) { return r.tail, r.age }
 
-// Close frees the reader; later calls return ErrClosed. Idempotent.
+// Close releases the reader; later calls return ErrClosed. It is safe to call more than once.
 func (r *Reader) Close() error {
 	if errors.Is(r.done, ErrClosed) {
 		return nil
@@ -400,14 +400,14 @@ type Position struct {
 
 // The two ends of a log.
 var (
-	Earliest = Position{}                   // the first entry left
+	Earliest = Position{}                   // the oldest retained entry
 	Tail     = Position{from: api.FromTail} // the durable tail: what is appended from now on
 )
 
-// From starts at an LSN; 0 is ErrInvalid.
+// From starts at an LSN. A read with From(0) fails with ErrInvalid.
 func From(lsn LSN) Position { return Position{from: api.FromLSN, value: uint64(lsn)} }
 
-// Last starts n entries before the durable tail, or at the first entry left.
+// Last starts n entries before the durable tail, or at the oldest retained entry.
 func Last(n uint64) Position { return Position{from: api.FromLast, value: n} }
 
 // At starts at the first entry that was appended at t or later. If t is in the future,
@@ -415,9 +415,10 @@ func Last(n uint64) Position { return Position{from: api.FromLast, value: n} }
 func At(t time.Time) Position { return Position{from: api.FromTime, time: t} }
 
 // OnCaughtUp calls f once, when the reader has returned all entries that the log had when the reader was opened.
-// With Follow, a replica can so replay a log, begin to serve, and keep following in one loop. With Linearizable,
+// With Follow, this lets a replica replay a log, start serving, and keep following in one loop. With Linearizable,
 // those entries include all that were acknowledged before. The reader then waits for transactions that were open,
-// and passes their markers. Otherwise it has caught up at the first open transaction, unless AtLeast asks for more.
+// and moves past their markers. Otherwise it has caught up at the first open transaction, unless AtLeast asks for
+// more.
 //
 // Next and NextBatch call f before they return or wait for a further entry, so the caller has processed the earlier
 // ones. f gets the reader's Position. It is also called if there is nothing to return, as in an empty log, but not

@@ -23,10 +23,10 @@ func (e *OpenTransactionError) Error() string {
 }
 
 // MissedDeletionsError says that compaction by key has removed tombstones before a reader got to
-// them. A table that was built from the earlier entries may keep deleted keys, and must be built
-// anew from Earliest. It is a warning, unless the read has Strict or Restore.
+// them. A table that was built from the earlier entries may keep deleted keys, and must be rebuilt
+// from Earliest. It is a warning, unless the read has Strict or Restore.
 type MissedDeletionsError struct {
-	LSN       LSN // where the reader stood
+	LSN       LSN // the reader's position
 	Tombstone LSN // the last one that has expired
 }
 
@@ -35,16 +35,18 @@ func (e *MissedDeletionsError) Error() string {
 }
 
 // Strict ends a read with an *OpenTransactionError, a *MissedDeletionsError or a *ReplacedValuesError
-// where it would otherwise only be warned. The reader's position stays before the entries that it lacks.
+// where it would otherwise only get a warning. The reader's position stays before the entries that it
+// lacks.
 func Strict() ReadOption { return func(o *readopts.Options) { o.Strict = true } }
 
-// OnWarning has Next and NextBatch call f with each warning of a read that is not Strict.
-// Without it, they are in Reader.Warnings, and are logged: see WithLogger.
+// OnWarning makes Next and NextBatch call f with each warning of a read that is not Strict. Without
+// it, warnings are in Reader.Warnings, and are logged: see WithLogger.
 func OnWarning(f func(error)) ReadOption { return func(o *readopts.Options) { o.OnWarning = &f } }
 
-// Warnings says, for people, why the read may lack entries: an open transaction has ended it, or
-// compaction has removed them (see Strict). It also describes likely mistakes in the expression of Where: a
-// field that no entry has had so far, or a number that is compared with a string. Check it before a commit.
+// Warnings returns human-readable messages that say why the read may lack entries: an open transaction has
+// ended it, or compaction has removed them (see Strict). It also describes likely mistakes in the
+// expression of Where: a field that no entry has had so far, or a number that is compared with a string.
+// Check it before a commit.
 func (r *Reader) Warnings() []string {
 	var all []string
 	if r.filter != nil {

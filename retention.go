@@ -18,8 +18,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// TrimBefore drops all entries that were appended before t, and returns the first LSN left.
-// It is durable on return. Errors: *HeldError (nothing is trimmed then), ErrDeleted.
+// TrimBefore drops all entries that were appended before t, and returns the oldest retained LSN. It
+// is durable on return. Errors: *HeldError (nothing is trimmed then), ErrDeleted.
 func (l *Log) TrimBefore(ctx context.Context, t time.Time) (LSN, error) {
 	r, err := serviceAs[api.Retention](l.client)
 	if err != nil {
@@ -28,10 +28,11 @@ func (l *Log) TrimBefore(ctx context.Context, t time.Time) (LSN, error) {
 	return r.TrimBefore(ctx, l.id, microsOf(t))
 }
 
-// Hold keeps the entries from an LSN on until Release: neither retention nor Trim drops
-// them, and the log can't be deleted. from 0 means the first LSN left; it may lie beyond
-// the tail. A hold of that name is moved. Names follow the rules for logs' names, and a log
-// has at most 256 holds. Errors: *TrimmedError, *LevelError, ErrInvalid, ErrDeleted.
+// Hold keeps the entries from an LSN on until Release: neither retention nor Trim drops them, and
+// the log can't be deleted. If from is 0, the hold starts at the oldest retained LSN; from may also
+// be beyond the tail. An existing hold with that name is moved. Names follow the rules for log
+// names, and a log has at most 256 holds. Errors: *TrimmedError, *LevelError, ErrInvalid,
+// ErrDeleted.
 func (l *Log) Hold(ctx context.Context, name string, from LSN) (Hold, error) {
 	r, err := serviceAs[api.Retention](l.client)
 	if err != nil {
@@ -49,17 +50,19 @@ func (l *Log) Release(ctx context.Context, name string) error {
 	return r.ReleaseHold(ctx, l.id, name)
 }
 
-// RecoveryHold is the name of the hold with which a recovery pauses retention. If it finds expired
-// entries, it puts the hold on every log that has a limit or an expiry, or is compacted by key.
+// RecoveryHold is the name of the hold that a recovery uses to pause retention. If the recovery
+// finds expired entries, it puts the hold on every log that has a limit or an expiry, or is
+// compacted by key.
 const RecoveryHold = api.RecoveryHold
 
 // releasesAtOnce lets the releases of many holds share their writes of the metadata.
 const releasesAtOnce = 32
 
-// ResumeRetention releases RecoveryHold on all logs, and returns their number. The next cycle removes what has
-// expired. It leaves out the logs that are still importing, because retention would remove what a restore has yet to
-// complete. It needs the permission metrics, and trim on those logs. With an error, the number is of the logs
-// that are known to be resumed, and the call can be repeated. Errors: ErrNotAllowed, *LevelError.
+// ResumeRetention releases RecoveryHold on all logs, and returns how many it resumed. The next cycle removes what
+// has expired. ResumeRetention skips logs that are still importing, because retention would remove what a restore
+// has yet to complete. It needs the metrics permission, and the trim permission on the logs that it resumes. After
+// an error, the count covers the logs that are known to be resumed, and the call can be repeated. Errors:
+// ErrNotAllowed, *LevelError.
 func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
 	r, err := serviceAs[api.Retention](c)
 	if err != nil {
@@ -114,8 +117,8 @@ func (c *Client) pausedLogs(ctx context.Context) (map[LogID]string, error) {
 
 // valueSpans remembers where the large values of an exclusive writer lie, so that its own trims do not
 // cut through one. A snapshot's boundary may lie between the chunks of a value that it does not include.
-// Each new value drops the spans that are trimmed, so their number follows the log's content.
-// Safe for concurrent use.
+// Each new value drops the spans that are trimmed, so their number follows the log's content. It is safe
+// for concurrent use.
 type valueSpans struct {
 	mu    sync.Mutex
 	spans []*valueSpan // in the order in which the appends began
@@ -163,10 +166,10 @@ func (s *valueSpans) trimPoint(before LSN) LSN {
 	return before
 }
 
-// Trim is Log.Trim for an exclusive writer: it trims only if the writer is not fenced. Once a successor's
-// Log.Writer has returned, no trim of this writer takes effect, however long it was delayed. It needs feature
-// level 6. Errors: *FencedError (it ends the writer), *BeyondTailError, *HeldError, *LevelError,
-// ErrInvalid (the writer is not exclusive, or the node is of an earlier release), ErrUnavailable, ErrUncertain,
+// Trim is like Log.Trim, but for an exclusive writer: it trims only if the writer is not fenced. Once a
+// successor's Log.Writer has returned, no trim of this writer takes effect, however long it was delayed. It
+// needs feature level 6. Errors: *FencedError (it ends the writer), *BeyondTailError, *HeldError, *LevelError,
+// ErrInvalid (the writer is not exclusive, or the node runs an earlier release), ErrUnavailable, ErrUncertain,
 // and the error that has ended the writer.
 //
 // If the trim would cut through a large value, it ends before the first chunk of that value.

@@ -21,7 +21,8 @@ import (
 // Its definition:
 //
 //	type SnapshotInfo struct {
-//		// Next is the LSN to read on from. The snapshot includes all entries before it, and no other.
+//		// Next is the LSN at which to continue reading. The snapshot includes all entries before it, and
+//		// no other.
 //		Next LSN
 //		// KeepFrom is the first LSN that the log keeps for the snapshot. It is Next, unless a large value
 //		// may begin before Next and end after it.
@@ -40,14 +41,15 @@ import (
 //	}
 type SnapshotInfo = api.SnapshotInfo
 
-// ErrSnapshotGone ends the read of a snapshot that was replaced by a newer one, or deleted. Discard what
-// was read, and open the newest snapshot again. Restore does that for you.
+// ErrSnapshotGone is returned when a snapshot is deleted, or replaced by a newer one, while it is being
+// read. Discard what was read, and open the newest snapshot again. Restore does that for you.
 var ErrSnapshotGone = errors.New("the snapshot was replaced or deleted while it was read")
 
 // snapshotWait bounds the wait for a node that lags behind the commit of a snapshot.
 const snapshotWait = time.Minute
 
-// Snapshots lists the log's snapshots, the newest last. The object store is not asked. Errors: ErrDeleted.
+// Snapshots lists the log's snapshots, the newest last. It makes no request to the object store. Errors:
+// ErrDeleted.
 func (l *Log) Snapshots(ctx context.Context) ([]SnapshotInfo, error) {
 	snapshots, err := serviceAs[api.Snapshots](l.client)
 	if err != nil {
@@ -66,9 +68,10 @@ func (l *Log) DeleteSnapshot(ctx context.Context, id LogID) error {
 	return snapshots.DeleteSnapshot(ctx, l.id, id)
 }
 
-// OpenSnapshot opens the log's newest snapshot; Close it when done. ctx also bounds the reads of the
-// snapshot. It is pinned, so newer snapshots do not replace it until Close, and for up to a minute after that.
-// To restore it and read on, use Restore instead. Errors: ErrNotFound (the log has none), ErrDeleted, ErrKey.
+// OpenSnapshot opens the log's newest snapshot; Close it when done. ctx also bounds the reads of the snapshot.
+// It is pinned, so newer snapshots do not replace it until Close, and for up to a minute after that. To
+// restore it and continue reading, use Restore instead. Errors: ErrNotFound (the log has none), ErrDeleted,
+// ErrKey.
 func (l *Log) OpenSnapshot(ctx context.Context) (*Snapshot, error) {
 	// Unlike Restore, the caller may be unable to start again, so the pin cannot wait.
 	pin := func(x SnapshotInfo) {
@@ -107,7 +110,7 @@ func (l *Log) openNewestSnapshot(ctx context.Context, to LSN, chosen func(Snapsh
 }
 
 // Snapshot reads the bytes of a snapshot. It verifies their length and checksum before it returns
-// the last of them. Not safe for concurrent use.
+// the last of them. It is not safe for concurrent use.
 type Snapshot struct {
 	info    SnapshotInfo
 	ctx     context.Context
@@ -119,7 +122,7 @@ type Snapshot struct {
 	lent    bool         // to the function of Restore, which need not close it
 }
 
-// Info describes the snapshot. Read on with From(s.Info().Next).
+// Info describes the snapshot. Continue reading with From(s.Info().Next).
 func (s *Snapshot) Info() SnapshotInfo { return s.info }
 
 func (s *Snapshot) open() error {
@@ -187,7 +190,8 @@ func (s *Snapshot) lost(cause error) error {
 }
 
 // Read implements io.Reader. Errors: io.EOF at the end; ErrSnapshotGone; *DataLossError, whose LSNs count the
-// snapshot's chunks; ErrDeleted; ErrClosed; the context's; ErrUnavailable, after which the call may be repeated.
+// snapshot's chunks; ErrDeleted; ErrClosed; the context's error; ErrUnavailable, after which the call may be
+// repeated.
 func (s *Snapshot) Read(p []byte) (int, error) {
 	if s.err != nil {
 		return 0, s.err
@@ -196,7 +200,8 @@ func (s *Snapshot) Read(p []byte) (int, error) {
 	return n, s.noteMismatch(err)
 }
 
-// WriteTo implements io.WriterTo, which spares io.Copy a copy. Errors: those of Read and of w.
+// WriteTo implements io.WriterTo, so io.Copy needs no intermediate buffer. Errors: those of Read
+// and of w.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	if s.err != nil {
 		return 0, s.err
@@ -213,8 +218,8 @@ func (s *Snapshot) noteMismatch(err error) error {
 	return s.err
 }
 
-// Close frees the snapshot's reader; later calls return ErrClosed. Idempotent.
-// Under Restore it does nothing, because the Reader verifies and frees the snapshot.
+// Close releases the snapshot's reader; later calls return ErrClosed. It is safe to call more than
+// once. Under Restore it does nothing, because the Reader verifies and frees the snapshot.
 func (s *Snapshot) Close() error {
 	if s.lent {
 		return nil

@@ -15,7 +15,7 @@ import (
 )
 
 // Restore makes a reader use the log's snapshots. It calls load, which must replace the program's whole
-// state by the snapshot, and then returns the entries after that snapshot. It does so:
+// state with the snapshot, and then returns the entries after that snapshot. It does so:
 //
 //   - when it is opened at Earliest or From(1), if the log has a snapshot;
 //   - whenever the entries at its position are trimmed, for example because a replica has fallen behind;
@@ -27,10 +27,10 @@ import (
 // Newer snapshots then neither replace it nor trim the entries after it. That needs feature level 7.
 //
 // load runs inside Log.Reader, Next or NextBatch, whose ctx bounds it. If load fails, that call returns the error,
-// and the state is of no use until a later load has succeeded. If entries are trimmed and no snapshot includes
-// them, the error is a *TrimmedError, also at Earliest. For tombstones it is a *MissedDeletionsError, also without
-// Strict. A damaged snapshot is an error too. With To, only snapshots up to that LSN count.
-// Other positions than Earliest and From are ErrInvalid, and so are Until, Limit, filters and cursors.
+// and the state must not be used until a later load has succeeded. If entries are trimmed and no snapshot includes
+// them, the error is a *TrimmedError, even at Earliest. For tombstones it is a *MissedDeletionsError, even without
+// Strict. A damaged snapshot is an error too. With To, only snapshots up to that LSN count. Positions other than
+// Earliest and From fail with ErrInvalid, and so do Until, Limit, filters and cursors.
 func Restore(load func(*Snapshot) error) ReadOption {
 	erased := func(s any) error { return load(s.(*Snapshot)) }
 	return func(o *readopts.Options) { o.Restore = &erased }

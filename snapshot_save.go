@@ -26,17 +26,18 @@ const (
 // A Boundary says which entries a snapshot includes. Make one with Through or Before.
 type Boundary struct{ next LSN }
 
-// Through is for a state that includes the entry at last, and all before it. Pass the LSN of the last entry
-// that was applied, or 0 if none was.
+// Through returns the boundary of a state that includes the entry at last, and all before it. Pass the LSN
+// of the last entry that was applied, or 0 if none was.
 func Through(last LSN) Boundary { return Boundary{next: last + 1} }
 
-// Before is for a state that includes the entries before next, but not the one at next. Pass Reader.Position or Ack.To.
+// Before returns the boundary of a state that includes the entries before next, but not the one at next. Pass
+// Reader.Position or Ack.To.
 func Before(next LSN) Boundary { return Boundary{next: next} }
 
 // SnapshotOptions say how to save a snapshot. The zero value replaces the log's earlier snapshots, and trims nothing.
 type SnapshotOptions struct {
-	// Keep is how many snapshots the log keeps, with this one: at most 8. 0 means 1. A snapshot that
-	// a slow restore has pinned stays besides them.
+	// Keep is how many snapshots the log keeps, with this one: at most 8. 0 means 1. A snapshot that a
+	// slow restore has pinned is kept in addition to these.
 	Keep int
 	// Trim drops the entries that the oldest of those snapshots includes, in the same step that commits
 	// the new one. Like retention, it stops at the log's lowest hold.
@@ -49,21 +50,24 @@ type SnapshotOptions struct {
 }
 
 // SaveSnapshot stores all of data as the log's newest snapshot, unless this exclusive writer is fenced
-// before that is complete. The data must be the state that the entries up to the boundary result in.
-// It may have any size, and is streamed. Appends can go on meanwhile. It needs feature level 6.
-// The log keeps the large values after the boundary whole, even if their first chunks lie before it.
+// before that is complete. The data must be the state that results from applying the entries up to the
+// boundary. It may have any size, and is streamed. Appends can continue meanwhile. It needs feature
+// level 6. The log keeps the large values after the boundary whole, even if their first chunks lie
+// before it.
 //
-// After ErrUncertain, Log.Snapshots tells whether the snapshot is there. After any other error, no reader ever
+// After ErrUncertain, Log.Snapshots shows whether the snapshot was saved. After any other error, no reader ever
 // sees it and nothing was trimmed: *FencedError, which ends the writer; *BeyondTailError; *TrimmedError (entries
-// after the boundary are trimmed, or compaction by key has removed a tombstone there); *StaleError (the log has a newer
-// snapshot); *LevelError; *LimitError; ErrInvalid; ErrUnavailable; an error of data or of ctx; the error that has ended
-// the writer. A snapshot at the same boundary is replaced. The end of ctx does not interrupt a call of data.Read.
+// after the boundary are trimmed, or compaction by key has removed a tombstone there); *StaleError (the log has a
+// newer snapshot); *LevelError; *LimitError; ErrInvalid; ErrUnavailable; an error from data or ctx; the error that
+// has ended the writer. A snapshot at the same boundary is replaced. Cancelling ctx does not interrupt a call of
+// data.Read.
 func (w *Writer) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
 	return w.saveSnapshot(ctx, "SaveSnapshot", at, readFrom(data), o)
 }
 
-// WriteSnapshot is SaveSnapshot for a program that encodes its state to an io.Writer. It calls write at most once,
-// in the caller's goroutine, and fails if that does. The io.Writer buffers, and must not be used after write has returned.
+// WriteSnapshot is like SaveSnapshot, but for a program that encodes its state to an io.Writer. It calls write at
+// most once, in the caller's goroutine, and fails if that does. The io.Writer buffers, and must not be used after
+// write has returned.
 func (w *Writer) WriteSnapshot(ctx context.Context, at Boundary, write func(io.Writer) error, o SnapshotOptions) (SnapshotInfo, error) {
 	return w.saveSnapshot(ctx, "WriteSnapshot", at, writtenBy(write), o)
 }
@@ -82,17 +86,19 @@ func (w *Writer) saveSnapshot(ctx context.Context, method string, at Boundary, d
 	return info, err
 }
 
-// SaveSnapshot is Writer.SaveSnapshot for a program that is not the log's primary, such as a replica.
-// It fences no writer, and no writer fences it. It reads the entries after the boundary, to find large values.
+// SaveSnapshot is like Writer.SaveSnapshot, but for a program that is not the log's primary, such as a
+// replica. It fences no writer, and no writer fences it. It reads the entries after the boundary, to find
+// large values.
 //
-// It fails with ErrOtherLog if a reader of this Log has got entries before the boundary that a restore of the
-// cluster has lost since. Get a new Log from Client.Log then, and build the state anew.
+// It fails with ErrOtherLog if a reader of this Log has read entries before the boundary that were later lost
+// in a restore of the cluster. In that case, get a new Log from Client.Log and rebuild the state.
 func (l *Log) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
 	s := snapshotSave{log: l}
 	return s.save(ctx, at, readFrom(data), o)
 }
 
-// WriteSnapshot is Writer.WriteSnapshot for a program that is not the log's primary: see SaveSnapshot.
+// WriteSnapshot is like Writer.WriteSnapshot, but for a program that is not the log's primary: see
+// SaveSnapshot.
 func (l *Log) WriteSnapshot(ctx context.Context, at Boundary, write func(io.Writer) error, o SnapshotOptions) (SnapshotInfo, error) {
 	s := snapshotSave{log: l}
 	return s.save(ctx, at, writtenBy(write), o)

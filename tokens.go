@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// The types of the calls that manage tokens. These calls need the permission admin.
+// The types of the calls that manage tokens. These calls need the admin permission.
 type (
 	// TokenConfig says what a new token may do.
 	//
@@ -19,7 +19,7 @@ type (
 	//		// Allow has 1 to 64 grants, such as "read,append:orders/*", "create:jobs", "admin" or
 	//		// "metrics". Everything else is denied.
 	//		Allow []string
-	//		// Lifetime is how long the token is valid. 0 means for ever.
+	//		// Lifetime is how long the token is valid. 0 means that it never expires.
 	//		Lifetime time.Duration
 	//		// ClientCertificate gives the permissions to client certificates whose common name is
 	//		// the token's name. Such a token has no secret.
@@ -33,8 +33,8 @@ type (
 	//		// Claim gives the permissions to OIDC tokens that have this claim, such as "groups=Order Team"
 	//		// or "realm_access.roles=billing". Such a token has no secret. It needs feature level 6.
 	//		Claim string
-	//		// AppendBytesPerSec limits the stored bytes that each node takes from the token. Appends
-	//		// over it wait. 0 means no limit.
+	//		// AppendBytesPerSec limits the stored bytes that each node accepts from the token. Appends over
+	//		// the limit wait. 0 means no limit.
 	//		AppendBytesPerSec uint64
 	//		// LogsMax limits how many of the logs that tokens of this name have created may exist at a
 	//		// time. 0 means no limit.
@@ -78,10 +78,10 @@ const (
 	TokenRevoked   = api.TokenRevoked
 )
 
-// CreateToken creates a token, and returns it with its secret. The secret is made in this
-// process and only its hash is sent, so it cannot be shown again. It is empty for a client
-// certificate, for a claim, and for a user, of whose password only a salted verifier is sent.
-// Errors: ErrExists, ErrInvalid, *LimitError, *LevelError. After ErrUncertain,
+// CreateToken creates a token, and returns it with its secret. The secret is generated in this
+// process and only its hash is sent, so it cannot be shown again. The secret is empty if the token
+// is for a client certificate, a claim or a user. For a user, only a salted verifier of the
+// password is sent. Errors: ErrExists, ErrInvalid, *LimitError, *LevelError. After ErrUncertain,
 // revoke the name and try again.
 func (c *Client) CreateToken(ctx context.Context, name string, config TokenConfig) (Token, string, error) {
 	if config.Certificate != "" || config.User != "" || config.Password != "" || config.Claim != "" {
@@ -105,7 +105,7 @@ func (c *Client) CreateToken(ctx context.Context, name string, config TokenConfi
 	return t, text, nil
 }
 
-// Tokens returns all tokens by name, also the revoked.
+// Tokens returns all tokens, including revoked ones, sorted by name.
 func (c *Client) Tokens(ctx context.Context) (all []Token, err error) {
 	s, err := c.tokens()
 	if err != nil {
@@ -123,8 +123,8 @@ func (c *Client) Tokens(ctx context.Context) (all []Token, err error) {
 	}
 }
 
-// RevokeToken ends a token for ever. Within 5 s no node accepts it, and its open streams have
-// ended. Its name is free again. Errors: ErrNotFound, *LevelError.
+// RevokeToken permanently revokes a token. Within 5 s no node accepts it, and its open streams have
+// ended. Its name can be reused. Errors: ErrNotFound, *LevelError.
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	s, err := c.tokens()
 	if err != nil {
@@ -133,7 +133,7 @@ func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	return s.RevokeToken(ctx, name)
 }
 
-// ResumeToken makes a token valid again that a restore or a recovery suspended. Errors:
+// ResumeToken reactivates a token that was suspended by a restore or a recovery. Errors:
 // ErrNotFound, *LevelError; ErrInvalid if it is revoked.
 func (c *Client) ResumeToken(ctx context.Context, name string) error {
 	s, err := c.tokens()
@@ -155,14 +155,14 @@ func (c *Client) tokens() (api.Tokens, error) {
 // Its definition:
 //
 //	type TokenChange struct {
-//		// Add gives further grants, and Remove takes permissions from the grants with exactly that
-//		// name or prefix. Both apply to the token as it is then, so they keep concurrent changes.
+//		// Add adds grants, and Remove removes permissions from the grants with exactly that name or
+//		// prefix. Both apply to the token as it is then, so they keep concurrent changes.
 //		Add, Remove []string
-//		// Allow replaces all grants. It needs IfVersion, and excludes Add and Remove.
+//		// Allow replaces all grants. It needs IfVersion, and cannot be combined with Add or Remove.
 //		Allow []string
 //		// IfVersion refuses the change with a *StaleError unless it is the token's Version.
 //		IfVersion uint64
-//		// Lifetime is how long the token is valid from now on. 0 means for ever.
+//		// Lifetime is how long the token is valid from now on. 0 means that it never expires.
 //		Lifetime *time.Duration
 //		// AppendBytesPerSec and LogsMax are the quotas of TokenConfig. 0 means no limit.
 //		AppendBytesPerSec, LogsMax *uint64
@@ -173,9 +173,9 @@ func (c *Client) tokens() (api.Tokens, error) {
 type TokenChange = api.TokenChange
 
 // SetToken changes a token's grants, expiry, quotas or password, and returns the result. Its secret
-// stays. Within 5 s the change applies at all nodes, and open calls that have lost their permission
-// have ended. Errors: ErrNotFound, ErrInvalid, *StaleError, *LimitError, *LevelError. After
-// ErrUncertain, [Client.Tokens] shows whether the change was made.
+// does not change. Within 5 s the change applies at all nodes, and open calls that have lost their
+// permission have ended. Errors: ErrNotFound, ErrInvalid, *StaleError, *LimitError, *LevelError.
+// After ErrUncertain, [Client.Tokens] shows whether the change was made.
 func (c *Client) SetToken(ctx context.Context, name string, change TokenChange) (Token, error) {
 	s, err := c.logins()
 	if err != nil {

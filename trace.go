@@ -10,10 +10,10 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// SetTracerProvider makes the Writers that are opened afterwards record OpenTelemetry spans,
-// and pass the trace on to the nodes. An append's span is a child of the span in its context.
-// nil, the default, turns tracing off. The provider's span processors must not block, so
-// export through a batching one. docs/operations/tracing.md describes the spans.
+// SetTracerProvider makes the Writers that are opened afterwards record OpenTelemetry spans, and
+// pass the trace on to the nodes. An append's span is a child of the span in its context. nil, the
+// default, turns tracing off. The provider's span processors must not block, so use a batch span
+// processor to export. docs/operations/tracing.md describes the spans.
 func (c *Client) SetTracerProvider(p trace.TracerProvider) { c.tracer.Store(tracing.New(p, "")) }
 
 // tracedCall is a call that appends, on a Writer that traces.

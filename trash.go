@@ -25,16 +25,17 @@ type (
 	//		Reason     TrashReason
 	//		By         string    // the token that made the change; empty for the root token, and without tokens
 	//		Time       time.Time // of the change
-	//		Expires    time.Time // by the present window; the next cycle of collection after it removes the item
+	//		Expires    time.Time // under the current window; the first collection cycle after this time removes the item
 	//		Config     LogConfig // before the change
-	//		// RestoredAs is set if a restore has created its logs, but has not finished. The same restore finishes it.
+	//		// RestoredAs is set if a restore has created its logs, but has not finished. Repeating the restore
+	//		// finishes it.
 	//		RestoredAs string
-	//		// MayRestore and MayPurge say that the caller has the permission read, or delete, on Name. A restore also needs
-	//		// create on the new name.
+	//		// MayRestore and MayPurge say that the caller has the read and the delete permission on Name, respectively. A
+	//		// restore also needs the create permission on the new name.
 	//		MayRestore, MayPurge bool
 	//	}
 	TrashItem = api.TrashItem
-	// TrashReason says which change a TrashItem was kept from.
+	// TrashReason says which change put a TrashItem in the trash.
 	//
 	// Its definition:
 	//
@@ -58,9 +59,9 @@ type (
 	//		Item     TrashItem
 	//		Name     string
 	//		Tails    []LSN    // by partition: the LSN of the next entry
-	//		Groups   int      // that have their offsets back
+	//		Groups   int      // how many groups had their offsets restored
 	//		Cursors  int      // likewise
-	//		Warnings []string // what is not as it was
+	//		Warnings []string // what differs from the original
 	//	}
 	TrashRestored = api.TrashRestored
 )
@@ -73,8 +74,8 @@ const (
 	TrashCompaction = api.TrashCompaction // compaction by key was turned on
 )
 
-// Trash lists the items of the trash whose names start with prefix, the oldest first. It leaves out
-// those on whose names the caller has no permission, and ends after an error.
+// Trash lists the items of the trash whose names start with prefix, the oldest first. It omits an
+// item if the caller has no permission on its name, and ends after an error.
 func (c *Client) Trash(ctx context.Context, prefix string) iter.Seq2[TrashItem, error] {
 	return pages(func(after uint64) ([]TrashItem, error) {
 		trash, err := serviceAs[api.Trash](c)
@@ -85,11 +86,11 @@ func (c *Client) Trash(ctx context.Context, prefix string) iter.Seq2[TrashItem, 
 	}, func(item TrashItem) uint64 { return item.ID })
 }
 
-// RestoreTrash makes a log or topic of an item, with its LSNs, times, settings, and the positions of its
-// groups and cursors. No entry is copied, and the item leaves the trash. The result is a fork with a new id,
-// so handles of the old log do not lead to it. It needs the permissions read on the old name and create on
-// the new one. After ErrUncertain, the same call finishes it. Errors: ErrNotFound, ErrExists (the name is
-// taken), ErrInvalid, *LimitError.
+// RestoreTrash restores a log or topic from a trash item, with its LSNs, times, settings, and the positions
+// of its groups and cursors. No entry is copied, and the item leaves the trash. The result is a fork with a
+// new id, so handles of the old log do not refer to it. It needs the read permission on the old name and the
+// create permission on the new one. After ErrUncertain, repeat the call to finish the restore. Errors:
+// ErrNotFound, ErrExists (the name is taken), ErrInvalid, *LimitError.
 func (c *Client) RestoreTrash(ctx context.Context, r TrashRestore) (TrashRestored, error) {
 	trash, err := serviceAs[api.Trash](c)
 	if err != nil {
@@ -98,8 +99,9 @@ func (c *Client) RestoreTrash(ctx context.Context, r TrashRestore) (TrashRestore
 	return trash.RestoreTrash(ctx, r)
 }
 
-// PurgeTrash removes the item with that name and id for good, or all items of that name if id is 0.
-// It returns their number, and needs the permission delete on the name. Errors: ErrNotFound.
+// PurgeTrash permanently removes the item with that name and id, or all items with that name if id
+// is 0. It returns how many it removed, and needs the delete permission on the name. Errors:
+// ErrNotFound.
 func (c *Client) PurgeTrash(ctx context.Context, name string, id uint64) (int, error) {
 	trash, err := serviceAs[api.Trash](c)
 	if err != nil {
@@ -108,7 +110,8 @@ func (c *Client) PurgeTrash(ctx context.Context, name string, id uint64) (int, e
 	return trash.PurgeTrash(ctx, name, id)
 }
 
-// EmptyTrash removes all items for good, and returns their number. It needs the permission admin.
+// EmptyTrash permanently removes all items from the trash, and returns how many it removed. It
+// needs the admin permission.
 func (c *Client) EmptyTrash(ctx context.Context) (int, error) {
 	trash, err := serviceAs[api.Trash](c)
 	if err != nil {
@@ -127,8 +130,8 @@ func (c *Client) TrashWindow(ctx context.Context) (time.Duration, error) {
 }
 
 // SetTrashWindow sets how long the trash keeps an item: from a second to 365 days, or 0 to turn the trash
-// off. It also applies to the items that the trash has, so a shorter window can expire some. It needs the
-// permission admin. Errors: ErrInvalid, *LevelError.
+// off. It also applies to items already in the trash, so a shorter window can expire some. It needs the
+// admin permission. Errors: ErrInvalid, *LevelError.
 func (c *Client) SetTrashWindow(ctx context.Context, window time.Duration) error {
 	trash, err := serviceAs[api.Trash](c)
 	if err != nil {

@@ -21,22 +21,22 @@ import (
 // ValueBytesMax is the size of the largest value that Writer.AppendValue takes: 2 GiB.
 const ValueBytesMax int64 = largevalue.BytesMax
 
-// AppendValue appends all that r gives as one value, whole or not at all, and returns its LSN once it
-// is durable. Log.OpenValue reads it back. The value is streamed, within the memory of InFlight.
+// AppendValue appends everything read from r as one value, whole or not at all, and returns its LSN
+// once it is durable. Log.OpenValue reads it back. The value is streamed, within the memory of
+// InFlight.
 //
-// A value that fits into an entry becomes an ordinary entry. Any other is a large value: it is
-// stored as chunks, which take LSNs but which no Reader returns, and a final entry, which has the
-// headers and gives the value its LSN. Readers need the option LargeValues to get past it. The chunks
-// follow this writer's earlier appends. Later ones go on meanwhile, and come before the value if they end earlier.
-// AppendValueAsync keeps them behind the value, and also tells the LSN of its first chunk.
-// For Stored, a value counts as one entry. With IfTail, the value is stored only if the tail was
-// there at the start and nothing else is appended until its end.
+// A value that fits into an entry becomes an ordinary entry. Any other is a large value: it is stored as chunks,
+// which take LSNs but which no Reader returns, and a final entry, which has the headers and gives the value its
+// LSN. Readers need the option LargeValues to get past it. The chunks follow this writer's earlier appends. Later
+// appends proceed concurrently, and come before the value if they finish first. AppendValueAsync orders them after
+// the value, and also reports the LSN of its first chunk. For Stored, a value counts as one entry. With IfTail,
+// the value is stored only if the tail matches when the value starts and nothing else is appended before it ends.
 //
-// Errors: those of Append, with the same meaning, and those of r; *LimitError above ValueBytesMax,
-// at once if r is a file or has a method Len; *TrimmedError if the first chunk was trimmed during the
-// call; ErrInvalid if the headers have a key, or if a large value is for a compacted log, a partition
-// of a topic with several, a log with a ContentType, or a node of an earlier release. The chunks of a
-// failed call stay in the log until they are trimmed. The end of ctx does not interrupt a call of r.Read.
+// Errors: those of Append, with the same meaning, and those of r; *LimitError above ValueBytesMax, at
+// once if r is a file or has a Len method; *TrimmedError if the first chunk was trimmed during the call;
+// ErrInvalid if the headers have a key, or if a large value is for a compacted log, a partition of a
+// topic with several, a log with a ContentType, or a node of an earlier release. The chunks of a failed
+// call stay in the log until they are trimmed. Cancelling ctx does not interrupt a call of r.Read.
 func (w *Writer) AppendValue(ctx context.Context, r io.Reader, headers []Header, opts ...AppendOption) (LSN, error) {
 	o := makeOptions(opts)
 	small, large, err := w.readValue(r, headers, o)
@@ -98,7 +98,7 @@ func (w *Writer) appendLarge(ctx context.Context, r io.Reader, headers []Header,
 	return lsn, err
 }
 
-// largeAppend is the append of one large value. Not safe for concurrent use.
+// largeAppend is the append of one large value. It is not safe for concurrent use.
 type largeAppend struct {
 	writer   *Writer
 	headers  []Header
@@ -350,7 +350,7 @@ func (w *Writer) openChunkWriter(ctx context.Context) (*Writer, error) {
 const spanCloseWait = 10 * time.Second
 
 // recordedSpan keeps the span of a value in the log's metadata while the value is appended, so that no
-// other program's trim cuts through it. Not safe for concurrent use.
+// other program's trim cuts through it. It is not safe for concurrent use.
 type recordedSpan struct {
 	writer  *Writer
 	service largevalue.Spans // nil: the service records no spans

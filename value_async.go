@@ -12,14 +12,15 @@ import (
 // asyncValuesMax bounds a writer's unfinished large values. Each has a goroutine and an open span.
 const asyncValuesMax = 64
 
-// AppendValueAsync is AppendValue, but returns before the value is durable, as AppendAsync does. It has then read
-// all of r and copied the headers. It blocks while the writer's buffer is full (see InFlight), or while 64 large
-// values are unfinished. ctx bounds the call and has no other effect. The Pending has the outcome, and the
+// AppendValueAsync is like AppendValue, but returns before the value is durable, as AppendAsync does. It has then
+// read all of r and copied the headers. It blocks while the writer's buffer is full (see InFlight), or while 64
+// large values are unfinished. ctx bounds the call and has no other effect. The Pending has the outcome, and the
 // next Flush or Close also returns the first error.
 //
-// The value follows the writer's earlier appends, and precedes those that begin after the call has returned.
-// These wait until the chunks of a large value are durable. With ProducerID, the call waits for the earlier
-// appends before it sends the first chunk. The number of chunks is not known ahead, so take the next IfTail from Pending.Ack.
+// The value follows the writer's earlier appends, and precedes those that begin after the call has returned. These
+// wait until the chunks of a large value are durable. With ProducerID, the call waits for the earlier appends
+// before it sends the first chunk. The number of chunks is not known in advance, so take the next IfTail from
+// Pending.Ack.
 func (w *Writer) AppendValueAsync(ctx context.Context, r io.Reader, headers []Header, opts ...AppendOption) *Pending {
 	o := makeOptions(opts)
 	small, large, err := w.readValue(r, headers, o)
@@ -38,8 +39,8 @@ func (w *Writer) AppendValueAsync(ctx context.Context, r io.Reader, headers []He
 	return pending
 }
 
-// FirstLSN is Wait, but returns the LSN of the first chunk for a large value of AppendValueAsync. A fork at
-// that LSN has no part of the value, and a trim before it keeps the value whole.
+// FirstLSN is like Wait, but returns the LSN of the first chunk for a large value of AppendValueAsync. A
+// fork at that LSN has no part of the value, and a trim before it keeps the value whole.
 func (p *Pending) FirstLSN(ctx context.Context) (LSN, error) {
 	lsn, err := p.Wait(ctx)
 	if err == nil && p.batch.firstChunk != 0 {

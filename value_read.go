@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// LargeValue reports whether the entry stands for a large value, and the value's size in bytes. Such
+// LargeValue reports whether the entry represents a large value, and the value's size in bytes. Such
 // an entry has no Data; Log.OpenValue reads the value. Its headers are those of Writer.AppendValue,
 // followed by one that describes the value. Only a read with LargeValues returns such entries.
 func (e Entry) LargeValue() (size int64, ok bool) {
@@ -23,7 +23,7 @@ func (e Entry) LargeValue() (size int64, ok bool) {
 	return v.Bytes, ok
 }
 
-// FirstLSN returns the LSN of the first chunk if the entry stands for a large value, and otherwise e.LSN. A fork at
+// FirstLSN returns the LSN of the first chunk if the entry represents a large value, and otherwise e.LSN. A fork at
 // that LSN has no part of the value, and a trim before it keeps the value whole.
 func (e Entry) FirstLSN() LSN {
 	if v, ok := largevalue.Of(e.Headers); ok && v.First != 0 {
@@ -32,7 +32,7 @@ func (e Entry) FirstLSN() LSN {
 	return e.LSN
 }
 
-// ValueReader streams one value. Not safe for concurrent use.
+// ValueReader streams one value. It is not safe for concurrent use.
 type ValueReader struct {
 	size    int64
 	first   LSN
@@ -51,8 +51,9 @@ type ValueReader struct {
 // Errors: *TrimmedError, also if only the beginning of a large value is trimmed; *BeyondTailError;
 // ErrNoEntry; *DataLossError; ErrInvalid (LSN 0); ErrUnavailable; ErrDeleted.
 //
-// If a reader of this Log with Restore has just returned the entry, the program can read on after a
-// *TrimmedError, also one of the ValueReader. The reader then loads a snapshot that includes the value.
+// If a reader that was opened on this Log with Restore has just returned the entry, the program can
+// continue reading after a *TrimmedError, including one from the ValueReader. The reader then loads a
+// snapshot that includes the value.
 func (l *Log) OpenValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 	v, err := l.openValue(ctx, lsn)
 	l.reads.noteValueError(lsn, err)
@@ -94,18 +95,18 @@ func (l *Log) storedReader(ctx context.Context, p Position, opts ...ReadOption) 
 	return l.Reader(ctx, p, append(opts, readopts.AsStored, OnWarning(func(error) {}))...)
 }
 
-// Size is the value's size in bytes.
+// Size returns the value's size in bytes.
 func (v *ValueReader) Size() int64 { return v.size }
 
-// FirstLSN is Entry.FirstLSN of the value.
+// FirstLSN returns Entry.FirstLSN of the value.
 func (v *ValueReader) FirstLSN() LSN { return v.first }
 
-// Headers are the headers that the value was appended with.
+// Headers returns the headers that the value was appended with.
 func (v *ValueReader) Headers() []Header { return v.headers }
 
 // Read implements io.Reader. It verifies the value's length and checksum before it returns the last
 // bytes, so a value is whole once Size bytes are read. Errors: *DataLossError; *TrimmedError if a trim
-// overtakes the read; ErrDeleted; ErrClosed; the end of OpenValue's ctx; ErrUnavailable, after which
+// overtakes the read; ErrDeleted; ErrClosed; the error of OpenValue's ctx; ErrUnavailable, after which
 // the call may be repeated.
 func (v *ValueReader) Read(p []byte) (int, error) {
 	if v.closed {
@@ -114,7 +115,8 @@ func (v *ValueReader) Read(p []byte) (int, error) {
 	return v.content.Read(p)
 }
 
-// WriteTo implements io.WriterTo, which saves io.Copy a copy. Errors: those of Read and of w.
+// WriteTo implements io.WriterTo, so io.Copy needs no intermediate buffer. Errors: those of Read
+// and of w.
 func (v *ValueReader) WriteTo(w io.Writer) (int64, error) {
 	if v.closed {
 		return 0, ErrClosed
@@ -122,7 +124,7 @@ func (v *ValueReader) WriteTo(w io.Writer) (int64, error) {
 	return v.content.WriteTo(w)
 }
 
-// Close frees the reader; later calls return ErrClosed. Idempotent.
+// Close releases the reader; later calls return ErrClosed. It is safe to call more than once.
 func (v *ValueReader) Close() error {
 	v.closed = true
 	if v.chunks == nil {
@@ -132,12 +134,13 @@ func (v *ValueReader) Close() error {
 }
 
 // LargeValues returns each large value as one entry without Data: see Entry.LargeValue. Without this
-// option, a read ends before the first large value with a *LargeValueError, so that no program takes
-// it for an empty entry. With it, Last first reads the end of the log, to leave chunks out of its count.
+// option, a read ends before the first large value with a *LargeValueError, so that a program cannot
+// mistake the value for an empty entry. With this option, Last first reads the end of the log, to leave
+// chunks out of its count.
 func LargeValues() ReadOption { return func(o *readopts.Options) { o.LargeValues = true } }
 
-// LargeValueError ends a read without the option LargeValues at a large value. The reader's position
-// stays at the value.
+// LargeValueError is returned when a read reaches a large value without the LargeValues option. The
+// reader's position stays at the value.
 type LargeValueError struct {
 	LSN  LSN
 	Size int64 // in bytes

@@ -9,19 +9,19 @@ import (
 
 // The types that the client shares with the service.
 type (
-	// LSN is an entry's position in its log: dense from 1, 0 means none.
+	// LSN is an entry's position in its log. LSNs are consecutive and start at 1; 0 means none.
 	//
 	// Its definition:
 	//
 	//	type LSN uint64
 	LSN = fragment.LSN
-	// LogID identifies a log for ever; a recreated name is another log.
+	// LogID identifies a log permanently. A log that is re-created under the same name gets a new id.
 	//
 	// Its definition:
 	//
 	//	type LogID uint64
 	LogID = fragment.LogID
-	// Generation rises with each exclusive writer of a log.
+	// Generation increases with each exclusive writer of a log.
 	//
 	// Its definition:
 	//
@@ -31,7 +31,7 @@ type (
 	//	// It is math.MaxUint32 for every higher term too. LogInfo.Term has all 64 bits.
 	//	func (g Generation) Term() uint32
 	Generation = fragment.Generation
-	// ProducerEpoch rises each time a producer is opened.
+	// ProducerEpoch increases each time a producer is opened.
 	//
 	// Its definition:
 	//
@@ -47,7 +47,7 @@ type (
 	//		Value []byte
 	//	}
 	Header = fragment.Header
-	// LogConfig is what can be set per log; the zero value is the default.
+	// LogConfig holds the settings of a log; the zero value is the default.
 	//
 	// Its definition:
 	//
@@ -70,17 +70,18 @@ type (
 	//		// Durability says when an append is acknowledged. It can be changed under load. While too
 	//		// few journals work, a log with DurabilityJournal is acknowledged from the bucket.
 	//		Durability Durability
-	//		// ContentType is the media type under which /v1/stream serves the log, such as
-	//		// application/json. It cannot be removed: if it is empty, Configure keeps the present one and
-	//		// a fork gets its source's. A new log needs feature level 3 for it, and a change level 4.
+	//		// ContentType is the media type under which /v1/stream serves the log, such as application/json.
+	//		// It cannot be removed: if it is empty, Configure keeps the current one and a fork gets its
+	//		// source's. Setting it on a new log needs feature level 3, and changing it needs level 4.
 	//		ContentType string
-	//		// Encrypt stores the entries encrypted, with a key of the log's own. It is decided when the log
-	//		// is created, and needs feature level 4 and a key store. Configure keeps it. A log is encrypted
-	//		// without it too if it is a fork of an encrypted log, or if the nodes encrypt all new logs.
+	//		// Encrypt stores the entries encrypted, with a key of the log's own. It is decided when the log is
+	//		// created, and needs feature level 4 and a key store. Configure keeps it. Even if Encrypt is
+	//		// false, a log is encrypted if it is a fork of an encrypted log, or if the nodes encrypt all new
+	//		// logs.
 	//		Encrypt bool
 	//		// Compaction keeps only the last entry of each key.
 	//		Compaction Compaction
-	//		// ProducerExpiry deletes a named producer once it has neither appended nor been opened for so long. A later
+	//		// ProducerExpiry deletes a named producer once it has neither appended nor been opened for this long. A later
 	//		// Writer of that name starts at sequence 1, and so may store duplicates. 0 means never. Any other value must be
 	//		// at least a minute, and needs feature level 6.
 	//		ProducerExpiry time.Duration
@@ -95,9 +96,9 @@ type (
 	//		ID            LogID
 	//		Config        LogConfig
 	//		ConfigVersion uint64     // changes with each change of Config
-	//		Generation    Generation // rises with each exclusive Writer that is opened
+	//		Generation    Generation // increases with each exclusive Writer that is opened
 	//		Created       time.Time
-	//		First         LSN      // the first LSN left; never above Tail
+	//		First         LSN      // the oldest retained LSN; never above Tail
 	//		Tail          LSN      // the LSN after the last durable entry
 	//		Bytes         uint64   // stored bytes of the log's slices, trimmed ones included
 	//		TrimmedBytes  uint64   // of these, trimmed but not yet freed (whole slices)
@@ -125,15 +126,15 @@ type (
 	//		// LastAppend is the time of the newest entry; zero if the log has stored none of its own,
 	//		// or all are trimmed and collected.
 	//		LastAppend time.Time
-	//		// Importing says that a restore or a mirror still fills the log, so it may be incomplete, and refuses all other appends.
-	//		// ImportSource names where from, also after that has ended.
+	//		// Importing says that a restore or a mirror is still filling the log. The log may be incomplete, and refuses all
+	//		// other appends. ImportSource names the source, and stays set after the import has ended.
 	//		Importing    bool
 	//		ImportSource string
 	//		// MirrorStopped says why a mirror no longer copies the log's topic, and MirrorOverrides has the settings that do not
 	//		// follow the source, as NAME=VALUE. Only partition 0 has them.
 	//		MirrorStopped   string
 	//		MirrorOverrides []string
-	//		// Closed says that the log was closed over HTTP, and takes no more entries.
+	//		// Closed says that the log was closed over HTTP, and accepts no more entries.
 	//		Closed bool
 	//		// A log that was created over HTTP may be deleted at ExpiresAt, or after TTL without use.
 	//		// Zero means never.
@@ -165,7 +166,7 @@ type (
 	//
 	//	type Extent struct {
 	//		Chain      fragment.Epoch      // the chain's number
-	//		Attachment fragment.Attachment // numbers this stay of the log on the chain
+	//		Attachment fragment.Attachment // identifies this attachment of the log to the chain
 	//		From, To   LSN
 	//	}
 	Extent = api.Extent
@@ -199,7 +200,7 @@ const (
 	CodecZstd = fragment.CodecZstd // small
 )
 
-// ParseCodec returns the codec of a name: none, s2 or zstd.
+// ParseCodec returns the codec with the given name: none, s2 or zstd.
 func ParseCodec(name string) (Codec, error) { return fragment.ParseCodec(name) }
 
 // Entry is one entry of a log.
@@ -207,25 +208,25 @@ func ParseCodec(name string) (Codec, error) { return fragment.ParseCodec(name) }
 // To append one, set Headers and Data; LSN and Time are ignored. The caller may reuse its memory
 // once the call has returned.
 //
-// In an entry that was read, Data and the values of Headers may be kept. A change to them reaches
-// neither the log nor another reader. The entry of Log.Get, and the first entries of any read (1,000,
-// or fewer if they reach 1 MiB), have memory of their own. Later ones share that of their batch, so
-// one that is kept pins the whole batch, usually up to 1 MiB. In an embedded node's replay that is longer
-// than the cache, an entry of a large batch pins up to 8 MiB. To keep a few entries of a long read,
-// copy them with bytes.Clone.
+// In an entry that was read, Data and the values of Headers may be kept. Modifying them affects neither
+// the log nor other readers. The entry that Log.Get returns, and the first entries of any read (1,000, or
+// fewer if they reach 1 MiB), have their own memory. Later entries share the memory of their batch, so
+// keeping one pins the whole batch, usually up to 1 MiB. When an embedded node replays more than fits in
+// its cache, an entry of a large batch pins up to 8 MiB. To keep a few entries of a long read, copy them
+// with bytes.Clone.
 type Entry struct {
 	LSN     LSN
 	Time    time.Time // when it was appended, by the service's clock, in microseconds; never decreases within a log
 	Headers []Header  // at most 16 KiB, as encoded
-	Data    []byte    // any bytes, also none; with Headers at most LogConfig.EntryBytesMax
+	Data    []byte    // arbitrary bytes, possibly empty; together with Headers at most LogConfig.EntryBytesMax
 }
 
-// Ack says where entries are: at the LSNs [From, To), appended at Time.
+// Ack acknowledges an append: its entries have the LSNs [From, To) and were appended at Time.
 type Ack struct {
 	From, To LSN
 	Time     time.Time
-	// Durability is what the acknowledgement rests on. It is DurabilityBucket also for a
-	// journal log while that falls back to the bucket.
+	// Durability is where the entries were durable when they were acknowledged. A log with
+	// DurabilityJournal reports DurabilityBucket while it is falling back to the bucket.
 	Durability Durability
 }
 

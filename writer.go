@@ -23,17 +23,17 @@ const closeWait = 30 * time.Second
 const closeProducerWait = time.Second
 
 // Writer appends entries to a log. It is one producer: its entries appear in the log in the order
-// of its calls, each exactly once. Entries of concurrent and of asynchronous appends share
-// batches. Safe for concurrent use.
+// of its calls, each exactly once. Entries of concurrent and of asynchronous appends share batches.
+// It is safe for concurrent use.
 //
 // A batch whose outcome is unknown is sent again, unchanged, for as long as the writer is open. If
 // a call's ctx ends first, its entries are not withdrawn, and the call returns ErrUncertain. Flush then
 // waits for their outcome, and reports a failure.
 //
-// The writer ends when a newer writer takes over (*FencedError), the log is deleted (ErrDeleted),
-// its named producer is deleted or has expired (ErrUnknownProducer), the service is closed (ErrClosed),
-// or its last acknowledged entries are lost (*DataLossError). All further appends then return that error.
-// Done and Err tell of the end without an append.
+// The writer ends when a newer writer takes over (*FencedError), the log is deleted (ErrDeleted), its
+// named producer is deleted or has expired (ErrUnknownProducer), the service is closed (ErrClosed), or
+// its last acknowledged entries are lost (*DataLossError). All further appends then return that error.
+// Use Done and Err to detect this without appending.
 type Writer struct {
 	client    *Client
 	service   api.Service
@@ -140,9 +140,9 @@ const producerNameMax = 255
 
 // Append appends one entry and returns its LSN, once it is durable. data is copied.
 //
-// An error that Is ErrUncertain means that the outcome is unknown; if ctx ended, it Is ctx.Err()
-// too. ErrStored means that the entry is stored, but its LSN is unknown. After any other error,
-// the entry is not in the log and never will be:
+// An error that matches ErrUncertain means that the outcome is unknown; if ctx ended, it also
+// matches ctx.Err(). ErrStored means that the entry is stored, but its LSN is unknown. After any
+// other error, the entry is not in the log and never will be:
 //
 //   - *BusyError and ctx.Err(): the writer's buffer stayed full until the deadline, because the
 //     service is slower than the appends, or unavailable.
@@ -164,11 +164,10 @@ func (w *Writer) Append(ctx context.Context, data []byte, opts ...AppendOption) 
 	return w.await(ctx, b, i)
 }
 
-// AppendBatch appends entries as one batch, all or none, and returns their
-// LSNs, once they are durable. Headers and Data are copied. Errors: those of
-// Append; *LimitError also if they can't be one batch (at most 1,000 entries
-// and 4 MiB, or one largest entry and 64 KiB if that is more); ErrInvalid if
-// there are none.
+// AppendBatch appends entries as one batch, all or none, and returns their LSNs, once they are
+// durable. Headers and Data are copied. Errors: those of Append; *LimitError also if they do not
+// fit in one batch (at most 1,000 entries and 4 MiB, or the maximum entry size plus 64 KiB if that
+// is more); ErrInvalid if there are none.
 func (w *Writer) AppendBatch(ctx context.Context, entries []Entry, opts ...AppendOption) (Ack, error) {
 	queued := w.queueBatch(ctx, entries, makeOptions(opts), false)
 	if _, err := w.await(ctx, queued.batch, 0); err != nil {
@@ -288,14 +287,14 @@ func (w *Writer) release(bytes int) {
 
 // Stored returns how many entries the named producer had stored, through all its earlier writers,
 // when this writer was opened. It is 0 for a new or anonymous producer. A program that appends one
-// entry for each item of a source resumes by skipping the first Stored() items. It needs
+// entry for each item of a source resumes by skipping the first Stored() items. This requires
 // StopOnError, because a refused entry is not counted. Nor are the entries of AppendAtomic.
 func (w *Writer) Stored() uint64 { return w.stored }
 
-// Close refuses further appends, waits until the earlier ones have their outcome, and frees the
-// writer. It returns the first error of an append that neither its caller nor a Flush has got. After 30 seconds it
-// gives up, and the outcome of the remaining appends is unknown. For another time limit, call Flush first. An AppendValue
-// that has not stored all its chunks fails with ErrClosed. Idempotent.
+// Close refuses further appends, waits until the earlier ones have their outcome, and releases the writer. It
+// returns the first append error that has not been returned to the append's caller or by Flush. After 30 seconds it
+// gives up, and the outcome of the remaining appends is unknown. For another time limit, call Flush first. An
+// AppendValue that has not stored all its chunks fails with ErrClosed. It is safe to call more than once.
 func (w *Writer) Close() error {
 	// With a sync.Once, a second caller would wait for a mutex, which stops the clock of testing/synctest.
 	if w.closeBegun.Swap(true) {

@@ -6,14 +6,15 @@ import (
 	"fmt"
 )
 
-// AppendBatchAsync is AppendBatch, but returns before the batch is durable, as AppendAsync does. Pending.Ack
-// has the outcome, and the next Flush or Close also returns the first error. Up to 256 batches are in flight
-// together (64 below feature level 7), with or without IfTail.
+// AppendBatchAsync is like AppendBatch, but returns before the batch is durable, as AppendAsync does.
+// Pending.Ack has the outcome, and the next Flush or Close also returns the first error. Up to 256 batches
+// are in flight together (64 below feature level 7), with or without IfTail.
 //
-// A caller that computes its LSNs ahead passes IfTail(n), IfTail(n+len(entries)), and so on. Each such batch
-// relies on those before it. So once one has failed, the writer refuses all later appends with IfTail, even if
-// their LSN happens to be the tail. They get ErrStopped, until Flush has reported the failure. So do a Trim
-// and a snapshot beyond the failed batch's LSN. Appends without IfTail go on, unless the writer has StopOnError.
+// A caller that computes its LSNs in advance passes IfTail(n), IfTail(n+len(entries)), and so on. Each such
+// batch relies on those before it. So once one has failed, the writer refuses all later appends with IfTail,
+// even if their LSN happens to be the tail. They get ErrStopped, until Flush has reported the failure. So do a
+// Trim and a snapshot beyond the failed batch's LSN. Appends without IfTail continue, unless the writer has
+// StopOnError.
 func (w *Writer) AppendBatchAsync(ctx context.Context, entries []Entry, opts ...AppendOption) *Pending {
 	return w.queueBatch(ctx, entries, makeOptions(opts), true)
 }

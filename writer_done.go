@@ -17,16 +17,17 @@ import (
 // confirmWait is how long Confirm asks. It outlasts an election and a take-over.
 const confirmWait = 15 * time.Second
 
-// Done returns a channel that is closed when the writer has ended, and takes no more appends. Err then says why.
-// Earlier appends still get their own outcomes, and Close is still needed.
+// Done returns a channel that is closed when the writer has ended, and accepts no more appends. Err then says
+// why. Earlier appends still get their own outcomes, and Close is still needed.
 //
 // From the first call on, the client asks the service about the writer five times a second. So an idle writer
-// learns that it was fenced, that its log or its named producer was deleted, that its token has ended, or that its
-// embedded node has failed. A node of an earlier release cannot be asked: the client logs a warning, and the writer
-// learns these things only from its next append.
+// learns that it was fenced, that its log or its named producer was deleted, that its token is no longer valid, or
+// that its embedded node has failed. A node of an earlier release cannot be asked: the client logs a warning, and
+// the writer learns these things only from its next append.
 //
-// Done is a notice, not a lease. It comes after the successor has begun, and not at all while no node can be
-// reached. Before a primary answers a read from its own state, it must call Confirm.
+// Done is a notice, not a lease. The channel is closed only after the next writer has started, and is not
+// closed while no node can be reached. Before a primary answers a read from its own state, it must call
+// Confirm.
 func (w *Writer) Done() <-chan struct{} {
 	w.watchOnce.Do(func() { w.client.watch(w) })
 	return w.stopped
@@ -44,9 +45,9 @@ func (w *Writer) Err() error {
 // no successor had been opened by then. A primary that calls it after a read request has arrived may therefore
 // answer from its own state. It costs about as much as a Linearizable tail, and stores nothing.
 //
-// If the writer has ended, or ends by this call, Confirm returns Err. Other errors leave the writer open:
-// ErrUnavailable (no leader has confirmed it within 15 seconds, or before ctx ended), and ErrInvalid (the node
-// runs an earlier release).
+// If the writer has ended, or ends as a result of this call, Confirm returns Err. Other errors leave the
+// writer open: ErrUnavailable (no leader has confirmed it within 15 seconds, or before ctx ended), and
+// ErrInvalid (the node runs an earlier release).
 func (w *Writer) Confirm(ctx context.Context) error {
 	if err := w.Err(); err != nil {
 		return err

@@ -13,8 +13,9 @@ import (
 //   - the appends that it has waited for, whichever goroutine made them;
 //   - the asynchronous appends since the last Flush, and the appends whose caller had stopped waiting.
 //
-// A writer that has ended returns Err if there is no such error. If ctx ends first, the error Is ErrUncertain
-// and ctx.Err(), and Flush may be called again. An AppendValue counts as earlier only once all its chunks are stored.
+// A writer that has ended returns Err if there is no such error. If ctx ends first, the error matches both
+// ErrUncertain and ctx.Err(), and Flush may be called again. An AppendValue counts as earlier only once all its
+// chunks are stored.
 //
 // While the writer is open, an error that one Flush has returned is not returned by those that begin later.
 // Goroutines that share a writer therefore need their Pendings, or StopOnError, to be sure of their own entries.
@@ -119,7 +120,8 @@ func (w *Writer) abandon(b *batch) {
 }
 
 // failures holds the errors that no caller is waiting for, until a Flush has returned them. Each Flush ends
-// a round of appends, and answers only for that round and the earlier ones. Not safe for concurrent use.
+// a round of appends, and answers only for that round and the earlier ones. It is not safe for concurrent
+// use.
 type failures struct {
 	round uint64 // of the appends that are made now
 

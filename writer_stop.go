@@ -12,14 +12,14 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// ErrStopped refuses an append because an earlier one of a Writer with StopOnError has failed, or an
-// earlier conditional batch: see Writer.AppendBatchAsync. Any Writer also stops if the outcome of its atomic
-// append stays unknown. Nothing was stored. The text has the earlier error.
+// ErrStopped means that an append was refused because of an earlier failure, either of an append by a Writer
+// with StopOnError or of a conditional batch: see Writer.AppendBatchAsync. Any Writer also stops if the
+// outcome of its atomic append stays unknown. Nothing was stored. The message includes the earlier error.
 var ErrStopped = errors.New("the writer has stopped at an earlier error")
 
 // StopOnError ends the writer at its first refused append, so that the log gets a prefix of the
-// writer's entries. Use it to resume at Writer.Stored. Earlier appends go on to their outcome. Later
-// ones fail with ErrStopped, even if they were in flight already.
+// writer's entries. Use it to resume at Writer.Stored. Earlier appends still run to completion.
+// Later ones fail with ErrStopped, even if they were in flight already.
 //
 // Every refusal counts, including a *TailError and a context that ended before the entry was
 // buffered. A context that ends later does not, because the writer still sends the entry.

@@ -15,16 +15,16 @@ type LSN uint64
 // fencing token of the chain that is written under it. The first is 1.
 type Epoch uint64
 
-// LogID identifies a log for ever; a recreated name is another log. The first
-// is 1.
+// LogID identifies a log permanently. A log that is re-created under the same name gets a new id.
+// The first is 1.
 type LogID uint64
 
 // Attachment numbers one stay of a log on a chain. Never reused, the first is
 // 1; unique in a cluster, not only in a log.
 type Attachment uint64
 
-// Generation rises with each exclusive writer of a log. 0 means that no exclusive
-// writer was ever opened.
+// Generation increases with each exclusive writer of a log. 0 means that no exclusive writer was
+// ever opened.
 type Generation uint64
 
 // Term is the upper 32 bits: the highest term that an exclusive writer has given, or 0.

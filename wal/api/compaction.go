@@ -15,17 +15,18 @@ const (
 )
 
 // Compaction has the settings of compaction by key. Durations count from the append time, in whole
-// microseconds. Any but the zero value needs feature level 5.
+// microseconds. Any non-zero value needs feature level 5.
 type Compaction struct {
 	// Enabled lets the cleaner remove each entry that is followed by one with the same key. The other
 	// entries keep their LSNs and times. Entries without a key stay. Retention limits apply as well.
 	Enabled bool
 	// TombstoneAge is how long a tombstone stays after the cleaning that first passed it. A reader that
-	// takes longer for the log may miss a deletion. 0 means 24 hours. Kafka: delete.retention.ms.
+	// takes longer than that to read the log may miss a deletion. 0 means 24 hours. Kafka:
+	// delete.retention.ms.
 	TombstoneAge time.Duration
-	// MinLag is how long an entry stays uncleaned at least. Kafka: min.compaction.lag.ms.
+	// MinLag is the minimum time that an entry stays uncleaned. Kafka: min.compaction.lag.ms.
 	MinLag time.Duration
-	// MaxLag makes cleaning due once an uncleaned entry is that old, whatever DirtyRatio says. It is
+	// MaxLag makes cleaning due once an uncleaned entry is that old, regardless of DirtyRatio. It is
 	// at least MinLag; 0 means no limit. Kafka: max.compaction.lag.ms.
 	MaxLag time.Duration
 	// DirtyRatio makes cleaning due once that share of the log's bytes is uncleaned. It is at most 1,
@@ -33,14 +34,14 @@ type Compaction struct {
 	DirtyRatio float64
 }
 
-// CleaningInfo says how far compaction by key has got in a log.
+// CleaningInfo reports the progress of compaction by key in a log.
 type CleaningInfo struct {
 	// To is the end of the cleaned part, which begins at LogInfo.First; 0 if there is none.
 	To fragment.LSN
 	// Entries and Bytes are what the last cleaning kept, and Time is when it ended.
 	Entries, Bytes uint64
 	Time           time.Time
-	// UncleanedBytes is about how many stored bytes hold the entries from To on.
+	// UncleanedBytes is the approximate stored size of the entries from To on.
 	UncleanedBytes uint64
 	// DroppedTombstone is the highest LSN of a tombstone that was removed for its age; 0 if none was.
 	// A reader that resumes at or below it may miss a deletion.

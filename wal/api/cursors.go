@@ -50,7 +50,7 @@ type Cursor struct {
 	Updated time.Time    // when Next was last changed
 	// Lag and Trimmed are set only when a cursor is looked up or listed.
 	Lag     uint64 // LSNs from Next to the tail, including transaction markers and those without an entry
-	Trimmed bool   // Next lies below the first LSN left, so a reader gets a *TrimmedError
+	Trimmed bool   // Next lies below the oldest retained LSN, so a reader gets a *TrimmedError
 	// Created is set only in the answer to the open that has created the cursor, not in lookups and lists.
 	Created bool
 }

@@ -24,7 +24,8 @@ func (d Durability) String() string {
 	return fmt.Sprintf("durability %d", uint8(d))
 }
 
-// ParseDurability returns the durability of a name: bucket or journal. Errors: ErrInvalid.
+// ParseDurability returns the durability with the given name: bucket or journal. Errors:
+// ErrInvalid.
 func ParseDurability(name string) (Durability, error) {
 	for _, d := range []Durability{DurabilityBucket, DurabilityJournal} {
 		if name == d.String() {

@@ -14,22 +14,21 @@ import (
 var (
 	// ErrNotFound: no log, producer or hold of that name or id.
 	ErrNotFound error = &sentinel{"not found", fs.ErrNotExist}
-	// ErrDeleted: the log that the handle is bound to was deleted; a log of the same name is another log. It also matches
-	// ErrNotFound.
+	// ErrDeleted means that the handle's log was deleted. A new log with the same name is a different log. It also
+	// matches ErrNotFound.
 	ErrDeleted error = &sentinel{"log deleted", ErrNotFound}
 	// ErrExists: a log of that name is there already.
 	ErrExists error = &sentinel{"log exists", fs.ErrExist}
-	// ErrClosed: the client, writer, reader or node was closed; nothing was
-	// done.
+	// ErrClosed means that the client, writer, reader or node was closed; nothing was done.
 	ErrClosed = errors.New("closed")
-	// ErrUnavailable: the service can't do it now, and nothing was done. The
-	// same call may succeed later.
+	// ErrUnavailable means that the service cannot handle the call now, and nothing was done. The same
+	// call may succeed later.
 	ErrUnavailable = errors.New("unavailable")
 	// ErrMoved: the chain that would have carried the batch has ended. The batch may still have been stored. Send the
 	// identical batch again: it is stored only once.
 	ErrMoved = errors.New("log moved to another chain")
-	// ErrUncertain: the outcome is unknown; the entries may be in the log, or
-	// appear in it later.
+	// ErrUncertain means that the outcome is unknown; the entries may be in the log, or appear in it
+	// later.
 	ErrUncertain = errors.New("outcome unknown")
 	// ErrUnknownProducer: the log does not know the producer, or has forgotten it. The outcome of its batches in flight is
 	// unknown.
@@ -37,34 +36,36 @@ var (
 	// ErrStored: the batch was stored long ago; its LSNs are forgotten. It
 	// will not be stored again.
 	ErrStored = errors.New("already stored")
-	// ErrInvalid: the call itself is malformed; the text says how.
+	// ErrInvalid means that the call itself is malformed; the message says how.
 	ErrInvalid = errors.New("invalid")
-	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and takes no more entries. It also matches ErrInvalid.
+	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and accepts no more entries. It also matches
+	// ErrInvalid.
 	ErrLogClosed error = &sentinel{"the log was closed", ErrInvalid}
 	// ErrCompacted: the read is in the cleaned part of a log, and lacks ReadRequest.Sparse. It also matches ErrInvalid,
 	// which ends a read in every version of the client. After a *TrimmedError, programs go on with a part of the table.
 	ErrCompacted error = &sentinel{"the log is compacted by key", ErrInvalid}
-	// ErrKey: the node cannot get the key of an encrypted log until an operator acts. The text says why: the key is
-	// missing, the master key is wrong, or the node has no key store. No entry is lost by this, and nothing was done. It
-	// also matches ErrInvalid, which ends a call in every version of the client. A key store that does not answer is
-	// ErrUnavailable instead.
+	// ErrKey means that the node cannot get the key of an encrypted log until an operator acts. The text says why: the
+	// key is missing, the master key is wrong, or the node has no key store. No entry is lost by this, and nothing was
+	// done. It also matches ErrInvalid, which ends a call in every version of the client. A key store that does not
+	// answer is ErrUnavailable instead.
 	ErrKey error = &sentinel{"no usable key", ErrInvalid}
-	// ErrErased: the log's key was destroyed on purpose, so its entries can never be read again. It also matches ErrKey.
+	// ErrErased means that the log's key was destroyed on purpose, so its entries can never be read again. It also
+	// matches ErrKey.
 	ErrErased error = &sentinel{"no usable key, for good", ErrKey}
-	// ErrArchived: the call needs an object that the store has moved to an archive storage class. The text names it.
-	// No entry is lost, and the call works again once an operator has restored the object. It also matches ErrInvalid,
-	// which ends a call in every version of the client.
+	// ErrArchived means that the call needs an object that the store has moved to an archive storage class. The text
+	// names it. No entry is lost, and the call works again once an operator has restored the object. It also matches
+	// ErrInvalid, which ends a call in every version of the client.
 	ErrArchived error = &sentinel{"archived", ErrInvalid}
-	// ErrReadOnly: the call would change something, or needs the writer, and the instance is read-only. Nothing was done.
-	// It also matches ErrInvalid, which ends a call in every version of the client.
+	// ErrReadOnly means that the call would change something, or needs the writer, and the instance is read-only.
+	// Nothing was done. It also matches ErrInvalid, which ends a call in every version of the client.
 	ErrReadOnly error = &sentinel{"this instance is read-only: send the call to the node that writes its bucket", ErrInvalid}
 	// ErrForbidden: the node refuses the call for every caller, always or because of its configuration.
 	ErrForbidden = errors.New("forbidden")
-	// ErrNotAllowed: the caller's permissions do not cover the call. Nothing was
-	// done, and a retry does not help.
+	// ErrNotAllowed means that the caller's permissions do not cover the call. Nothing was done, and a
+	// retry does not help.
 	ErrNotAllowed = errors.New("not allowed")
-	// ErrUnauthenticated: the token or certificate is missing, unknown, expired or revoked; the text says which. It also
-	// matches ErrNotAllowed.
+	// ErrUnauthenticated means that the token or certificate is missing, unknown, expired or revoked; the message says
+	// which. It also matches ErrNotAllowed.
 	ErrUnauthenticated error = &sentinel{"not authenticated", ErrNotAllowed}
 	// ErrGCPaused: garbage collection is paused, so no cycle was begun.
 	ErrGCPaused = errors.New("garbage collection is paused")
@@ -79,7 +80,7 @@ type sentinel struct {
 func (e *sentinel) Error() string { return e.text }
 func (e *sentinel) Unwrap() error { return e.is }
 
-// FencedError: a newer producer or exclusive writer has taken over. Nothing was stored.
+// FencedError reports that a newer producer or exclusive writer has taken over. Nothing was stored.
 type FencedError struct {
 	What       string // "producer epoch", "generation", "term" or "cursor epoch"
 	Have, Want uint64 // the caller's value, and the log's current one
@@ -102,7 +103,7 @@ func (e *FencedError) Error() string {
 	return fmt.Sprintf("fenced: %s %d is over, the log is at %d", e.What, e.Have, e.Want)
 }
 
-// TailError: the tail was not where IfTail wanted it. Nothing was stored.
+// TailError reports that the tail did not match IfTail. Nothing was stored.
 type TailError struct {
 	Want fragment.LSN // what IfTail was given
 	Tail fragment.LSN // the LSN that the entry would have got
@@ -112,16 +113,16 @@ func (e *TailError) Error() string {
 	return fmt.Sprintf("tail is %d, not %d", e.Tail, e.Want)
 }
 
-// TrimmedError: the LSN was trimmed; First is the first LSN left.
+// TrimmedError reports that the LSN was trimmed; First is the oldest retained LSN.
 type TrimmedError struct {
-	LSN, First fragment.LSN // the LSN that was asked for, and the first that is left
+	LSN, First fragment.LSN // the LSN that was asked for, and the oldest retained one
 }
 
 func (e *TrimmedError) Error() string {
 	return fmt.Sprintf("LSN %d is trimmed, the first left is %d", e.LSN, e.First)
 }
 
-// BeyondTailError: the position lies past the durable tail.
+// BeyondTailError reports that a position is past the durable tail.
 type BeyondTailError struct {
 	LSN, Tail fragment.LSN // the LSN that was asked for, and the one after the last durable entry
 	// Restored says that the position is from before the cluster was restored from an older copy.
@@ -136,12 +137,12 @@ func (e *BeyondTailError) Error() string {
 	return fmt.Sprintf("LSN %d is beyond the durable tail %d", e.LSN, e.Tail)
 }
 
-// SequenceError: a batch did not continue its producer's sequence, or came
-// again with other bytes. Nothing was stored.
+// SequenceError reports that a batch did not continue its producer's sequence, or came again with
+// other bytes. Nothing was stored.
 type SequenceError struct {
 	Have     uint64 // the first sequence of the batch
 	Last     uint64 // the producer's last stored sequence
-	Conflict bool   // Have is stored, with other bytes
+	Conflict bool   // Have is already stored, with different bytes
 }
 
 func (e *SequenceError) Error() string {
@@ -153,7 +154,7 @@ func (e *SequenceError) Error() string {
 
 // LimitError: something is over a limit. Nothing was done.
 type LimitError struct {
-	What         string // what is limited, for people
+	What         string // what is limited, in human-readable form
 	Limit, Value uint64 // the most that is allowed, and what the call needed
 }
 
@@ -215,9 +216,10 @@ func (e *LagError) Error() string {
 
 func (e *LagError) Unwrap() error { return ErrUnavailable }
 
-// StaleError: another caller changed the configuration in the meantime, or has saved a newer snapshot.
+// StaleError reports that another caller changed the configuration in the meantime, or has saved a
+// newer snapshot.
 type StaleError struct {
-	What       string // what has changed, for people
+	What       string // what has changed, in human-readable form
 	Have, Want uint64 // the caller's version, and the current one
 }
 
@@ -228,7 +230,7 @@ func (e *StaleError) Error() string {
 	return fmt.Sprintf("%s is at %d, not %d: changed in between", e.What, e.Want, e.Have)
 }
 
-// HeldError: a hold forbids the trim or the deletion. Nothing was done.
+// HeldError reports that a hold prevents the trim or the deletion. Nothing was done.
 type HeldError struct {
 	Log  string // the log's name
 	Hold Hold   // of its holds, the one that keeps the most

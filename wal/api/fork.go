@@ -21,14 +21,14 @@ type ForkRequest struct {
 	Config *LogConfig   // nil: the source's
 }
 
-// ForkInfo says where a log was forked. It is zero for a log that is no fork.
+// ForkInfo says where a log was forked. It is zero for a log that is not a fork.
 type ForkInfo struct {
 	// Source is the name of the log that it was forked from, which may be deleted. It is
 	// empty if the caller has no permission on that name.
 	Source   string
 	SourceID fragment.LogID
 	At       fragment.LSN // the LSN of its first own entry
-	// SharedBytes is about how many stored bytes hold the entries left before At. They are
-	// not part of LogInfo.Bytes.
+	// SharedBytes is the approximate stored size of the retained entries before At. They are not part
+	// of LogInfo.Bytes.
 	SharedBytes uint64
 }

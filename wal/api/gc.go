@@ -14,14 +14,14 @@ type Collector interface {
 	GCStatus(ctx context.Context) (GCStatus, error)
 	// SetGCPaused pauses or resumes compaction and deletion on all nodes.
 	SetGCPaused(ctx context.Context, paused bool) error
-	// RunGC empties the trash, does a whole cycle of retention, compaction and collection, and
-	// returns when the space is free. The cycle stops when ctx ends or the node closes. What it
-	// did stays done, and is in the report if it failed. Errors: ErrGCPaused.
+	// RunGC empties the trash, does a whole cycle of retention, compaction and collection, and returns
+	// when the space is free. The cycle stops when ctx ends or the node closes. Completed work is not
+	// undone, and is in the report even if the cycle fails. Errors: ErrGCPaused.
 	RunGC(ctx context.Context) (GCReport, error)
 	// StartGC begins the same cycle, and does not wait for it. Errors: ErrGCPaused.
 	StartGC(ctx context.Context) error
-	// PlanGC calls each for every object that a whole cycle would delete now, and changes
-	// nothing. each may be nil. Its error ends the call, and is returned.
+	// PlanGC calls each for every object that a whole cycle would delete now, and changes nothing. The
+	// function each may be nil. If it returns an error, PlanGC stops and returns that error.
 	PlanGC(ctx context.Context, each func(Garbage) error) (GCPlan, error)
 	// Usage returns the space and the request rates of the bucket: in total, and for each log whose name starts with
 	// prefix.
@@ -85,19 +85,20 @@ type GCReport struct {
 // Garbage is an object that a cycle would delete.
 type Garbage struct {
 	Key    string // in the bucket
-	Reason string // for people
+	Reason string // human-readable
 	Bytes  uint64
-	// CopiedBytes estimates how much of it the cycle writes again first: the live entries of
+	// CopiedBytes estimates how much of it the cycle rewrites before deleting it: the live entries of
 	// a fragment or a pack, and all of a current checkpoint.
 	CopiedBytes uint64
 }
 
-// GCPlan sums up what a cycle would delete. The bucket would shrink by about Bytes - CopiedBytes.
+// GCPlan summarizes what a cycle would delete. The bucket would shrink by about Bytes -
+// CopiedBytes.
 type GCPlan struct {
-	// Objects and Bytes would be deleted, after CopiedBytes of them were written again.
+	// Objects and Bytes would be deleted, after CopiedBytes of them are rewritten.
 	Objects, Bytes, CopiedBytes uint64
-	// Skipped says which parts of the bucket could not be judged, because they are damaged.
-	// It has the first hundred.
+	// Skipped lists the first 100 parts of the bucket that could not be checked because they are
+	// damaged.
 	Skipped []string
 }
 
@@ -108,7 +109,7 @@ type Space struct {
 	Bytes uint64
 	// LiveBytes is the size of the batches that are neither trimmed nor expired, as stored.
 	LiveBytes uint64
-	// ReclaimableBytes is by how much a whole cycle would lower Bytes.
+	// ReclaimableBytes is how much a full cycle would reduce Bytes.
 	ReclaimableBytes uint64
 	// Objects counts an object for every log that has entries in it, and once in the total.
 	Objects uint64
@@ -117,8 +118,8 @@ type Space struct {
 // Usage is a cluster's use of its bucket.
 type Usage struct {
 	Bucket string // its URL, without secrets
-	// Space is the total. Beyond the logs, it has indexes, checkpoints, deleted logs, the trash and
-	// objects that wait to be deleted.
+	// Space is the total. Besides the logs, it includes indexes, checkpoints, deleted logs, the trash
+	// and objects that wait to be deleted.
 	Space
 	// ReclaimableObjects is how many objects a whole cycle would delete, apart from the two
 	// checkpoints that it replaces.

@@ -40,7 +40,8 @@ const SnapshotHold = "$snapshot"
 
 // SnapshotInfo describes a snapshot of a log.
 type SnapshotInfo struct {
-	// Next is the LSN to read on from. The snapshot includes all entries before it, and no other.
+	// Next is the LSN at which to continue reading. The snapshot includes all entries before it, and
+	// no other.
 	Next fragment.LSN
 	// KeepFrom is the first LSN that the log keeps for the snapshot. It is Next, unless a large value
 	// may begin before Next and end after it.

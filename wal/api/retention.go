@@ -9,13 +9,13 @@ import (
 // Retention is an optional part of a Service: holds, and trimming by time. A Service that
 // has it also honours the retention limits of a LogConfig.
 type Retention interface {
-	// SetHold creates a hold, or moves the one of that name, and returns it. From 0 means
-	// the first LSN left. Errors: *TrimmedError, *LevelError, ErrDeleted, ErrInvalid.
+	// SetHold creates a hold, or moves the one of that name, and returns it. From 0 means the oldest
+	// retained LSN. Errors: *TrimmedError, *LevelError, ErrDeleted, ErrInvalid.
 	SetHold(ctx context.Context, log fragment.LogID, h Hold) (Hold, error)
 	// ReleaseHold removes a hold. Errors: ErrNotFound, *LevelError, ErrDeleted.
 	ReleaseHold(ctx context.Context, log fragment.LogID, name string) error
-	// TrimBefore drops the entries that were appended before t, and returns the first
-	// LSN left. Errors: *HeldError, ErrDeleted.
+	// TrimBefore drops the entries that were appended before t, and returns the oldest retained LSN.
+	// Errors: *HeldError, ErrDeleted.
 	TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error)
 }
 

@@ -10,7 +10,7 @@ import (
 // Service is a log service as a client sees it. All methods may be called at
 // the same time; each ends when its ctx does.
 type Service interface {
-	// Create makes an empty log. Errors: ErrExists, ErrInvalid, *LevelError.
+	// Create creates an empty log. Errors: ErrExists, ErrInvalid, *LevelError.
 	Create(ctx context.Context, name string, c LogConfig) (LogInfo, error)
 	// Lookup finds a log by name. It needs the metadata alone, not the object
 	// store. Errors: ErrNotFound.
@@ -76,17 +76,18 @@ type LogConfig struct {
 	// Durability says when an append is acknowledged. It can be changed under load. While too
 	// few journals work, a log with DurabilityJournal is acknowledged from the bucket.
 	Durability Durability
-	// ContentType is the media type under which /v1/stream serves the log, such as
-	// application/json. It cannot be removed: if it is empty, Configure keeps the present one and
-	// a fork gets its source's. A new log needs feature level 3 for it, and a change level 4.
+	// ContentType is the media type under which /v1/stream serves the log, such as application/json.
+	// It cannot be removed: if it is empty, Configure keeps the current one and a fork gets its
+	// source's. Setting it on a new log needs feature level 3, and changing it needs level 4.
 	ContentType string
-	// Encrypt stores the entries encrypted, with a key of the log's own. It is decided when the log
-	// is created, and needs feature level 4 and a key store. Configure keeps it. A log is encrypted
-	// without it too if it is a fork of an encrypted log, or if the nodes encrypt all new logs.
+	// Encrypt stores the entries encrypted, with a key of the log's own. It is decided when the log is
+	// created, and needs feature level 4 and a key store. Configure keeps it. Even if Encrypt is
+	// false, a log is encrypted if it is a fork of an encrypted log, or if the nodes encrypt all new
+	// logs.
 	Encrypt bool
 	// Compaction keeps only the last entry of each key.
 	Compaction Compaction
-	// ProducerExpiry deletes a named producer once it has neither appended nor been opened for so long. A later
+	// ProducerExpiry deletes a named producer once it has neither appended nor been opened for this long. A later
 	// Writer of that name starts at sequence 1, and so may store duplicates. 0 means never. Any other value must be
 	// at least a minute, and needs feature level 6.
 	ProducerExpiry time.Duration
@@ -98,9 +99,9 @@ type LogInfo struct {
 	ID            fragment.LogID
 	Config        LogConfig
 	ConfigVersion uint64              // changes with each change of Config
-	Generation    fragment.Generation // rises with each exclusive Writer that is opened
+	Generation    fragment.Generation // increases with each exclusive Writer that is opened
 	Created       time.Time
-	First         fragment.LSN // the first LSN left; never above Tail
+	First         fragment.LSN // the oldest retained LSN; never above Tail
 	Tail          fragment.LSN // the LSN after the last durable entry
 	Bytes         uint64       // stored bytes of the log's slices, trimmed ones included
 	TrimmedBytes  uint64       // of these, trimmed but not yet freed (whole slices)
@@ -128,15 +129,15 @@ type LogInfo struct {
 	// LastAppend is the time of the newest entry; zero if the log has stored none of its own,
 	// or all are trimmed and collected.
 	LastAppend time.Time
-	// Importing says that a restore or a mirror still fills the log, so it may be incomplete, and refuses all other appends.
-	// ImportSource names where from, also after that has ended.
+	// Importing says that a restore or a mirror is still filling the log. The log may be incomplete, and refuses all
+	// other appends. ImportSource names the source, and stays set after the import has ended.
 	Importing    bool
 	ImportSource string
 	// MirrorStopped says why a mirror no longer copies the log's topic, and MirrorOverrides has the settings that do not
 	// follow the source, as NAME=VALUE. Only partition 0 has them.
 	MirrorStopped   string
 	MirrorOverrides []string
-	// Closed says that the log was closed over HTTP, and takes no more entries.
+	// Closed says that the log was closed over HTTP, and accepts no more entries.
 	Closed bool
 	// A log that was created over HTTP may be deleted at ExpiresAt, or after TTL without use.
 	// Zero means never.
@@ -156,7 +157,7 @@ type LogInfo struct {
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
 type Extent struct {
 	Chain      fragment.Epoch      // the chain's number
-	Attachment fragment.Attachment // numbers this stay of the log on the chain
+	Attachment fragment.Attachment // identifies this attachment of the log to the chain
 	From, To   fragment.LSN
 }
 

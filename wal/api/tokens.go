@@ -14,7 +14,7 @@ type Tokens interface {
 	// ListTokens returns some of the tokens whose names come after the given one, by name.
 	// An empty page is the end.
 	ListTokens(ctx context.Context, after string) ([]Token, error)
-	// RevokeToken ends a token for ever. Errors: ErrNotFound.
+	// RevokeToken permanently revokes a token. Errors: ErrNotFound.
 	RevokeToken(ctx context.Context, name string) error
 	// ResumeToken makes a suspended token active. Errors: ErrNotFound; ErrInvalid if it is revoked.
 	ResumeToken(ctx context.Context, name string) error
@@ -25,7 +25,7 @@ type TokenConfig struct {
 	// Allow has 1 to 64 grants, such as "read,append:orders/*", "create:jobs", "admin" or
 	// "metrics". Everything else is denied.
 	Allow []string
-	// Lifetime is how long the token is valid. 0 means for ever.
+	// Lifetime is how long the token is valid. 0 means that it never expires.
 	Lifetime time.Duration
 	// ClientCertificate gives the permissions to client certificates whose common name is
 	// the token's name. Such a token has no secret.
@@ -39,8 +39,8 @@ type TokenConfig struct {
 	// Claim gives the permissions to OIDC tokens that have this claim, such as "groups=Order Team"
 	// or "realm_access.roles=billing". Such a token has no secret. It needs feature level 6.
 	Claim string
-	// AppendBytesPerSec limits the stored bytes that each node takes from the token. Appends
-	// over it wait. 0 means no limit.
+	// AppendBytesPerSec limits the stored bytes that each node accepts from the token. Appends over
+	// the limit wait. 0 means no limit.
 	AppendBytesPerSec uint64
 	// LogsMax limits how many of the logs that tokens of this name have created may exist at a
 	// time. 0 means no limit.

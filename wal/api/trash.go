@@ -7,7 +7,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// TrashReason says which change a TrashItem was kept from.
+// TrashReason says which change put a TrashItem in the trash.
 type TrashReason string
 
 // The reasons for an item.
@@ -26,12 +26,13 @@ type TrashItem struct {
 	Reason     TrashReason
 	By         string    // the token that made the change; empty for the root token, and without tokens
 	Time       time.Time // of the change
-	Expires    time.Time // by the present window; the next cycle of collection after it removes the item
+	Expires    time.Time // under the current window; the first collection cycle after this time removes the item
 	Config     LogConfig // before the change
-	// RestoredAs is set if a restore has created its logs, but has not finished. The same restore finishes it.
+	// RestoredAs is set if a restore has created its logs, but has not finished. Repeating the restore
+	// finishes it.
 	RestoredAs string
-	// MayRestore and MayPurge say that the caller has the permission read, or delete, on Name. A restore also needs
-	// create on the new name.
+	// MayRestore and MayPurge say that the caller has the read and the delete permission on Name, respectively. A
+	// restore also needs the create permission on the new name.
 	MayRestore, MayPurge bool
 }
 
@@ -47,9 +48,9 @@ type TrashRestored struct {
 	Item     TrashItem
 	Name     string
 	Tails    []fragment.LSN // by partition: the LSN of the next entry
-	Groups   int            // that have their offsets back
+	Groups   int            // how many groups had their offsets restored
 	Cursors  int            // likewise
-	Warnings []string       // what is not as it was
+	Warnings []string       // what differs from the original
 }
 
 // Trash is the calls for the trash. They need feature level 6, except TrashWindow and ListTrash.
@@ -61,8 +62,8 @@ type Trash interface {
 	// ListTrash returns a page of the items whose names have a prefix and whose ids are above after, the oldest
 	// first. An empty page is the last.
 	ListTrash(ctx context.Context, prefix string, after uint64) ([]TrashItem, error)
-	// RestoreTrash makes a log or topic of an item, and removes the item. It copies no entry. After ErrUncertain,
-	// the same call finishes it. Errors: ErrNotFound, ErrExists, ErrInvalid, *LimitError.
+	// RestoreTrash restores a log or topic from a trash item, and removes the item. It copies no entry. After
+	// ErrUncertain, the same call finishes it. Errors: ErrNotFound, ErrExists, ErrInvalid, *LimitError.
 	RestoreTrash(ctx context.Context, r TrashRestore) (TrashRestored, error)
 	// PurgeTrash removes the item with that name and id, or all of that name for id 0, and returns their number.
 	// Errors: ErrNotFound.
