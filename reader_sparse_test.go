@@ -13,7 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/filter"
+	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/visibility"
+	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -23,7 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/readrun"
-	"github.com/wpd-io/wpd/internal/contract/filter"
+	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
 )

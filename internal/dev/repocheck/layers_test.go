@@ -26,6 +26,7 @@ var layers = []struct {
 	{"wire", []string{"rpc"}},
 	{"contract", []string{"internal/contract", "internal/contract/logsettings/stored", "internal/telemetry/changelog", "internal/service/router/logcall"}},
 	{"client", []string{".", "rpc/client"}},
+	{"entries", []string{"internal/entries"}},
 	{"storage", []string{"internal/storage"}},
 	{"one chain", []string{"segment"}},
 	{"maintenance", []string{"internal/maintenance"}},

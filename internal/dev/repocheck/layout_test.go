@@ -248,7 +248,7 @@ var known = map[string]struct {
 	"google.golang.org/grpc":    {"rpc", []string{"testcluster", "internal/security/keys/services"}},
 	"github.com/hashicorp/raft": {"cluster", nil},
 	"gocloud.dev":               {"blobstore", []string{"internal/storage/blobcore", "internal/security/keys"}}, // for its error codes; for key services
-	"cel.dev/cel-go":            {"internal/contract/filter", nil},
+	"cel.dev/cel-go":            {"internal/entries/filter", nil},
 }
 
 // TestKnownInOneRoom: a package that needs one of these libraries asks the package

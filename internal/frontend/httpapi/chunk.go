@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/largebatch"
 	"github.com/wpd-io/wpd/internal/base/readmem"
 	"github.com/wpd-io/wpd/internal/base/readquota"
-	"github.com/wpd-io/wpd/internal/contract/filter"
+	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/records"
+	"github.com/wpd-io/wpd/internal/entries/records"
 )
 
 // Record is a Kafka record as JSON.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/contract/records"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/eof"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/readmem"
-	"github.com/wpd-io/wpd/internal/contract/visibility"
+	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )

@@ -16,8 +16,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/records"
-	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
+	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 )
 
 // memoryLog admits batches as an importing log does.

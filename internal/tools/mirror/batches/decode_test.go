@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/contract/records"
-	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
+	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 )
 
 func TestBatchAboveTheLimitOfDecompression(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/visibility"
+	"github.com/wpd-io/wpd/internal/entries/visibility"
 )
 
 // outcomes knows which transactions of some reads were committed. A log's state tells that, except for its oldest

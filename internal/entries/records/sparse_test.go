@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
+	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 )
 
 func TestSparseBatchKeepsOffsetsAndTimestamps(t *testing.T) {

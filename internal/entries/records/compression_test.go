@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/contract/memlimit"
-	"github.com/wpd-io/wpd/internal/contract/records/recordtest"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 )
 
 // optionsWith takes a topic's settings as keys and values.
