@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/wpd-io/wpd/internal/contract/membership/silence"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -68,14 +68,14 @@ func TestDialSilent(t *testing.T) {
 		require.ErrorIs(t, err, api.ErrUnavailable)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorContains(t, err, "silent:1: takes the connection, but does not answer")
-		require.ErrorIs(t, err, silence.Err)
+		require.ErrorIs(t, err, errs.ErrSilentNode)
 
 		for _, c.TLS = range []func() *tls.Config{nil, func() *tls.Config { return &tls.Config{} }} {
 			before := time.Now()
 			_, err = client.Dial(t.Context(), c)
 			require.ErrorIs(t, err, api.ErrUnavailable)
-			require.ErrorIs(t, err, silence.Err)
-			require.EqualError(t, err, "unavailable: silent:1: takes the connection, but does not answer ("+silence.Err.Error()+")")
+			require.ErrorIs(t, err, errs.ErrSilentNode)
+			require.EqualError(t, err, "unavailable: silent:1: takes the connection, but does not answer ("+errs.ErrSilentNode.Error()+")")
 			require.Less(t, time.Since(before), 6*time.Second, "also without an end of ctx")
 		}
 		require.NoError(t, l.Close())

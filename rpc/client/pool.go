@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/wpd-io/wpd/internal/contract/membership/silence"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -177,7 +177,7 @@ func (p *pool) unreachable(ctx context.Context, err error) error {
 	}
 	failure := fmt.Errorf("%w: %s", api.ErrUnavailable, strings.Join(all, "; "))
 	if silent {
-		failure = fmt.Errorf("%w (%w)", failure, silence.Err)
+		failure = fmt.Errorf("%w (%w)", failure, errs.ErrSilentNode)
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", failure, ctx.Err())

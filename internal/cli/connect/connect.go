@@ -15,9 +15,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/internal/contract/membership/silence"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/node"
@@ -261,7 +261,7 @@ func (t Target) unreachable(err error) error {
 	if !errors.Is(err, wpd.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) {
 		return AdviseTLS(err)
 	}
-	if errors.Is(err, silence.Err) {
+	if errors.Is(err, errs.ErrSilentNode) {
 		return exit.Advise(err, "if the node waits for its peers, start them, and run wpd cluster wait; the node's log says what it waits for")
 	}
 	return exit.Advise(err, "start a server: wpd dev; or say where one is: --addr HOST:PORT, or "+AddrEnv)
