@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
 
-	"github.com/wpd-io/wpd/internal/contract/membership"
+	"github.com/wpd-io/wpd/internal/membership"
 )
 
 // trailingLogsMax is how many Raft entries a member may lag and still count as healthy.

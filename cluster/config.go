@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/contract/membership"
+	"github.com/wpd-io/wpd/internal/membership"
 )
 
 // Objects is what a member needs of the bucket.

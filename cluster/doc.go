@@ -107,7 +107,7 @@
 // theirs. It has that node's chains sealed, and gives it no work until it has passed
 // its checks for a while. Followers replace a silent leader in the same way. Verdicts
 // travel with the renewals, so that the next leader knows them. Package
-// internal/contract/membership/health has the limits.
+// internal/membership/health has the limits.
 //
 // # Recovery
 //

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // Lease is this node's permission to write a chain, judged by its own clocks. While it is

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/notify"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // leaseTable is the leader's record of lease renewals, per node and per chain. It lives in

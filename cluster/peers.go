@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // Peers makes calls to other members. Package node implements it with rpc/peer. Addresses are

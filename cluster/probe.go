@@ -8,9 +8,9 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/membership/callee"
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
-	"github.com/wpd-io/wpd/internal/contract/membership/probe"
+	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/probe"
 )
 
 // prober probes other nodes, and asks the voters to do the same. It finds nodes that have

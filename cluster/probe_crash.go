@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/membership/probe"
+	"github.com/wpd-io/wpd/internal/membership/probe"
 )
 
 // A boot counts as crashed if its Raft and gRPC ports both refuse connections from a majority

@@ -8,8 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
-	"github.com/wpd-io/wpd/internal/contract/membership/probe"
+	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/probe"
 )
 
 // A node reports with its renewals when something keeps it waiting. That alone proves nothing: the

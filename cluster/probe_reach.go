@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/membership/probe"
+	"github.com/wpd-io/wpd/internal/membership/probe"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 

@@ -6,8 +6,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/membership/callee"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/moment"
+	"github.com/wpd-io/wpd/internal/membership/callee"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )

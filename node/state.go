@@ -5,8 +5,8 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
-	"github.com/wpd-io/wpd/internal/contract/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/nodestate"
 )
 
 func init() {

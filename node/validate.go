@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/contract/membership"
+	"github.com/wpd-io/wpd/internal/membership"
 )
 
 // Validate reports settings that contradict each other, a malformed bucket URL, and

@@ -3,7 +3,7 @@ package node
 import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/membership"
+	"github.com/wpd-io/wpd/internal/membership"
 )
 
 // majorityZone returns the zone that holds a majority of the voters, if any, and the number of

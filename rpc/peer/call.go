@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/wpd-io/wpd/internal/contract/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/callee"
 	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )

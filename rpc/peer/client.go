@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/wpd-io/wpd/internal/contract/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/callee"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"

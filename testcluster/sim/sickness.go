@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
-	"github.com/wpd-io/wpd/internal/contract/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/nodestate"
 	"github.com/wpd-io/wpd/testcluster"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/membership/voters"
+	"github.com/wpd-io/wpd/internal/membership/voters"
 )
 
 // drainBenchmark takes all logs off a node, again and again, and measures how

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

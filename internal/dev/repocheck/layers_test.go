@@ -27,6 +27,7 @@ var layers = []struct {
 	{"contract", []string{"internal/contract", "internal/contract/logsettings/stored", "internal/telemetry/changelog", "internal/service/router/logcall"}},
 	{"client", []string{".", "rpc/client"}},
 	{"entries", []string{"internal/entries"}},
+	{"membership", []string{"internal/membership"}},
 	{"storage", []string{"internal/storage"}},
 	{"one chain", []string{"segment"}},
 	{"maintenance", []string{"internal/maintenance"}},

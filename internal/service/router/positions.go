@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/callee"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 

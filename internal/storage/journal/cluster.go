@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // Cluster is what a node's logs need to use journals.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 

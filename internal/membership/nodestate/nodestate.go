@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // View calls f with the metadata that a *node.Node has applied, under the rules of

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/membership/health"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // Request asks a node to try another one, at the addresses that its own metadata name.
