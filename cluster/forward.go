@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 var (
@@ -97,7 +97,7 @@ func (m *Member) atLeader(ctx context.Context, grace time.Duration, local func()
 		defer cancel()
 		m.awaitChange(ctx, changed, grace)
 	})
-	err := remote(callee.With(ctx, identity), addr)
+	err := remote(health.WithCallee(ctx, identity), addr)
 	cancel()
 	watching.Wait()
 	return err

@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 const (
@@ -179,7 +179,7 @@ func (g *raftBackend) requestJoin(ctx context.Context) (Joined, error) {
 	for _, to := range g.memberAddresses() {
 		ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 		var answer Joined
-		answer, err = g.config.Peers.Join(callee.With(ctx, to.identity), to.addr, r)
+		answer, err = g.config.Peers.Join(health.WithCallee(ctx, to.identity), to.addr, r)
 		cancel()
 		if err == nil {
 			return answer, nil

@@ -5,7 +5,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/membership/probe"
 )
 
 // These methods implement interfaces of package wal, which does not import this package.
@@ -24,7 +23,7 @@ func (m *Member) MayAttach() error {
 		return err
 	}
 	if m.renewer.cutOff.Load() {
-		return probe.ErrCutOff
+		return health.ErrCutOff
 	}
 	if v, sick := ownVerdict(m); sick {
 		return &health.SickError{Verdict: v}

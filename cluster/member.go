@@ -31,7 +31,7 @@ type Member struct {
 	leaseHolder  *leaseHolder
 	renewer      *renewer
 	leaseTable   *leaseTable
-	prober       *prober                             // nil unless Config.Peers is a probe.Client
+	prober       *prober                             // nil unless Config.Peers is a health.ProbeClient
 	gossiped     func(identity string) (grpc string) // a member's gRPC address according to gossip; may be nil
 
 	// registered is set once the metadata have caught up, so that their incarnation is final.

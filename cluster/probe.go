@@ -8,9 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/callee"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/membership/probe"
 )
 
 // prober probes other nodes, and asks the voters to do the same. It finds nodes that have
@@ -18,7 +16,7 @@ import (
 // (probe_silence.go), and that are slow (probe_health.go).
 type prober struct {
 	m       *Member
-	client  probe.Client
+	client  health.ProbeClient
 	limits  health.Limits
 	sensors *sensors
 
@@ -33,7 +31,7 @@ type prober struct {
 }
 
 func newProber(m *Member) *prober {
-	client, ok := m.config.Peers.(probe.Client)
+	client, ok := m.config.Peers.(health.ProbeClient)
 	if !ok {
 		return nil
 	}
@@ -44,10 +42,10 @@ func newProber(m *Member) *prober {
 	}
 }
 
-// ServeProbe answers another node's probe.Request. It is for package node.
-func ServeProbe(ctx context.Context, m *Member, r probe.Request) probe.Finding {
+// ServeProbe answers another node's health.ProbeRequest. It is for package node.
+func ServeProbe(ctx context.Context, m *Member, r health.ProbeRequest) health.Finding {
 	if m.prober == nil {
-		return probe.Finding{}
+		return health.Finding{}
 	}
 	f := m.prober.try(ctx, r)
 	if f.Refused {
@@ -57,7 +55,7 @@ func ServeProbe(ctx context.Context, m *Member, r probe.Request) probe.Finding {
 }
 
 // try carries out a request here.
-func (p *prober) try(ctx context.Context, r probe.Request) (f probe.Finding) {
+func (p *prober) try(ctx context.Context, r health.ProbeRequest) (f health.Finding) {
 	m := p.m
 	switch n := m.group.roster.node(r.Identity); {
 	case r.Check:
@@ -96,33 +94,33 @@ func (p *prober) portsRefuse(ctx context.Context, n *fsm.Node) bool {
 func (p *prober) ping(ctx context.Context, n *fsm.Node) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.pingTimeout())
 	defer cancel()
-	_, err := p.m.config.Peers.Confirm(callee.With(ctx, n.Identity), n.GRPC)
+	_, err := p.m.config.Peers.Confirm(health.WithCallee(ctx, n.Identity), n.GRPC)
 	return err == nil || errors.Is(err, ErrNotLeader) || errors.Is(err, ErrBusy) || errors.Is(err, ErrClosed) || errors.Is(err, ErrRefused)
 }
 
 // ask has a node carry out a request. It reports false if the node did not answer.
-func (p *prober) ask(ctx context.Context, identity string, r probe.Request) (probe.Finding, bool) {
+func (p *prober) ask(ctx context.Context, identity string, r health.ProbeRequest) (health.Finding, bool) {
 	if identity == p.m.me.Identity {
 		return p.try(ctx, r), true
 	}
 	n := p.m.group.roster.node(identity)
 	if n == nil || n.GRPC == "" {
-		return probe.Finding{}, false
+		return health.Finding{}, false
 	}
-	f, err := p.client.Probe(callee.With(ctx, identity), n.GRPC, r)
+	f, err := p.client.Probe(health.WithCallee(ctx, identity), n.GRPC, r)
 	return f, err == nil
 }
 
 // poll sends a request to all voters except the probed node, and returns the findings that
 // satisfy agrees. It returns nil unless those are a majority of all voters. With early, it
 // returns as soon as it has a majority.
-func (p *prober) poll(ctx context.Context, r probe.Request, agrees func(probe.Finding) bool, early bool) map[string]probe.Finding {
+func (p *prober) poll(ctx context.Context, r health.ProbeRequest, agrees func(health.Finding) bool, early bool) map[string]health.Finding {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	voters := p.m.group.voters()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	found := make(map[string]probe.Finding)
+	found := make(map[string]health.Finding)
 	for _, s := range voters {
 		identity := string(s.ID)
 		if identity == r.Identity {

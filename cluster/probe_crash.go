@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/probe"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // A boot counts as crashed if its Raft and gRPC ports both refuse connections from a majority
@@ -70,17 +70,17 @@ func (p *prober) decide(identity string) (done bool) {
 	if m.leads() {
 		return p.replaceWriter(ctx, n)
 	}
-	return p.replaceLeader(n, "the leader has crashed: a majority finds its ports closed", func() map[string]probe.Finding {
+	return p.replaceLeader(n, "the leader has crashed: a majority finds its ports closed", func() map[string]health.Finding {
 		return p.crashed(ctx, n, false)
 	})
 }
 
 // crashed returns the findings of the voters if they show that a boot has crashed, else nil.
-func (p *prober) crashed(ctx context.Context, n *fsm.Node, early bool) map[string]probe.Finding {
+func (p *prober) crashed(ctx context.Context, n *fsm.Node, early bool) map[string]health.Finding {
 	if !p.portsRefuse(ctx, n) {
 		return nil
 	}
-	return p.poll(ctx, probe.Request{Identity: n.Identity, Boot: n.Boot}, func(f probe.Finding) bool { return f.Refused }, early)
+	return p.poll(ctx, health.ProbeRequest{Identity: n.Identity, Boot: n.Boot}, func(f health.Finding) bool { return f.Refused }, early)
 }
 
 // replaceWriter ends the lease of a crashed boot. This member leads.
@@ -137,7 +137,7 @@ func (t *leaseTable) noteCrashLocked(s *fsm.State, identity string, boot uint64,
 // majority against it, and this member is the best candidate. The election skips the pre-vote,
 // which followers refuse until their own timeouts. It raises the term, so there is at most one such
 // campaign per member and term.
-func (p *prober) replaceLeader(n *fsm.Node, why string, poll func() map[string]probe.Finding) (done bool) {
+func (p *prober) replaceLeader(n *fsm.Node, why string, poll func() map[string]health.Finding) (done bool) {
 	m := p.m
 	term := m.group.raft.CurrentTerm()
 	follows := func() bool {
@@ -159,7 +159,7 @@ func (p *prober) replaceLeader(n *fsm.Node, why string, poll func() map[string]p
 
 // bestCandidate returns the voter with the longest Raft log, and of those the lowest identity.
 // All followers arrive at the same one, so that the votes do not split.
-func bestCandidate(found map[string]probe.Finding) (best string) {
+func bestCandidate(found map[string]health.Finding) (best string) {
 	for identity, f := range found {
 		if most := found[best].LastIndex; best == "" || f.LastIndex > most || f.LastIndex == most && identity < best {
 			best = identity

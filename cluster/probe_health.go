@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/membership/probe"
 )
 
 // A node reports with its renewals when something keeps it waiting. That alone proves nothing: the
@@ -148,13 +147,13 @@ func (w *healthWatch) scheduleAfter(began time.Time) {
 
 // quickVoters returns the checks of a majority of the voters if they are quick, else nil.
 func (w *healthWatch) quickVoters(bucket bool) (checks []health.Check) {
-	r := probe.Request{Check: true}
+	r := health.ProbeRequest{Check: true}
 	if bucket {
 		r.BucketLimit = w.limits.Bucket
 	}
 	ctx, cancel := context.WithTimeout(w.m.life, r.BucketLimit+w.limits.Bucket)
 	defer cancel()
-	for _, f := range w.poll(ctx, r, func(f probe.Finding) bool { return f.Check.Quick }, true) {
+	for _, f := range w.poll(ctx, r, func(f health.Finding) bool { return f.Check.Quick }, true) {
 		checks = append(checks, f.Check)
 	}
 	return checks
@@ -162,7 +161,7 @@ func (w *healthWatch) quickVoters(bucket bool) (checks []health.Check) {
 
 // check has a subject check itself.
 func (w *healthWatch) check(s *subject, bucketLimit time.Duration) {
-	r := probe.Request{Check: true}
+	r := health.ProbeRequest{Check: true}
 	if s.bucket {
 		r.BucketLimit = bucketLimit
 	}

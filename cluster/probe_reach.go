@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/probe"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
@@ -103,7 +103,7 @@ func (p *prober) checkNode(ctx context.Context, term uint64, n *fsm.Node) {
 			return nil
 		})
 	}
-	r := probe.Request{Identity: n.Identity, Boot: n.Boot, Ping: true}
+	r := health.ProbeRequest{Identity: n.Identity, Boot: n.Boot, Ping: true}
 	reached, suspect := p.try(ctx, r).Reached, false
 	update(func(status *nodeStatus) {
 		if status.missed++; reached {
@@ -115,7 +115,7 @@ func (p *prober) checkNode(ctx context.Context, term uint64, n *fsm.Node) {
 		return
 	}
 	began := t.clock.now().mono
-	cutOff := p.poll(ctx, r, func(f probe.Finding) bool { return !f.Reached }, true) != nil
+	cutOff := p.poll(ctx, r, func(f health.Finding) bool { return !f.Reached }, true) != nil
 	// A node that is paused or partitioned fails the pings too, but it does not renew.
 	update(func(status *nodeStatus) { status.cutOff = cutOff && began-status.answered < t.ttl/3 })
 }
@@ -173,7 +173,7 @@ func (p *prober) pingJournals(ctx context.Context, nodes []*fsm.Node, chains []*
 		}
 		for _, n := range nodes {
 			wg.Go(func() {
-				if f, ok := p.ask(ctx, n.Identity, probe.Request{Identity: identity, Boot: member.Boot, Ping: true}); ok {
+				if f, ok := p.ask(ctx, n.Identity, health.ProbeRequest{Identity: identity, Boot: member.Boot, Ping: true}); ok {
 					mu.Lock()
 					defer mu.Unlock()
 					reached[[2]string{n.Identity, identity}] = f.Reached

@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/membership/probe"
 )
 
 // A node is suspected if its leader, or one of its followers, has heard nothing from it for
@@ -62,7 +61,7 @@ func (p *prober) suspectSilentLeader() {
 		return
 	}
 	p.startPoll(n.Identity, func(ctx context.Context) {
-		p.replaceLeader(n, "the leader is silent: a majority gets no answer from it", func() map[string]probe.Finding {
+		p.replaceLeader(n, "the leader is silent: a majority gets no answer from it", func() map[string]health.Finding {
 			return p.pollSilence(ctx, n, false)
 		})
 	})
@@ -87,9 +86,9 @@ func (p *prober) startPoll(identity string, poll func(context.Context)) {
 }
 
 // pollSilence returns the findings of the voters if they show that a boot is silent, else nil.
-func (p *prober) pollSilence(ctx context.Context, n *fsm.Node, early bool) map[string]probe.Finding {
-	r := probe.Request{Identity: n.Identity, Boot: n.Boot, Silence: true}
-	return p.poll(ctx, r, func(f probe.Finding) bool { return f.Silent }, early)
+func (p *prober) pollSilence(ctx context.Context, n *fsm.Node, early bool) map[string]health.Finding {
+	r := health.ProbeRequest{Identity: n.Identity, Boot: n.Boot, Silence: true}
+	return p.poll(ctx, r, func(f health.Finding) bool { return f.Silent }, early)
 }
 
 // worthVerdict reports whether a node may hold a lease, has not renewed it lately, and has no
@@ -151,7 +150,7 @@ func (p *prober) pingsFail(ctx context.Context, n *fsm.Node) bool {
 	pinging, cancel := context.WithTimeout(ctx, p.limits.Ping)
 	defer cancel()
 	for pinging.Err() == nil {
-		f, ok := p.ask(pinging, n.Identity, probe.Request{Identity: n.Identity, Boot: n.Boot, Ping: true})
+		f, ok := p.ask(pinging, n.Identity, health.ProbeRequest{Identity: n.Identity, Boot: n.Boot, Ping: true})
 		if ok && !f.Stalled {
 			return false
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/probe"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -65,7 +65,7 @@ func TestVerdictOfNewLeader(t *testing.T) {
 
 func TestBestCandidate(t *testing.T) {
 	require.Empty(t, bestCandidate(nil))
-	require.Equal(t, "b", bestCandidate(map[string]probe.Finding{"a": {LastIndex: 7}, "b": {LastIndex: 8}, "c": {LastIndex: 8}}))
+	require.Equal(t, "b", bestCandidate(map[string]health.Finding{"a": {LastIndex: 7}, "b": {LastIndex: 8}, "c": {LastIndex: 8}}))
 }
 
 // probingPeers adds probes to a town. No town node listens at its gRPC port, so Raft's port decides.
@@ -74,10 +74,10 @@ type probingPeers struct {
 	old bool // the other nodes do not know the call
 }
 
-func (p probingPeers) Probe(ctx context.Context, addr string, r probe.Request) (probe.Finding, error) {
+func (p probingPeers) Probe(ctx context.Context, addr string, r health.ProbeRequest) (health.Finding, error) {
 	m, err := p.at(addr)
 	if err != nil || p.old {
-		return probe.Finding{}, errors.Join(err, errors.ErrUnsupported)
+		return health.Finding{}, errors.Join(err, errors.ErrUnsupported)
 	}
 	return ServeProbe(ctx, m, r), nil
 }

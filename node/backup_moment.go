@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/maintenance/backup/moment"
-	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -36,7 +36,7 @@ func (n *Node) callPause(ctx context.Context, q *peerv1.PauseWritesRequest) (*pe
 	if err != nil {
 		return nil, err
 	}
-	return n.peers.client.PauseWrites(callee.With(ctx, q.GetIdentity()), addr, q)
+	return n.peers.client.PauseWrites(health.WithCallee(ctx, q.GetIdentity()), addr, q)
 }
 
 func (n *Node) servePause(ctx context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {

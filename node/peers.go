@@ -7,7 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -111,7 +111,7 @@ func (p *peers) Follow(ctx context.Context, node string, epoch fragment.Epoch) (
 	if err != nil {
 		return nil, err
 	}
-	f, err := p.client.Follow(callee.With(ctx, node), addr, &peerv1.FollowRequest{ChainEpoch: uint64(epoch)})
+	f, err := p.client.Follow(health.WithCallee(ctx, node), addr, &peerv1.FollowRequest{ChainEpoch: uint64(epoch)})
 	if err != nil {
 		return nil, router.PeerError(err)
 	}
@@ -124,7 +124,7 @@ func (p *peers) Subscribe(ctx context.Context, node string, epoch fragment.Epoch
 	if err != nil {
 		return err
 	}
-	return p.client.Subscribe(callee.With(ctx, node), addr, &peerv1.SubscribeRequest{ChainEpoch: uint64(epoch), LogIds: logs})
+	return p.client.Subscribe(health.WithCallee(ctx, node), addr, &peerv1.SubscribeRequest{ChainEpoch: uint64(epoch), LogIds: logs})
 }
 
 // Tail implements wal.Peers.
@@ -133,7 +133,7 @@ func (p *peers) Tail(ctx context.Context, node string, log fragment.LogID, known
 	if err != nil {
 		return 0, err
 	}
-	r, err := p.client.Tail(callee.With(ctx, node), addr, &peerv1.TailRequest{LogId: uint64(log), KnownLsn: uint64(known)})
+	r, err := p.client.Tail(health.WithCallee(ctx, node), addr, &peerv1.TailRequest{LogId: uint64(log), KnownLsn: uint64(known)})
 	return fragment.LSN(r.GetTailLsn()), router.PeerError(err)
 }
 
@@ -143,7 +143,7 @@ func (p *peers) Release(ctx context.Context, node string, log fragment.LogID) er
 	if err != nil {
 		return err
 	}
-	_, err = p.client.Release(callee.With(ctx, node), addr, &peerv1.ReleaseRequest{LogId: uint64(log)})
+	_, err = p.client.Release(health.WithCallee(ctx, node), addr, &peerv1.ReleaseRequest{LogId: uint64(log)})
 	return router.PeerError(err)
 }
 
@@ -153,7 +153,7 @@ func (p *peers) Take(ctx context.Context, node string, log fragment.LogID) error
 	if err != nil {
 		return err
 	}
-	_, err = p.client.Take(callee.With(ctx, node), addr, &peerv1.TakeRequest{LogId: uint64(log)})
+	_, err = p.client.Take(health.WithCallee(ctx, node), addr, &peerv1.TakeRequest{LogId: uint64(log)})
 	return router.PeerError(err)
 }
 

@@ -13,8 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/callee"
-	"github.com/wpd-io/wpd/internal/membership/probe"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -23,20 +22,20 @@ import (
 // ready. By then a writer that a majority cannot reach has lost its logs.
 const reachLeases = 3
 
-var _ probe.Client = (*peers)(nil)
+var _ health.ProbeClient = (*peers)(nil)
 
-// Probe implements probe.Client.
-func (p *peers) Probe(ctx context.Context, addr string, r probe.Request) (probe.Finding, error) {
+// Probe implements health.ProbeClient.
+func (p *peers) Probe(ctx context.Context, addr string, r health.ProbeRequest) (health.Finding, error) {
 	return p.client.Probe(ctx, addr, r)
 }
 
-func (n *Node) serveProbe(ctx context.Context, r probe.Request) probe.Finding {
+func (n *Node) serveProbe(ctx context.Context, r health.ProbeRequest) health.Finding {
 	return cluster.ServeProbe(ctx, n.member, r)
 }
 
 // reachWatch is what a node does about partial partitions.
 type reachWatch struct {
-	*probe.Watch
+	*health.Watch
 	every  time.Duration
 	logger *slog.Logger
 	member *cluster.Member // set as soon as there is one, and before the watch runs
@@ -44,14 +43,14 @@ type reachWatch struct {
 
 func newReachWatch(p *peers, ttl time.Duration, logger *slog.Logger) *reachWatch {
 	w := &reachWatch{every: ttl / 3, logger: logger}
-	w.Watch = probe.NewWatch(probe.WatchConfig{Writers: w.otherWriters, Ping: p.ping, Every: w.every, Patience: reachLeases * ttl})
+	w.Watch = health.NewWatch(health.WatchConfig{Writers: w.otherWriters, Ping: p.ping, Every: w.every, Patience: reachLeases * ttl})
 	return w
 }
 
 // releaseWhileCutOff calls releaseCutOff whenever the node counts as cut off, until ctx ends.
 func (w *reachWatch) releaseWhileCutOff(ctx context.Context, logs *wal.Service) {
 	for retry.Sleep(ctx, w.every) == nil {
-		if errors.Is(w.member.MayAttach(), probe.ErrCutOff) {
+		if errors.Is(w.member.MayAttach(), health.ErrCutOff) {
 			w.releaseCutOff(ctx, logs)
 		}
 	}
@@ -103,7 +102,7 @@ func (p *peers) ping(ctx context.Context, identity string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := p.client.Confirm(callee.With(ctx, identity), addr); errs.Has[*peer.BrokenError](err) {
+	if _, err := p.client.Confirm(health.WithCallee(ctx, identity), addr); errs.Has[*peer.BrokenError](err) {
 		return err
 	}
 	return nil

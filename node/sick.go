@@ -13,7 +13,6 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/callee"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -69,7 +68,7 @@ func (p *peers) markWrongAddresses(ctx context.Context, nodes []*adminv1.Node) {
 	var wg sync.WaitGroup
 	for _, x := range nodes {
 		if x.LeaseHeld && x.Sick == nil && x.Role != "leader" {
-			wg.Go(func() { x.WrongAddress = errors.Is(p.ping(ctx, x.Identity), callee.ErrWrongNode) })
+			wg.Go(func() { x.WrongAddress = errors.Is(p.ping(ctx, x.Identity), health.ErrWrongNode) })
 		}
 	}
 	wg.Wait()

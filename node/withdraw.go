@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/storesensor"
 )
 
@@ -17,21 +17,21 @@ import (
 const withdrawEvery = 250 * time.Millisecond
 
 // withdrawWhileSick keeps the front ends' signals current, until ctx ends.
-func withdrawWhileSick(ctx context.Context, m *cluster.Member, signals *withdraw.Signals) {
+func withdrawWhileSick(ctx context.Context, m *cluster.Member, signals *health.Withdrawal) {
 	for retry.Sleep(ctx, withdrawEvery) == nil {
 		verdict := cluster.Verdicts(m)[m.Identity()]
 		signals.Update(verdict.Cause, cluster.Stalled(m))
 	}
 }
 
-// withdrawingBucket is a view of the bucket that gives up a read after withdraw.ReadGrace while the node is sick for lack
+// withdrawingBucket is a view of the bucket that gives up a read after health.ReadGrace while the node is sick for lack
 // of the bucket. Otherwise a call that needs an index would wait out all retries, although other nodes could answer it.
 type withdrawingBucket struct {
 	*storesensor.Watched
-	signals *withdraw.Signals
+	signals *health.Withdrawal
 }
 
-var errReadGivenUp = fmt.Errorf("%w: %w", blobstore.ErrUnavailable, withdraw.ErrNoBucket)
+var errReadGivenUp = fmt.Errorf("%w: %w", blobstore.ErrUnavailable, health.ErrNoBucket)
 
 // ReadRange is [blobstore.Bucket.ReadRange].
 func (b withdrawingBucket) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
@@ -50,7 +50,7 @@ func (b withdrawingBucket) ReadArriving(ctx context.Context, key string, offset,
 func (b withdrawingBucket) limit(ctx context.Context, read func(context.Context) ([]byte, int64, error)) ([]byte, int64, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer b.signals.LimitRead(ctx, withdraw.ReadGrace, func(error) { cancel(errReadGivenUp) })()
+	defer b.signals.LimitRead(ctx, health.ReadGrace, func(error) { cancel(errReadGivenUp) })()
 	data, size, err := read(ctx)
 	if err != nil && errors.Is(context.Cause(ctx), errReadGivenUp) {
 		return nil, 0, errReadGivenUp

@@ -13,7 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -138,7 +138,7 @@ func TestReaderLeavesNodeWithoutBucket(t *testing.T) {
 				began := time.Now()
 				x.requireAll(log, wpd.Linearizable())
 				x.Logf("read after %v", time.Since(began))
-				require.Less(x, time.Since(began), 10*time.Second+withdraw.ReadGrace, "the verdict, and then the grace")
+				require.Less(x, time.Since(began), 10*time.Second+health.ReadGrace, "the verdict, and then the grace")
 				require.ErrorContains(x, x.Node(2).Node().Ready(x.soon()), "its requests to the bucket")
 				x.Heal()
 			})
@@ -160,8 +160,8 @@ func TestCallLeavesNodeWithoutBucket(t *testing.T) {
 				info, err := log.Info(x.soon())
 				require.NoError(x, err)
 				require.EqualValues(x, x.count+1, info.Tail)
-				require.Greater(x, time.Since(began), withdraw.ReadGrace, "the call has waited at the node")
-				require.Less(x, time.Since(began), 10*time.Second+withdraw.ReadGrace, "the verdict, and then the grace")
+				require.Greater(x, time.Since(began), health.ReadGrace, "the call has waited at the node")
+				require.Less(x, time.Since(began), 10*time.Second+health.ReadGrace, "the verdict, and then the grace")
 				x.Heal()
 			})
 		})

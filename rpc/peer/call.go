@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -108,7 +108,7 @@ func askOn[A any](ctx context.Context, c *Client, addr string, urgent bool, f fu
 func (c *Client) broken(ctx context.Context, addr string, sent bool, err error) error {
 	switch s, ok := status.FromError(err); {
 	case wrongnode.Is(err):
-		return &BrokenError{Addr: addr, Err: fmt.Errorf("%w: %s", callee.ErrWrongNode, s.Message())}
+		return &BrokenError{Addr: addr, Err: fmt.Errorf("%w: %s", health.ErrWrongNode, s.Message())}
 	case ctx.Err() != nil:
 		err = ctx.Err()
 	case c.ctx.Err() != nil:

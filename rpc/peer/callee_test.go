@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -43,7 +43,7 @@ func TestCallForAnotherNode(t *testing.T) {
 			c := n.client()
 			defer c.Close() //nolint:errcheck // a test's
 			for dials := 1; dials <= 2; dials++ {
-				err := call(callee.With(t.Context(), "n3-00"), c)
+				err := call(health.WithCallee(t.Context(), "n3-00"), c)
 				broken, ok := errors.AsType[*peer.BrokenError](err)
 				require.True(t, ok, err)
 				require.False(t, broken.Sent)
@@ -64,7 +64,7 @@ func TestAddressOfTwoNodes(t *testing.T) {
 	c := n.client()
 	defer c.Close() //nolint:errcheck // a test's
 	confirm := func(identity string) error {
-		_, err := c.Confirm(callee.With(t.Context(), identity), nodeAddr)
+		_, err := c.Confirm(health.WithCallee(t.Context(), identity), nodeAddr)
 		return err
 	}
 	require.NoError(t, confirm(nodeIdentity))

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -103,7 +103,7 @@ func (c *Client) outgoing(ctx context.Context) (context.Context, error) {
 // acquire returns a connection to the node that ctx names, for a call or for a feed; release
 // must follow. before is how many calls it had answered.
 func (c *Client) acquire(ctx context.Context, addr string, feed bool) (x *conn, before uint64, err error) {
-	to := target{addr: addr, identity: callee.From(ctx)}
+	to := target{addr: addr, identity: health.CalleeOf(ctx)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {

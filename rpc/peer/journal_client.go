@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/rpc"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -56,7 +56,7 @@ func (m *remoteJournals) call(ctx context.Context, f func(context.Context, peerv
 	if err != nil {
 		return err
 	}
-	x, _, err := m.c.acquire(callee.With(ctx, m.identity), addr, true)
+	x, _, err := m.c.acquire(health.WithCallee(ctx, m.identity), addr, true)
 	if err != nil {
 		return &BrokenError{Addr: addr, Err: err}
 	}

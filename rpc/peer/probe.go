@@ -7,26 +7,25 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/membership/probe"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
 // Probe asks the node at addr about another node. It waits for no other call. It is for package node.
-func (c *Client) Probe(ctx context.Context, addr string, r probe.Request) (probe.Finding, error) {
+func (c *Client) Probe(ctx context.Context, addr string, r health.ProbeRequest) (health.Finding, error) {
 	q := &peerv1.ProbeRequest{
 		Identity: r.Identity, Boot: r.Boot, Ping: r.Ping, Silence: r.Silence, Check: r.Check, BucketLimitMicros: r.BucketLimit.Microseconds(),
 	}
 	a, err := askOn(ctx, c, addr, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.ProbeResponse, error) {
 		return peerv1.NewProbeServiceClient(x).Probe(ctx, q, opts...)
 	})
-	return probe.Finding{
+	return health.Finding{
 		Refused: a.GetRefused(), Reached: a.GetReached(), LastIndex: a.GetLastIndex(), Silent: a.GetSilent(), Stalled: a.GetStalled(),
 		Check: health.Check{Fault: health.Cause(a.GetFault()), Quick: a.GetQuick(), Bucket: time.Duration(a.GetBucketMicros()) * time.Microsecond},
 	}, err
 }
 
 // RegisterProbes returns a function that registers wpd.peer.v1.ProbeService. It is for package node.
-func RegisterProbes(cluster string, try func(context.Context, probe.Request) probe.Finding) func(grpc.ServiceRegistrar) {
+func RegisterProbes(cluster string, try func(context.Context, health.ProbeRequest) health.Finding) func(grpc.ServiceRegistrar) {
 	return func(r grpc.ServiceRegistrar) {
 		peerv1.RegisterProbeServiceServer(r, &probeService{peers: service{cluster: cluster}, try: try})
 	}
@@ -35,7 +34,7 @@ func RegisterProbes(cluster string, try func(context.Context, probe.Request) pro
 type probeService struct {
 	peerv1.UnimplementedProbeServiceServer
 	peers service // checks the caller
-	try   func(context.Context, probe.Request) probe.Finding
+	try   func(context.Context, health.ProbeRequest) health.Finding
 }
 
 func (s *probeService) Probe(ctx context.Context, q *peerv1.ProbeRequest) (*peerv1.ProbeResponse, error) {
@@ -43,7 +42,7 @@ func (s *probeService) Probe(ctx context.Context, q *peerv1.ProbeRequest) (*peer
 	if err != nil {
 		return nil, err
 	}
-	f := s.try(ctx, probe.Request{
+	f := s.try(ctx, health.ProbeRequest{
 		Identity: q.GetIdentity(), Boot: q.GetBoot(), Ping: q.GetPing(), Silence: q.GetSilence(),
 		Check: q.GetCheck(), BucketLimit: time.Duration(q.GetBucketLimitMicros()) * time.Microsecond,
 	})

@@ -7,7 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -21,7 +21,7 @@ type adaptedLogs struct {
 	api.Forks
 	supersedable
 	trash      trashcall.Logs
-	withdrawal *withdraw.Signals
+	withdrawal *health.Withdrawal
 	eraser     api.Eraser          // may be nil
 	deleter    api.ProducerDeleter // may be nil
 	recoveries recoveries          // may be nil
@@ -41,14 +41,14 @@ type supersedable interface {
 }
 
 // withdrawing is an optional part of Logs, whose node sends its clients to other nodes while it is sick.
-type withdrawing interface{ Withdrawal() *withdraw.Signals }
+type withdrawing interface{ Withdrawal() *health.Withdrawal }
 
 func adapt(l Logs) *adaptedLogs {
 	a := &adaptedLogs{Logs: l, Aged: fallback{l}, Writers: fallback{l}, supersedable: fallback{l}, noWriters: true}
 	if s, ok := l.(supersedable); ok {
 		a.supersedable = s
 	}
-	a.withdrawal = &withdraw.Signals{}
+	a.withdrawal = &health.Withdrawal{}
 	if w, ok := l.(withdrawing); ok {
 		a.withdrawal = w.Withdrawal()
 	}

@@ -14,8 +14,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/internal/entries/filter"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -101,7 +101,7 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })()
-	defer s.logs.withdrawal.LimitRead(ctx, withdraw.ReadGrace, cancel)()
+	defer s.logs.withdrawal.LimitRead(ctx, health.ReadGrace, cancel)()
 	s.reads.Add(1)
 	s.metrics.reads.Inc()
 	defer s.reads.Add(-1)

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
@@ -195,7 +195,7 @@ func (c *call) end(ctx context.Context, err error, panicked any) error {
 	if !c.m.always {
 		err = c.s.logs.Explain(err)
 	}
-	if errors.Is(err, withdraw.ErrNoBucket) && !errors.Is(err, api.ErrUncertain) {
+	if errors.Is(err, health.ErrNoBucket) && !errors.Is(err, api.ErrUncertain) {
 		err = c.s.sendAway(err)
 	}
 	answer := c.finish(ctx, err)

@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/readmem"
 	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -59,7 +59,7 @@ func (x *reading) run() error {
 	next, cancel := context.WithCancelCause(x.ctx)
 	x.next = next
 	undrain := context.AfterFunc(x.s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })
-	defer x.s.logs.withdrawal.LimitRead(next, withdraw.ReadGrace, cancel)()
+	defer x.s.logs.withdrawal.LimitRead(next, health.ReadGrace, cancel)()
 	defer func() {
 		undrain()
 		cancel(nil)

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/wpd-io/wpd/internal/contract/transfer"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -178,7 +178,7 @@ func (s *Server) download(stream grpc.ServerStream, handle func(context.Context,
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(s.drained, func() { cancel(errTransferDrained) })()
-	defer s.logs.withdrawal.LimitRead(ctx, withdraw.ReadGrace, cancel)()
+	defer s.logs.withdrawal.LimitRead(ctx, health.ReadGrace, cancel)()
 	err := handle(ctx, &downloadSender{stream: stream})
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, api.ErrClosed) {
 		return cause

@@ -17,8 +17,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/streams"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
@@ -66,7 +66,7 @@ type Config struct {
 	// Ready waits until the node can serve.
 	Ready func(context.Context) error
 	// Withdrawal says when clients must leave this node. nil: never.
-	Withdrawal *withdraw.Signals
+	Withdrawal *health.Withdrawal
 	// Origins may call the API from a browser; see ParseOrigins.
 	Origins []string
 	// Hosts are the names of this node that a Host header may have where no token is needed.
@@ -106,7 +106,7 @@ type Server struct {
 // New adds the routes of the streams to mux. Requests must come through the Server, which
 // passes those outside /v1/ and /ui/ on through Unconditional. Live reads end with ctx; Wait should follow then.
 func New(ctx context.Context, mux *auth.Mux, c Config) *Server {
-	c.Withdrawal = cmp.Or(c.Withdrawal, &withdraw.Signals{})
+	c.Withdrawal = cmp.Or(c.Withdrawal, &health.Withdrawal{})
 	s := &Server{
 		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: semaphore.NewWeighted(int64(c.Requests)),
 		bodies:    budget.NewPool(c.BodyBytes, budget.SmallFirst),

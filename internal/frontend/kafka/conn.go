@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/auth/scram"
 	"github.com/wpd-io/wpd/internal/security/certs"
@@ -111,7 +111,7 @@ func (s *Server) serveConn(socket net.Conn, l *listener) {
 	defer context.AfterFunc(s.draining, func() { c.drain(api.ErrClosed) })()
 	// No response can say that a node is sick. After a disconnect, a client asks another broker for the metadata.
 	defer s.cfg.Withdrawal.OnRefusal(c.end)()
-	defer s.cfg.Withdrawal.LimitRead(c.ctx, withdraw.ConnectionGrace, c.drain)()
+	defer s.cfg.Withdrawal.LimitRead(c.ctx, health.ConnectionGrace, c.drain)()
 
 	// The reader may be blocked in the socket when the connection drains, so the writer ends it.
 	written := make(chan struct{})

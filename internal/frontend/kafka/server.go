@@ -25,10 +25,10 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
@@ -58,7 +58,7 @@ type Config struct {
 	Transactions *txncoordinator.Service
 	Cursors      api.Cursors
 	// Withdrawal says when clients must leave this node. nil: never.
-	Withdrawal *withdraw.Signals
+	Withdrawal *health.Withdrawal
 
 	// AutoCreate lets a Metadata request create the topics that it names.
 	AutoCreate bool
@@ -99,7 +99,7 @@ func New(c Config) *Server {
 	c.Connections = cmp.Or(c.Connections, ConnectionsDefault)
 	c.BufferBytes = cmp.Or(c.BufferBytes, BufferBytesDefault)
 	c.Partitions = cmp.Or(c.Partitions, 1)
-	c.Withdrawal = cmp.Or(c.Withdrawal, &withdraw.Signals{})
+	c.Withdrawal = cmp.Or(c.Withdrawal, &health.Withdrawal{})
 	part := c.BufferBytes / 16 // the pools and the cache have 12 parts, and the coders 4
 	s := &Server{
 		cfg: c,

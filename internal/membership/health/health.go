@@ -1,6 +1,10 @@
 // Package health says when a node counts as sick, and for how long. Package cluster gathers the
 // measurements, and takes the logs and the leadership from a sick node.
 //
+// It also has the probes by which nodes ask each other about a third, the name of the node that a call is meant
+// for, and the signals on which a sick node's front ends send their clients away. Package rpc/peer carries the
+// probes and the name.
+//
 // A verdict may be wrong, for example about a node that was paused for a moment. That costs one
 // takeover. Safety never depends on a verdict: the seal protects entries, and reads ask the leader.
 package health

@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/withdraw"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
@@ -64,7 +63,7 @@ type Router struct {
 	serving context.Context // ends with Refuse, whose error is its cause
 	refuse  context.CancelCauseFunc
 
-	withdrawal withdraw.Signals
+	withdrawal health.Withdrawal
 
 	history     positions.History
 	incarnation uint64 // the id of the current one
@@ -118,7 +117,7 @@ func (s *Router) Refuse(err error) { s.refuse(err) }
 
 // Withdrawal returns the signals with which the front ends send their clients away from a sick node. They do not
 // concern the node's own client, which has no other node to go to.
-func (s *Router) Withdrawal() *withdraw.Signals { return &s.withdrawal }
+func (s *Router) Withdrawal() *health.Withdrawal { return &s.withdrawal }
 
 // Close ends the calls to other nodes. No new call may arrive.
 func (s *Router) Close() error {

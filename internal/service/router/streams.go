@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/streams"
-	"github.com/wpd-io/wpd/internal/membership/callee"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -209,7 +209,7 @@ func (s *Streams) try(ctx, routing context.Context, r streams.Request, first boo
 	}
 	// A paused writer would hold the call for long after its takeover.
 	_ = s.router.untilTakeover(ctx, r.Log, addr, true, func(ctx context.Context) error {
-		result, err = s.router.peers.Stream(callee.With(ctx, s.router.identityAt(addr)), addr, r)
+		result, err = s.router.peers.Stream(health.WithCallee(ctx, s.router.identityAt(addr)), addr, r)
 		return nil
 	})
 	// A node that stops ends its calls with ErrClosed, whatever they have done.

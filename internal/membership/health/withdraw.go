@@ -1,8 +1,4 @@
-// Package withdraw tells the front ends of a sick node when their clients are better off at another node.
-//
-// Both signals need the leader's verdict. So a single node never withdraws, nor does any node of a cluster whose disks
-// or whose bucket are slow for all, and at least half of the nodes go on serving.
-package withdraw
+package health
 
 import (
 	"context"
@@ -11,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -27,18 +22,22 @@ const (
 // ErrNoBucket is in the error of a read from the bucket that a node has given up because it is sick.
 var ErrNoBucket = errors.New("this node is sick for lack of the bucket")
 
-// Signals is one node's signals. The zero value never withdraws. Safe for concurrent use.
-type Signals struct {
+// Withdrawal signals to the front ends of a sick node when their clients are better off at another node. The zero
+// value never withdraws. Safe for concurrent use.
+//
+// Both signals need the leader's verdict. So a single node never withdraws, nor does any node of a cluster whose disks
+// or whose bucket are slow for all, and at least half of the nodes go on serving.
+type Withdrawal struct {
 	calls, reads signal
 }
 
 // Update sets the signals. cause is that of this node's verdict, or 0. stalled says why its metadata are stale.
-func (s *Signals) Update(cause health.Cause, stalled error) {
+func (s *Withdrawal) Update(cause Cause, stalled error) {
 	var refusal, noReads error
 	if cause != 0 && stalled != nil {
 		refusal = &leaveError{fmt.Sprintf("this node is sick, use another: %v", stalled)}
 	}
-	if cause == health.Bucket {
+	if cause == Bucket {
 		noReads = &leaveError{"this node is sick, read at another: " + cause.Symptom()}
 	}
 	s.calls.set(refusal)
@@ -46,21 +45,21 @@ func (s *Signals) Update(cause health.Cause, stalled error) {
 }
 
 // Refusal returns the error for every new call of a client while the node's metadata are stale, and otherwise nil.
-func (s *Signals) Refusal() error { return context.Cause(s.calls.context()) }
+func (s *Withdrawal) Refusal() error { return context.Cause(s.calls.context()) }
 
 // OnRefusal calls end, in its own goroutine, once the node refuses calls. end must end what waits, whose outcome is
 // then unknown. stop is that of context.AfterFunc.
-func (s *Signals) OnRefusal(end func(why error)) (stop func() bool) {
+func (s *Withdrawal) OnRefusal(end func(why error)) (stop func() bool) {
 	ctx := s.calls.context()
 	return context.AfterFunc(ctx, func() { end(context.Cause(ctx)) })
 }
 
 // ReadFailure returns why reads should go to another node, or nil.
-func (s *Signals) ReadFailure() error { return context.Cause(s.reads.context()) }
+func (s *Withdrawal) ReadFailure() error { return context.Cause(s.reads.context()) }
 
 // LimitRead calls end once a read has lasted for grace at a node that cannot use the bucket, unless ctx has ended.
 // The caller must call stop when the read has ended.
-func (s *Signals) LimitRead(ctx context.Context, grace time.Duration, end func(why error)) (stop func() bool) {
+func (s *Withdrawal) LimitRead(ctx context.Context, grace time.Duration, end func(why error)) (stop func() bool) {
 	reads := s.reads.context()
 	return context.AfterFunc(reads, func() {
 		select {
