@@ -20,7 +20,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -146,7 +146,7 @@ func TestRestoreLogs(t *testing.T) {
 	}
 	before := cutUpTo(metadataOf(t, metadata))
 	require.Eventually(t, func() (further bool) { // cuts are made in the background
-		nodestate.View(p.Node, func(s *fsm.State) { further = cutUpTo(s) > before })
+		membership.ViewNode(p.Node, func(s *fsm.State) { further = cutUpTo(s) > before })
 		return further
 	}, time.Minute, time.Millisecond)
 	// The next chain: every log is attached anew, and what was trimmed is told.

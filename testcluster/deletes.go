@@ -5,7 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/testcluster/internal/deletecheck"
 )
 
@@ -32,7 +32,7 @@ func (c *Cluster) states(f func(*fsm.State)) {
 	c.mu.Unlock()
 	for _, n := range nodes {
 		if up := n.Node(); up != nil {
-			nodestate.View(up, f)
+			membership.ViewNode(up, f)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -284,7 +284,7 @@ func TestRecoveryFindsTheLevelOfNewDataKeys(t *testing.T) {
 		require.NoError(f, err)
 		require.Empty(f, all)
 		f.recover()
-		nodestate.View(f.Node(0).Node(), func(s *fsm.State) { require.NoError(f, s.Require(fsm.LevelKeyOwner)) })
+		membership.ViewNode(f.Node(0).Node(), func(s *fsm.State) { require.NoError(f, s.Require(fsm.LevelKeyOwner)) })
 		f.check()
 	}, WithEncryption())
 }

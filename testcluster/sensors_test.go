@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -104,7 +104,7 @@ func TestIdleNodeWithoutBucketIsSick(t *testing.T) {
 		rule := c.Node(idle).Faults.Add(blobtest.Fault{Hang: true})
 		time.Sleep(20 * time.Second)
 		require.Positive(t, rule.Hits())
-		require.Len(t, nodestate.Verdicts(c.Node(c.Leader()).Node()), 1)
+		require.Len(t, membership.Verdicts(c.Node(c.Leader()).Node()), 1)
 		rule.Release()
 		rule.Remove()
 		c.AwaitReady()

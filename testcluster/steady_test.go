@@ -15,8 +15,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
 	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -247,7 +247,7 @@ func (x *steady) awaitDisk(i int) {
 // writers returns the name of each log's writer, as node at knows it. A log without a writer is left out.
 func (x *steady) writers(at int) map[string]string {
 	writers := make(map[string]string)
-	nodestate.View(x.Node(at).Node(), func(s *fsm.State) {
+	membership.ViewNode(x.Node(at).Node(), func(s *fsm.State) {
 		for _, name := range x.logs {
 			log, _ := s.LogByName(name)
 			if chain, ok := s.Owner(log.ID); ok {
@@ -272,9 +272,9 @@ func (x *steady) logsOf(i, at int) (n int) {
 // verdicts returns the verdicts that node at knows, by the sick node's name.
 func (x *steady) verdicts(at int) map[string]health.Verdict {
 	up := x.Node(at).Node()
-	byIdentity := nodestate.Verdicts(up)
+	byIdentity := membership.Verdicts(up)
 	byName := make(map[string]health.Verdict)
-	nodestate.View(up, func(s *fsm.State) {
+	membership.ViewNode(up, func(s *fsm.State) {
 		for identity, verdict := range byIdentity {
 			n, _ := s.Node(identity)
 			byName[n.Name] = verdict

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -93,7 +93,7 @@ func (w *world) collectAll(ctx context.Context) {
 	}
 	fragments := slices.DeleteFunc(w.fragmentKeys(ctx), func(key string) bool { return !slices.Contains(before, key) })
 	chains := len(nodes)
-	nodestate.View(up, func(s *fsm.State) {
+	membership.ViewNode(up, func(s *fsm.State) {
 		for c := range s.Unsealed() {
 			if c.Kind == fsm.KindJournal {
 				chains++

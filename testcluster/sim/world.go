@@ -20,7 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/storeprofile"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -156,7 +156,7 @@ func (w *world) tally() {
 	w.did(compactions, w.count("wpd_gc_compactions_total"))
 	w.did(verdicts, w.count("wpd_cluster_lease_crash_takeovers_total"))
 	w.did(deletions, w.count("wpd_gc_deleted_objects_total"))
-	nodestate.View(w.keepers[0].node.Node(), func(s *fsm.State) {
+	membership.ViewNode(w.keepers[0].node.Node(), func(s *fsm.State) {
 		for c := range s.Chains() {
 			if c.Retired {
 				w.did(retired, 1)

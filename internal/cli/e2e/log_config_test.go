@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc"
@@ -179,7 +179,7 @@ func TestLogConfigIsStored(t *testing.T) {
 		w.requireConfig(w.full, names...)
 
 		var state *fsm.State
-		nodestate.View(w.Node(0).Node(), func(s *fsm.State) {
+		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
 			var snapshot bytes.Buffer
 			require.NoError(t, s.Snapshot(&snapshot))
 			state, err = fsm.Restore(&snapshot)

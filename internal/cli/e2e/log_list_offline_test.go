@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -46,7 +46,7 @@ func TestBucketDescribesLogsAsANodeDoes(t *testing.T) {
 		require.Equal(t, "compact,delete", want["wide~2"].CleanupPolicy)
 
 		var snapshot bytes.Buffer
-		nodestate.View(w.Node(0).Node(), func(s *fsm.State) { err = s.Snapshot(&snapshot) })
+		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) { err = s.Snapshot(&snapshot) })
 		require.NoError(t, err)
 		state, err := fsm.Restore(&snapshot)
 		require.NoError(t, err)

@@ -26,7 +26,7 @@ import (
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -68,7 +68,7 @@ func TestRecoverySetsOffsetsBack(t *testing.T) {
 		source, target := live.Clone(), blobtest.NewMem()
 		w.produce(10)
 		require.NoError(w, a.commit(20))
-		nodestate.View(w.Node(0).Node(), func(s *fsm.State) {
+		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
 			l, _ := s.LogByName(shardLog("g"))
 			x, _ := l.Last()
 			for _, key := range live.Keys(fragment.ChainPrefix(x.Epoch)) {

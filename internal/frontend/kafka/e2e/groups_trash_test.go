@@ -27,7 +27,7 @@ import (
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
@@ -274,7 +274,7 @@ func TestRecoverySetsOffsetsInTheTrashBack(t *testing.T) {
 		source, target := live.Clone(), blobtest.NewMem()
 		w.produce(10)
 		require.NoError(w, g.commit(20))
-		nodestate.View(w.Node(0).Node(), func(s *fsm.State) {
+		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
 			l, _ := s.LogByName(shardLog("g"))
 			x, _ := l.Last()
 			for _, key := range live.Keys(fragment.ChainPrefix(x.Epoch)) {

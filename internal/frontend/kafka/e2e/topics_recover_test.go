@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
-	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/api"
@@ -55,7 +55,7 @@ func TestTopicsAreRecovered(t *testing.T) {
 				w.warm(0, grown.Partitions[0].Log, api.DurabilityBucket)
 				w.warm(0, shrunk.Partitions[1].Log, api.DurabilityBucket)
 				if withCheckpoint {
-					nodestate.View(w.Node(0).Node(), func(s *fsm.State) {
+					membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
 						_, err := checkpoint.Write(ctx, blobstore.New(keepOpen{w.Store}, blobstore.Options{}), s)
 						require.NoError(w, err)
 					})
@@ -89,7 +89,7 @@ func TestTopicsAreRecovered(t *testing.T) {
 					require.Len(w, all[i].Partitions, len(want.Partitions), want.Name)
 					require.Equal(w, want.Partitions[0], all[i].Partitions[0])
 				}
-				nodestate.View(w.Node(0).Node(), func(s *fsm.State) { require.Equal(w, 3+5+1, s.UserLogCount()) })
+				membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) { require.Equal(w, 3+5+1, s.UserLogCount()) })
 				require.Equal(w, sequence(producer, 2), w.values(ctx, "again~1", 1))
 				require.Empty(w, w.values(ctx, "again~2", 1))
 				require.EqualValues(w, 1, w.store(0, all[0].Partitions[1].Log, producer, 2).From, "a retry")
@@ -125,7 +125,7 @@ func TestRecoveryFindsTheLevelOfKafkaBatches(t *testing.T) {
 					require.NoError(w, w.store(0, log, producer, 1).err)
 				}
 				w.recover(false)
-				nodestate.View(w.Node(0).Node(), func(s *fsm.State) { require.NoError(w, s.Require(fsm.LevelKafkaBatches)) })
+				membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) { require.NoError(w, s.Require(fsm.LevelKafkaBatches)) })
 				values := w.values(w.Context(), "t", 1)
 				require.Len(w, values, 1+later)
 				require.Equal(w, "a", values[0])
@@ -139,7 +139,7 @@ func TestRecoveryDropsRetentionOfCompactedTopic(t *testing.T) {
 		ctx := w.Context()
 		topic, err := w.at(0).Create(ctx, "t", 2, topics.Config{LogConfig: api.LogConfig{RetentionAge: time.Hour}}, false)
 		require.NoError(w, err)
-		nodestate.View(w.Node(0).Node(), func(s *fsm.State) {
+		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
 			_, err := checkpoint.Write(ctx, blobstore.New(keepOpen{w.Store}, blobstore.Options{}), s)
 			require.NoError(w, err)
 		})

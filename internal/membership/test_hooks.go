@@ -1,6 +1,4 @@
-// Package nodestate lets package testcluster look at a node's metadata and verdicts, without adding
-// to the node's public API.
-package nodestate
+package membership
 
 import (
 	"context"
@@ -9,9 +7,11 @@ import (
 	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
-// View calls f with the metadata that a *node.Node has applied, under the rules of
+// These hooks let package testcluster look at a node's metadata and verdicts, without adding to the node's public API.
+
+// ViewNode calls f with the metadata that a *node.Node has applied, under the rules of
 // cluster.Member.View. It asks no other node. Package node sets it.
-var View func(node any, f func(*fsm.State))
+var ViewNode func(node any, f func(*fsm.State))
 
 // Verdicts is cluster.Verdicts for a *node.Node. Package node sets it.
 var Verdicts func(node any) map[string]health.Verdict
