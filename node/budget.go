@@ -3,14 +3,14 @@ package node
 import (
 	"cmp"
 
-	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/rpc"
 )
 
-func (c *Config) wants() budget.Wants {
+func (c *Config) wants() listenerbudget.Wants {
 	log, limits := c.Log.WithDefaults(), c.Limits.WithDefaults()
-	return budget.Wants{
-		Memory: c.MemoryLimit, Files: budget.OpenFilesMax(),
+	return listenerbudget.Wants{
+		Memory: c.MemoryLimit, Files: listenerbudget.OpenFilesMax(),
 		Buffer: log.BufferBytes, Cache: max(log.CacheBytes, 0), Prefetch: log.PrefetchNodeBytes,
 		GRPCClients: limits.Connections, GRPCPeers: limits.PeerConnections, GRPCTrials: rpc.TrialConnectionsMax,
 		KafkaConnections: c.Kafka.connections(), HTTPRequests: c.HTTPAPI.requests(),
@@ -22,8 +22,8 @@ func (c *Config) wants() budget.Wants {
 func (n *Node) useSpareMemory() {
 	c := &n.cfg
 	if c.MemoryLimit == 0 {
-		c.Log.PrefetchBytes = cmp.Or(c.Log.PrefetchBytes, budget.PrefetchWithoutLimit)
-		c.Log.PrefetchNodeBytes = cmp.Or(c.Log.PrefetchNodeBytes, budget.PrefetchWithoutLimit)
+		c.Log.PrefetchBytes = cmp.Or(c.Log.PrefetchBytes, listenerbudget.PrefetchWithoutLimit)
+		c.Log.PrefetchNodeBytes = cmp.Or(c.Log.PrefetchNodeBytes, listenerbudget.PrefetchWithoutLimit)
 	}
 	c.Log.SpareBytes = n.plan.Spare
 	if n.plan.Spare > 0 {
@@ -38,7 +38,7 @@ func (n *Node) useSpareMemory() {
 func (n *Node) fitLimits() {
 	c := &n.cfg
 	w := c.wants()
-	n.plan = budget.Divide(w)
+	n.plan = listenerbudget.Divide(w)
 	p := n.plan
 	var lowered []any
 	lower := func(setting string, want, got int64) bool {

@@ -5,7 +5,7 @@ package node
 import (
 	"net/http"
 
-	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
@@ -13,7 +13,7 @@ import (
 func APIHandler(n *Node) http.Handler {
 	var s http.Server
 	n.cfg.HTTPAPI.Enabled = true
-	n.plan = budget.Divide(n.cfg.wants())
+	n.plan = listenerbudget.Divide(n.cfg.wants())
 	n.serveAPI(&s, auth.NewMux(n.auth))
 	return s.Handler
 }

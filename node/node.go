@@ -15,10 +15,10 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/transfer"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/transfers"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
@@ -41,7 +41,7 @@ import (
 type Node struct {
 	cfg     Config
 	kind    kind
-	plan    budget.Plan
+	plan    listenerbudget.Plan
 	started time.Time
 
 	grpcListener, httpListener net.Listener // nil: none

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestcost"
 )
 
 // Chain identifies a chain and its writer.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestcost"
 )
 
 // Writer writes one chain. It is safe for concurrent use, but the caller must submit each log's batches and notes in

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/readmem"
+	"github.com/wpd-io/wpd/internal/admission/readmem"
 )
 
 // Level says how fresh an answer must be. The zero Level accepts what the node already knows, which may lag.

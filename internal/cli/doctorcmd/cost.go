@@ -5,9 +5,9 @@ import (
 	"io"
 
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/internal/admission/requestcost"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
-	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 )
 
 // costForecast is what the ready settings would mean on the bucket that wpd doctor has measured.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/contract/memlimit"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -48,7 +48,7 @@ func TestFullCacheIsNoShortage(t *testing.T) {
 	const total = 16 << 30
 	for _, cache := range []int64{8 << 30, 14 << 30, 16 << 30, 64 << 30} {
 		c := wal.Config{CacheBytes: cache}.WithDefaults()
-		plan := budget.Divide(budget.Wants{Memory: total, Buffer: c.BufferBytes, Cache: cache, Prefetch: c.PrefetchNodeBytes})
+		plan := listenerbudget.Divide(listenerbudget.Wants{Memory: total, Buffer: c.BufferBytes, Cache: cache, Prefetch: c.PrefetchNodeBytes})
 		mark := inUseMax(c, total-outsideHeap)
 		require.Greater(t, mark, plan.Cache+c.BufferBytes, "a cache of %d GiB", cache>>30)
 		require.LessOrEqual(t, mark, int64(total-outsideHeap-garbageMin))

@@ -3,10 +3,10 @@ package statuscmd
 import (
 	"fmt"
 
+	"github.com/wpd-io/wpd/internal/admission/requestcost"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
-	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 

@@ -19,9 +19,10 @@ var layers = []struct {
 	folders []string
 }{
 	{"formats", []string{"fragment", "fsm/fsmpb", "rpc/wpdpb"}},
-	{"base", []string{"internal/base", "internal/security/certs", "internal/telemetry/metricset"}},
+	{"base", []string{"internal/base", "internal/admission/readmem", "internal/security/certs", "internal/telemetry/metricset"}},
 	{"metadata and buckets", []string{"fsm", "wal/api", "internal/contract/logsettings", "blobstore", "internal/storage/blobcore"}},
 	{"telemetry", []string{"internal/telemetry"}},
+	{"admission", []string{"internal/admission"}},
 	{"security", []string{"internal/security"}},
 	{"wire", []string{"rpc"}},
 	{"contract", []string{"internal/contract", "internal/contract/logsettings/stored", "internal/telemetry/changelog", "internal/service/router/logcall"}},

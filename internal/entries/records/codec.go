@@ -15,7 +15,7 @@ import (
 	"github.com/pierrec/lz4/v4"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/memlimit"
+	"github.com/wpd-io/wpd/internal/admission/memlimit"
 )
 
 // Codec is a compression, by Kafka's number.

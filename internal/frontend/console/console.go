@@ -17,8 +17,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/contract/localrpc"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/cursors"
@@ -91,7 +91,7 @@ type Config struct {
 
 type console struct {
 	Config
-	bodies  *budget.Pool // of the requests in progress
+	bodies  *listenerbudget.Pool // of the requests in progress
 	monitor monitor
 	sizes   shared[map[fragment.LogID]logSize]
 	cursors shared[[]cursors.OfLog]
@@ -104,7 +104,7 @@ const apiPrefix = "/ui/api/"
 // New returns the handler of /ui and all below it. The caller checks Origin and Host, and limits
 // the number of requests.
 func New(cfg Config) http.Handler {
-	c := &console{Config: cfg, bodies: budget.NewPool(bodiesBytesMax, budget.Exact)}
+	c := &console{Config: cfg, bodies: listenerbudget.NewPool(bodiesBytesMax, listenerbudget.Exact)}
 	c.own = map[string]ownCall{
 		topicRecords:            handle(newRecordReader(cfg).read),
 		"console/TopicSettings": handle(topicSettings),

@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -34,11 +34,11 @@ const (
 type recordReader struct {
 	Config
 	scans *semaphore.Weighted // one for each call that reads
-	pages *budget.Pool
+	pages *listenerbudget.Pool
 }
 
 func newRecordReader(c Config) *recordReader {
-	return &recordReader{c, semaphore.NewWeighted(scansAtOnce), budget.NewPool(pagesBytesMax, budget.Exact)}
+	return &recordReader{c, semaphore.NewWeighted(scansAtOnce), listenerbudget.NewPool(pagesBytesMax, listenerbudget.Exact)}
 }
 
 type recordsRequest struct {

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -76,8 +76,8 @@ func checkEncoding(r *http.Request) error {
 
 // grow enlarges a body's buffer. It grows with what has arrived, so a client that only
 // announces a large body takes little memory.
-func grow(ctx context.Context, hold *budget.Hold, body []byte, most int) ([]byte, error) {
-	size := min(max(8*len(body), budget.FreeBytes), most)
+func grow(ctx context.Context, hold *listenerbudget.Hold, body []byte, most int) ([]byte, error) {
+	size := min(max(8*len(body), listenerbudget.FreeBytes), most)
 	if !hold.TryTakeSpare(size - len(body)) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()

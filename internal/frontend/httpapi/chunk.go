@@ -11,12 +11,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/largebatch"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/admission/readmem"
+	"github.com/wpd-io/wpd/internal/admission/readquota"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/largebatch"
-	"github.com/wpd-io/wpd/internal/base/readmem"
-	"github.com/wpd-io/wpd/internal/base/readquota"
 	"github.com/wpd-io/wpd/internal/entries/filter"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -42,7 +42,7 @@ type chunk struct {
 	core     readquota.Core // for the filter
 	warner   *warner
 
-	hold            *budget.Hold
+	hold            *listenerbudget.Hold
 	held, allocated int // bytes of hold, and those of them that the pieces use
 	most            int // bounds allocated, except for the first entry
 	lacks           int // bytes that the first entry needs and did not get
@@ -260,8 +260,8 @@ func (c *chunk) nextSize(n int) int {
 	switch last := len(c.pieces) - 1; {
 	case last >= 0 && len(c.pieces[last].data)+n <= c.pieces[last].size:
 		return 0
-	case last < 0 && n <= budget.FreeBytes:
-		return budget.FreeBytes
+	case last < 0 && n <= listenerbudget.FreeBytes:
+		return listenerbudget.FreeBytes
 	}
 	return max(n, pieceBytes)
 }

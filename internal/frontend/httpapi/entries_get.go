@@ -14,11 +14,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/readmem"
 	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/entries/filter"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -143,7 +143,7 @@ type entriesRead struct {
 	headersSent bool
 	largeValues bool
 
-	hold  *budget.Hold
+	hold  *listenerbudget.Hold
 	held  int
 	lines bytes.Buffer
 	large *wpd.Entry // follows lines, and is encoded while it is sent; nil: none

@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/contract/streams"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -80,7 +80,7 @@ const parsedEntryBytes, parsedHeaderBytes = 112, 80
 
 // parseEntries adds a body's entries to a post, and returns the numbers of their lines. An entry's
 // data replaces its line in the body, which is never shorter, so it needs no more memory.
-func parseEntries(body []byte, post *streams.Post, hold *budget.Hold) (numbers []int, _ error) {
+func parseEntries(body []byte, post *streams.Post, hold *listenerbudget.Hold) (numbers []int, _ error) {
 	number, owed := 0, 0
 	for line := range bytes.Lines(body) {
 		number++
@@ -98,7 +98,7 @@ func parseEntries(body []byte, post *streams.Post, hold *budget.Hold) (numbers [
 		for _, h := range e.Headers {
 			owed += parsedHeaderBytes + len(h.Key) + len(h.Value)
 		}
-		if owed >= budget.FreeBytes {
+		if owed >= listenerbudget.FreeBytes {
 			if !hold.TryTake(owed) {
 				return nil, errBodiesFull
 			}

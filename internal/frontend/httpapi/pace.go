@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/base/readmem"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -23,7 +23,7 @@ const (
 var errAborted = errors.New("the client stalled while the node was short of memory")
 
 // pacer is the ResponseWriter of every request below /v1/. It sets the connection's deadlines,
-// and implements budget.Client.
+// and implements listenerbudget.Client.
 type pacer struct {
 	http.ResponseWriter
 	control *http.ResponseController
@@ -49,7 +49,7 @@ func paced(next http.Handler, w http.ResponseWriter, r *http.Request) {
 func pacerOf(ctx context.Context) *pacer { return ctx.Value(pacerKey{}).(*pacer) }
 
 // holdResponse returns a request's share of the memory for responses. Release must follow.
-func (s *Server) holdResponse(ctx context.Context) *budget.Hold {
+func (s *Server) holdResponse(ctx context.Context) *listenerbudget.Hold {
 	return s.responses.Hold(pacerOf(ctx))
 }
 
@@ -93,14 +93,14 @@ func (p *pacer) setDeadline(t time.Time) {
 	}
 }
 
-// BlockedSince implements budget.Client.
+// BlockedSince implements listenerbudget.Client.
 func (p *pacer) BlockedSince() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.since
 }
 
-// Abort implements budget.Client.
+// Abort implements listenerbudget.Client.
 func (p *pacer) Abort() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/contract/streams"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
@@ -93,7 +93,7 @@ type Server struct {
 	mux *auth.Mux
 
 	requests                   *semaphore.Weighted
-	bodies, responses, fetches *budget.Pool
+	bodies, responses, fetches *listenerbudget.Pool
 	gaps                       gaps
 
 	ctx context.Context // ends when the node begins to shut down
@@ -109,9 +109,9 @@ func New(ctx context.Context, mux *auth.Mux, c Config) *Server {
 	c.Withdrawal = cmp.Or(c.Withdrawal, &health.Withdrawal{})
 	s := &Server{
 		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: semaphore.NewWeighted(int64(c.Requests)),
-		bodies:    budget.NewPool(c.BodyBytes, budget.SmallFirst),
-		responses: budget.NewPool(c.ResponseBytes, budget.SmallFirst),
-		fetches:   budget.NewPool(c.FetchBytes, budget.SmallFirst),
+		bodies:    listenerbudget.NewPool(c.BodyBytes, listenerbudget.SmallFirst),
+		responses: listenerbudget.NewPool(c.ResponseBytes, listenerbudget.SmallFirst),
+		fetches:   listenerbudget.NewPool(c.FetchBytes, listenerbudget.SmallFirst),
 	}
 	s.Handle("PUT /v1/stream/{name...}", s.traced(s.create), createConditions...)
 	s.Handle("POST /v1/stream/{name...}", s.traced(s.append), appendConditions...)

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
@@ -90,9 +90,9 @@ type request struct {
 	// missing has the topics that noteMissing did not find, with the error of each.
 	missing map[string]error
 
-	frame, decoded budget.Hold
+	frame, decoded listenerbudget.Hold
 	// response is for a handler that takes memory before it builds a large response.
-	response      budget.Hold
+	response      listenerbudget.Hold
 	responseBytes int      // about; 0: unknown
 	buffers       [][]byte // in the response; recycled once that is encoded
 }

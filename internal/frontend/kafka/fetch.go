@@ -8,10 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/largebatch"
+	"github.com/wpd-io/wpd/internal/admission/largebatch"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 )
 
@@ -31,10 +31,10 @@ type fetchHandler struct {
 	logs   logcall.Logs
 	zone   string // of this node; empty: none
 
-	responseBytesMax int          // of the records in one response
-	kept             *budget.Pool // what readers hold between fetches
-	sessions         *budget.Pool // the partitions of fetch sessions and of waiting fetches
-	coders           slots        // shared with produceHandler
+	responseBytesMax int                  // of the records in one response
+	kept             *listenerbudget.Pool // what readers hold between fetches
+	sessions         *listenerbudget.Pool // the partitions of fetch sessions and of waiting fetches
+	coders           slots                // shared with produceHandler
 	converted        convertedCache
 }
 

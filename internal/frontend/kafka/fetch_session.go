@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
@@ -53,7 +53,7 @@ type fetchSession struct {
 	active    int         // parts that are not forgotten
 	turn      int         // the part that is served first
 
-	memory  budget.Hold
+	memory  listenerbudget.Hold
 	counted bool // memory covers the session
 
 	// quiet says that the client knows all there is to know: the last response found every partition at
@@ -108,7 +108,7 @@ func (c *connFetches) close() {
 }
 
 // session returns the session of a request, with the request's changes.
-func (c *connFetches) session(pool *budget.Pool, req *kmsg.FetchRequest) (*fetchSession, *kerr.Error) {
+func (c *connFetches) session(pool *listenerbudget.Pool, req *kmsg.FetchRequest) (*fetchSession, *kerr.Error) {
 	epoch := req.SessionEpoch
 	if req.Version < 7 {
 		epoch = noSessionEpoch
@@ -149,7 +149,7 @@ func (c *connFetches) session(pool *budget.Pool, req *kmsg.FetchRequest) (*fetch
 }
 
 // reserve takes the memory for what a request adds. One session gets at most a quarter of the pool.
-func (x *fetchSession) reserve(req *kmsg.FetchRequest, pool *budget.Pool) bool {
+func (x *fetchSession) reserve(req *kmsg.FetchRequest, pool *listenerbudget.Pool) bool {
 	n := 0
 	for _, asked := range req.Topics {
 		t := x.topics[topicKey{asked.Topic, asked.TopicID}]

@@ -4,22 +4,22 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // smallBytes is what a request or a response may have outside of a pool. The limit of connections
 // bounds those, so heartbeats get through while large requests wait.
-const smallBytes = budget.FreeBytes
+const smallBytes = listenerbudget.FreeBytes
 
 var errNoMemory = fmt.Errorf("%w: the memory for Kafka requests has been in use for %v", api.ErrUnavailable, transferTimeout)
 
 // connMemory bounds the bytes that all connections hold for their requests and responses.
 type connMemory struct {
-	frames    *budget.Pool // requests and record batches as they arrived
-	logins    *budget.Pool // requests that need no credentials, so that they cannot hold up producers
-	decoded   *budget.Pool // the elements of requests
-	responses *budget.Pool
+	frames    *listenerbudget.Pool // requests and record batches as they arrived
+	logins    *listenerbudget.Pool // requests that need no credentials, so that they cannot hold up producers
+	decoded   *listenerbudget.Pool // the elements of requests
+	responses *listenerbudget.Pool
 }
 
 func (m *connMemory) used() int {
@@ -35,7 +35,7 @@ func (m *connMemory) shortForRequests() bool {
 func (m *connMemory) shortForResponses() bool { return m.responses.Contended(pauseCheckEvery) }
 
 // takeMemory waits for n more bytes. The wait is bounded, because two requests may wait for each other.
-func takeMemory(ctx context.Context, hold *budget.Hold, n int) error {
+func takeMemory(ctx context.Context, hold *listenerbudget.Hold, n int) error {
 	if hold.TryTake(n) { // most requests need no timer
 		return nil
 	}

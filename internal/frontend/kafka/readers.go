@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -49,7 +49,7 @@ type partitionReader struct {
 	to, tail fragment.LSN
 
 	used   time.Time
-	memory budget.Hold // readerBytes, if the reader may be kept between fetches
+	memory listenerbudget.Hold // readerBytes, if the reader may be kept between fetches
 }
 
 func (r *partitionReader) open(ctx context.Context) {

@@ -23,10 +23,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -104,10 +104,10 @@ func New(c Config) *Server {
 	s := &Server{
 		cfg: c,
 		memory: connMemory{
-			frames:    budget.NewPool(2*part, budget.InOrder),
-			logins:    budget.NewPool(part/4, budget.InOrder),
-			decoded:   budget.NewPool(2*part, budget.InOrder),
-			responses: budget.NewPool(4*part, budget.InOrder),
+			frames:    listenerbudget.NewPool(2*part, listenerbudget.InOrder),
+			logins:    listenerbudget.NewPool(part/4, listenerbudget.InOrder),
+			decoded:   listenerbudget.NewPool(2*part, listenerbudget.InOrder),
+			responses: listenerbudget.NewPool(4*part, listenerbudget.InOrder),
 		},
 	}
 	s.closing, s.giveUp = context.WithCancel(context.Background())
@@ -120,8 +120,8 @@ func New(c Config) *Server {
 		topics: c.Topics, logs: c.Logs, zone: c.Zone, coders: coders,
 		// Records are in memory twice while a response is encoded, and one response may take half of the pool.
 		responseBytesMax: min(fetchBytesMax, s.memory.responses.Size()/4),
-		kept:             budget.NewPool(3*part, budget.Exact),
-		sessions:         budget.NewPool(c.SessionBytes, budget.InOrder),
+		kept:             listenerbudget.NewPool(3*part, listenerbudget.Exact),
+		sessions:         listenerbudget.NewPool(c.SessionBytes, listenerbudget.InOrder),
 		converted:        convertedCache{room: int(part - part/4), byKey: make(map[convertedKey][]byte)},
 	}
 	offsets := newOffsetHandler(c.Logs, c.Index, max(int(c.BufferBytes>>21), readsAtOnce))

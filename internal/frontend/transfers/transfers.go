@@ -11,9 +11,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/transfer"
-	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
@@ -45,7 +45,7 @@ type Logs interface {
 type service struct {
 	logs    Logs
 	library transfer.Service
-	buffers *budget.Pool
+	buffers *listenerbudget.Pool
 }
 
 // New returns the transfers of a node with a memory limit; 0: it has none. They need no closing.
@@ -54,7 +54,7 @@ func New(logs Logs, memoryLimit int64) transfer.Service {
 	if memoryLimit > 0 {
 		memory = min(max(memoryLimit/16, memoryMin), memoryMax)
 	}
-	return &service{logs: logs, library: transfer.Library(logs, int(memory/2)), buffers: budget.NewPool(memory/2, budget.Exact)}
+	return &service{logs: logs, library: transfer.Library(logs, int(memory/2)), buffers: listenerbudget.NewPool(memory/2, listenerbudget.Exact)}
 }
 
 func (s *service) SaveSnapshot(ctx context.Context, c transfer.Call, u transfer.SnapshotUpload) (api.SnapshotInfo, error) {
@@ -114,7 +114,7 @@ func (s *service) OpenValue(ctx context.Context, c transfer.Call, lsn fragment.L
 }
 
 // admit takes the memory of a transfer that relies on the entries before next.
-func (s *service) admit(ctx context.Context, c transfer.Call, next fragment.LSN, bytes int) (*budget.Hold, error) {
+func (s *service) admit(ctx context.Context, c transfer.Call, next fragment.LSN, bytes int) (*listenerbudget.Hold, error) {
 	if err := s.checkPosition(ctx, c, next); err != nil {
 		return nil, forClient(err)
 	}
@@ -182,7 +182,7 @@ func (u *upload) Read(p []byte) (int, error) {
 type download struct {
 	ctx  context.Context
 	data io.ReadCloser
-	hold *budget.Hold
+	hold *listenerbudget.Hold
 }
 
 func (d *download) Read(p []byte) (n int, err error) {

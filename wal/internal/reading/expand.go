@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/largebatch"
 	"github.com/wpd-io/wpd/internal/base/eof"
-	"github.com/wpd-io/wpd/internal/base/largebatch"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

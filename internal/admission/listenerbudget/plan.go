@@ -1,6 +1,6 @@
-// Package budget divides a node's memory and open files among its listeners, and accounts for
+// Package listenerbudget divides a node's memory and open files among its listeners, and accounts for
 // the bytes that their requests hold.
-package budget
+package listenerbudget
 
 import "slices"
 

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/largebatch"
+	"github.com/wpd-io/wpd/internal/admission/largebatch"
 )
 
 // Quota is half of the cores of the process, and at least one. Safe for concurrent use.

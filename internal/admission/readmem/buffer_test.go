@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/base/readmem"
+	"github.com/wpd-io/wpd/internal/admission/readmem"
 )
 
 func TestBufferIsLittleLargerThanAskedFor(t *testing.T) {

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package budget
+package listenerbudget
 
 // OpenFilesMax returns 0: this system has no such limit.
 func OpenFilesMax() int { return 0 }
