@@ -14,10 +14,10 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/localrpc"
 	"github.com/wpd-io/wpd/internal/frontend/console"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/router"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -48,7 +48,7 @@ func (c consoleNode) Ready(ctx context.Context) error {
 	}
 }
 
-func (c consoleNode) Invoke(ctx context.Context, call localrpc.Call) *logv1.Error {
+func (c consoleNode) Invoke(ctx context.Context, call logcall.LocalRPC) *logv1.Error {
 	return c.n.server.Invoke(ctx, call)
 }
 

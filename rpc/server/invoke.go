@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/wpd-io/wpd/internal/contract/localrpc"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -21,7 +21,7 @@ import (
 // Invoke is for the node's web console. It runs a call that arrived by another transport through
 // the same rules, quotas, audit log and metrics as a gRPC call. That transport limits the number
 // of calls, and waits for them: Drain ends their streams, but Close does not wait.
-func (s *Server) Invoke(ctx context.Context, x localrpc.Call) *logv1.Error {
+func (s *Server) Invoke(ctx context.Context, x logcall.LocalRPC) *logv1.Error {
 	m := s.methods["/"+x.Method]
 	if m == nil || m.invoke == nil || m.peers {
 		return rpc.ToError(fmt.Errorf("method %.200q: %w", x.Method, api.ErrNotFound))
@@ -58,7 +58,7 @@ func invokeUnary(impl any, handle grpc.MethodHandler) func(*localStream) error {
 // localStream is the grpc.ServerStream of a call that came through Invoke. It has no metadata.
 type localStream struct {
 	ctx  context.Context
-	call localrpc.Call
+	call logcall.LocalRPC
 }
 
 func (s *localStream) Context() context.Context   { return s.ctx }

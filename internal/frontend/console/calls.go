@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/wpd-io/wpd/internal/contract/localrpc"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 )
 
 // ownBodyBytesMax bounds the request of a "console/" call.
@@ -70,7 +70,7 @@ func (c *console) serveOwn(w http.ResponseWriter, r *http.Request, name string, 
 
 // invoke calls a gRPC method as the caller, and returns its last response.
 func invoke[A proto.Message](ctx context.Context, n Node, who caller, method string, request proto.Message) (last A, _ error) {
-	e := n.Invoke(ctx, localrpc.Call{
+	e := n.Invoke(ctx, logcall.LocalRPC{
 		Method: method, Credentials: who.credentials,
 		Receive: func(m proto.Message) error {
 			proto.Merge(m, request)

@@ -18,10 +18,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/localrpc"
 	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/cursors"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -34,7 +34,7 @@ type Node interface {
 	// Ready waits until the node can serve.
 	Ready(ctx context.Context) error
 	// Invoke runs a gRPC method.
-	Invoke(ctx context.Context, c localrpc.Call) *logv1.Error
+	Invoke(ctx context.Context, c logcall.LocalRPC) *logv1.Error
 	// View runs f on the metadata.
 	View(f func(*fsm.State))
 	// Rows returns index rows of a log, beginning with the one that holds from.

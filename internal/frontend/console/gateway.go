@@ -16,9 +16,9 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/localrpc"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -124,7 +124,7 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 	}
 	hold := c.bodies.Hold(nil)
 	defer hold.Release()
-	call := localrpc.Call{Method: method, Credentials: auth.CredentialsOf(r)}
+	call := logcall.LocalRPC{Method: method, Credentials: auth.CredentialsOf(r)}
 	received := make(chan struct{})
 	call.Receive = func(m proto.Message) error {
 		size := r.ContentLength
@@ -158,7 +158,7 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 // serveStream answers with a line of JSON for each response, {} as a heartbeat, and a last line
 // that tells the outcome. An error before the first line is an ordinary HTTP error. Heartbeats
 // begin once received is closed, because a response ends the reading of the request.
-func (c *console) serveStream(ctx context.Context, w http.ResponseWriter, call localrpc.Call, received <-chan struct{}) {
+func (c *console) serveStream(ctx context.Context, w http.ResponseWriter, call logcall.LocalRPC, received <-chan struct{}) {
 	out := &lineWriter{w: w, lock: make(chan struct{}, 1)}
 	call.Send = func(ctx context.Context, m proto.Message) error {
 		body, err := message{m}.MarshalJSON()

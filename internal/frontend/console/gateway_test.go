@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/contract/localrpc"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -23,7 +23,7 @@ type slowNode struct{ Node }
 
 func (slowNode) Ready(context.Context) error { return nil }
 
-func (slowNode) Invoke(ctx context.Context, c localrpc.Call) *logv1.Error {
+func (slowNode) Invoke(ctx context.Context, c logcall.LocalRPC) *logv1.Error {
 	if err := c.Receive(&logv1.ReadEntriesRequest{}); err != nil {
 		return rpc.ToError(err)
 	}

@@ -1,5 +1,4 @@
-// Package localrpc describes an RPC that reaches the gRPC server's handlers from within the process.
-package localrpc
+package logcall
 
 import (
 	"context"
@@ -9,8 +8,9 @@ import (
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
-// Call is one call of a unary or server-streaming method.
-type Call struct {
+// LocalRPC is one call of a unary or server-streaming method that reaches the gRPC server's handlers from within
+// the process, as those of the console do.
+type LocalRPC struct {
 	Method      string // for example "wpd.log.v1.LogService/GetLog"
 	Credentials auth.Credentials
 	// Receive fills in the request. It is called at most once, after the caller was authenticated.
