@@ -16,8 +16,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )

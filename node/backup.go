@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/contract/openerr"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"

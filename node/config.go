@@ -16,8 +16,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/openerr"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
 )

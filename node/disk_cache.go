@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/storage/diskcache"
 	"github.com/wpd-io/wpd/segment"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/openerr"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )

@@ -11,12 +11,12 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/trash"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
 
 // GCConfig tunes retention, compaction and garbage collection. Zero fields mean their defaults.

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/contract/openerr"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/contract/openerr"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/rpc"
 )

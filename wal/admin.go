@@ -14,10 +14,10 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/logsettings"
-	"github.com/wpd-io/wpd/internal/contract/logsettings/stored"
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/internal/storage/storedconfig"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/loginfo"
@@ -66,7 +66,7 @@ func (s *Service) configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	if err := logsettings.Check(c, s.cfg.Stateless); err != nil {
 		return fsm.LogConfig{}, err
 	}
-	return stored.Config(c), nil
+	return storedconfig.Config(c), nil
 }
 
 func infoOf(m *fsm.Log) api.LogInfo { return loginfo.Of(m) }

@@ -9,9 +9,9 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )

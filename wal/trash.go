@@ -5,8 +5,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/undo"
 )

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal"

@@ -25,7 +25,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/warn"
-	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/node"

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/contract/logsettings"
-	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/warn"
-	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
 
 func newWindowCommand() *cobra.Command {

@@ -1,6 +1,6 @@
 // Package logsettings is the table of a log's settings. The checks of a node, the conversions to gRPC messages and
 // to the metadata, the flags of wpd and the log of changes all read it. Clients link it, so it does not import the
-// metadata: package stored does.
+// metadata: package storedconfig does.
 package logsettings
 
 import (

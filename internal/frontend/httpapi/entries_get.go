@@ -17,12 +17,12 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -17,9 +17,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"

@@ -13,9 +13,9 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/transfer"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

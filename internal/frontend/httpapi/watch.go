@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/service/streams"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/node"
 )
 

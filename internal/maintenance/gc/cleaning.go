@@ -7,9 +7,9 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/trash"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
 
 const (

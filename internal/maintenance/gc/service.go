@@ -32,12 +32,12 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/trash"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 	"github.com/wpd-io/wpd/wal/api"

@@ -8,9 +8,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash"
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
 )

@@ -3,7 +3,7 @@ package cursors
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 )
 

@@ -3,8 +3,8 @@ package groups
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 )
 

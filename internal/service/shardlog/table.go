@@ -2,7 +2,7 @@ package shardlog
 
 import (
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/shardlog/kept"
 )
 

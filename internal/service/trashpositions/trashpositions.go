@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"

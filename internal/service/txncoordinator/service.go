@@ -14,9 +14,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/positions"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/rpc/peer"

@@ -11,10 +11,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logsettings/stored"
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/internal/storage/storedconfig"
 	"github.com/wpd-io/wpd/internal/tools/restore/source"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -76,7 +76,7 @@ func (r *restore) noteDeleted(ctx context.Context) error {
 // spec describes the importing log.
 func (r *restore) spec() (importing.Spec, error) {
 	config := r.logs[0].Config
-	spec := importing.Spec{Name: r.As, Source: r.origin.String(), Config: stored.Settings(config), Topic: r.isTopic, Attributes: config.Attributes}
+	spec := importing.Spec{Name: r.As, Source: r.origin.String(), Config: storedconfig.Settings(config), Topic: r.isTopic, Attributes: config.Attributes}
 	for _, l := range r.logs {
 		spec.First = append(spec.First, l.Start())
 		spec.Cleaned = append(spec.Cleaned, l.CleanedPart().Before(l.End))

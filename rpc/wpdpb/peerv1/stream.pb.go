@@ -326,7 +326,7 @@ func (x *StreamHeader) GetValue() []byte {
 	return nil
 }
 
-// DoResponse is a Result of package internal/contract/streams.
+// DoResponse is a Result of package internal/service/streams.
 type DoResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Verdict       uint32                 `protobuf:"varint,1,opt,name=verdict,proto3" json:"verdict,omitempty"`

@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 

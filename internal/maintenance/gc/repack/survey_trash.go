@@ -3,7 +3,7 @@ package repack
 import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
 
 // Trashed is the entries of a row that no log needs, and that stay until an item of the trash goes.

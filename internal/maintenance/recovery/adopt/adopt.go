@@ -13,10 +13,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/positions"
-	"github.com/wpd-io/wpd/internal/contract/streams"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 )
 
 // clockMargin allows for the difference between the clocks of a chain's writer and of the node

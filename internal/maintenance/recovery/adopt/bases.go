@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
 
 // bases deletes the bases that no log uses, and reports those that the bucket lacks.

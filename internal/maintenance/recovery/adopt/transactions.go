@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/positions"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 )
 
 // AbortedTransaction is a transaction that was open in what a recovery kept. The nodes abort it when they start.

@@ -1,5 +1,5 @@
-// Package stored converts a log's settings to and from their form in the metadata, by the table of package logsettings.
-package stored
+// Package storedconfig converts a log's settings to and from their form in the metadata, by the table of package logsettings.
+package storedconfig
 
 import (
 	"cmp"
@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logsettings"
-	"github.com/wpd-io/wpd/internal/contract/streams"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
