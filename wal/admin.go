@@ -22,7 +22,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/loginfo"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
-	"github.com/wpd-io/wpd/wal/internal/undo"
+	"github.com/wpd-io/wpd/wal/internal/trashops"
 )
 
 // Create implements api.Service.
@@ -276,7 +276,7 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err != nil {
 		return 0, err
 	}
-	r, err := s.undo.ProposeWith(ctx, fsm.NewTrim(id, before, tail), undo.Options{Routine: !keep})
+	r, err := s.undo.ProposeWith(ctx, fsm.NewTrim(id, before, tail), trashops.Options{Routine: !keep})
 	err = metadata.Refusal(err)
 	if keep {
 		changelog.Trimmed(ctx, s.cfg.Logger, infoOf(old), old.TrimPoint(before), err)

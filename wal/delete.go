@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
-	"github.com/wpd-io/wpd/wal/internal/undo"
+	"github.com/wpd-io/wpd/wal/internal/trashops"
 )
 
 // Delete implements api.Service. It runs on the log's writer, so that no later append is acknowledged. Any node can delete
@@ -22,7 +22,7 @@ func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
 }
 
 // deleteLog is Delete with options for the trash.
-func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o undo.Options) error {
+func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o trashops.Options) error {
 	if err := s.meta.Writable(); err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o undo.Option
 }
 
 // proposeDelete deletes a log, and returns its last metadata.
-func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o undo.Options) (*fsm.Log, error) {
+func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o trashops.Options) (*fsm.Log, error) {
 	r, err := s.undo.ProposeWith(ctx, fsm.NewDeleteLog(st.Log.ID), o)
 	if err = metadata.Refusal(err); err == nil || errors.Is(err, api.ErrNotFound) {
 		return r.Log, err

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/reading"
 	"github.com/wpd-io/wpd/wal/internal/scrub"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
-	"github.com/wpd-io/wpd/wal/internal/undo"
+	"github.com/wpd-io/wpd/wal/internal/trashops"
 )
 
 // Meta is the replicated metadata as this package needs it. cluster.Member implements it.
@@ -47,7 +47,7 @@ type Service struct {
 	metrics  *metrics
 	topics   *localTopics
 	forks    *forkPlanner
-	undo     *undo.Service
+	undo     *trashops.Service
 	draining atomic.Bool
 	reports  reports
 	fellBack chan struct{} // wakes watchFallback

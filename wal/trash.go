@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/undo"
+	"github.com/wpd-io/wpd/wal/internal/trashops"
 )
 
 // Trash returns the calls on the trash. It is for the router, and also implements trashcall.Logs and trash.Finisher.
@@ -17,7 +17,7 @@ func (s *Service) Trash() api.Trash { return trashCallsOf(s) }
 // SetTrashNode gives the trash what it needs from the rest of the node. Call it before the first other call.
 func (s *Service) SetTrashNode(n trash.Node) { s.undo.Node = n }
 
-func newUndo(s *Service) *undo.Service {
+func newUndo(s *Service) *trashops.Service {
 	stateOf := func(ctx context.Context, m *fsm.Log) (state fragment.LogState, err error) {
 		err = s.meta.RetryStale(ctx, func() (err error) {
 			state, _, err = s.reads.StateOf(ctx, m)
@@ -26,10 +26,10 @@ func newUndo(s *Service) *undo.Service {
 		return state, err
 	}
 	record := func(ctx context.Context, id fragment.LogID) error { return recordRestored(ctx, s, id) }
-	return &undo.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.Stateless}
+	return &trashops.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.Stateless}
 }
 
-// recordRestored implements undo.Service.Record. It gives the log up again, so that its first use places it.
+// recordRestored implements trashops.Service.Record. It gives the log up again, so that its first use places it.
 func recordRestored(ctx context.Context, s *Service, id fragment.LogID) error {
 	l, err := s.logs.find(ctx, id)
 	if err != nil {
@@ -70,5 +70,5 @@ func (t trashCalls) TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (
 
 // DeleteLog implements trashcall.Logs.
 func (t trashCalls) DeleteLog(ctx context.Context, r trashcall.Delete) error {
-	return deleteLog(ctx, t.s, r.Log, undo.Options{Owner: r.Owner})
+	return deleteLog(ctx, t.s, r.Log, trashops.Options{Owner: r.Owner})
 }

@@ -1,6 +1,6 @@
 // Package trash is what the parts of a node share about the trash: how items are purged,
 // and what the trash needs from the rest of the node. Package fsm keeps the items, and
-// wal/internal/undo fills and empties the trash.
+// wal/internal/trashops fills and empties the trash.
 package trash
 
 import (

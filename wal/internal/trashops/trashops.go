@@ -1,6 +1,6 @@
-// Package undo fills the trash as logs are deleted, trimmed and configured, and lists, restores and purges its items.
+// Package trashops fills the trash as logs are deleted, trimmed and configured, and lists, restores and purges its items.
 // Package fsm has the items and their limits.
-package undo
+package trashops
 
 import (
 	"context"
