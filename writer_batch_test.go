@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -52,7 +52,7 @@ func requirePairs(t *testing.T, log *wpd.Log, receipts []*wpd.Pending) {
 
 func TestConditionalBatchesShareWritesToTheBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := blobstore.New(storeprofile.New(blobtest.NewMem(), storeprofile.S3(), 1), blobstore.Options{})
+		store := blobstore.New(cloudmodel.New(blobtest.NewMem(), cloudmodel.S3(), 1), blobstore.Options{})
 		defer store.Close()
 		n, err := node.Open(t.Context(), node.Config{Store: store, DataDir: t.TempDir()})
 		require.NoError(t, err)

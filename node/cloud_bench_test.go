@@ -10,12 +10,12 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// This file needs no other of its package, and only released names besides storeprofile. So it can be copied into a
+// This file needs no other of its package, and only released names besides cloudmodel. So it can be copied into a
 // released commit to compare with it.
 
 // cloudLoad is one Writer that pipelines entries to a store with the S3 profile, and a cold replay of them.
@@ -84,7 +84,7 @@ func (l cloudLoad) measure(b *testing.B, clock func(run func(testing.TB))) {
 			if l.bucket != nil {
 				config.Bucket = l.bucket(tb, seed)
 			} else {
-				config.Store = blobstore.New(storeprofile.New(blobtest.NewMem(), storeprofile.S3(), seed), blobstore.Options{})
+				config.Store = blobstore.New(cloudmodel.New(blobtest.NewMem(), cloudmodel.S3(), seed), blobstore.Options{})
 				defer func() { require.NoError(tb, config.Store.Close()) }()
 			}
 			appending += l.onNode(tb, config, l.appendAll)

@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -184,10 +184,10 @@ var measuredShapes = map[string]siteShape{
 // roundTrips returns how many requests a command makes one after the other.
 func roundTrips(t *testing.T, shape siteShape, command siteCommand) (trips int) {
 	const delay = time.Second // so long that no rate limit or deliberate wait counts
-	fixed := storeprofile.Latency{P50: delay, P95: delay, P99: delay, P999: delay}
-	profile := storeprofile.Profile{Create: fixed, Read: fixed, List: fixed, Delete: fixed}
+	fixed := cloudmodel.Latency{P50: delay, P95: delay, P99: delay, P999: delay}
+	profile := cloudmodel.Profile{Create: fixed, Read: fixed, List: fixed, Delete: fixed}
 	bubble.Test(t, func(t *testing.T) {
-		s := newDistantSite(t, shape, func(raw blobstore.Raw) blobstore.Raw { return storeprofile.New(raw, profile, 1) })
+		s := newDistantSite(t, shape, func(raw blobstore.Raw) blobstore.Raw { return cloudmodel.New(raw, profile, 1) })
 		s.fill()
 		trips = int(timeOf(command(s)) / delay)
 	})

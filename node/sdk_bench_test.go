@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
@@ -59,7 +59,7 @@ type delayedS3 struct {
 }
 
 func (s *delayedS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	profile := storeprofile.S3()
+	profile := cloudmodel.S3()
 	latency := profile.Read
 	if r.Method == http.MethodPut {
 		latency = profile.Create

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -113,7 +113,7 @@ func TestBackupToOneWriteASecond(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newDistantSite(t, siteShape{entries: 24, chains: 1}, func(raw blobstore.Raw) blobstore.Raw { return blobtest.LikeGCS(raw, 1) })
 		s.fill()
-		gcs := storeprofile.New(blobtest.NewMem(), storeprofile.GCS(), 1)
+		gcs := cloudmodel.New(blobtest.NewMem(), cloudmodel.GCS(), 1)
 		target := blobstore.New(gcs, blobstore.Options{})
 		for range 2 {
 			_, err := node.Backup(t.Context(), s.node, node.BackupConfig{ToStore: target})

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -38,7 +38,7 @@ type steady struct {
 	*Cluster
 	ledger *Ledger
 	meters meters
-	cloud  *storeprofile.Store
+	cloud  *cloudmodel.Store
 	logs   []string
 
 	stop       context.CancelFunc // ends the producers
@@ -90,7 +90,7 @@ func inSteady(t *testing.T, setup steadySetup, script func(x *steady)) {
 
 func (x *steady) startCluster(setup steadySetup) {
 	onS3 := func(raw blobstore.Raw) blobstore.Raw {
-		x.cloud = storeprofile.New(raw, storeprofile.S3(), setup.seed)
+		x.cloud = cloudmodel.New(raw, cloudmodel.S3(), setup.seed)
 		return x.cloud
 	}
 	configure := func(i int, c *node.Config) {

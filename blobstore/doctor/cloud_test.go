@@ -11,19 +11,19 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/doctor"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // TestCloudProfiles: a whole examination passes on the models of the clouds, within the command's default timeout.
 func TestCloudProfiles(t *testing.T) {
-	throttling := storeprofile.S3()
+	throttling := cloudmodel.S3()
 	throttling.Throttled = 0.1
-	for name, profile := range map[string]storeprofile.Profile{"s3": storeprofile.S3(), "gcs": storeprofile.GCS(), "r2": storeprofile.R2(), "a tenth gets 503": throttling} {
+	for name, profile := range map[string]cloudmodel.Profile{"s3": cloudmodel.S3(), "gcs": cloudmodel.GCS(), "r2": cloudmodel.R2(), "a tenth gets 503": throttling} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				mem := blobtest.NewMem()
-				store := storeprofile.New(mem, profile, 1)
+				store := cloudmodel.New(mem, profile, 1)
 				b := blobstore.New(store, blobstore.Options{})
 				defer b.Close()
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -16,8 +16,8 @@ const (
 
 // cloudProfile is S3's with far more faults, because a run makes only some ten thousand requests. A request hangs
 // for several cycles, so the loser of a hedged create arrives after its chain was sealed or its object collected.
-func cloudProfile() storeprofile.Profile {
-	p := storeprofile.S3()
+func cloudProfile() cloudmodel.Profile {
+	p := cloudmodel.S3()
 	p.Failed = 1.0 / 500
 	p.Throttled = 1.0 / 500
 	p.Reset = 1.0 / 500
@@ -36,7 +36,7 @@ func (w *world) cloudOptions() []testcluster.Option {
 		return nil
 	}
 	wrap := func(raw blobstore.Raw) blobstore.Raw {
-		w.cloud = storeprofile.New(raw, cloudProfile(), w.seed)
+		w.cloud = cloudmodel.New(raw, cloudProfile(), w.seed)
 		return w.cloud
 	}
 	return []testcluster.Option{testcluster.WithStoreWrapper(wrap), testcluster.WithLinks(peers, peers)}

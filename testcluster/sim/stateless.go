@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -73,7 +73,7 @@ func runStateless(t testcluster.TB, seed uint64, result *Result) {
 
 func (d *deployment) makeHosts() {
 	cloud := func(raw blobstore.Raw) blobstore.Raw {
-		d.cloud = storeprofile.New(raw, cloudProfile(), d.seed)
+		d.cloud = cloudmodel.New(raw, cloudProfile(), d.seed)
 		return d.cloud
 	}
 	d.startCluster(1, d.configure, testcluster.WithStore(d.records), testcluster.WithStoreWrapper(cloud), testcluster.WithLinks(peers, peers))

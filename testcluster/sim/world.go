@@ -21,7 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/membership"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
@@ -91,9 +91,9 @@ type world struct {
 	copier    *copier
 	bucket    *blobtest.Mem
 	seals     *recoveries.Store
-	cloud     *storeprofile.Store // nil unless the seed runs on the cloud profile
-	ruined    sync.Map            // by epoch, the node's directory in which a fault has damaged the chain's journal
-	hungDisks sync.Map            // by node's number, a *hangingDisk
+	cloud     *cloudmodel.Store // nil unless the seed runs on the cloud profile
+	ruined    sync.Map          // by epoch, the node's directory in which a fault has damaged the chain's journal
+	hungDisks sync.Map          // by node's number, a *hangingDisk
 
 	closing sync.WaitGroup // of writers
 

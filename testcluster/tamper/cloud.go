@@ -3,13 +3,13 @@ package tamper
 import (
 	"net/http"
 
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
 // ModelS3 gives requests the latencies and the rare faults of the model of S3 in docs/reference/benchmarks.md,
 // until Clear. It replaces the Line. The model's limits on rates and its short listings are left out.
 func (p *Proxy) ModelS3() {
-	profile := storeprofile.S3()
+	profile := cloudmodel.S3()
 	for _, f := range []Fault{
 		{Do: Refuse, Status: http.StatusInternalServerError, Chance: profile.Failed},
 		{Do: Refuse, Status: http.StatusServiceUnavailable, Chance: profile.Throttled},
@@ -21,7 +21,7 @@ func (p *Proxy) ModelS3() {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.line = line{byKind: map[Kind]storeprofile.Latency{
+	p.line = line{byKind: map[Kind]cloudmodel.Latency{
 		Create: profile.Create,
 		Read:   profile.Read,
 		List:   profile.List,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
 func TestModelS3(t *testing.T) {
@@ -27,8 +27,8 @@ func TestModelS3(t *testing.T) {
 	}
 
 	p.ModelS3()
-	s3 := storeprofile.S3()
-	for kind, want := range map[Kind]storeprofile.Latency{Create: s3.Create, Read: s3.Read, List: s3.List, Delete: s3.Delete} {
+	s3 := cloudmodel.S3()
+	for kind, want := range map[Kind]cloudmodel.Latency{Create: s3.Create, Read: s3.Read, List: s3.List, Delete: s3.Delete} {
 		require.InEpsilon(t, want.P50, median(kind), 0.05, kind)
 	}
 	chances := make(map[string]float64)

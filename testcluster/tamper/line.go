@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
 // Line is how the way to the server is. The zero value is without bounds.
@@ -25,7 +25,7 @@ type line struct {
 	Line
 	up, down *pace // nil: without a bound
 	// byKind, unless nil, replaces Latency and Jitter.
-	byKind map[Kind]storeprofile.Latency
+	byKind map[Kind]cloudmodel.Latency
 }
 
 // SetLine sets how the way to the server is, for requests from now on.

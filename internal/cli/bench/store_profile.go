@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
 const storeProfileFlag = "store-profile"
@@ -16,7 +16,7 @@ const storeProfileFlag = "store-profile"
 // storeProfile is the value of --store-profile. The zero value leaves a store as it is.
 type storeProfile struct {
 	name    string
-	profile storeprofile.Profile
+	profile cloudmodel.Profile
 }
 
 var errProfileAndDelay = errors.New("--store-profile replaces --delay and --jitter; give only one of them")
@@ -28,7 +28,7 @@ func (p *storeProfile) addFlag(f *pflag.FlagSet) {
 // Set implements pflag.Value.
 func (p *storeProfile) Set(name string) (err error) {
 	p.name = name
-	p.profile, err = storeprofile.Named(name)
+	p.profile, err = cloudmodel.Named(name)
 	return err
 }
 
@@ -46,7 +46,7 @@ func (p *storeProfile) apply(b *blobstore.Bucket, seed uint64, opts blobstore.Op
 	if !p.given() {
 		return b
 	}
-	return blobstore.New(storeprofile.New(b.Raw(), p.profile, seed), opts)
+	return blobstore.New(cloudmodel.New(b.Raw(), p.profile, seed), opts)
 }
 
 // replaceDelays returns those of the cases that have a constant delay, with the profile in its place.

@@ -13,14 +13,14 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/storewrap"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
 // recording returns a context in which all buckets tell r of their requests. With model, they behave like S3.
 func recording(ctx context.Context, r recorder, model bool) context.Context {
 	return storewrap.With(ctx, func(raw blobstore.Raw) blobstore.Raw {
 		if model {
-			raw = storeprofile.New(raw, storeprofile.S3(), rand.Uint64())
+			raw = cloudmodel.New(raw, cloudmodel.S3(), rand.Uint64())
 		}
 		return recorded{raw, r}
 	})

@@ -12,22 +12,22 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 const limitMetric = "wpd_blobstore_in_flight_limit_requests"
 
 // quietR2 is the model of R2 without its random faults, so that every 429 is for a key.
-func quietR2() storeprofile.Profile {
-	p := storeprofile.R2()
+func quietR2() cloudmodel.Profile {
+	p := cloudmodel.R2()
 	p.Failed, p.Throttled, p.Reset, p.LostReply, p.Hung = 0, 0, 0, 0, 0
 	return p
 }
 
 // errTooMany returns the error of a store that answers 429.
 func errTooMany(t *testing.T) error {
-	store := storeprofile.New(blobtest.NewMem(), storeprofile.Profile{NameWriteEvery: time.Hour}, 1)
+	store := cloudmodel.New(blobtest.NewMem(), cloudmodel.Profile{NameWriteEvery: time.Hour}, 1)
 	require.NoError(t, store.Create(t.Context(), "k", nil))
 	return store.Create(t.Context(), "k", nil)
 }
@@ -35,7 +35,7 @@ func errTooMany(t *testing.T) error {
 func TestRefusedHedgesAreNotThrottling(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		reg := prometheus.NewRegistry()
-		store := storeprofile.New(blobtest.NewMem(), quietR2(), 1)
+		store := cloudmodel.New(blobtest.NewMem(), quietR2(), 1)
 		b := blobcore.New(store, blobcore.Options{Registerer: reg})
 		stop := load(t, b, "k", 8)
 		time.Sleep(20 * time.Second)
@@ -64,7 +64,7 @@ func resultCount(t *testing.T, reg *prometheus.Registry, result string) (sum flo
 // TestRefusedHedgeLeavesTheUploadRunning: an upload that takes longer than a second counts as stuck, and gets hedges.
 func TestRefusedHedgeLeavesTheUploadRunning(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := storeprofile.New(blobtest.NewMem(), storeprofile.Profile{BytesPerSecond: 1000, OneWriteAtATime: true}, 1)
+		store := cloudmodel.New(blobtest.NewMem(), cloudmodel.Profile{BytesPerSecond: 1000, OneWriteAtATime: true}, 1)
 		start := time.Now()
 		require.NoError(t, blobcore.New(store, blobcore.Options{}).Create(t.Context(), "k", make([]byte, 3500)))
 		require.Equal(t, 3500*time.Millisecond, time.Since(start))
@@ -88,11 +88,11 @@ func (c *cutOnce) Create(ctx context.Context, key string, parts [][]byte) error 
 func TestRefusedRetriesAreNotThrottling(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const takes = 5 * time.Second
-		profile := storeprofile.Profile{
-			Create: storeprofile.Latency{P50: takes, P95: takes, P99: takes, P999: takes}, OneWriteAtATime: true, NameWriteEvery: time.Second,
+		profile := cloudmodel.Profile{
+			Create: cloudmodel.Latency{P50: takes, P95: takes, P99: takes, P999: takes}, OneWriteAtATime: true, NameWriteEvery: time.Second,
 		}
 		reg := prometheus.NewRegistry()
-		store := storeprofile.New(blobtest.NewMem(), profile, 1)
+		store := cloudmodel.New(blobtest.NewMem(), profile, 1)
 		b := blobcore.New(&cutOnce{Raw: store}, blobcore.Options{Registerer: reg, HedgePercent: -1})
 		start := time.Now()
 		var creating sync.WaitGroup

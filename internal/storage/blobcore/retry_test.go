@@ -19,7 +19,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -108,11 +108,11 @@ func TestProbeOneWritePerSecond(t *testing.T) {
 	for seed := range uint64(20) {
 		bubble.Test(t, func(t *testing.T) {
 			mem := blobtest.NewMem()
-			profile := storeprofile.GCS()
+			profile := cloudmodel.GCS()
 			if seed%2 == 1 {
-				profile = storeprofile.R2()
+				profile = cloudmodel.R2()
 			}
-			store := storeprofile.New(mem, profile, seed)
+			store := cloudmodel.New(mem, profile, seed)
 			require.NoError(t, blobcore.New(store, blobcore.Options{}).Probe(t.Context()))
 			require.Positive(t, store.Counts().Throttled)
 			require.Empty(t, mem.Keys(""))

@@ -19,7 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/daemon"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -40,7 +40,7 @@ func openBucket(dir string, delay time.Duration) (*blobstore.Bucket, error) {
 	}
 	var raw blobstore.Raw = files
 	if delay == 0 {
-		raw = storeprofile.New(files, storeprofile.S3(), 1)
+		raw = cloudmodel.New(files, cloudmodel.S3(), 1)
 	}
 	return blobstore.New(distantBucket{raw, delay}, blobstore.Options{}), nil
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -237,7 +237,7 @@ func TestBusyGroupsOnProfile(t *testing.T) {
 	for _, names := range [][]string{inShard("g", 5), {"g0", "g1", "g2", "g3", "g4"}} {
 		inWorld(t, 1, nil, func(w *world) {
 			alone, _ := w.timeCommits(names, commits)
-			require.Greater(w, alone, commits*storeprofile.S3().Create.P50/2, "the profile had no effect")
+			require.Greater(w, alone, commits*cloudmodel.S3().Create.P50/2, "the profile had no effect")
 		}, testcluster.WithHedging(), testcluster.WithStore(blobtest.LikeS3(blobtest.NewMem(), 1)))
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -49,7 +49,7 @@ func TestCostOnProfile(t *testing.T) {
 	inWorld(t, 1, nil, func(w *world) {
 		w.timeTransactions(201, func(version int, pause, median time.Duration) {
 			w.Logf("version %d, %v between transactions: %v", version, pause, median)
-			require.Greater(w, median, 2*storeprofile.S3().Create.P50, "the profile had no effect")
+			require.Greater(w, median, 2*cloudmodel.S3().Create.P50, "the profile had no effect")
 		})
 	}, testcluster.WithLinks(near, near), testcluster.WithHedging(), testcluster.WithStoreWrapper(likeS3))
 }

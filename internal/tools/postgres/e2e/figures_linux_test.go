@@ -18,7 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
@@ -48,7 +48,7 @@ func distantWorld(t *testing.T, nodes int) *world {
 
 // profileLatency returns a function that draws a request's time from the profile of S3, with that of its upload.
 func profileLatency() func(*http.Request) time.Duration {
-	p := storeprofile.S3()
+	p := cloudmodel.S3()
 	var mu sync.Mutex
 	rnd := rand.New(rand.NewPCG(1, 0))
 	return func(r *http.Request) time.Duration {

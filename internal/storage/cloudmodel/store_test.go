@@ -1,4 +1,4 @@
-package storeprofile_test
+package cloudmodel_test
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/storeprofile"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -25,7 +25,7 @@ var body = [][]byte{[]byte("body")}
 
 func TestLatencyHasItsPercentiles(t *testing.T) {
 	const n = 200_000
-	want := storeprofile.S3().Create
+	want := cloudmodel.S3().Create
 	rnd := rand.New(rand.NewPCG(1, 2))
 	times := make([]time.Duration, n)
 	for i := range times {
@@ -56,7 +56,7 @@ func TestSameSeedSameTimes(t *testing.T) {
 
 func TestTransferTakesTime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := storeprofile.New(blobtest.NewMem(), storeprofile.Profile{BytesPerSecond: 1000}, 1)
+		store := cloudmodel.New(blobtest.NewMem(), cloudmodel.Profile{BytesPerSecond: 1000}, 1)
 		start := time.Now()
 		require.NoError(t, store.Create(t.Context(), "k", [][]byte{make([]byte, 2000)}))
 		_, _, err := store.ReadRange(t.Context(), "k", 0, 500)
@@ -67,18 +67,18 @@ func TestTransferTakesTime(t *testing.T) {
 
 func TestFaults(t *testing.T) {
 	for name, c := range map[string]struct {
-		profile storeprofile.Profile
+		profile cloudmodel.Profile
 		status  int
 		stored  bool
 	}{
-		"failed":     {storeprofile.Profile{Failed: 1}, http.StatusInternalServerError, false},
-		"throttled":  {storeprofile.Profile{Throttled: 1}, http.StatusServiceUnavailable, false},
-		"lost reply": {storeprofile.Profile{LostReply: 1}, http.StatusInternalServerError, true},
-		"reset":      {storeprofile.Profile{Reset: 1}, 0, false},
+		"failed":     {cloudmodel.Profile{Failed: 1}, http.StatusInternalServerError, false},
+		"throttled":  {cloudmodel.Profile{Throttled: 1}, http.StatusServiceUnavailable, false},
+		"lost reply": {cloudmodel.Profile{LostReply: 1}, http.StatusInternalServerError, true},
+		"reset":      {cloudmodel.Profile{Reset: 1}, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := blobtest.NewMem()
-			err := storeprofile.New(mem, c.profile, 1).Create(t.Context(), "k", body)
+			err := cloudmodel.New(mem, c.profile, 1).Create(t.Context(), "k", body)
 			status, _, _ := blobcore.Told(err)
 			require.Equal(t, c.status, status)
 			require.Equal(t, c.status == 0, errors.Is(err, io.EOF))
@@ -91,7 +91,7 @@ func TestFaults(t *testing.T) {
 func TestAbandonedCreateIsStoredLate(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := blobtest.NewMem()
-		store := storeprofile.New(mem, storeprofile.Profile{Hung: 1, HangFor: 30 * time.Second}, 1)
+		store := cloudmodel.New(mem, cloudmodel.Profile{Hung: 1, HangFor: 30 * time.Second}, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.ErrorIs(t, store.Create(ctx, "k", body), context.DeadlineExceeded)
@@ -99,13 +99,13 @@ func TestAbandonedCreateIsStoredLate(t *testing.T) {
 		require.Empty(t, mem.Keys(""))
 		time.Sleep(2 * time.Second)
 		require.Equal(t, []string{"k"}, mem.Keys(""))
-		require.Equal(t, storeprofile.Counts{Requests: 1, Hung: 1, Late: 1}, store.Counts())
+		require.Equal(t, cloudmodel.Counts{Requests: 1, Hung: 1, Late: 1}, store.Counts())
 	})
 }
 
 func TestRateLimits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := storeprofile.New(blobtest.NewMem(), storeprofile.Profile{WritesPerSecond: 2, NameWriteEvery: time.Second}, 1)
+		store := cloudmodel.New(blobtest.NewMem(), cloudmodel.Profile{WritesPerSecond: 2, NameWriteEvery: time.Second}, 1)
 		var throttled *blobcore.ThrottledError
 		require.NoError(t, store.Create(t.Context(), "a/1", body))
 		require.NoError(t, store.Create(t.Context(), "a/2", body))
@@ -120,7 +120,7 @@ func TestRateLimits(t *testing.T) {
 
 func TestOneWriteAtATime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := storeprofile.New(blobtest.NewMem(), storeprofile.Profile{Hung: 1, HangFor: 30 * time.Second, OneWriteAtATime: true}, 1)
+		store := cloudmodel.New(blobtest.NewMem(), cloudmodel.Profile{Hung: 1, HangFor: 30 * time.Second, OneWriteAtATime: true}, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.ErrorIs(t, store.Create(ctx, "k", body), context.DeadlineExceeded)
@@ -137,7 +137,7 @@ func TestOneWriteAtATime(t *testing.T) {
 
 func TestOnlyLosersOfRacesGetConflicts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := storeprofile.New(blobtest.NewMem(), storeprofile.Profile{Create: storeprofile.S3().Create, Conflicts: 1}, 1)
+		store := cloudmodel.New(blobtest.NewMem(), cloudmodel.Profile{Create: cloudmodel.S3().Create, Conflicts: 1}, 1)
 		statuses := make([]int, 3)
 		var racing sync.WaitGroup
 		for i := range statuses {
@@ -154,7 +154,7 @@ func TestShortPagesLoseNoKey(t *testing.T) {
 	for i := range 3000 {
 		mem.Put(fmt.Sprint("k", i), nil)
 	}
-	store := storeprofile.New(mem, storeprofile.Profile{ShortPages: 1}, 1)
+	store := cloudmodel.New(mem, cloudmodel.Profile{ShortPages: 1}, 1)
 	var keys []string
 	for key, err := range blobcore.New(store, blobcore.Options{}).List(t.Context(), "", "") {
 		require.NoError(t, err)

@@ -1,9 +1,9 @@
-// Package storeprofile makes any store behave like a cloud's: slow now and then, throttling, and failing rarely.
+// Package cloudmodel makes any store behave like a cloud's: slow now and then, throttling, and failing rarely.
 // Tests, the simulator and wpd bench share it.
 //
 // The profiles are models. The typical GET, the rate of a connection, the rates per prefix and the one write a second
 // to a name are published figures. The rest is assumed.
-package storeprofile
+package cloudmodel
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package storeprofile
+package cloudmodel
 
 import (
 	"bytes"
