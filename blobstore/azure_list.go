@@ -14,8 +14,8 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"gocloud.dev/blob"
 
-	"github.com/wpd-io/wpd/internal/base/listsize"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // List asks the service to start at after. A server may ignore or refuse that; then
@@ -70,7 +70,7 @@ func azureKeys(ctx context.Context, page *container.BlobFlatListSegment, after s
 		if item.Name != nil && *item.Name > after && !azureDirectory(item) {
 			keys = append(keys, *item.Name)
 			if p := item.Properties; p != nil && p.ContentLength != nil {
-				listsize.Tell(ctx, *item.Name, *p.ContentLength)
+				storecall.TellSize(ctx, *item.Name, *p.ContentLength)
 			}
 		}
 	}

@@ -13,9 +13,8 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
-	"github.com/wpd-io/wpd/internal/base/arrival"
-	"github.com/wpd-io/wpd/internal/base/listsize"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // contentType is the content type of all objects. gocloud's Upload requires one, and it must not be guessed from the
@@ -57,7 +56,7 @@ func (c *cloud) ReadRange(ctx context.Context, key string, offset, length int64)
 	defer r.Close() // read only, so the error does not matter
 	size := r.Size()
 	data := uncleared.Bytes(int(max(min(length, size-offset), 0)))
-	if n, err := arrival.ReadFull(ctx, r, data); err != nil {
+	if n, err := storecall.ReadFull(ctx, r, data); err != nil {
 		return nil, 0, fmt.Errorf("%d bytes of %d: %w", n, len(data), err)
 	}
 	return data, size, nil
@@ -96,7 +95,7 @@ func (c *cloud) List(ctx context.Context, prefix, after string) iter.Seq2[string
 				yield("", c.classify(err))
 				return
 			}
-			if listsize.Tell(ctx, obj.Key, obj.Size); obj.Key > after && !yield(obj.Key, nil) {
+			if storecall.TellSize(ctx, obj.Key, obj.Size); obj.Key > after && !yield(obj.Key, nil) {
 				return
 			}
 		}

@@ -14,8 +14,8 @@ import (
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 
-	"github.com/wpd-io/wpd/internal/base/listsize"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // GoCloudBucket is gocloud's blob.Bucket, under a name that other packages can use
@@ -161,7 +161,7 @@ func (f *foreign) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 				return
 			}
 			if last = obj.Key; last > after {
-				if listsize.Tell(ctx, last, obj.Size); !yield(last, nil) {
+				if storecall.TellSize(ctx, last, obj.Size); !yield(last, nil) {
 					return
 				}
 			} else if dropped++; dropped%progressKeys == 0 && !yield("", nil) {

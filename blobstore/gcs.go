@@ -17,8 +17,8 @@ import (
 	"google.golang.org/api/googleapi"
 	gcs "google.golang.org/api/storage/v1"
 
-	"github.com/wpd-io/wpd/internal/base/listsize"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 func init() {
@@ -117,7 +117,7 @@ func (s *gcsStore) ReadRange(ctx context.Context, key string, offset, length int
 func (s *gcsStore) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		call := s.service.Objects.List(s.bucket).Context(ctx).Prefix(prefix).Fields("nextPageToken", "items/name")
-		if listsize.Of(ctx) != nil {
+		if storecall.SizesOf(ctx) != nil {
 			call.Fields("nextPageToken", "items(name,size)")
 		}
 		if after != "" {
@@ -130,7 +130,7 @@ func (s *gcsStore) List(ctx context.Context, prefix, after string) iter.Seq2[str
 				return
 			}
 			for _, o := range page.Items {
-				if listsize.Tell(ctx, o.Name, int64(o.Size)); o.Name > after && !yield(o.Name, nil) {
+				if storecall.TellSize(ctx, o.Name, int64(o.Size)); o.Name > after && !yield(o.Name, nil) {
 					return
 				}
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/base/listsize"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // pagedSink lists empty pages for as long as next returns a token, and then the key p/k of 7 bytes.
@@ -60,7 +60,7 @@ func TestListingOutlastsEmptyPages(t *testing.T) {
 			defer b.Close()
 			sizes := map[string]int64{}
 			var keys []string
-			for key, err := range b.List(listsize.With(t.Context(), func(key string, size int64) { sizes[key] = size }), "", "") {
+			for key, err := range b.List(storecall.WithSizes(t.Context(), func(key string, size int64) { sizes[key] = size }), "", "") {
 				require.NoError(t, err)
 				keys = append(keys, key)
 			}

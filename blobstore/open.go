@@ -13,9 +13,8 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/base/storelog"
-	"github.com/wpd-io/wpd/internal/base/storewrap"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // ErrURL is wrapped by errors of [Open] for URLs that can't be used.
@@ -46,13 +45,13 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts.Logger = cmp.Or(opts.Logger, storelog.Of(ctx), slog.New(slog.DiscardHandler))
+	opts.Logger = cmp.Or(opts.Logger, storecall.LoggerOf(ctx), slog.New(slog.DiscardHandler))
 	raw, err := openRaw(ctx, u, opts)
 	if err != nil {
 		return nil, fmt.Errorf("open bucket %s: %w", shown, err)
 	}
 	place := blobcore.Place{URL: shown, Prefix: prefix, Local: u.Scheme == "file" || u.Scheme == "mem"}
-	return blobcore.NewAt(storewrap.Apply(ctx, raw), place, opts), nil
+	return blobcore.NewAt(storecall.Wrap(ctx, raw), place, opts), nil
 }
 
 // takePrefix removes the parameter prefix from the URL and returns it.

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
-	"github.com/wpd-io/wpd/internal/base/arrival"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // httpRange returns the Range header for a range. For an empty range it asks for one byte, because HTTP has no empty
@@ -56,7 +56,7 @@ func readBody(ctx context.Context, body io.ReadCloser, contentRange string, cont
 		return nil, 0, fmt.Errorf("%d bytes of %d at %d: %w", contentLength, want, offset, ErrShort)
 	}
 	data := uncleared.Bytes(int(want))
-	if n, err := arrival.ReadFull(ctx, body, data); err != nil {
+	if n, err := storecall.ReadFull(ctx, body, data); err != nil {
 		return nil, 0, fmt.Errorf("%d bytes of %d: %w", n, want, err)
 	}
 	return data, size, nil

@@ -25,8 +25,8 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"github.com/wpd-io/wpd/internal/base/listsize"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 func init() {
@@ -195,7 +195,7 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 			}
 			for _, o := range page.Contents {
 				key := aws.ToString(o.Key)
-				if listsize.Tell(ctx, key, aws.ToInt64(o.Size)); key > after && !yield(key, nil) {
+				if storecall.TellSize(ctx, key, aws.ToInt64(o.Size)); key > after && !yield(key, nil) {
 					return
 				}
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/google/btree"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/base/listsize"
 	blobstore "github.com/wpd-io/wpd/internal/storage/blobcore" // the name under which users know its types
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // Mem is a store in memory. Close does nothing, so that a test can close what
@@ -90,9 +90,9 @@ func (m *Mem) List(ctx context.Context, prefix, after string) iter.Seq2[string, 
 				yield("", context.Cause(ctx))
 				return
 			}
-			if listsize.Of(ctx) != nil {
+			if storecall.SizesOf(ctx) != nil {
 				body, _ := m.Object(key)
-				listsize.Tell(ctx, key, int64(len(body)))
+				storecall.TellSize(ctx, key, int64(len(body)))
 			}
 			if key > after && !yield(key, nil) {
 				return

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
-	"github.com/wpd-io/wpd/internal/base/arrival"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // Bucket is a directory of objects. It makes one attempt at each operation and
@@ -118,7 +118,7 @@ func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64
 		return []byte{}, info.Size, nil
 	}
 	data = uncleared.Bytes(int(min(length, info.Size-offset)))
-	if n, err := arrival.ReadFull(ctx, io.NewSectionReader(f, offset, int64(len(data))), data); n < len(data) {
+	if n, err := storecall.ReadFull(ctx, io.NewSectionReader(f, offset, int64(len(data))), data); n < len(data) {
 		return nil, 0, fmt.Errorf("read %s: %d bytes of %d at %d: %w", key, n, len(data), offset, err)
 	}
 	return data, info.Size, nil

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/base/listsize"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // pageNames bounds the names of one directory held in memory at a time, about
@@ -95,11 +95,11 @@ func (w *walk) entry(base string, e entry) error {
 	if e.isDir() {
 		return w.dir(base + strings.TrimSuffix(string(e), "/"))
 	}
-	if listsize.Of(w.ctx) != nil {
+	if storecall.SizesOf(w.ctx) != nil {
 		// If the file cannot be opened, the caller reads it for its size, and gets the error then.
 		if f, info, err := w.b.openFile(w.ctx, base+string(e)); err == nil {
 			_ = f.Close() // read only, so the error does not matter
-			listsize.Tell(w.ctx, base+string(e), info.Size)
+			storecall.TellSize(w.ctx, base+string(e), info.Size)
 		}
 	}
 	if !w.yield(base+string(e), nil) {

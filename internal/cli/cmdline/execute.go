@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/wpd-io/wpd/internal/base/storelog"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // CompleteValues completes a flag by its values, and lets it take them in either case.
@@ -67,7 +67,7 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 		started = true
 		return nil
 	}
-	cmd, err := root.ExecuteContextC(storelog.With(ctx, output.Warnings(root.ErrOrStderr())))
+	cmd, err := root.ExecuteContextC(storecall.WithLogger(ctx, output.Warnings(root.ErrOrStderr())))
 	if err == nil {
 		return exit.Done
 	}

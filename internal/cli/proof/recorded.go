@@ -12,13 +12,13 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/storewrap"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
 // recording returns a context in which all buckets tell r of their requests. With model, they behave like S3.
 func recording(ctx context.Context, r recorder, model bool) context.Context {
-	return storewrap.With(ctx, func(raw blobstore.Raw) blobstore.Raw {
+	return storecall.WithWrapper(ctx, func(raw blobstore.Raw) blobstore.Raw {
 		if model {
 			raw = cloudmodel.New(raw, cloudmodel.S3(), rand.Uint64())
 		}

@@ -16,9 +16,9 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/storelog"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // Options describe a proof.
@@ -53,7 +53,7 @@ func Run(ctx context.Context, o Options) (store, model *Result) {
 		store.conclude(err)
 		return store, nil
 	}
-	modelCtx, cancel := context.WithCancel(storelog.With(ctx, slog.New(slog.DiscardHandler)))
+	modelCtx, cancel := context.WithCancel(storecall.WithLogger(ctx, slog.New(slog.DiscardHandler)))
 	defer cancel()
 	done := make(chan struct{})
 	go func() {

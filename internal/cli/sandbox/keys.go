@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/base/storelog"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // keyOverlay also lists what was written to it, because a node opens a new key store by listing it.
@@ -49,7 +49,7 @@ func openKeyStore(ctx context.Context, url, bucketURL string) (_ *blobstore.Buck
 	if err != nil {
 		return nil, nil, errors.Join(err, memory.Close())
 	}
-	store := blobstore.New(keyOverlay{overlay{below: below.Raw(), above: memory.Raw()}}, blobstore.Options{Logger: storelog.Of(ctx)})
+	store := blobstore.New(keyOverlay{overlay{below: below.Raw(), above: memory.Raw()}}, blobstore.Options{Logger: storecall.LoggerOf(ctx)})
 	done = func() error { return errors.Join(store.Close(), below.Close(), memory.Close()) }
 	if err := keystore.MoveOwner(ctx, store, bucketURL, ""); err != nil { // the sandbox's bucket has no URL
 		return nil, nil, errors.Join(err, done())

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/base/storelog"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/node"
 )
@@ -70,7 +70,7 @@ func Open(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node
 		return nil, nil, err
 	}
 	closers = append(closers, memory.Close)
-	c.Store = blobstore.New(overlay{below: bucket.Raw(), above: memory.Raw()}, blobstore.Options{Logger: storelog.Of(ctx)})
+	c.Store = blobstore.New(overlay{below: bucket.Raw(), above: memory.Raw()}, blobstore.Options{Logger: storecall.LoggerOf(ctx)})
 	closers = append(closers, c.Store.Close)
 	if url := c.Encryption.KeyStore; url != "" {
 		var closeKeys func() error

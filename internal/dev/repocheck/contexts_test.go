@@ -38,17 +38,17 @@ var contextValues = map[string]struct {
 	"rpc/server/invoke.go": {1, "the same, for a call within the process"},
 
 	// A released signature lies between the two ends.
-	"internal/base/arrival/arrival.go":              {2, "a read's progress, from behind blobstore.Raw"},
-	"internal/storage/blobcore/patient.go":          {1, "blobstore.Patient is released"},
-	"internal/storage/blobcore/version_ids.go":      {1, "the version ids in a store's answers, from behind blobstore.Raw"},
-	"internal/base/listsize/listsize.go":            {1, "a listing's sizes, from behind blobstore.Raw"},
-	"internal/base/storelog/storelog.go":            {1, "a command's logger, through node.Open and blobstore.Open"},
-	"internal/base/storewrap/storewrap.go":          {1, "a command's view of all requests, through node.Open and blobstore.Open"},
-	"internal/membership/health/callee.go":          {1, "the node that a call is meant for, through cluster.Peers and rpc/peer"},
-	"internal/contract/trash/trashcall/released.go": {1, "wpd.KeepTrash, and requests that pass another program's api.Service"},
-	"internal/maintenance/gc/reserve/call.go":       {2, "a collector's claim on the reserve, through blobstore.Bucket"},
-	"internal/storage/feedslices/subscription.go":   {1, "a feed's subscription, through wal.Service.Feed and segment.Writer.Feed"},
-	"internal/storage/journal/fencing.go":           {1, "the progress of Member.Fence, which rpc/peer exports"},
+	"internal/storage/blobcore/storecall/arrival.go":  {2, "a read's progress, from behind blobstore.Raw"},
+	"internal/storage/blobcore/patient.go":            {1, "blobstore.Patient is released"},
+	"internal/storage/blobcore/version_ids.go":        {1, "the version ids in a store's answers, from behind blobstore.Raw"},
+	"internal/storage/blobcore/storecall/listsize.go": {1, "a listing's sizes, from behind blobstore.Raw"},
+	"internal/storage/blobcore/storecall/logger.go":   {1, "a command's logger, through node.Open and blobstore.Open"},
+	"internal/storage/blobcore/storecall/wrapper.go":  {1, "a command's view of all requests, through node.Open and blobstore.Open"},
+	"internal/membership/health/callee.go":            {1, "the node that a call is meant for, through cluster.Peers and rpc/peer"},
+	"internal/contract/trash/trashcall/released.go":   {1, "wpd.KeepTrash, and requests that pass another program's api.Service"},
+	"internal/maintenance/gc/reserve/call.go":         {2, "a collector's claim on the reserve, through blobstore.Bucket"},
+	"internal/storage/feedslices/subscription.go":     {1, "a feed's subscription, through wal.Service.Feed and segment.Writer.Feed"},
+	"internal/storage/journal/fencing.go":             {1, "the progress of Member.Fence, which rpc/peer exports"},
 
 	// No option.
 	"segment/reader.go": {1, "marks the reads that a read makes, so that they do not count as callers"},

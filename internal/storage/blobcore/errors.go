@@ -6,7 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/base/archived"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // ErrKey is what errors.Is finds in a [KeyError].
@@ -29,7 +29,7 @@ var ErrUnavailable = errors.New("the store is unavailable")
 
 // ErrArchived is wrapped by the error of a read of an object in an archive storage class. The object is neither
 // missing nor damaged. The read is not retried, because a restore takes an operator and hours.
-var ErrArchived = archived.Err
+var ErrArchived = storecall.ErrArchived
 
 // ErrUnknown is what errors.Is finds in an [UnknownError].
 var ErrUnknown = errors.New("outcome unknown")

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/base/arrival"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // reply is the result of one request. A create has only err.
@@ -132,7 +132,7 @@ func (h *hedgedAttempt) hedgeLocked(ctx context.Context, keep float64) {
 	h.running.Go(func() {
 		s := h.b.limiter(h.op).force()
 		start := time.Now()
-		r := h.send(arrival.Without(ctx))
+		r := h.send(storecall.WithoutArrival(ctx))
 		s.release(verdictOf(r.err, false))
 		h.b.metrics.done(h.op, r.err, time.Since(start))
 		h.finish(r, "second")

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/base/listsize"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // prefixed is the part of a store whose keys start with a prefix, which it hides.
@@ -26,8 +26,8 @@ func (p prefixed) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 	if after != "" {
 		after = p.prefix + after
 	}
-	if tell := listsize.Of(ctx); tell != nil {
-		ctx = listsize.With(ctx, func(key string, size int64) { tell(strings.TrimPrefix(key, p.prefix), size) })
+	if tell := storecall.SizesOf(ctx); tell != nil {
+		ctx = storecall.WithSizes(ctx, func(key string, size int64) { tell(strings.TrimPrefix(key, p.prefix), size) })
 	}
 	return func(yield func(string, error) bool) {
 		for key, err := range p.Raw.List(ctx, p.prefix+prefix, after) {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/base/arrival"
 	"github.com/wpd-io/wpd/internal/base/eof"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // ReadRange returns the bytes [offset, offset+length) of an object, as far as
@@ -43,7 +43,7 @@ func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64
 // check it while it is in the CPU's caches. seen runs on the caller's goroutine. A retried request starts over in a new
 // buffer. Some stores never call seen, and a hedged request does not either, so data may be a buffer that seen never got.
 func (b *Bucket) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) (data []byte, size int64, err error) {
-	return b.ReadRange(arrival.With(ctx, seen), key, offset, length)
+	return b.ReadRange(storecall.WithArrival(ctx, seen), key, offset, length)
 }
 
 // readOnce is one attempt, for reading back.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/archived"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -52,7 +52,7 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, n int) error {
 
 // StoreError returns the error for a call that failed because a read from the object store failed.
 func StoreError(err error, format string, args ...any) error {
-	if errors.Is(err, archived.Err) {
+	if errors.Is(err, storecall.ErrArchived) {
 		return fmt.Errorf("%w: %s: %w", api.ErrArchived, fmt.Sprintf(format, args...), err)
 	}
 	if errors.Is(err, segment.ErrStale) || errors.Is(err, fragment.ErrCorrupt) { // the store did answer

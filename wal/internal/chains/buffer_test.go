@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/archived"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -47,11 +47,11 @@ func TestReserveWaitsWhileFragmentsBecomeDurable(t *testing.T) {
 
 func TestStoreError(t *testing.T) {
 	silent := errors.New("timeout")
-	for _, cause := range []error{silent, segment.ErrStale, fragment.ErrCorrupt, archived.Err} {
+	for _, cause := range []error{silent, segment.ErrStale, fragment.ErrCorrupt, storecall.ErrArchived} {
 		err := chains.StoreError(cause, "read log %d", 7)
 		require.ErrorIs(t, err, cause)
 		require.ErrorContains(t, err, "read log 7")
 		require.Equal(t, cause == silent, errs.Has[*api.BusyError](err), "%v", err)
-		require.Equal(t, cause == archived.Err, errors.Is(err, api.ErrArchived), "%v", err)
+		require.Equal(t, cause == storecall.ErrArchived, errors.Is(err, api.ErrArchived), "%v", err)
 	}
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/listsize"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -34,7 +34,7 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 	src.trashApart = true
 	var visited uint64
 	listed := make(sizes)
-	for _, err := range src.Store.List(listsize.With(ctx, listed.add), "", "") {
+	for _, err := range src.Store.List(storecall.WithSizes(ctx, listed.add), "", "") {
 		if err != nil {
 			return api.Usage{}, err
 		}
