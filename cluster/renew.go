@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/outage"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // renewer renews this node's lease until the member closes: every Config.Renew, and at once
@@ -210,7 +210,7 @@ func (r *renewer) renewal(sent instant) Renewal {
 	if m.prober != nil {
 		delays := m.prober.sensors.Delays()
 		x.Report.Suspicion = delays.Suspicion(m.prober.limits)
-		x.Report.BucketFails = delays.Bucket >= outage.Quiet
+		x.Report.BucketFails = delays.Bucket >= health.OutageAfter
 	}
 	if skew, ok := m.ClockSkew(); !ok {
 		x.Report.ClockSkew = skew

@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/contract/transfer"
 	"github.com/wpd-io/wpd/internal/frontend/transfers"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
@@ -81,7 +80,7 @@ type Node struct {
 	done      chan struct{}  // see Done
 	job       exclusiveJob
 	check     storeCheck
-	outages   outage.Tracker
+	outages   health.Outage
 	drained   atomic.Bool // it takes no logs: see setDraining
 
 	storeChecked func() error  // waits for the check of the bucket at the start

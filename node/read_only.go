@@ -11,10 +11,10 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -135,7 +135,7 @@ type follower struct {
 	member     *cluster.Member
 	logs       *wal.Service
 	router     *router.Router
-	outages    *outage.Tracker
+	outages    *health.Outage
 	checkStore func(context.Context) error
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/wal"
@@ -79,7 +78,7 @@ func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 
 // waitsForBucket reports whether err says that appends are stalled, and the bucket is failing.
 func (n *Node) waitsForBucket(err error) bool {
-	if !errors.Is(err, outage.ErrStalled) {
+	if !errors.Is(err, health.ErrAppendsStalled) {
 		return false
 	}
 	return n.store.CreateFailure() != nil || n.check.run(n.checkStore) != nil

@@ -6,7 +6,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/outage"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/diskcache"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -17,13 +16,13 @@ import (
 type sensors struct {
 	bucket   *storesensor.Watched
 	trial    *storesensor.Trial
-	outages  *outage.Tracker // of the periodic reads, which are all that an idle node makes
+	outages  *health.Outage // of the periodic reads, which are all that an idle node makes
 	journals *journal.Store
 	cache    *diskcache.Cache // nil: there is none
 }
 
 // attach gives the sensors to the member. It returns the view of the bucket that the logs must use.
-func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *outage.Tracker, journals *journal.Store) *storesensor.Watched {
+func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *health.Outage, journals *journal.Store) *storesensor.Watched {
 	s.bucket = storesensor.Watch(b)
 	s.trial = storesensor.NewTrial(b, fragment.BootKey(m.Identity(), m.Boot()))
 	s.outages = outages

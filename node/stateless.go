@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/base/outage"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -94,7 +94,7 @@ func (k statelessKind) superviseLogs() error {
 
 // watchForSuccessor returns the job that makes a stateless member fail when its log is fenced, by another
 // instance or by a recovery. creates counts the node's fragments.
-func watchForSuccessor(m *cluster.Member, creates func() uint64, createFailure func() error, outages *outage.Tracker, logger *slog.Logger) jobs.Job {
+func watchForSuccessor(m *cluster.Member, creates func() uint64, createFailure func() error, outages *health.Outage, logger *slog.Logger) jobs.Job {
 	created := creates()
 	failing := false
 	return confirmationJob(m, jobs.After(successorCheckEveryBusy), func(ctx context.Context) {

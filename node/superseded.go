@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/base/outage"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -28,7 +28,7 @@ const (
 // watchForRecovery returns the job that makes the member fail when a recovery has claimed the next
 // incarnation. Only the bucket tells: the recovery may be unable to reach this node, or to overtake its
 // writes with a seal. Its reads are the only requests of an idle node, so it reports their outcomes to outages.
-func watchForRecovery(store *blobstore.Bucket, m *cluster.Member, every time.Duration, outages *outage.Tracker, logger *slog.Logger) jobs.Job {
+func watchForRecovery(store *blobstore.Bucket, m *cluster.Member, every time.Duration, outages *health.Outage, logger *slog.Logger) jobs.Job {
 	failing := false
 	return confirmationJob(m, jobs.Every(every), func(ctx context.Context) {
 		began := time.Now()

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/internal/base/outage"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -37,7 +37,7 @@ func (s *Service) Ready() error {
 	}
 	// This comes last, because a node that serves journal logs may overlook it.
 	if d := s.metrics.stalled(); d > stallPatience+s.cfg.FlushInterval {
-		return fmt.Errorf("%w: %w for %v, and none was acknowledged", api.ErrUnavailable, outage.ErrStalled, d.Round(time.Second))
+		return fmt.Errorf("%w: %w for %v, and none was acknowledged", api.ErrUnavailable, health.ErrAppendsStalled, d.Round(time.Second))
 	}
 	return nil
 }

@@ -3,7 +3,7 @@
 //
 // It also has the probes by which nodes ask each other about a third, the name of the node that a call is meant
 // for, and the signals on which a sick node's front ends send their clients away. Package rpc/peer carries the
-// probes and the name.
+// probes and the name. [Outage] follows the failures of a node's bucket.
 //
 // A verdict may be wrong, for example about a node that was paused for a moment. That costs one
 // takeover. Safety never depends on a verdict: the seal protects entries, and reads ask the leader.

@@ -1,6 +1,4 @@
-// Package outage tells since when a node's bucket has been failing, and why. It makes no requests: the node
-// reports the outcomes of those that it makes anyway.
-package outage
+package health
 
 import (
 	"cmp"
@@ -9,14 +7,15 @@ import (
 	"time"
 )
 
-// Quiet is how long requests fail before that counts as an outage. blobstore.Bucket.CreateFailure waits as long.
-const Quiet = 10 * time.Second
+// OutageAfter is how long requests fail before that counts as an outage. blobstore.Bucket.CreateFailure waits as long.
+const OutageAfter = 10 * time.Second
 
-// ErrStalled is part of the error of a node whose appends have had no answer for long.
-var ErrStalled = errors.New("appends have been waiting")
+// ErrAppendsStalled is part of the error of a node whose appends have had no answer for long.
+var ErrAppendsStalled = errors.New("appends have been waiting")
 
-// Tracker follows one bucket. The zero value is ready. Safe for concurrent use.
-type Tracker struct {
+// Outage tells since when a node's bucket has been failing, and why. It makes no requests: the node reports the
+// outcomes of those that it makes anyway. The zero value is ready. Safe for concurrent use.
+type Outage struct {
 	mu           sync.Mutex
 	readErr      error     // of the last read
 	readsSince   time.Time // when the first of the failed reads in a row began; zero: the last read worked
@@ -24,7 +23,7 @@ type Tracker struct {
 }
 
 // Observe records the outcome of a periodic read, and the bucket's CreateFailure at its end.
-func (t *Tracker) Observe(began time.Time, readErr, createErr error) {
+func (t *Outage) Observe(began time.Time, readErr, createErr error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.readErr = readErr
@@ -37,7 +36,7 @@ func (t *Tracker) Observe(began time.Time, readErr, createErr error) {
 }
 
 // ReadsFailFor returns for how long the periodic reads have been failing, or 0.
-func (t *Tracker) ReadsFailFor() time.Duration {
+func (t *Outage) ReadsFailFor() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.readErr == nil {
@@ -46,21 +45,21 @@ func (t *Tracker) ReadsFailFor() time.Duration {
 	return time.Since(t.readsSince)
 }
 
-func (t *Tracker) noteCreates(err error) {
+func (t *Outage) noteCreates(err error) {
 	if err == nil {
 		t.createsSince = time.Time{}
 	} else if t.createsSince.IsZero() {
-		t.createsSince = time.Now().Add(-Quiet)
+		t.createsSince = time.Now().Add(-OutageAfter)
 	}
 }
 
 // Current returns the cause of the outage, or nil if there is none. The outage began no later than since.
 // createErr is the bucket's CreateFailure.
-func (t *Tracker) Current(createErr error) (since time.Time, cause error) {
+func (t *Outage) Current(createErr error) (since time.Time, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.noteCreates(createErr)
-	readsFail := t.readErr != nil && time.Since(t.readsSince) >= Quiet
+	readsFail := t.readErr != nil && time.Since(t.readsSince) >= OutageAfter
 	if !readsFail {
 		return t.createsSince, createErr
 	}

@@ -1,4 +1,4 @@
-package outage_test
+package health_test
 
 import (
 	"errors"
@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/base/outage"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -15,7 +15,7 @@ func TestTracker(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		unreachable, denied := errors.New("unreachable"), errors.New("denied")
 		var createErr error
-		var tracker outage.Tracker
+		var tracker health.Outage
 		observeFor := func(d time.Duration, readErr error) {
 			for range d / time.Second {
 				tracker.Observe(time.Now(), readErr, createErr)
