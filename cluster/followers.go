@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/wpd-io/wpd/cluster/internal/notify"
+	"github.com/wpd-io/wpd/internal/base/waits"
 )
 
 // followerTracker records the followers' responses to this member's AppendEntries requests:
@@ -17,7 +17,7 @@ type followerTracker struct {
 	mu      sync.Mutex
 	sent    uint64                           // the number of the last request sent
 	byID    map[raft.ServerID]followerStatus // by follower
-	updated notify.Signal                    // fires when a follower accepts a request
+	updated waits.Signal                     // fires when a follower accepts a request
 }
 
 // followerStatus is what the leader knows from one follower's responses.

@@ -5,13 +5,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/wpd-io/wpd/cluster/internal/notify"
+	"github.com/wpd-io/wpd/internal/base/waits"
 )
 
 // leadership signals that Raft's leader or this member's role may have changed.
 type leadership struct {
 	mu      sync.Mutex
-	changed notify.Signal
+	changed waits.Signal
 }
 
 func (l *leadership) wait() <-chan struct{} {

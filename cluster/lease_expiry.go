@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/cluster/internal/notify"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/waits"
 	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
@@ -29,7 +29,7 @@ type leaseTable struct {
 	checked    time.Duration // the last expiry check
 	nodes      map[string]*nodeStatus
 	chains     map[fragment.Epoch]*chainStatus
-	renewed    notify.Signal // fires at each renewal
+	renewed    waits.Signal // fires at each renewal
 	placements placements
 	verdicts   health.Table
 

@@ -3,14 +3,14 @@ package cluster
 import (
 	"sync"
 
-	"github.com/wpd-io/wpd/cluster/internal/notify"
+	"github.com/wpd-io/wpd/internal/base/waits"
 )
 
 // watermark is an index that only rises, and can be waited for.
 type watermark struct {
 	mu     sync.Mutex
 	index  uint64
-	raised notify.Signal
+	raised waits.Signal
 }
 
 func (w *watermark) raise(index uint64) {

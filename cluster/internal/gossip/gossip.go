@@ -14,11 +14,11 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/wpd-io/wpd/cluster/internal/notify"
 	"github.com/wpd-io/wpd/cluster/internal/raftlog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/base/waits"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 )
 
@@ -79,7 +79,7 @@ type Gossip struct {
 	mu      sync.Mutex // may be taken while memberlist's lock is held
 	mine    Meta
 	seen    map[string]Node
-	changed notify.Signal // fires when seen changes
+	changed waits.Signal // fires when seen changes
 
 	unresolved map[string]bool // the addresses of Config.Join that do not resolve; guarded by mu
 }

@@ -1,4 +1,5 @@
-// Package waits measures how long a device or a service keeps its callers waiting.
+// Package waits measures how long a device or a service keeps its callers waiting, and wakes
+// the goroutines that wait for guarded state to change.
 package waits
 
 import (

@@ -1,7 +1,7 @@
-package notify
+package waits
 
 // Signal wakes the goroutines that wait for a change. The zero value is ready to use. The
-// caller guards it with the lock of the state that changes.
+// caller guards it with the lock of the state that changes. Unlike sync.Cond, it can be waited for in a select.
 type Signal struct {
 	next chan struct{} // nil while no goroutine waits
 }
