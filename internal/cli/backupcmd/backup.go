@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -72,8 +71,8 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	if c.To == "" {
 		return exit.Usagef(cmd, "--to is missing; want an empty directory or bucket URL, or an earlier backup")
 	}
-	if c.To, err = dirurl.Parse(c.To); err == nil && c.From != "" {
-		c.From, err = dirurl.Parse(c.From)
+	if c.To, err = cmdline.DirURL(c.To); err == nil && c.From != "" {
+		c.From, err = cmdline.DirURL(c.From)
 	}
 	if err != nil {
 		return exit.UsageError(cmd, err)

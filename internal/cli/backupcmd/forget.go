@@ -10,8 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -76,7 +76,7 @@ func findTarget(status *adminv1.GetStatusResponse, given string) (string, error)
 	if slices.Contains(known, given) { // it may be no valid URL, for example if it was cut short
 		return given, nil
 	}
-	url, err := dirurl.Parse(given)
+	url, err := cmdline.DirURL(given)
 	if err != nil {
 		return "", err
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
@@ -55,7 +55,7 @@ func runList(cmd *cobra.Command, bucket string) (err error) {
 	if bucket == "" {
 		return exit.Usagef(cmd, "--bucket is missing; want the directory or URL that wpd backup got as --to")
 	}
-	if bucket, err = dirurl.Parse(bucket); err != nil {
+	if bucket, err = cmdline.DirURL(bucket); err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	ctx, store, done, err := connect.OfflineBucket(cmd, bucket)

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/node"
@@ -27,8 +27,8 @@ func chooseBackup(cmd *cobra.Command, c *node.RecoverConfig) (err error) {
 	if from.Value.String() == "" {
 		return exit.Usagef(cmd, "--from is empty; want the directory or URL of a backup")
 	}
-	if c.From, err = dirurl.Parse(from.Value.String()); err == nil {
-		c.Bucket, err = dirurl.Parse(c.Bucket)
+	if c.From, err = cmdline.DirURL(from.Value.String()); err == nil {
+		c.Bucket, err = cmdline.DirURL(c.Bucket)
 	}
 	if err != nil {
 		return exit.UsageError(cmd, err)

@@ -6,8 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
 )
 
 // rewritten is a flag whose text is rewritten before the flag's own type parses it.
@@ -30,7 +28,7 @@ func (v rewritten) Set(s string) error {
 func useCommonSyntax(cmd *cobra.Command) {
 	adapt := func(f *pflag.Flag) {
 		if f.Name == "bucket" && f.Value.Type() == "string" {
-			f.Value = rewritten{f.Value, dirurl.Bucket}
+			f.Value = rewritten{f.Value, BucketURL}
 		}
 		if rewrite := rewriteFor(f.Value.Type()); rewrite != nil {
 			f.Value = rewritten{f.Value, rewrite}

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 )
 
@@ -16,7 +16,7 @@ func (v dirOrURL) Set(s string) error {
 	if first, _, _ := strings.Cut(s, "/"); s == "" || s == None || strings.Contains(first, ":") {
 		return v.value.Set(s)
 	}
-	url, err := dirurl.Parse(s)
+	url, err := cmdline.DirURL(s)
 	if err != nil {
 		return err
 	}

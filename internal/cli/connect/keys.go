@@ -12,7 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
@@ -71,7 +71,7 @@ func KeysOf(cmd *cobra.Command) (e node.EncryptionConfig, err error) {
 	case !named:
 		e.MasterKeyFile, e.MasterKeyURL = os.Getenv("WPD_MASTER_KEY_FILE"), os.Getenv("WPD_MASTER_KEY_URL")
 	}
-	if e.KeyStore, err = dirurl.Parse(e.KeyStore); err != nil {
+	if e.KeyStore, err = cmdline.DirURL(e.KeyStore); err != nil {
 		return e, exit.UsageError(cmd, fmt.Errorf("key store: %w", err))
 	}
 	if err := keystore.CheckMaster(e.MasterKeyFile, e.MasterKeyURL); err != nil {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
@@ -33,7 +33,7 @@ func (c *doctorConfig) examineKeyStore(cmd *cobra.Command) (_ *keyStoreFinding, 
 	if c.keyStore == "" {
 		return nil, nil
 	}
-	url, err := dirurl.Parse(c.keyStore)
+	url, err := cmdline.DirURL(c.keyStore)
 	if err != nil {
 		return nil, exit.UsageError(cmd, fmt.Errorf("key store: %w", err))
 	}

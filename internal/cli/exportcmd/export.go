@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
@@ -351,5 +350,5 @@ func destinationURL(to string) (string, error) {
 	if strings.HasPrefix(to, "mem:") {
 		return "", fmt.Errorf("%w: an export into mem:// would be gone at once; want a directory, s3://, gs:// or azblob://", wpd.ErrInvalid)
 	}
-	return dirurl.Parse(to)
+	return cmdline.DirURL(to)
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -98,7 +97,7 @@ func backUpKeys(cmd *cobra.Command, to string) (err error) {
 	if to == "" || strings.HasPrefix(to, "mem:") {
 		return exit.Usagef(cmd, "--to wants a directory or a bucket URL: a new one, or an earlier copy")
 	}
-	if to, err = dirurl.Parse(to); err != nil {
+	if to, err = cmdline.DirURL(to); err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	e, fromServer, err := neededKeys(cmd)

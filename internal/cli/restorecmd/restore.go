@@ -12,8 +12,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -96,7 +96,7 @@ func (c *command) parse(cmd *cobra.Command) (err error) {
 	case c.As == "" && cmd.Flags().Changed("as"):
 		return exit.Usagef(cmd, "--as is empty; want the name of the new log or topic")
 	}
-	if c.from, err = dirurl.Parse(c.from); err != nil {
+	if c.from, err = cmdline.DirURL(c.from); err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	c.NoPause = !c.pauseRetention

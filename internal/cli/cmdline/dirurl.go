@@ -1,5 +1,4 @@
-// Package dirurl lets a command take a directory in place of a bucket's URL.
-package dirurl
+package cmdline
 
 import (
 	"fmt"
@@ -12,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Parse checks a directory, which need not exist, or a bucket URL, and returns it as a URL.
-func Parse(s string) (string, error) {
+// DirURL checks a directory, which need not exist, or a bucket URL, and returns it as a URL.
+func DirURL(s string) (string, error) {
 	// A mistyped URL must not become a local directory.
 	if hasScheme(s) {
 		return s, blobstore.CheckURL(s)
@@ -25,10 +24,10 @@ func Parse(s string) (string, error) {
 	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String(), err
 }
 
-// Bucket returns the URL of a directory that is given as a cluster's bucket, and any other value as it is.
+// BucketURL returns the URL of a directory that is given as a cluster's bucket, and any other value as it is.
 // A relative path must exist or begin with ./ or ../, because a cloud bucket's name without its scheme
 // must not found a deployment on the local disk. Opening the bucket checks a URL, and hides its secrets.
-func Bucket(s string) (string, error) {
+func BucketURL(s string) (string, error) {
 	if s == "" || hasScheme(s) {
 		return s, nil
 	}
@@ -36,7 +35,7 @@ func Bucket(s string) (string, error) {
 	if _, err := os.Stat(s); err != nil && !spelledAsPath {
 		return s, nil
 	}
-	return Parse(s)
+	return DirURL(s)
 }
 
 func hasScheme(s string) bool {
