@@ -243,7 +243,7 @@ func (d *demo) ingest(ctx context.Context) error {
 			return err
 		}
 		if l.opened == nil || int64(l.opened.Stored) < before {
-			return exit.WithCode(exit.DataLoss, fmt.Errorf("the producer resumed behind line %d, but %d were acknowledged", l.opened.Stored, before))
+			return exit.WithCode(exit.DataLoss, fmt.Errorf("the producer resumed after line %d, but %d lines were acknowledged", l.opened.Stored, before))
 		}
 		working += l.took
 		d.appends.Merge(l.appends)
@@ -266,20 +266,20 @@ func percentiles(h *hdrhistogram.Histogram) (p50, p99 float64) {
 
 func (d *demo) showLife(i int, before int64, l *life) {
 	share := func(n int64) string {
-		return fmt.Sprintf("%s (%.0f %%)", output.Count(n), 100*float64(n)/float64(d.source.lines))
+		return fmt.Sprintf("%s lines (%.0f %%)", output.Count(n), 100*float64(n)/float64(d.source.lines))
 	}
 	if i == 0 {
-		d.step("start", "a process ingests it, one entry a line, and follows the log; ready in %s", output.Duration(l.openIn))
+		d.step("start", "a child process appends one entry per line and follows the log; ready in %s", output.Duration(l.openIn))
 	} else {
 		more := int64(l.opened.Stored) - before
-		d.step("restart", "ready in %s, goes on behind line %s: the acknowledged ones, and %s more that were durable",
+		d.step("restart", "ready in %s, resumes after line %s: all acknowledged lines are stored, plus %s unacknowledged",
 			output.Duration(l.openIn), output.Count(l.opened.Stored), output.Count(more))
 	}
 	if l.killed {
-		d.line(d.ink.Red("✗"), "kill -9", "after %s, at %s lines acknowledged", output.Duration(l.took), share(l.acked))
+		d.line(d.ink.Red("✗"), "kill -9", "after %s, with %s acknowledged", output.Duration(l.took), share(l.acked))
 		return
 	}
-	d.step("end", "after %s, all lines are acknowledged or were found stored; it stops by itself", output.Duration(l.took))
+	d.step("end", "after %s, all lines are stored and the process exits normally", output.Duration(l.took))
 }
 
 // readBack reads the log with a new node, and compares it with the file and
@@ -310,9 +310,9 @@ func (d *demo) readBack(ctx context.Context) (err error) {
 	r := &d.result
 	r.ReadS, r.ReadMBPerS = output.Round(took.Seconds()), output.Round(output.PerSecond(float64(r.Bytes)/1e6, took))
 	r.ReadSHA256, r.Extents = hex.EncodeToString(sum), len(info.Extents)
-	d.step("read back", "in %s (%s MB/s): each of %s acknowledged entries is at its LSN, none is there twice",
+	d.step("read back", "in %s (%s MB/s): all %s acknowledged entries are at their LSNs, with no duplicates",
 		output.Duration(took), output.Digits(r.ReadMBPerS), output.Count(d.acks.count))
-	d.step("compare", "the same, line by line: sha256 %s…", r.ReadSHA256[:16])
+	d.step("compare", "the log matches the file line by line: sha256 %s…", r.ReadSHA256[:16])
 	return d.quietTail(ctx, n)
 }
 
@@ -345,13 +345,13 @@ func (d *demo) compare(ctx context.Context, log *wpd.Log) ([]byte, error) {
 			line, err := lines.next()
 			switch {
 			case errors.Is(err, io.EOF):
-				return nil, lost("LSN %d holds an entry behind the last line", e.LSN)
+				return nil, lost("LSN %d holds an extra entry after the last line", e.LSN)
 			case err != nil:
 				return nil, err
 			case uint64(e.LSN) != next:
 				return nil, lost("LSN %d comes after %d", e.LSN, next-1)
 			case d.acks.lsn[next-1] != 0 && d.acks.lsn[next-1] != next:
-				return nil, lost("line %d was acknowledged at LSN %d, but is at %d", next, d.acks.lsn[next-1], next)
+				return nil, lost("line %d was acknowledged at LSN %d, but is at LSN %d", next, d.acks.lsn[next-1], next)
 			case !bytes.Equal(line, e.Data):
 				return nil, lost("LSN %d does not hold line %d", e.LSN, next)
 			}
@@ -360,10 +360,10 @@ func (d *demo) compare(ctx context.Context, log *wpd.Log) ([]byte, error) {
 		}
 	}
 	if int64(next-1) != d.source.lines {
-		return nil, lost("%d entries, but the file has %d lines", next-1, d.source.lines)
+		return nil, lost("the log has %d entries, but the file has %d lines", next-1, d.source.lines)
 	}
 	if got := sum.Sum(nil); !bytes.Equal(got, d.source.sum) {
-		return nil, lost("sha256 is %x, the file's %x", got, d.source.sum)
+		return nil, lost("the log has sha256 %x, but the file has %x", got, d.source.sum)
 	}
 	return sum.Sum(nil), nil
 }
@@ -427,18 +427,18 @@ func (d *demo) summary(keep bool) {
 		return fmt.Sprintf("p50 %s, p99 %s", output.Micros(p50), output.Micros(p99))
 	}
 	rows := [][2]string{
-		{"ingest", fmt.Sprintf("%s MB/s, %s entries/s, durable before it is acknowledged", output.Digits(r.MBPerS), output.Count(int64(r.EntriesPS)))},
-		{"", fmt.Sprintf("append %s; seen by the follower %s", pair(r.AppendP50, r.AppendP99), pair(r.TailP50, r.TailP99))},
-		{"at " + output.Count(quietRate) + "/s", fmt.Sprintf("append %s; seen by a follower %s", pair(r.Quiet.AppendP50, r.Quiet.AppendP99), pair(r.Quiet.TailP50, r.Quiet.TailP99))},
-		{"stored", fmt.Sprintf("%s in %s, for %s of file", output.Size(r.Stored), output.Plural(r.Objects, "object"), output.Size(r.Bytes))},
+		{"ingest", fmt.Sprintf("%s MB/s, %s entries/s, each durable before it is acknowledged", output.Digits(r.MBPerS), output.Count(int64(r.EntriesPS)))},
+		{"", fmt.Sprintf("append latency %s; follower latency %s", pair(r.AppendP50, r.AppendP99), pair(r.TailP50, r.TailP99))},
+		{"at " + output.Count(quietRate) + "/s", fmt.Sprintf("append latency %s; follower latency %s", pair(r.Quiet.AppendP50, r.Quiet.AppendP99), pair(r.Quiet.TailP50, r.Quiet.TailP99))},
+		{"stored", fmt.Sprintf("%s in %s, for a file of %s", output.Size(r.Stored), output.Plural(r.Objects, "object"), output.Size(r.Bytes))},
 	}
 	fmt.Fprintln(w)
 	for _, row := range rows {
 		fmt.Fprintf(w, "  %s %s\n", d.ink.Dim(fmt.Sprintf("%-9s", row[0])), row[1])
 	}
-	fmt.Fprintf(w, "\n%s in %s, with %s\n", d.ink.Bold(d.ink.Green("All of it held")), output.Duration(time.Duration(r.Seconds*float64(time.Second))), output.Plural(len(demoKills), "kill"))
+	fmt.Fprintf(w, "\n%s in %s, with %s\n", d.ink.Bold(d.ink.Green("All checks passed")), output.Duration(time.Duration(r.Seconds*float64(time.Second))), output.Plural(len(demoKills), "kill"))
 	if keep {
-		fmt.Fprintf(w, "\n%s is left there:\n  wpd read --bucket %s %s\n  wpd verify --bucket %s\n",
+		fmt.Fprintf(w, "\nThe data is kept in %s. To inspect it:\n  wpd read --bucket %s %s\n  wpd verify --bucket %s\n",
 			strings.TrimSuffix(d.dir, "/"), output.ShellWords(d.bucket), demoLog, output.ShellWords(d.bucket))
 	}
 }

@@ -69,7 +69,7 @@ func TestDemoKeepsAndShows(t *testing.T) {
 	code, stdout, stderr := clitest.Run("demo", writeLines(t, 10), "--dir", dir, "--keep")
 	require.Zero(t, code, stderr)
 	require.Equal(t, 2, strings.Count(stdout, "kill -9"))
-	require.Contains(t, stdout, "All of it held")
+	require.Contains(t, stdout, "All checks passed")
 	require.NotContains(t, stdout, "\x1b", "no terminal, no colours")
 	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
@@ -110,7 +110,7 @@ func TestDemoNoticesLies(t *testing.T) {
 		{"abc", []uint64{1, 2, 3}, ""},
 		{"abc", []uint64{1, 0, 0}, ""},
 		{"ab", []uint64{1, 2, 0}, "2 entries, but the file has 3"},
-		{"abcc", []uint64{1, 2, 3}, "behind the last line"},
+		{"abcc", []uint64{1, 2, 3}, "after the last line"},
 		{"aabc", []uint64{1, 2, 3}, "LSN 2 does not hold line 2"},
 		{"axc", []uint64{1, 0, 3}, "LSN 2 does not hold line 2"},
 		{"abc", []uint64{1, 3, 0}, "line 2 was acknowledged at LSN 3"},

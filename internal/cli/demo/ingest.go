@@ -69,7 +69,7 @@ func NewIngestCommand() *cobra.Command {
 	var in ingest
 	cmd := &cobra.Command{
 		Use:    "demo-ingest FILE",
-		Short:  "The process that a demo kills",
+		Short:  "Run the child process that wpd demo kills",
 		Hidden: true,
 		Args:   cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -244,7 +244,7 @@ func (r *ingestRun) acks(ctx context.Context, in <-chan *wpd.Pending) error {
 		}
 		seq++
 		if run.Count > 0 && lsn != run.LSN+wpd.LSN(run.Count) {
-			return fmt.Errorf("line %d of a batch is at LSN %d, the one before at %d", seq, lsn, run.LSN+wpd.LSN(run.Count)-1)
+			return fmt.Errorf("line %d of a batch is at LSN %d, but the previous line is at LSN %d", seq, lsn, run.LSN+wpd.LSN(run.Count)-1)
 		}
 		if run.Count == 0 {
 			run, at = ingestAcked{Seq: seq, LSN: lsn}, bench.SinceStart()

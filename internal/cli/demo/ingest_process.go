@@ -43,7 +43,7 @@ func (a *acks) add(r *ingestAcked) error {
 		seq, lsn := r.Seq+i, uint64(r.LSN)+i
 		switch {
 		case seq == 0 || seq > uint64(len(a.lsn)):
-			return fmt.Errorf("line %d was acknowledged; the file has %d", seq, len(a.lsn))
+			return fmt.Errorf("line %d was acknowledged, but the file has %d lines", seq, len(a.lsn))
 		case a.lsn[seq-1] != 0:
 			return fmt.Errorf("line %d was acknowledged twice, at LSN %d and %d", seq, a.lsn[seq-1], lsn)
 		}

@@ -50,7 +50,7 @@ func (l *lineReader) next() ([]byte, error) {
 			return l.buf[:len(l.buf)-1], nil
 		case errors.Is(err, bufio.ErrBufferFull):
 			if len(l.buf) > fragment.EntryBytesDefault {
-				return nil, fmt.Errorf("line %d of %s has more than %s, the most that an entry holds",
+				return nil, fmt.Errorf("line %d of %s is longer than %s, the maximum size of an entry",
 					l.number+1, l.file.Name(), output.Size(fragment.EntryBytesDefault))
 			}
 		case !errors.Is(err, io.EOF):

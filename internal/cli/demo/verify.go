@@ -24,11 +24,11 @@ func verifyOffline(ctx context.Context, url string) (_ string, err error) {
 		return "", fmt.Errorf("verify: %w", err)
 	}
 	if !r.OK() {
-		return "", exit.WithCode(exit.DataLoss, fmt.Errorf("verify: %s, the first: %v", output.Plural(int(r.ProblemsTotal), "problem"), r.Problems[0]))
+		return "", exit.WithCode(exit.DataLoss, fmt.Errorf("verify: found %s; the first is: %v", output.Plural(int(r.ProblemsTotal), "problem"), r.Problems[0]))
 	}
 	if r.Sealed != r.Chains {
-		return "", fmt.Errorf("verify: %d of %d chains are sealed, although the node was closed", r.Sealed, r.Chains)
+		return "", fmt.Errorf("verify: only %d of %d chains are sealed, although the node was closed", r.Sealed, r.Chains)
 	}
-	return fmt.Sprintf("the bucket by itself: %s in %s decode, %s whole up to the seal, %s entries each once",
+	return fmt.Sprintf("the bucket, read without a node: %s (%s) valid, %s complete and sealed, %s entries with no duplicates",
 		output.Plural(int(r.Objects), "object"), output.Size(int64(r.Bytes)), output.Plural(int(r.Chains), "chain"), output.Count(r.Entries)), nil
 }
