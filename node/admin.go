@@ -28,7 +28,8 @@ var _ server.Admin = (*Node)(nil)
 // logsAheadMax keeps the status small after a wrong clock has reached many logs.
 const logsAheadMax = 1000
 
-// Status tells what the node is and how it is, as far as it is open.
+// Status returns the node's identity and state. While the node is opening, it covers only the
+// components that are open.
 func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	s := &adminv1.GetStatusResponse{
 		NodeId: n.member.Name(), Identity: n.member.Identity(), ClusterId: n.member.ClusterID().String(),
@@ -116,7 +117,7 @@ func (n *Node) counters() *adminv1.Stats {
 	}
 }
 
-// Settings are those of the configuration.
+// Settings returns the settings of Config.Settings.
 func (n *Node) Settings() []*adminv1.Setting {
 	all := make([]*adminv1.Setting, len(n.cfg.Settings))
 	for i, s := range n.cfg.Settings {
@@ -135,11 +136,11 @@ func ParseLevel(s string) (slog.Level, error) {
 	return 0, fmt.Errorf("%w: log level %.32q: want debug, info, warn or error", api.ErrInvalid, s)
 }
 
-// LevelText is the name of a log level: debug, info, warn or error.
+// LevelText returns the name of a log level: debug, info, warn or error.
 func LevelText(l slog.Level) string { return strings.ToLower(l.String()) }
 
-// SetLogLevel changes what the node logs, until it stops, and tells what it was
-// before. Errors: api.ErrInvalid, api.ErrForbidden.
+// SetLogLevel changes the node's log level until the node stops, and returns the previous level.
+// Errors: api.ErrInvalid, api.ErrForbidden.
 func (n *Node) SetLogLevel(level string) (previous string, err error) {
 	l, err := ParseLevel(level)
 	if err != nil {
@@ -154,9 +155,8 @@ func (n *Node) SetLogLevel(level string) (previous string, err error) {
 	return LevelText(was), nil
 }
 
-// ReadObject returns an object of the bucket, of any kind, if it is not larger
-// than any of ours. Errors: api.ErrNotFound, api.ErrInvalid, *api.LimitError,
-// api.ErrArchived, api.ErrUnavailable.
+// ReadObject returns any object in the bucket, unless it exceeds the maximum size of wpd's objects.
+// Errors: api.ErrNotFound, api.ErrInvalid, *api.LimitError, api.ErrArchived, api.ErrUnavailable.
 func (n *Node) ReadObject(ctx context.Context, key string) ([]byte, error) {
 	data, size, err := n.store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
 	switch {

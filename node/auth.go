@@ -11,23 +11,26 @@ import (
 // listener needs a token or a mapped client certificate. Calls through [Node.Client] need none,
 // and are not audited.
 type AuthConfig struct {
-	// RootTokenFile has tokens that may do everything, one on each line; # begins a comment. It is
-	// read again when it changes. Without TLS, it is only for a single node on the loopback.
+	// RootTokenFile is a file of tokens that have all permissions, one per line; # begins a comment.
+	// It is read again when it changes. Without TLS, it may be used only by a single node on the
+	// loopback interface.
 	RootTokenFile string
 	// AuditLog is a file that gets a line of JSON for each administrative and each denied call.
 	AuditLog string
-	// OIDCIssuer makes the node accept the JWTs whose claim iss is exactly this URL, and whose claim aud has
-	// OIDCAudience. Such a JWT has the grants of the stored tokens that stand for its claims. The issuer
-	// need not be reachable when the node opens.
+	// OIDCIssuer makes the node accept the JWTs whose iss claim is exactly this URL, and whose aud claim
+	// contains OIDCAudience. Such a JWT has the grants of the stored tokens that match its claims. The
+	// issuer need not be reachable when the node opens.
 	OIDCIssuer, OIDCAudience string
 	// OIDCKeys is the URL or the file of the issuer's public keys, as a JWK set. If it is empty,
 	// the issuer's discovery document gives the URL.
 	OIDCKeys string
-	// OIDCCAFile has the authorities of the issuer's HTTPS certificate. If it is empty, those of the system count.
+	// OIDCCAFile holds the CA certificates that verify the issuer's HTTPS certificate. If it is empty, the
+	// system's root CAs are used.
 	OIDCCAFile string
-	// OIDCAudienceClaim is the claim that must have OIDCAudience: aud, client_id or azp. If it is empty, aud counts.
+	// OIDCAudienceClaim is the claim that must contain OIDCAudience: aud, client_id or azp. The default is aud.
 	OIDCAudienceClaim string
-	// OIDCTokenType, unless it is empty, is the typ that a JWT must have, in its header or as a claim. It keeps ID tokens out.
+	// OIDCTokenType, unless it is empty, is the typ that a JWT must have, in its header or as a claim. Use it to
+	// reject ID tokens.
 	OIDCTokenType string
 }
 
@@ -39,8 +42,8 @@ func (c *Config) validateAuth() error {
 }
 
 // Reload reads the certificates, the gossip keys and the root tokens again, and reopens an audit
-// log that was moved. The node also does that by itself within two seconds; Reload tells the
-// result. Credentials whose files cannot be used stay as they were.
+// log that was moved. The node also does that automatically within two seconds, but Reload returns
+// the result. If a file cannot be used, the previous credentials stay in effect.
 func (n *Node) Reload() error {
 	errs := n.credentials.reload()
 	if n.auth != nil {

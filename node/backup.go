@@ -22,7 +22,7 @@ import (
 
 // These describe a backup.
 type (
-	// BackupReport says up to where each log is in a backup, and what the run did.
+	// BackupReport describes which range of each log a backup holds, and what the run did.
 	//
 	// Its definition:
 	//
@@ -30,13 +30,14 @@ type (
 	//		Cluster     string        `json:"cluster"`
 	//		Incarnation uint64        `json:"incarnation"`
 	//		RaftIndex   uint64        `json:"raft_index"` // of the metadata in the backup
-	//		Began       time.Time     `json:"began"`      // the backup holds all that was acknowledged before
+	//		Began       time.Time     `json:"began"`      // the backup holds everything acknowledged before this time
 	//		Logs        []BackupRange `json:"logs"`       // every log, by name
 	//		// Incomplete names the logs that may lack acknowledged entries, which are only in journals.
 	//		Incomplete []string `json:"incomplete"`
-	//		// OneMoment says that the backup holds, with each write, all that was acknowledged before that one began.
+	//		// OneMoment says that the backup is point-in-time consistent: for each write in it, it also holds every
+	//		// write that was acknowledged before that write began.
 	//		OneMoment bool `json:"one_moment"`
-	//		// OneMomentFailure says why it may not.
+	//		// OneMomentFailure says why the backup may not be point-in-time consistent.
 	//		OneMomentFailure string `json:"one_moment_failure,omitempty"`
 	//		// Keys has the ids of the keys that the backup needs and does not hold, each with its logs.
 	//		Keys map[string][]string `json:"keys,omitempty"`
@@ -45,17 +46,17 @@ type (
 	//		CopiedBytes    uint64 `json:"copied_bytes"`
 	//		DeletedObjects uint64 `json:"deleted_objects"` // garbage of the copy
 	//		DeletedBytes   uint64 `json:"deleted_bytes"`
-	//		Snapshots      uint64 `json:"snapshots"` // more than 1: collection overtook the backup
-	//		// Rechecked says that the run has looked at the whole copy, and not only at what changed since the last.
+	//		Snapshots      uint64 `json:"snapshots"` // more than 1 if garbage collection overtook the backup
+	//		// Rechecked says that the run checked the whole copy, and not only what changed since the previous run.
 	//		Rechecked bool `json:"rechecked"`
 	//
 	//		// Time selects this run of the copy. It is Began in whole milliseconds, or later if the run took another snapshot.
 	//		Time        time.Time `json:"time"`
 	//		KeepSeconds float64   `json:"keep_seconds"` // for how long the copy keeps a run; 0: it keeps only the newest
-	//		Runs        uint64    `json:"runs"`         // that the copy holds, with this one
-	//		ExpiredRuns uint64    `json:"expired_runs"` // that this run took out of the history
-	//		// HeldRuns are older than the period. They stay while runs find damage and, after a pause
-	//		// of the backups or a jump of the clock, up to HeldUntil.
+	//		Runs        uint64    `json:"runs"`         // how many runs the copy holds, including this one
+	//		ExpiredRuns uint64    `json:"expired_runs"` // how many runs this one removed from the history
+	//		// HeldRuns are older than the period. They are kept as long as runs find damage, and until
+	//		// HeldUntil after the backups have paused or the clock has jumped.
 	//		HeldRuns  uint64    `json:"held_runs"`
 	//		HeldUntil time.Time `json:"held_until,omitzero"`
 	//		// LostRuns is how many earlier runs this one found lost. A record that is damaged or missing counts as one.
@@ -89,16 +90,17 @@ type (
 	//
 	//	func (d BackupDamage) String() string
 	BackupDamage = backup.Damage
-	// BackupProgress is how far a backup has got.
+	// BackupProgress reports the progress of a backup.
 	//
 	// Its definition:
 	//
 	//	type BackupProgress struct {
 	//		Objects, Bytes uint64 // stored by this run
-	//		Cuts, Of       uint64 // cuts looked at, of so many; they start over with a newer snapshot
+	//		Cuts, Of       uint64 // cuts examined so far, and in total; both restart with a newer snapshot
 	//	}
 	BackupProgress = backup.Progress
-	// BackupDamageError means that a backup was committed with all but the damaged objects.
+	// BackupDamageError means that a backup was committed without some objects, because they are
+	// damaged.
 	//
 	// Its definition:
 	//
@@ -122,7 +124,7 @@ type (
 	BackupIncompleteError = backup.IncompleteError
 )
 
-// ErrBackupCopy means that a node was to start on a bucket that holds a backup.
+// ErrBackupCopy means that a node was started on a bucket that holds a backup.
 var ErrBackupCopy = openerr.ErrBackupCopy
 
 // BackupSource is a node of the cluster to back up: a *Node, or an *Admin of package
@@ -142,41 +144,44 @@ type commitPauser interface {
 	PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error)
 }
 
-// PauseCommits is the call of that name of wpd.log.v1.TransactionService. It is for Backup.
+// PauseCommits implements the call of the same name in wpd.log.v1.TransactionService. It is used by
+// Backup.
 func (n *Node) PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error) {
 	return n.txns.PauseCommits(ctx, id, resume)
 }
 
-// BackupConfig says where a backup goes.
+// BackupConfig configures a backup.
 type BackupConfig struct {
 	// To is the URL of the copy: an empty bucket or prefix, or an earlier backup. Required.
 	To string
-	// From is the URL under which this process reaches the cluster's bucket; default the node's.
+	// From is the URL at which this process reaches the cluster's bucket. The default is the node's
+	// bucket URL.
 	From string
 	// ToStore is used in place of To, for example from [blobstore.FromGoCloud]; the caller closes it.
 	ToStore *blobstore.Bucket
-	// Recheck makes the run look for every object of the copy, and copy those again that are missing. Runs do that
-	// once a week anyway; the others look only at what has changed.
+	// Recheck makes the run check that every object of the copy exists, and copy the missing ones again. One run a
+	// week does that anyway; other runs check only what has changed.
 	Recheck bool
-	// Keep makes the copy keep each run for so long, at least a second. It needs feature level 6. The copy remembers
-	// the period, and 0 leaves it as it is. A shorter one deletes the older runs, and so does [BackupKeepNone].
+	// Keep is how long the copy keeps each run, at least a second. It needs feature level 6. The copy remembers the
+	// period, and 0 leaves it unchanged. A shorter period deletes the older runs, and so does [BackupKeepNone].
 	// Package wal/offline lists and opens the runs.
 	Keep time.Duration
-	// Approve is called before the run changes anything if Keep shortens or ends the copy's period. Its
-	// error ends the run. May be nil.
+	// Approve is called before the run changes anything if Keep shortens or ends the copy's period. If
+	// it returns an error, the run stops. It may be nil.
 	Approve func(BackupPlan) error
-	// Progress is called after every object, never from two goroutines. May be nil.
+	// Progress is called after every object, never concurrently. It may be nil.
 	Progress func(BackupProgress)
 	Logger   *slog.Logger // nil: silent
 }
 
-// Backup makes a consistent, incremental, verified copy of a running cluster in another
-// bucket. It holds every entry that was acknowledged before the call; [OpenRecovery] opens it.
-// If the report has OneMoment, it also holds all that was acknowledged before any of its writes began.
-// The calling process copies, with its own credentials. The node supplies only the metadata.
+// Backup makes a consistent, incremental, verified copy of a running cluster in another bucket. The
+// copy holds every entry that was acknowledged before the call; [OpenRecovery] opens it. If the report
+// has OneMoment, the copy also holds every write that was acknowledged before any write in the copy
+// began. The calling process does the copying, with its own credentials. The node supplies only the
+// metadata.
 //
-// The report is not nil if the backup was committed, which it can be with an error too.
-// Errors: *BackupDamageError; *BackupIncompleteError; offline.ErrBackupDamaged if the copy has lost earlier runs;
+// The report is not nil if the backup was committed, which is possible even if an error is returned. Errors:
+// *BackupDamageError; *BackupIncompleteError; offline.ErrBackupDamaged if the copy has lost earlier runs;
 // api.ErrInvalid for a bucket that is refused; *api.LevelError; *BucketError; those of the node.
 func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupReport, err error) {
 	defer func() {

@@ -14,7 +14,8 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 )
 
-// BackupKeepNone is the BackupConfig.Keep that ends the history of a copy, and deletes its old runs.
+// BackupKeepNone is the BackupConfig.Keep value that turns off the history of a copy, and deletes
+// its old runs.
 const BackupKeepNone = backup.KeepNone
 
 // BackupPlan says what a run does to the history of its copy.
@@ -22,12 +23,12 @@ const BackupKeepNone = backup.KeepNone
 // Its definition:
 //
 //	type BackupPlan struct {
-//		KeptBefore time.Duration // the rule of the copy; 0: it keeps only the newest run
-//		Keep       time.Duration // the rule after the run
-//		Runs       uint64        // how many runs the copy holds before it
-//		Expired    uint64        // how many of those it deletes
-//		// Held is how many more are older than Keep. They stay until HeldUntil, because the backups have paused or
-//		// the clock has jumped.
+//		KeptBefore time.Duration // the copy's retention period before the run; 0: it keeps only the newest run
+//		Keep       time.Duration // the retention period after the run
+//		Runs       uint64        // how many runs the copy holds before this one
+//		Expired    uint64        // how many of those this run deletes
+//		// Held is how many other runs are older than Keep. They stay until HeldUntil, because the backups have
+//		// paused or the clock has jumped.
 //		Held      uint64
 //		HeldUntil time.Time
 //	}

@@ -12,8 +12,9 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
-// SaveMoment is SaveSnapshot for Backup. It pauses all writers briefly, and returns where their chains ended at the
-// moment of the metadata. If that fails, it still writes the metadata, and the result says why it has no ends.
+// SaveMoment is the variant of SaveSnapshot for Backup. It pauses all writers briefly, and returns where their
+// chains ended when the metadata were captured. If that fails, it still writes the metadata, and the result says
+// why the chain ends are missing.
 func (n *Node) SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error) {
 	until := time.Now().Add(snapshotCutsWait)
 	if err := n.cutForSnapshot(ctx); err != nil {

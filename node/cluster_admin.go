@@ -26,7 +26,7 @@ import (
 // the leader or another node must serve.
 var _ server.Cluster = (*Node)(nil)
 
-// Cluster tells how the cluster is, as this node sees it.
+// Cluster returns the state of the cluster, as this node sees it.
 func (n *Node) Cluster(context.Context) (*adminv1.GetClusterResponse, error) {
 	m := n.member
 	r := &adminv1.GetClusterResponse{NodeId: m.Name(), ClusterId: m.ClusterID().String()}
@@ -73,7 +73,7 @@ func featureMax(s *fsm.State) uint64 {
 	return level
 }
 
-// Nodes lists the members. Only the leader knows of their leases and loads. A read-only instance lists only itself.
+// Nodes lists the members. Only the leader knows their leases and loads. A read-only instance lists only itself.
 func (n *Node) Nodes(ctx context.Context) ([]*adminv1.Node, error) {
 	if n.cfg.ReadOnly {
 		return []*adminv1.Node{n.readOnlyNode()}, nil
@@ -198,7 +198,7 @@ func (n *Node) find(name string) (*fsm.Node, error) {
 	return found, nil
 }
 
-// RemoveNode takes a node out of the cluster for ever. The leader does it.
+// RemoveNode permanently removes a node from the cluster. The call is forwarded to the leader.
 func (n *Node) RemoveNode(ctx context.Context, name string) (string, error) {
 	if err := n.writable(); err != nil {
 		return "", err
@@ -228,7 +228,8 @@ func (n *Node) findRemovable(name string) (identity string, _ error) {
 	return "", err
 }
 
-// TransferLeader makes a node, or any other, the leader. The leader does it.
+// TransferLeader makes the named node the leader, or any other node if name is empty. The call is
+// forwarded to the leader.
 func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) {
 	if err := n.writable(); err != nil {
 		return "", err
@@ -258,13 +259,13 @@ func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) 
 	return c.GetLeaderNodeId(), err
 }
 
-// SaveSnapshot writes the metadata. From feature level 2 on, it first has the writers cut
-// their chains. The metadata then know how far each chain reaches, and a restore notices
-// a bucket that holds less. A writer that does not answer in time is not waited for, and
-// the metadata show that its cut is outstanding.
+// SaveSnapshot writes the metadata. From feature level 2 on, it first asks the writers to cut their
+// chains. The metadata then record how far each chain reaches, so a restore detects a bucket that
+// holds less. SaveSnapshot does not wait for a writer that fails to respond in time; the metadata
+// then show that its cut is outstanding.
 //
-// After an *api.IncompleteError the snapshot is written whole and can be restored, but the
-// logs that the error names may have acknowledged entries that are only in journals.
+// After an *api.IncompleteError the snapshot is complete and can be restored, but the logs that the
+// error names may have acknowledged entries that are only in journals.
 func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if err := n.cutForSnapshot(ctx); err != nil {
 		return err
@@ -312,8 +313,9 @@ func (n *Node) cutForSnapshot(ctx context.Context) error {
 // snapshotCutsWait is short, because a snapshot is most wanted when a cluster is in trouble.
 const snapshotCutsWait = 3 * time.Second
 
-// UpgradeCluster raises the feature level as far as all nodes know it. If it cannot, because
-// some nodes run an older version than this one, the error Is api.ErrForbidden and names them.
+// UpgradeCluster raises the feature level to the highest one that all nodes support. If it cannot,
+// because some nodes run an older version than this one, the error matches api.ErrForbidden and
+// names them.
 func (n *Node) UpgradeCluster(ctx context.Context) (from, level uint64, err error) {
 	if err := n.writable(); err != nil {
 		return 0, 0, err

@@ -9,60 +9,59 @@ import (
 	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
-// Cluster says how a node finds the others. The zero value is a node that is
-// alone. The addresses are HOST:PORT; a port 0 takes a free one.
+// Cluster says how a node finds the others. The zero value is a single node. Addresses have the
+// form HOST:PORT; port 0 picks a free port.
 type Cluster struct {
-	// RaftListen is where the raft group's own connections come in. It makes
-	// the node one of several; then GossipListen and Config.Listen are needed
-	// too. Empty: the node is alone, and none of the others is looked at.
+	// RaftListen is the address for Raft connections. Setting it makes the node part of a multi-node
+	// cluster, which also requires GossipListen and Config.Listen. If it is empty, the node runs alone
+	// and the other addresses and settings for joining are ignored.
 	RaftListen string
-	// GossipListen is where nodes look for each other, by TCP and UDP.
+	// GossipListen is the address for gossip, over TCP and UDP, by which nodes discover each other.
 	GossipListen string
-	// GossipKeyFile encrypts gossip, and is required with TLS. It has one key in
-	// base64 on each line; the first encrypts, and all decrypt. It is read again when
-	// it changes.
+	// GossipKeyFile encrypts gossip, and is required with TLS. It has one base64 key per line; the
+	// first encrypts, and all decrypt. It is read again when it changes.
 	GossipKeyFile string
-	// AdvertiseGRPC, AdvertiseHTTP, AdvertiseRaft and AdvertiseGossip are what
-	// the other nodes, and clients, are told; empty: where the node listens.
+	// AdvertiseGRPC, AdvertiseHTTP, AdvertiseRaft and AdvertiseGossip are the addresses advertised to
+	// other nodes and to clients. Each defaults to the address that the node listens on.
 	AdvertiseGRPC, AdvertiseHTTP, AdvertiseRaft, AdvertiseGossip string
-	// Join are gossip addresses of some of the other nodes. This node's own
-	// may be among them, so that all nodes can have the same list.
+	// Join lists the gossip addresses of some of the other nodes. It may include this node's own
+	// address, so that all nodes can have the same list.
 	Join []string
-	// Expect is how many new nodes, 1 to 5, wait for each other and then found
-	// the cluster together; 0: this one founds none. A node that is a member
-	// already does not look at it, nor at Bootstrap.
+	// Expect is how many new nodes, 1 to 5, wait for each other and then create the cluster together.
+	// If it is 0, this node creates no cluster. A node that is already a member ignores Expect and
+	// Bootstrap.
 	Expect int
-	// Bootstrap founds a cluster with this node alone, which others join.
+	// Bootstrap creates a cluster with only this node, which others can then join.
 	Bootstrap bool
-	// Zone is where the node is; logs may ask for a writer in a zone.
+	// Zone is the zone that the node runs in; logs may ask for a writer in a zone.
 	Zone string
 	// Voters is how many nodes vote, 3 or 5; others have the same metadata
 	// and do not vote. Default 3, or 5 if more than 3 are expected.
 	Voters int
-	// RemoveDead is for how long a node may be gone until it is removed for
-	// good. Default 72 h, negative: never.
+	// RemoveDead is how long a node may be down before it is permanently removed. Default 72 h,
+	// negative: never.
 	RemoveDead time.Duration
-	// LeaseTTL is how long a node that is not heard of keeps what it writes;
-	// others take over then. Default 3 s.
+	// LeaseTTL is how long an unresponsive node keeps the logs that it writes before other nodes take
+	// them over. Default 3 s.
 	LeaseTTL time.Duration
-	// NoEarlyVerdicts leaves a silent node its logs for all of LeaseTTL, and leaves them with a
-	// node that is starved, cut off from the bucket or stuck on a disk. It should be the same
-	// on all nodes.
+	// NoEarlyVerdicts lets an unresponsive node keep its logs for the full LeaseTTL, and does not take
+	// logs away from a node that is starved, cut off from the bucket or stuck on a disk. It should be
+	// the same on all nodes.
 	NoEarlyVerdicts bool
-	// Heartbeat is after how long without a word from the leader the others elect
-	// another. Default 600 ms; more makes idle nodes cheaper.
+	// Heartbeat is how long the other nodes wait without hearing from the leader before they elect a
+	// new one. Default 600 ms; a longer time makes idle nodes cheaper.
 	Heartbeat time.Duration
-	// FoundingLevel is, in tests of an upgrade, the feature level of a new cluster. Default: the highest.
+	// FoundingLevel is the feature level of a new cluster, for tests of an upgrade. Default: the highest.
 	FoundingLevel uint64
-	// MovesPerSecond bounds how many logs change hands so that all nodes have
-	// their share. Default 10, negative: none.
+	// MovesPerSecond limits how many logs are moved per second to balance the nodes. Default 10,
+	// negative: none.
 	MovesPerSecond float64
 	// Network is used in place of the system's, for tests. With it,
 	// Config.Listener is what clients and other nodes reach at AdvertiseGRPC.
 	Network cluster.Network
 }
 
-// What zero means.
+// The defaults of Cluster.LeaseTTL and Cluster.MovesPerSecond.
 const (
 	LeaseTTLDefault       = cluster.TTLDefault
 	MovesPerSecondDefault = 10

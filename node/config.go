@@ -22,40 +22,39 @@ import (
 	"github.com/wpd-io/wpd/wal"
 )
 
-// Config says what a node works on. Only Bucket is required (and DataDir,
-// unless the node is Stateless or ReadOnly, or the bucket is mem://).
+// Config configures a node. Only Bucket is required (and DataDir, unless the node is Stateless or
+// ReadOnly, or the bucket is mem://).
 type Config struct {
-	// Bucket is the URL of the object store: file:///abs/path, s3://…,
-	// gs://…, azblob://…, or mem:// for trying things. Any other scheme
-	// works if the program has registered it with gocloud.dev/blob.
+	// Bucket is the URL of the object store: file:///abs/path, s3://…, gs://…, azblob://…, or mem://
+	// for experiments. Any other scheme works if the program has registered it with gocloud.dev/blob.
 	Bucket string
 	// GoCloudBucket is the program's own *blob.Bucket, in place of Bucket. It
 	// is probed like any other; [blobstore.FromGoCloud] says what its driver
 	// must do. The caller closes it, after the node.
 	GoCloudBucket *blobstore.GoCloudBucket
-	// RequireExisting makes Open return ErrNoDeployment for a bucket that holds none, so that
-	// a mistyped URL founds no empty one. Set it for every start but the first.
+	// RequireExisting makes Open return ErrNoDeployment for a bucket that holds none, so that a
+	// mistyped URL does not create an empty deployment. Set it for every start but the first.
 	RequireExisting bool
-	// DataDir holds the node's own state, and by default its journals. It is made
-	// if it is not there, belongs to one node, and must not be copied. Empty
-	// with Stateless or ReadOnly, or with mem://: then all is lost at Close.
+	// DataDir holds the node's own state, and by default its journals. It is created if it does not
+	// exist, belongs to one node, and must not be copied. Leave it empty with Stateless or ReadOnly.
+	// It may also be empty with mem://, where everything is lost at Close.
 	DataDir string
-	// Stateless keeps the node's own state in the bucket too, so that it can start on any machine.
-	// The last instance to start takes the bucket over. The one before it acknowledges nothing more,
-	// and ends with ErrSuperseded: see [Node.Done]. It excludes DataDir, journals and Cluster.
+	// Stateless keeps the node's own state in the bucket too, so that it can start on any machine. The
+	// last instance to start takes the bucket over. The previous instance stops acknowledging appends,
+	// and ends with ErrSuperseded: see [Node.Done]. It cannot be combined with DataDir, journals or
+	// Cluster.
 	Stateless bool
 	// ReadOnly reads and follows the logs of a Stateless node through its bucket alone. It changes
-	// nothing in the bucket or the key store, and every call that would returns [wpd.ErrReadOnly].
-	// A recovery or conversion of the bucket ends it: see [Node.Done]. It excludes Stateless, DataDir,
-	// journals, Cluster, Kafka and AllowBench.
+	// nothing in the bucket or the key store, and every call that would change something returns
+	// [wpd.ErrReadOnly]. A recovery or conversion of the bucket ends it: see [Node.Done]. It cannot be
+	// combined with Stateless, DataDir, journals, Cluster, Kafka or AllowBench.
 	ReadOnly bool
-	// Name is the node's name; default that of the data directory or of the last
-	// stateless instance, and "n1" for a new one.
+	// Name is the node's name. It defaults to the name stored in the data directory or used by the
+	// last stateless instance, and to "n1" for a new node.
 	Name string
 
-	// UnsafeBucket lets the node work on a bucket that breaks a promise that wpd
-	// rests on, and warn at every start. Without it, Open returns an
-	// *UnsafeBucketError.
+	// UnsafeBucket lets the node use a bucket that violates a guarantee that wpd depends on. The node
+	// then warns at every start. Without it, Open returns an *UnsafeBucketError.
 	UnsafeBucket bool
 
 	// Store is used in place of Bucket, for tests; the caller closes it. It is
@@ -68,15 +67,15 @@ type Config struct {
 	// GC tunes retention, compaction and garbage collection.
 	GC GCConfig
 
-	// CacheDir is the directory of a disk cache for what readers fetch from the
-	// bucket. It is made if it is not there, and serves one node at a time. It
-	// must not be inside a file:// bucket. Empty: no disk cache.
+	// CacheDir is the directory of a disk cache for what readers fetch from the bucket. It is created
+	// if it does not exist, and serves one node at a time. It must not be inside a file:// bucket.
+	// Empty: no disk cache.
 	CacheDir string
 	// CacheDirBytes bounds the files in CacheDir, 1 MiB to 2 TiB; default 10 GiB.
 	CacheDirBytes int64
 
-	// JournalDir holds the journals of logs with durability journal. It is made if it is
-	// not there, and must not be inside a file:// bucket. Default: "journal" in DataDir.
+	// JournalDir holds the journals of logs with journal durability. It is created if it does not
+	// exist, and must not be inside a file:// bucket. Default: "journal" in DataDir.
 	JournalDir string
 	// JournalCopies is how many nodes keep a journal of what this node writes: 3, the
 	// default, or 1. With 1, an acknowledged entry is on this node's disk alone until it is uploaded.
@@ -84,58 +83,58 @@ type Config struct {
 	// JournalBytes bounds the file of one journal, 128 MiB to 4 GiB; default 256 MiB.
 	JournalBytes int64
 
-	// MemoryLimit is how many bytes the node may use in all. It lowers its caches and the
+	// MemoryLimit is how many bytes the node may use in total. The node lowers its caches and the
 	// budgets of its listeners to fit. Above 1 GiB it raises the window, the buffer and the prefetch,
-	// unless Log sets them. 0: no limit is known. The program sets Go's own limit.
+	// unless Log sets them. 0: no limit is known. Setting the Go runtime's memory limit is up to the
+	// program.
 	MemoryLimit int64
 
-	// MinFree is how many bytes must be free on the disk of DataDir: with fewer,
-	// the node takes no appends and no logs, and leads no more than it must,
-	// until there is space. Default 256 MiB, negative: any number will do.
+	// MinFree is how many bytes must be free on the disk of DataDir. Below that, the node refuses
+	// appends, takes no logs, and gives up leadership if it can, until there is space again. Default
+	// 256 MiB, negative: no minimum.
 	MinFree int64
-	// FreeSpace tells, in tests, how many bytes are free where a directory is.
-	// nil: the operating system does.
+	// FreeSpace is for tests. It returns how many bytes are free on the disk of a directory. If it is
+	// nil, the node asks the operating system.
 	FreeSpace func(dir string) (uint64, error)
-	// NoSync is for tests that end nodes, but never the machine: the metadata
-	// are written without a sync.
+	// NoSync is for tests that kill nodes, but never crash the machine: the metadata are written
+	// without a sync.
 	NoSync bool
-	// SnapshotEntries is for tests: see that of [cluster.Config].
+	// SnapshotEntries is for tests: see the field of that name in [cluster.Config].
 	SnapshotEntries uint64
-	// Write, in tests, does each write of the metadata to the disk, by calling
-	// write: late, with an error, or not at all, as a disk may.
+	// Write is for tests. It wraps each write of the metadata to disk, and calls write to perform it.
+	// It may delay, fail or skip the write, as a disk might.
 	Write func(write func() error) error
-	// JournalWrite, in tests, takes the place of Write for the files of the journals.
+	// JournalWrite is for tests. It replaces Write for the journal files.
 	JournalWrite func(write func() error) error
-	// CacheIO, in tests, does each read, write and deletion of a file in CacheDir, by calling do.
+	// CacheIO is for tests. It wraps each read, write and deletion of a file in CacheDir, and calls do
+	// to perform it.
 	CacheIO func(do func() error) error
-	// Wall, in tests, is the wall clock that the node judges leases by.
+	// Wall is for tests. It replaces the wall clock that the node uses for leases.
 	Wall func() time.Time
-	// Jobs lets wpd's own tests hold and step the periodic jobs. Leave it nil.
+	// Jobs lets wpd's own tests pause and single-step the periodic jobs. Leave it nil.
 	Jobs *jobs.Set
 
-	// RequestTimeout bounds one request to the object store; default that of
-	// package blobstore.
+	// RequestTimeout bounds one request to the object store. The default is that of package blobstore.
 	RequestTimeout time.Duration
-	// HedgePercent is how many of a hundred creates and reads may be sent to the
-	// object store again when it is slow to answer. Default 15, and none for a
-	// directory; -1: none.
+	// HedgePercent is the percentage of creates and reads that may be sent again when the object store
+	// is slow to respond. Default 15, and none for a directory; -1: none.
 	HedgePercent int
 	// RequestBudget is how many US dollars a month the node may spend on fragments that are
 	// not full, 10 to 1,000,000, at the list prices of the bucket's provider or else of S3.
 	// Appends that come faster are batched. Default 0: no limit.
 	RequestBudget int
-	// CloseTimeout bounds Close: what is not durable by then has an unknown
-	// outcome; default 30 s.
+	// CloseTimeout limits how long Close takes. Appends that are not durable by then have an unknown
+	// outcome. Default 30 s.
 	CloseTimeout time.Duration
 
-	// Listen is the address, HOST:PORT, at which the node serves wpd.Dial and
-	// wpd's command line by gRPC; port 0 takes a free one. Empty: nowhere;
-	// then only this process uses the node, by Client.
+	// Listen is the address, HOST:PORT, at which the node serves wpd.Dial and wpd's command line over
+	// gRPC; port 0 picks a free port. If it is empty, the node does not serve gRPC, and this process
+	// uses it through Client.
 	Listen string
 	// Listener is used in place of Listen, for tests; the node closes it.
 	Listener net.Listener
-	// HTTPListen is the address of metrics, health and profiles. Empty:
-	// nowhere.
+	// HTTPListen is the address for metrics, health checks and profiles. If it is empty, they are not
+	// served.
 	HTTPListen string
 	// HTTPAPI serves the logs at that address too.
 	HTTPAPI HTTPAPIConfig
@@ -147,39 +146,39 @@ type Config struct {
 	Auth AuthConfig
 	// Encryption gives the node the keys of encrypted logs.
 	Encryption EncryptionConfig
-	// Insecure allows listeners beyond the loopback although TLS is not required. Any client that
-	// reaches them can read and write everything. Without Insecure, Open returns an *InsecureError
-	// for such a listener.
+	// Insecure allows listeners on non-loopback addresses even if they do not require TLS. Any client
+	// that reaches them can read and write everything. Without Insecure, Open returns an
+	// *InsecureError for such a listener.
 	Insecure bool
 	// AllowBench lets clients measure the bucket, which costs requests and
 	// space, under a scratch prefix.
 	AllowBench bool
-	// Cluster makes the node one of several.
+	// Cluster makes the node part of a multi-node cluster.
 	Cluster Cluster
-	// Reflection lets tools find out what the gRPC listener serves.
+	// Reflection turns on gRPC server reflection, so that tools can list the services.
 	Reflection bool
-	// Limits is what the gRPC listener grants its clients.
+	// Limits bounds the resources that clients of the gRPC listener may use.
 	Limits server.Limits
 
 	// Version and Commit describe the program. The node reports them, and Settings, through the
 	// admin API, so Settings must hold no secrets.
 	Version, Commit string
 	Settings        []Setting
-	// Level is that of Logger, if it can be changed while the node runs; nil:
-	// it can't.
+	// Level is the level of Logger, so that it can be changed while the node runs. If it is nil, the
+	// level cannot be changed.
 	Level *slog.LevelVar
 
 	Logger *slog.Logger // nil: silent, except that the warnings of Client's readers go to slog.Default
-	// Registerer gets the metrics. nil: a node with HTTPListen makes a
-	// registry of its own, with Go's and the process's metrics beside ours;
-	// any other exports none. With HTTPListen it must be a
-	// prometheus.Gatherer too.
+	// Registerer gets the metrics. If it is nil, a node with HTTPListen creates its own registry,
+	// which also has the Go runtime and process metrics, and any other node exports no metrics. With
+	// HTTPListen it must be a prometheus.Gatherer too.
 	Registerer prometheus.Registerer
 	// LogMetrics is how many of the logs that this node writes get metrics of
 	// their own, the busiest first; at most 10,000. Default 0: none.
 	LogMetrics int
-	// TracerProvider gets the OpenTelemetry spans of appends, also those of Client's Writers.
-	// nil: there are none. Its span processors must not block, so export through a batching one.
+	// TracerProvider gets the OpenTelemetry spans of appends, also those of Client's Writers. If it is
+	// nil, no spans are recorded. Its span processors must not block, so use a batch span processor to
+	// export.
 	TracerProvider trace.TracerProvider
 }
 
@@ -283,7 +282,7 @@ func (c *Config) storeLogger() *slog.Logger {
 	return c.Logger
 }
 
-// BucketError: the bucket does not answer, or refuses. Nothing was done.
+// BucketError reports that the bucket does not respond, or refuses requests. Nothing was done.
 //
 // Its definition:
 //

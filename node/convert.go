@@ -26,12 +26,13 @@ type ConvertConfig struct {
 	// Stateless moves the metadata from DataDir into the bucket. Otherwise they move from the
 	// bucket into DataDir, which is created if it is missing.
 	Stateless bool
-	// Name is the node's; default the name that it had.
+	// Name is the node's name. The default is its previous name.
 	Name string
-	// Alive tells whether a node of the cluster answers at a gRPC address. It may be called for
-	// several addresses at once. nil: only nodes that write or hold their data directory are found.
+	// Alive reports whether a node of the cluster responds at a gRPC address. It may be called for
+	// several addresses at once. If it is nil, only nodes that are writing or that have locked their
+	// data directory are found.
 	Alive func(ctx context.Context, cluster, addr string) bool
-	// Progress is called now and then. May be nil.
+	// Progress is called periodically. It may be nil.
 	Progress func(offline.Progress)
 	Logger   *slog.Logger // nil: silent
 }
@@ -41,8 +42,8 @@ type ConvertConfig struct {
 // cannot start again. Unlike a recovery, it changes no log, token, writer, group or transaction.
 // If it is interrupted, no node starts until it has been called again.
 //
-// An idle stateless instance that Alive does not find is superseded, and loses nothing.
-// The report's Lost lists entries that the bucket lacked before the conversion.
+// An idle stateless instance that Alive does not find is superseded, and no data is lost. The
+// report's Lost lists entries that the bucket lacked before the conversion.
 //
 // Errors: ErrAlreadyConverted; *AliveError; *cluster.ConversionError; *JournalLossError;
 // *fsm.LevelError; ErrBackupCopy; those of [OpenRecovery].

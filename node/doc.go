@@ -10,9 +10,9 @@
 // metrics, health checks and profiles. Close refuses new work, finishes accepted
 // work, flushes, and seals the chain.
 //
-// With Config.Cluster the node is one of several. It accepts every call, and
-// forwards it to the log's writer or to the leader where necessary. Close first
-// hands over the node's logs and leadership, so the other nodes continue at once.
+// With Config.Cluster the node is part of a multi-node cluster. It accepts every call, and forwards
+// it to the log's writer or to the leader where necessary. Close first hands over the node's logs
+// and leadership, so the other nodes continue at once.
 //
 // The algorithms are in other packages: logs in wal, durability in segment, and
 // membership in cluster.

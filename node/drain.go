@@ -25,7 +25,7 @@ const (
 	dispensableTick = time.Second
 )
 
-// DrainNode takes all logs off a node. The node itself does it.
+// DrainNode moves all logs off the named node. The call is forwarded to that node.
 func (n *Node) DrainNode(ctx context.Context, name string, progress func(left uint64) error) error {
 	if err := n.writable(); err != nil {
 		return err
@@ -164,7 +164,7 @@ func (n *Node) setDraining(draining bool) {
 	n.member.SetDraining(draining)
 }
 
-// FillNode ends a drain. The node itself does it.
+// FillNode ends the drain of the named node. The call is forwarded to that node.
 func (n *Node) FillNode(ctx context.Context, name string) error {
 	if err := n.writable(); err != nil {
 		return err

@@ -26,7 +26,8 @@ import (
 // one master key, the same at all nodes. The zero value is a node without keys.
 type EncryptionConfig struct {
 	// KeyStore is the URL of the place that holds the logs' keys, in the form of Config.Bucket. It
-	// must lie outside the bucket, and should keep no deleted objects. Its loss loses the logs.
+	// must be outside the bucket, and should not retain deleted objects. If it is lost, so are the
+	// encrypted logs.
 	KeyStore string
 	// Store is used in place of KeyStore, for tests; the caller closes it.
 	Store *blobstore.Bucket
@@ -50,8 +51,9 @@ type EncryptionConfig struct {
 
 func (e *EncryptionConfig) on() bool { return e.KeyStore != "" || e.Store != nil }
 
-// KeyError means that the key store or the master key cannot be used. No log was opened.
-// One that only does not answer is no error: the node serves plain logs, and tries again.
+// KeyError means that the key store or the master key cannot be used. No log was opened. It is not
+// returned if the store or key service merely does not respond: the node then serves unencrypted
+// logs, and retries.
 //
 // Its definition:
 //

@@ -19,13 +19,14 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
 
-// GCConfig tunes retention, compaction and garbage collection. Zero fields mean their defaults.
+// GCConfig tunes retention, compaction and garbage collection. A zero field selects its default.
 type GCConfig struct {
 	// Interval is the pause between two background cycles; default 10 minutes. Space is
 	// free about two intervals after it was released. Negative: cycles run only when asked for.
 	Interval time.Duration
-	// CompactionDelay is how long new fragments wait for others to be compacted with, unless
-	// there is 1 GiB of them sooner; default 1 hour. A longer delay gives larger objects.
+	// CompactionDelay is how long new fragments wait so that they can be compacted together with later
+	// ones, unless 1 GiB of them accumulates sooner; default 1 hour. A longer delay gives larger
+	// objects.
 	CompactionDelay time.Duration
 	// CompactionBytesPerSec bounds what this node's compaction reads and writes together; a
 	// request counts as at least 16 KiB. Default 64 MiB/s, negative: no limit.

@@ -1,9 +1,9 @@
 package node
 
-// HTTPAPIConfig configures reading and writing logs at the HTTP listener, by the Durable
-// Streams protocol.
+// HTTPAPIConfig configures reading and writing logs at the HTTP listener, using the Durable Streams
+// protocol.
 type HTTPAPIConfig struct {
-	// Enabled serves the API below /v1/, and the web console at /ui/.
+	// Enabled serves the API under /v1/, and the web console at /ui/.
 	Enabled bool
 	// CORSOrigins are the origins whose pages may call it, separated by commas. "*" allows
 	// all, and needs tokens.

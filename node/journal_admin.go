@@ -36,11 +36,11 @@ func (j *localJournals) status(logs *wal.Service) *adminv1.Journals {
 	return m
 }
 
-// AcceptJournalLoss lets a chain be sealed although too few of its journals answer, and waits
-// for that. Entries that were acknowledged and not uploaded may be lost. It returns the ranges
-// of LSNs that readers now find lost; none of them is used again. Status lists the chains that
-// wait. Errors: api.ErrNotFound, api.ErrInvalid (the chain does not wait for journals),
-// api.ErrForbidden (a node whose journal is missing still answers Raft).
+// AcceptJournalLoss lets a chain be sealed although too few of its journals answer, and waits for
+// that. Entries that were acknowledged and not uploaded may be lost. It returns the ranges of LSNs
+// that readers now see as lost; those LSNs are never reused. Status lists the chains that are
+// waiting for journals. Errors: api.ErrNotFound, api.ErrInvalid (the chain does not wait for
+// journals), api.ErrForbidden (a node whose journal is missing still answers Raft).
 func (n *Node) AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error) {
 	logs, err := n.router.AwaitLocal(ctx)
 	if err != nil {

@@ -51,7 +51,8 @@ func shownTarget(url string) string {
 	return strings.ToValidUTF8(url[:min(len(url), fsm.BackupTargetBytesMax)], "")
 }
 
-// RecordBackup is the call of that name of wpd.admin.v1.BackupService. It is for Backup and wpd backup forget.
+// RecordBackup implements the call of the same name in wpd.admin.v1.BackupService. It is used by Backup and
+// wpd backup forget.
 func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error {
 	if err := n.writable(); err != nil {
 		return err

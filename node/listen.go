@@ -8,8 +8,8 @@ import (
 	"net"
 )
 
-// InsecureError: a listener would be open to others than this machine's own
-// programs. Nothing was opened.
+// InsecureError reports that a listener would be reachable from other machines without requiring
+// TLS. Nothing was opened.
 type InsecureError struct {
 	Listener string // "grpc", "http", "kafka", "kafka/NAME", "raft" or "gossip"
 	Addr     string
@@ -92,10 +92,10 @@ func (n *Node) closeListener(l net.Listener) {
 	})
 }
 
-// Addr is where the node serves gRPC; nil if nowhere.
+// Addr returns the address of the gRPC listener, or nil if there is none.
 func (n *Node) Addr() net.Addr { return addrOf(n.grpcListener) }
 
-// HTTPAddr is where the node serves HTTP; nil if nowhere.
+// HTTPAddr returns the address of the HTTP listener, or nil if there is none.
 func (n *Node) HTTPAddr() net.Addr { return addrOf(n.httpListener) }
 
 func addrOf(l net.Listener) net.Addr {

@@ -55,10 +55,10 @@ type measuring struct {
 	once    sync.Once
 }
 
-// MeasureRaw begins to measure what the bucket can do without the node, by
-// creating objects under a scratch prefix. They stay there until End, or until
-// the node closes: space that is used again is faster than the fresh space that a
-// log takes. Errors: api.ErrForbidden, *api.BusyError, api.ErrClosed.
+// MeasureRaw starts measuring the bucket's raw performance, bypassing the logs, by creating objects
+// under a scratch prefix. The objects are kept until End is called or the node closes, because
+// reused disk space is faster than the fresh space that a log writes to. Errors: api.ErrForbidden,
+// *api.BusyError, api.ErrClosed.
 func (n *Node) MeasureRaw(ctx context.Context) (server.Measuring, error) {
 	if err := n.writable(); err != nil {
 		return nil, err

@@ -36,7 +36,7 @@ import (
 	"github.com/wpd-io/wpd/wal"
 )
 
-// Node is one running node. Safe for concurrent use.
+// Node is a running node. It is safe for concurrent use.
 type Node struct {
 	cfg     Config
 	kind    kind
@@ -104,16 +104,15 @@ type Node struct {
 	err      error
 }
 
-// Open starts a node: the bucket, the metadata, the logs, then the listeners.
-// Metrics and health are served from the beginning: a node that waits for others
-// is alive.
-// It returns when appends and reads can begin; after a crash, what the last
-// boot left behind is sealed first. A store that throttles is waited for, about a
-// minute for each read. ctx bounds the opening only.
+// Open starts a node. It opens the bucket, the metadata, the logs and then the listeners. Metrics
+// and health checks are served from the start, so a node that is waiting for other nodes reports
+// that it is alive. Open returns when appends and reads can begin. After a crash, it first seals
+// the chains of the previous run. If the store throttles requests, Open waits for about a minute
+// for each read. ctx bounds only the call to Open.
 //
-// Errors say what is wrong with an address (*InsecureError, or the system's),
-// with the bucket (package blobstore; *BucketError, *UnsafeBucketError, ErrNoDeployment), with the data directory or its belonging
-// to the bucket (package cluster), with the keys (*KeyError), or with what the bucket holds (package
+// Errors say what is wrong with an address (*InsecureError, or the operating system's error), with the bucket
+// (package blobstore; *BucketError, *UnsafeBucketError, ErrNoDeployment), with the data directory or whether it
+// belongs to the bucket (package cluster), with the keys (*KeyError), or with what the bucket holds (package
 // segment).
 func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if err := c.validate(); err != nil {
@@ -262,15 +261,16 @@ func (n *Node) Client() *wpd.Client { return n.client }
 // Logs returns the service behind the client.
 func (n *Node) Logs() *wal.Service { return n.logs }
 
-// Failed is closed when the node can't write any more: its chain holds a foreign object, its
-// metadata can't be trusted, or one of its listeners has ended. Err says why. The caller should
-// then close the node. If its bucket was recovered elsewhere, Err is a *cluster.OverError, and
-// all calls fail with that cause, reads too.
+// Failed returns a channel that is closed when the node can no longer write: its chain holds a
+// foreign object, its metadata can't be trusted, or one of its listeners has ended. Err says why.
+// The caller should then close the node. If its bucket was recovered elsewhere, Err is a
+// *cluster.OverError, and all calls fail with that cause, reads too.
 func (n *Node) Failed() <-chan struct{} { return n.logs.Failed() }
 
-// Done is closed when the node has failed, or when Close is called. A stateless node fails about
-// a second after a newer instance has started. All its calls then return ErrSuperseded, and
-// the program should close it and exit. Opening it again would take the bucket back.
+// Done returns a channel that is closed when the node has failed, or when Close is called. A
+// stateless node fails about a second after a newer instance has started. All its calls then return
+// ErrSuperseded, and the program should close it and exit. Opening it again would take the bucket
+// back.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
 func (n *Node) signalDone() {
@@ -281,8 +281,9 @@ func (n *Node) signalDone() {
 	close(n.done)
 }
 
-// Err says why Failed is closed. It is nil for a node that has not failed. A call that is in flight when the
-// node is superseded fails with that cause too, and also with ErrUncertain if it may have had its effect.
+// Err returns the reason why the Failed channel is closed, or nil if the node has not failed. A call that is
+// in flight when the node is superseded fails with that cause too, and also with ErrUncertain if it may have
+// taken effect.
 func (n *Node) Err() error {
 	if errors.Is(n.member.Err(), ErrSuperseded) {
 		return superseded(n.member)
@@ -290,14 +291,13 @@ func (n *Node) Err() error {
 	return n.logs.Err()
 }
 
-// Close drains the node: it takes no new work from its listeners, answers what
-// it took, flushes, seals its chain, saves the metadata in the bucket, and stops, within CloseTimeout. One of
-// several first hands over its logs and its part as the leader, while it still serves
-// calls but is no longer ready. An error
-// means that something was not flushed, sealed or saved; then the next run does
-// it. A seal that only lacks a majority is no error, so a whole cluster can stop.
-// A node without peers first gives overdue retention and collection up to a quarter of that time.
-// Errors of earlier appends stay with their Writer. Idempotent.
+// Close drains the node: it accepts no new work from its listeners, finishes the accepted work, flushes,
+// seals its chain, saves the metadata in the bucket, and stops, within CloseTimeout. A node of a multi-node
+// cluster first hands over its logs and its leadership, while it still serves calls but is no longer ready.
+// An error means that something was not flushed, sealed or saved; the next run then does it. It is not an
+// error if a seal fails only for lack of a quorum, so a whole cluster can be stopped. A node without peers
+// first gives overdue retention and collection up to a quarter of CloseTimeout. Errors of earlier appends are
+// reported by their Writer. Close is safe to call more than once.
 func (n *Node) Close() error {
 	n.once.Do(func() { n.err = n.close() })
 	return n.err

@@ -9,9 +9,9 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
 )
 
-// UnsafeBucketError: the bucket breaks a promise that wpd rests on, or did at an earlier
-// start. The node has left nothing there but that verdict, in the object probe/unsafe. No node
-// starts on the bucket until that object is deleted.
+// UnsafeBucketError reports that the bucket violates a guarantee that wpd depends on, or did so at
+// an earlier start. The node leaves nothing in the bucket except that result, in the object
+// probe/unsafe. No node starts on the bucket until that object is deleted.
 //
 // Its definition:
 //

@@ -19,10 +19,10 @@ import (
 // what it was.
 const confirmPatience = 2 * time.Second
 
-// Ready says why the node can't append or read now: one error for each reason,
-// joined; nil if it can. It may ask the store, at most once in a few seconds.
-// While the cluster writes logs to journals, an outage of the bucket is no reason:
-// Status reports that. A node that the cluster has found sick is not ready. A read-only instance is ready while it can follow the bucket.
+// Ready returns nil if the node can append and read now. Otherwise it returns one error for each reason, joined. It
+// may send a request to the store, at most once every few seconds. While the cluster writes logs to journals, an
+// outage of the bucket does not make the node unready; Status reports the outage. A node that the cluster has found
+// sick is not ready. A read-only instance is ready while it can follow the bucket.
 func (n *Node) Ready(ctx context.Context) error {
 	if n.isDraining() {
 		return fmt.Errorf("draining: the node is about to stop: %w", api.ErrClosed)

@@ -9,8 +9,7 @@ import (
 )
 
 type (
-	// RecoverConfig says what a cluster goes on with that has lost its metadata, or
-	// the majority that decides on them.
+	// RecoverConfig configures the recovery of a cluster that has lost its metadata or its quorum.
 	//
 	// Its definition:
 	//
@@ -25,35 +24,35 @@ type (
 	//		FromStore *blobstore.Bucket
 	//		// At chooses the newest run of From at or before this time. Zero: the last run.
 	//		At time.Time
-	//		// CopyProgress is called after every object that is copied from the backup, never from two goroutines. May be nil.
+	//		// CopyProgress is called after every object that is copied from the backup, never concurrently. It may be nil.
 	//		CopyProgress func(BackupProgress)
-	//		// DataDir is that of the node which goes on: one of the cluster's, whose
-	//		// metadata are taken, or a new one. Required, unless Stateless is set.
+	//		// DataDir is the data directory of the recovered node: either an existing one of the cluster,
+	//		// whose metadata are used, or a new one. Required, unless Stateless is set.
 	//		DataDir string
-	//		// Stateless makes the node which goes on a stateless one. DataDir is then optional, and
-	//		// only a source of metadata. The feature level rises to 6, and all logs get durability bucket.
+	//		// Stateless makes the recovered node stateless. DataDir is then optional, and only a source of
+	//		// metadata. The feature level rises to 6, and all logs get bucket durability.
 	//		Stateless bool
-	//		// Name is the node's; default that of the data directory, and "n1" for a
-	//		// new one.
+	//		// Name is the node's name. It defaults to the name stored in the data directory, or to "n1" for a
+	//		// new directory.
 	//		Name string
-	//		// Snapshot is metadata that were saved (wpd cluster snapshot save), to be
-	//		// taken in place of those of the data directory. nil: those, and with a new
-	//		// data directory, what the bucket alone tells. The bucket's newest checkpoint
-	//		// replaces either, unless they continue it.
+	//		// Snapshot is saved metadata (from wpd cluster snapshot save) to use in place of the metadata in
+	//		// the data directory. If it is nil, the data directory's metadata are used; with a new data
+	//		// directory, they are rebuilt from the bucket alone. In either case the bucket's newest checkpoint
+	//		// is used instead, unless those metadata continue from it.
 	//		Snapshot io.Reader
-	//		// Alive tells whether a node of the cluster answers at a gRPC address. nil: the
-	//		// recovery does not look for nodes that run. See [Recovery.Running].
+	//		// Alive reports whether a node of the cluster responds at a gRPC address. If it is nil, the
+	//		// recovery does not look for running nodes. See [Recovery.Running].
 	//		Alive func(ctx context.Context, cluster, addr string) bool
 	//		// AliveConcurrent lets Alive be called for several addresses at once.
 	//		AliveConcurrent bool
-	//		// Force goes on although nodes run. They stop, and must join as new nodes.
+	//		// Force continues even if nodes are running. Those nodes stop, and must rejoin as new nodes.
 	//		Force bool
-	//		// JournalDirs are journal directories of the cluster's stopped nodes, beside the one in
-	//		// DataDir. A chain that acknowledged from journals needs those of two of its three nodes.
-	//		// The journals of a node that runs do not count, even with Force.
+	//		// JournalDirs are journal directories of the cluster's stopped nodes, in addition to the one in
+	//		// DataDir. A chain that acknowledged from journals needs those of two of its three nodes. The
+	//		// journals of a running node do not count, even with Force.
 	//		JournalDirs []string
-	//		// AcceptJournalLoss goes on with too few journals, and gives up what they alone held.
-	//		// Without it, Run returns a *JournalLossError.
+	//		// AcceptJournalLoss continues with too few journals, and gives up the entries that only the
+	//		// missing journals held. Without it, Run returns a *JournalLossError.
 	//		AcceptJournalLoss bool
 	//		// PauseRetention pauses retention and cleaning even if no entry has expired yet.
 	//		// See wpd.Client.ResumeRetention.
@@ -61,14 +60,14 @@ type (
 	//		// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	//		// the caller closes it.
 	//		Store *blobstore.Bucket
-	//		// Progress is called now and then. May be nil.
+	//		// Progress is called periodically. It may be nil.
 	//		Progress func(offline.Progress)
 	//		Logger   *slog.Logger // nil: silent
-	//		// DryRun is for a recovery that only looks. It changes neither DataDir nor Bucket, and creates neither. Run then fails.
+	//		// DryRun makes the recovery read-only: it neither changes nor creates DataDir or Bucket, and Run fails.
 	//		DryRun bool
 	//	}
 	RecoverConfig = recovery.Config
-	// Recovery brings a cluster's metadata back, offline: see [OpenRecovery].
+	// Recovery restores a cluster's metadata offline: see [OpenRecovery].
 	//
 	// Its definition:
 	//
@@ -79,25 +78,25 @@ type (
 	//	// Backup returns nil unless the recovery is from a backup into another bucket.
 	//	func (r *Recovery) Backup() *RecoveredBackup
 	//
-	//	// Close gives the data directory free.
+	//	// Close unlocks the data directory.
 	//	func (r *Recovery) Close() error
 	//
-	//	// Look finds out what the bucket holds beyond the metadata, and tells what Run
-	//	// would do. It changes nothing.
+	//	// Look scans what the bucket holds beyond the metadata, and reports what Run would do. It changes
+	//	// nothing.
 	//	func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error)
 	//
-	//	// Run makes the next incarnation, after Look: from its first step on there is no
-	//	// way back to an earlier one. It seals all chains that are not sealed, takes in
-	//	// what the bucket holds, and leaves a data directory that a node starts on, as
-	//	// the only member. It may be interrupted anywhere, and another Recovery on the same
-	//	// data directory, or on another, be run then. Entries that the bucket lacks are no
-	//	// error: the report lists them under Lost. For those in journals, see [JournalLossError].
+	//	// Run starts the cluster's next incarnation. Call it after Look. Once Run has begun, the cluster
+	//	// cannot return to an earlier incarnation. Run seals all unsealed chains, adds what the bucket
+	//	// holds to the metadata, and leaves a data directory on which a node can start as the only member.
+	//	// It may be interrupted at any point; then run a new Recovery, on the same data directory or
+	//	// another one. Entries that the bucket lacks are not an error: the report lists them under Lost.
+	//	// For those in journals, see [JournalLossError].
 	//	func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error)
 	//
-	//	// Running returns the nodes that answer at an address that the metadata or the bucket record,
-	//	// or hold their data directory on this machine. After Look it also finds those that write to
-	//	// the bucket. It misses an idle node on another machine that cannot be reached, and finds
-	//	// none unless the configuration has Alive.
+	//	// Running returns the nodes that answer at an address that the metadata or the bucket record, or
+	//	// that have locked their data directory on this machine. After Look it also finds those that write
+	//	// to the bucket. It misses an idle node on another machine that cannot be reached, and finds none
+	//	// unless the configuration has Alive.
 	//	func (r *Recovery) Running(ctx context.Context) ([]RunningNode, error)
 	Recovery = recovery.Recovery
 	// RecoveredBackup says which run a recovery takes from RecoverConfig.From, and what Recovery.Run has copied.
@@ -106,7 +105,7 @@ type (
 	//
 	//	type RecoveredBackup struct {
 	//		Run           offline.BackupRun `json:"run"`
-	//		CopiedObjects uint64            `json:"copied_objects"` // without those of earlier attempts
+	//		CopiedObjects uint64            `json:"copied_objects"` // excluding those of earlier attempts
 	//		CopiedBytes   uint64            `json:"copied_bytes"`
 	//		// Damaged are the objects of the run that are damaged or missing in the backup; at most 1,000. A recovery succeeds
 	//		// in spite of them.
@@ -114,29 +113,29 @@ type (
 	//		DamagedTotal uint64         `json:"damaged_total"`
 	//	}
 	RecoveredBackup = recovery.RecoveredBackup
-	// RunningNode is a node that runs although its cluster is about to be recovered.
+	// RunningNode is a node that is still running although its cluster is about to be recovered.
 	//
 	// Its definition:
 	//
 	//	type RunningNode struct {
-	//		// Description names the node, and what shows that it runs.
+	//		// Description names the node, and gives the evidence that it is running.
 	//		Description string
-	//		// Addr is the gRPC address at which it answers; empty: it was found in another way.
+	//		// Addr is the gRPC address at which it responds. It is empty if the node was found in another way.
 	//		Addr string
 	//	}
 	RunningNode = recovery.RunningNode
-	// AliveError: nodes of the cluster run that a recovery would put out of it.
+	// AliveError reports that nodes are still running that a recovery would remove from the cluster.
 	//
 	// Its definition:
 	//
 	//	type AliveError struct {
-	//		Nodes []string // name and address of each, or what else shows that it runs
+	//		Nodes []string // the name and address of each node, or other evidence that it is running
 	//	}
 	//
 	//	func (e *AliveError) Error() string
 	AliveError = recovery.AliveError
-	// JournalLossError means that a recovery would give up entries that were acknowledged from
-	// journals, because it has too few of those. Nothing was changed in the bucket.
+	// JournalLossError means that a recovery would lose entries that were acknowledged from journals,
+	// because too few of the journals are available. Nothing was changed in the bucket.
 	//
 	// Its definition:
 	//
@@ -148,10 +147,10 @@ type (
 	JournalLossError = recovery.JournalLossError
 )
 
-// OpenRecovery takes a data directory, and reads the metadata that a cluster is
-// to go on with, for Look and Run. Close must follow. Errors: *AliveError; those
-// of package cluster on the data directory, the bucket and the snapshot;
-// *BucketError; api.ErrInvalid for a refused bucket, such as a backup that keeps a history.
+// OpenRecovery locks a data directory, and reads the metadata to recover the cluster from, in
+// preparation for Look and Run. The caller must call Close. Errors: *AliveError; those of package
+// cluster about the data directory, the bucket and the snapshot; *BucketError; api.ErrInvalid for a
+// refused bucket, such as a backup that keeps a history.
 func OpenRecovery(ctx context.Context, c RecoverConfig) (*Recovery, error) {
 	return openRecovery(ctx, c, false)
 }

@@ -22,24 +22,24 @@ type TLSConfig struct {
 	// CertFile is the node's certificate, followed by any intermediates. KeyFile is
 	// its private key.
 	CertFile, KeyFile string
-	// CAFile holds the authorities of other nodes' and clients' certificates. A node
-	// that runs alone needs none.
+	// CAFile holds the CA certificates that verify other nodes and clients. A node that runs alone
+	// needs none.
 	CAFile string
-	// ClientCAFile holds further authorities of clients' certificates, such as a company's.
-	// They cannot issue a node's certificate.
+	// ClientCAFile holds additional CA certificates for clients, such as a company's. These CAs cannot
+	// issue a node's certificate.
 	ClientCAFile string
-	// Mode is TLSRequire (the default), or a step on the way there for a cluster that
-	// runs without TLS. Nodes in adjacent modes work together.
+	// Mode is TLSRequire (the default), or an intermediate mode for migrating a cluster that runs
+	// without TLS. Nodes in adjacent modes work together.
 	Mode string
 	// MinVersion is the oldest TLS version that clients may use: "1.3" (the default) or "1.2". Nodes
 	// always use 1.3 with each other.
 	MinVersion string
 }
 
-// The values of TLSConfig.Mode, in the order in which a running cluster takes them.
-// They also apply to the encryption of gossip.
+// The values of TLSConfig.Mode, in the order in which a running cluster moves through them. They
+// also apply to the encryption of gossip.
 const (
-	TLSAccept  = "accept"  // accepts connections with and without TLS, and dials without
+	TLSAccept  = "accept"  // accepts connections with and without TLS, and dials without TLS
 	TLSPrefer  = "prefer"  // accepts both, and dials with TLS
 	TLSRequire = "require" // accepts only TLS
 )

@@ -12,9 +12,9 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// Verify reads the whole bucket, and returns its report as "wpd verify -o json"
-// prints it. The bucket must hold all that the node's metadata know of. progress is called now and then. Errors: *api.BusyError, api.ErrArchived, and
-// api.ErrUnavailable if the store does not answer.
+// Verify reads the whole bucket, and returns its report as "wpd verify -o json" prints it. The bucket must hold
+// everything that the node's metadata refer to. progress is called periodically. Errors: *api.BusyError,
+// api.ErrArchived, and api.ErrUnavailable if the store does not answer.
 func (n *Node) Verify(ctx context.Context, progress func(objects, bytes uint64)) ([]byte, error) {
 	ctx, done, err := n.job.begin(ctx, "another verification of the bucket is running")
 	if err != nil {

@@ -74,7 +74,8 @@ type Config struct {
 	Recheck bool
 	// Keep is for how long the copy keeps its runs from now on. 0 leaves the copy's rule as it is; see also KeepNone.
 	Keep time.Duration
-	// Approve is called before anything is changed if Keep shortens or ends the rule. Its error ends the run. May be nil.
+	// Approve is called before anything is changed if Keep shortens or ends the rule. If it returns an error, the run
+	// stops. It may be nil.
 	Approve func(Plan) error
 	Now     func() time.Time // the clock for the times of runs; nil: time.Now
 

@@ -70,12 +70,12 @@ func (h *history) heldUntil() time.Time {
 
 // Plan says what a run does to the history of its copy.
 type Plan struct {
-	KeptBefore time.Duration // the rule of the copy; 0: it keeps only the newest run
-	Keep       time.Duration // the rule after the run
-	Runs       uint64        // how many runs the copy holds before it
-	Expired    uint64        // how many of those it deletes
-	// Held is how many more are older than Keep. They stay until HeldUntil, because the backups have paused or
-	// the clock has jumped.
+	KeptBefore time.Duration // the copy's retention period before the run; 0: it keeps only the newest run
+	Keep       time.Duration // the retention period after the run
+	Runs       uint64        // how many runs the copy holds before this one
+	Expired    uint64        // how many of those this run deletes
+	// Held is how many other runs are older than Keep. They stay until HeldUntil, because the backups have
+	// paused or the clock has jumped.
 	Held      uint64
 	HeldUntil time.Time
 }

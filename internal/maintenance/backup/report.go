@@ -14,10 +14,10 @@ import (
 // damagedKept bounds the memory of a report.
 const damagedKept = 1000
 
-// Progress is how far a backup has got.
+// Progress reports the progress of a backup.
 type Progress struct {
 	Objects, Bytes uint64 // stored by this run
-	Cuts, Of       uint64 // cuts looked at, of so many; they start over with a newer snapshot
+	Cuts, Of       uint64 // cuts examined so far, and in total; both restart with a newer snapshot
 }
 
 // Report says what a backup holds, and what the run did.
@@ -25,13 +25,14 @@ type Report struct {
 	Cluster     string    `json:"cluster"`
 	Incarnation uint64    `json:"incarnation"`
 	RaftIndex   uint64    `json:"raft_index"` // of the metadata in the backup
-	Began       time.Time `json:"began"`      // the backup holds all that was acknowledged before
+	Began       time.Time `json:"began"`      // the backup holds everything acknowledged before this time
 	Logs        []Range   `json:"logs"`       // every log, by name
 	// Incomplete names the logs that may lack acknowledged entries, which are only in journals.
 	Incomplete []string `json:"incomplete"`
-	// OneMoment says that the backup holds, with each write, all that was acknowledged before that one began.
+	// OneMoment says that the backup is point-in-time consistent: for each write in it, it also holds every
+	// write that was acknowledged before that write began.
 	OneMoment bool `json:"one_moment"`
-	// OneMomentFailure says why it may not.
+	// OneMomentFailure says why the backup may not be point-in-time consistent.
 	OneMomentFailure string `json:"one_moment_failure,omitempty"`
 	// Keys has the ids of the keys that the backup needs and does not hold, each with its logs.
 	Keys map[string][]string `json:"keys,omitempty"`
@@ -40,17 +41,17 @@ type Report struct {
 	CopiedBytes    uint64 `json:"copied_bytes"`
 	DeletedObjects uint64 `json:"deleted_objects"` // garbage of the copy
 	DeletedBytes   uint64 `json:"deleted_bytes"`
-	Snapshots      uint64 `json:"snapshots"` // more than 1: collection overtook the backup
-	// Rechecked says that the run has looked at the whole copy, and not only at what changed since the last.
+	Snapshots      uint64 `json:"snapshots"` // more than 1 if garbage collection overtook the backup
+	// Rechecked says that the run checked the whole copy, and not only what changed since the previous run.
 	Rechecked bool `json:"rechecked"`
 
 	// Time selects this run of the copy. It is Began in whole milliseconds, or later if the run took another snapshot.
 	Time        time.Time `json:"time"`
 	KeepSeconds float64   `json:"keep_seconds"` // for how long the copy keeps a run; 0: it keeps only the newest
-	Runs        uint64    `json:"runs"`         // that the copy holds, with this one
-	ExpiredRuns uint64    `json:"expired_runs"` // that this run took out of the history
-	// HeldRuns are older than the period. They stay while runs find damage and, after a pause
-	// of the backups or a jump of the clock, up to HeldUntil.
+	Runs        uint64    `json:"runs"`         // how many runs the copy holds, including this one
+	ExpiredRuns uint64    `json:"expired_runs"` // how many runs this one removed from the history
+	// HeldRuns are older than the period. They are kept as long as runs find damage, and until
+	// HeldUntil after the backups have paused or the clock has jumped.
 	HeldRuns  uint64    `json:"held_runs"`
 	HeldUntil time.Time `json:"held_until,omitzero"`
 	// LostRuns is how many earlier runs this one found lost. A record that is damaged or missing counts as one.
@@ -88,7 +89,7 @@ func (d Damage) String() string {
 	return s.String()
 }
 
-// DamageError means that the backup was committed with all but the damaged objects.
+// DamageError means that the backup was committed without some objects, because they are damaged.
 type DamageError struct {
 	Total uint64 // how many objects are damaged
 	First Damage

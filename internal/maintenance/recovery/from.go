@@ -23,7 +23,7 @@ const recoverElsewhere = "wpd cluster recover --from COPY --bucket NEW only read
 // RecoveredBackup says which run a recovery takes from [Config.From], and what [Recovery.Run] has copied.
 type RecoveredBackup struct {
 	Run           offline.BackupRun `json:"run"`
-	CopiedObjects uint64            `json:"copied_objects"` // without those of earlier attempts
+	CopiedObjects uint64            `json:"copied_objects"` // excluding those of earlier attempts
 	CopiedBytes   uint64            `json:"copied_bytes"`
 	// Damaged are the objects of the run that are damaged or missing in the backup; at most 1,000. A recovery succeeds
 	// in spite of them.

@@ -22,8 +22,8 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// JournalLossError means that a recovery would give up entries that were acknowledged from
-// journals, because it has too few of those. Nothing was changed in the bucket.
+// JournalLossError means that a recovery would lose entries that were acknowledged from journals,
+// because too few of the journals are available. Nothing was changed in the bucket.
 type JournalLossError struct {
 	Chains []string // for each chain, what is missing
 }

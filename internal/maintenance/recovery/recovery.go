@@ -24,8 +24,7 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// Config says what a cluster goes on with that has lost its metadata, or
-// the majority that decides on them.
+// Config configures the recovery of a cluster that has lost its metadata or its quorum.
 type Config struct {
 	// Bucket is the cluster's URL. Required.
 	Bucket string
@@ -37,35 +36,35 @@ type Config struct {
 	FromStore *blobstore.Bucket
 	// At chooses the newest run of From at or before this time. Zero: the last run.
 	At time.Time
-	// CopyProgress is called after every object that is copied from the backup, never from two goroutines. May be nil.
+	// CopyProgress is called after every object that is copied from the backup, never concurrently. It may be nil.
 	CopyProgress func(backup.Progress)
-	// DataDir is that of the node which goes on: one of the cluster's, whose
-	// metadata are taken, or a new one. Required, unless Stateless is set.
+	// DataDir is the data directory of the recovered node: either an existing one of the cluster,
+	// whose metadata are used, or a new one. Required, unless Stateless is set.
 	DataDir string
-	// Stateless makes the node which goes on a stateless one. DataDir is then optional, and
-	// only a source of metadata. The feature level rises to 6, and all logs get durability bucket.
+	// Stateless makes the recovered node stateless. DataDir is then optional, and only a source of
+	// metadata. The feature level rises to 6, and all logs get bucket durability.
 	Stateless bool
-	// Name is the node's; default that of the data directory, and "n1" for a
-	// new one.
+	// Name is the node's name. It defaults to the name stored in the data directory, or to "n1" for a
+	// new directory.
 	Name string
-	// Snapshot is metadata that were saved (wpd cluster snapshot save), to be
-	// taken in place of those of the data directory. nil: those, and with a new
-	// data directory, what the bucket alone tells. The bucket's newest checkpoint
-	// replaces either, unless they continue it.
+	// Snapshot is saved metadata (from wpd cluster snapshot save) to use in place of the metadata in
+	// the data directory. If it is nil, the data directory's metadata are used; with a new data
+	// directory, they are rebuilt from the bucket alone. In either case the bucket's newest checkpoint
+	// is used instead, unless those metadata continue from it.
 	Snapshot io.Reader
-	// Alive tells whether a node of the cluster answers at a gRPC address. nil: the
-	// recovery does not look for nodes that run. See [Recovery.Running].
+	// Alive reports whether a node of the cluster responds at a gRPC address. If it is nil, the
+	// recovery does not look for running nodes. See [Recovery.Running].
 	Alive func(ctx context.Context, cluster, addr string) bool
 	// AliveConcurrent lets Alive be called for several addresses at once.
 	AliveConcurrent bool
-	// Force goes on although nodes run. They stop, and must join as new nodes.
+	// Force continues even if nodes are running. Those nodes stop, and must rejoin as new nodes.
 	Force bool
-	// JournalDirs are journal directories of the cluster's stopped nodes, beside the one in
-	// DataDir. A chain that acknowledged from journals needs those of two of its three nodes.
-	// The journals of a node that runs do not count, even with Force.
+	// JournalDirs are journal directories of the cluster's stopped nodes, in addition to the one in
+	// DataDir. A chain that acknowledged from journals needs those of two of its three nodes. The
+	// journals of a running node do not count, even with Force.
 	JournalDirs []string
-	// AcceptJournalLoss goes on with too few journals, and gives up what they alone held.
-	// Without it, Run returns a *JournalLossError.
+	// AcceptJournalLoss continues with too few journals, and gives up the entries that only the
+	// missing journals held. Without it, Run returns a *JournalLossError.
 	AcceptJournalLoss bool
 	// PauseRetention pauses retention and cleaning even if no entry has expired yet.
 	// See wpd.Client.ResumeRetention.
@@ -73,23 +72,23 @@ type Config struct {
 	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	// the caller closes it.
 	Store *blobstore.Bucket
-	// Progress is called now and then. May be nil.
+	// Progress is called periodically. It may be nil.
 	Progress func(offline.Progress)
 	Logger   *slog.Logger // nil: silent
-	// DryRun is for a recovery that only looks. It changes neither DataDir nor Bucket, and creates neither. Run then fails.
+	// DryRun makes the recovery read-only: it neither changes nor creates DataDir or Bucket, and Run fails.
 	DryRun bool
 }
 
-// AliveError: nodes of the cluster run that a recovery would put out of it.
+// AliveError reports that nodes are still running that a recovery would remove from the cluster.
 type AliveError struct {
-	Nodes []string // name and address of each, or what else shows that it runs
+	Nodes []string // the name and address of each node, or other evidence that it is running
 }
 
 func (e *AliveError) Error() string {
 	return "nodes of the cluster are running: " + strings.Join(e.Nodes, ", ") + "; stop them first"
 }
 
-// Recovery brings a cluster's metadata back, offline: see [Open].
+// Recovery restores a cluster's metadata offline: see [Open].
 type Recovery struct {
 	*cluster.Recovery
 	cfg      Config
@@ -168,7 +167,7 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	return r, err
 }
 
-// Close gives the data directory free.
+// Close unlocks the data directory.
 func (r *Recovery) Close() error {
 	errs := []error{r.journals.close()}
 	if r.Recovery != nil {
@@ -183,8 +182,8 @@ func (r *Recovery) Close() error {
 	return errors.Join(errs...)
 }
 
-// Look finds out what the bucket holds beyond the metadata, and tells what Run
-// would do. It changes nothing.
+// Look scans what the bucket holds beyond the metadata, and reports what Run would do. It changes
+// nothing.
 func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 	var err error
 	if r.found, err = r.look(ctx); err != nil {
@@ -201,12 +200,12 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 	return r.preview(ctx)
 }
 
-// Run makes the next incarnation, after Look: from its first step on there is no
-// way back to an earlier one. It seals all chains that are not sealed, takes in
-// what the bucket holds, and leaves a data directory that a node starts on, as
-// the only member. It may be interrupted anywhere, and another Recovery on the same
-// data directory, or on another, be run then. Entries that the bucket lacks are no
-// error: the report lists them under Lost. For those in journals, see [JournalLossError].
+// Run starts the cluster's next incarnation. Call it after Look. Once Run has begun, the cluster
+// cannot return to an earlier incarnation. Run seals all unsealed chains, adds what the bucket
+// holds to the metadata, and leaves a data directory on which a node can start as the only member.
+// It may be interrupted at any point; then run a new Recovery, on the same data directory or
+// another one. Entries that the bucket lacks are not an error: the report lists them under Lost.
+// For those in journals, see [JournalLossError].
 func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if r.cfg.DryRun {
 		return nil, errors.New("recover: the recovery was opened for a dry run")

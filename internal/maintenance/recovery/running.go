@@ -21,18 +21,18 @@ const (
 	askAtOnce = 32
 )
 
-// RunningNode is a node that runs although its cluster is about to be recovered.
+// RunningNode is a node that is still running although its cluster is about to be recovered.
 type RunningNode struct {
-	// Description names the node, and what shows that it runs.
+	// Description names the node, and gives the evidence that it is running.
 	Description string
-	// Addr is the gRPC address at which it answers; empty: it was found in another way.
+	// Addr is the gRPC address at which it responds. It is empty if the node was found in another way.
 	Addr string
 }
 
-// Running returns the nodes that answer at an address that the metadata or the bucket record,
-// or hold their data directory on this machine. After Look it also finds those that write to
-// the bucket. It misses an idle node on another machine that cannot be reached, and finds
-// none unless the configuration has Alive.
+// Running returns the nodes that answer at an address that the metadata or the bucket record, or
+// that have locked their data directory on this machine. After Look it also finds those that write
+// to the bucket. It misses an idle node on another machine that cannot be reached, and finds none
+// unless the configuration has Alive.
 func (r *Recovery) Running(ctx context.Context) ([]RunningNode, error) {
 	if r.cfg.Alive == nil {
 		return nil, nil
