@@ -1,6 +1,9 @@
 // Command apicheck lists the incompatible changes between two versions of a Go module.
 //
-//	apicheck OLD_DIR NEW_DIR
+//	apicheck OLD_DIR NEW_DIR [ALLOW_LIST]
+//
+// With ALLOW_LIST, it also reports the new exports of the packages that are not for
+// applications, unless that file lists them.
 //
 // It uses the apidiff library. The apidiff command compares one package at a time and
 // identifies a type from another package by its name alone. So it rejects a type that
@@ -24,20 +27,50 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: apicheck OLD_DIR NEW_DIR")
+	if len(os.Args) != 3 && len(os.Args) != 4 {
+		fmt.Fprintln(os.Stderr, "usage: apicheck OLD_DIR NEW_DIR [ALLOW_LIST]")
 		os.Exit(2)
 	}
-	breaks, err := compare(os.Args[1], os.Args[2])
+	allowList := ""
+	if len(os.Args) == 4 {
+		allowList = os.Args[3]
+	}
+	report, err := check(os.Args[1], os.Args[2], allowList)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "apicheck:", err)
 		os.Exit(2)
 	}
-	if len(breaks) > 0 {
-		fmt.Printf("incompatible changes (see docs/internals/compatibility.md):\n  %s\n", strings.Join(breaks, "\n  "))
+	if report != "" {
+		fmt.Print(report)
 		os.Exit(1)
 	}
 	fmt.Println("no incompatible change")
+}
+
+// check returns what is wrong with the new version, or "". Without an allow-list it ignores new exports.
+func check(oldDir, newDir, allowList string) (string, error) {
+	before, err := load(oldDir)
+	if err != nil {
+		return "", err
+	}
+	after, err := load(newDir)
+	if err != nil {
+		return "", err
+	}
+	report := section("incompatible changes (see docs/internals/compatibility.md):", compare(before, after))
+	if allowList == "" {
+		return report, nil
+	}
+	additions, err := checkAdditions(before, after, allowList)
+	return report + additions, err
+}
+
+// section formats a list under its heading. An empty list gives "".
+func section(heading string, lines []string) string {
+	if len(lines) == 0 {
+		return ""
+	}
+	return heading + "\n  " + strings.Join(lines, "\n  ") + "\n"
 }
 
 // exported starts the merged name of every exported name of an importable package.
@@ -57,48 +90,46 @@ func allowed(change string) bool {
 }
 
 // compare returns the incompatible changes, sorted.
-func compare(oldDir, newDir string) ([]string, error) {
-	before, oldPaths, err := load(oldDir)
-	if err != nil {
-		return nil, err
-	}
-	after, newPaths, err := load(newDir)
-	if err != nil {
-		return nil, err
-	}
+func compare(before, after *version) []string {
 	var breaks []string
-	for _, path := range oldPaths {
-		if !slices.Contains(newPaths, path) {
+	for _, path := range before.importable {
+		if !slices.Contains(after.importable, path) {
 			breaks = append(breaks, "package "+path+": removed")
 		}
 	}
 	// A method keeps its own package, which apidiff prints before the merged name.
-	noise := regexp.MustCompile(`^\./[\w/]+\.|` + regexp.QuoteMeta(before.Path()+".") + `|` + exported)
-	for _, change := range apidiff.Changes(before, after).Changes {
+	noise := regexp.MustCompile(`^\./[\w/]+\.|` + regexp.QuoteMeta(before.merged.Path()+".") + `|` + exported)
+	for _, change := range apidiff.Changes(before.merged, after.merged).Changes {
 		message := noise.ReplaceAllString(change.Message, "")
 		if !change.Compatible && !allowed(message) {
 			breaks = append(breaks, message)
 		}
 	}
 	slices.Sort(breaks)
-	return slices.Compact(breaks), nil
+	return slices.Compact(breaks)
 }
 
-// load merges the packages of the module in dir into one. It also returns the paths
-// of the importable ones.
-func load(dir string) (merged *types.Package, importable []string, err error) {
+// version is the API of one version of the module.
+type version struct {
+	merged     *types.Package // all packages as one
+	importable []string       // the paths of the importable packages
+	exports    []export       // of the importable packages
+}
+
+// load reads the module in dir.
+func load(dir string) (*version, error) {
 	mode := packages.NeedName | packages.NeedFiles | packages.NeedTypes | packages.NeedModule
 	all, err := packages.Load(&packages.Config{Dir: dir, Mode: mode}, "./...")
 	switch {
 	case err != nil:
-		return nil, nil, fmt.Errorf("load %s: %w", dir, err)
+		return nil, fmt.Errorf("load %s: %w", dir, err)
 	case packages.PrintErrors(all) > 0:
-		return nil, nil, fmt.Errorf("the module in %s does not compile", dir)
+		return nil, fmt.Errorf("the module in %s does not compile", dir)
 	case len(all) == 0:
-		return nil, nil, errors.New("no Go packages in " + dir)
+		return nil, errors.New("no Go packages in " + dir)
 	}
 	module := all[0].Module.Path
-	merged = types.NewPackage(module, "merged")
+	v := &version{merged: types.NewPackage(module, "merged")}
 	for _, p := range all {
 		onlyTests := len(p.GoFiles) == 0
 		if p.Name == "main" || onlyTests {
@@ -108,9 +139,14 @@ func load(dir string) (merged *types.Package, importable []string, err error) {
 		if !below {
 			path = p.Name
 		}
-		public := !slices.Contains(strings.Split(path, "/"), "internal")
+		public := !isInternal(path)
 		if public {
-			importable = append(importable, path)
+			exports, err := exportsOf(p, path)
+			if err != nil {
+				return nil, err
+			}
+			v.importable = append(v.importable, path)
+			v.exports = append(v.exports, exports...)
 		}
 		for _, name := range p.Types.Scope().Names() {
 			object := p.Types.Scope().Lookup(name)
@@ -118,11 +154,13 @@ func load(dir string) (merged *types.Package, importable []string, err error) {
 			if public && object.Exported() {
 				name = exported + name
 			}
-			merged.Scope().Insert(move(object, merged, name))
+			v.merged.Scope().Insert(move(object, v.merged, name))
 		}
 	}
-	return merged, importable, nil
+	return v, nil
 }
+
+func isInternal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
 
 // move returns the object under a new name in package to.
 func move(object types.Object, to *types.Package, name string) types.Object {

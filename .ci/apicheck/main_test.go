@@ -10,17 +10,30 @@ import (
 )
 
 // module writes a module with one file for each package and returns its directory.
+// A source that begins with a comment has its own package clause.
 func module(t *testing.T, sources map[string]string) string {
 	t.Helper()
 	files := fstest.MapFS{"go.mod": {Data: []byte("module example.com/m\n\ngo 1.26\n")}}
 	for path, source := range sources {
-		files[path+"/p.go"] = &fstest.MapFile{Data: []byte("package p\n" + source)}
+		if !strings.HasPrefix(source, "//") {
+			source = "package p\n" + source
+		}
+		files[path+"/p.go"] = &fstest.MapFile{Data: []byte(source)}
 	}
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, files); err != nil {
 		t.Fatal(err)
 	}
 	return dir
+}
+
+func loaded(t *testing.T, dir string) *version {
+	t.Helper()
+	v, err := load(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
 }
 
 func TestCompare(t *testing.T) {
@@ -47,10 +60,7 @@ func TestCompare(t *testing.T) {
 		"iface":           "type LogClient interface{ A(); B() }",
 		"rpc/wpdpb/v1":    "type LogClient interface{ A(); C() }",
 	})
-	got, err := compare(before, after)
-	if err != nil {
-		t.Fatal(err)
-	}
+	got := compare(loaded(t, before), loaded(t, after))
 	want := []string{
 		"comparable.T: old is comparable, new is not",
 		"iface.LogClient.B: added",
@@ -73,9 +83,9 @@ func TestFolderOfTestsMayGo(t *testing.T) {
 	if err := os.Rename(filepath.Join(before, "tests", "p.go"), filepath.Join(before, "tests", "p_test.go")); err != nil {
 		t.Fatal(err)
 	}
-	got, err := compare(before, module(t, map[string]string{"kept": ""}))
-	if err != nil || len(got) > 0 {
-		t.Errorf("got %q, %v; want no change", got, err)
+	after := module(t, map[string]string{"kept": ""})
+	if got := compare(loaded(t, before), loaded(t, after)); len(got) > 0 {
+		t.Errorf("got %q; want no change", got)
 	}
 }
 

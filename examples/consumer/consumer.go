@@ -1,4 +1,5 @@
 // Package consumer is an example: a consumer that goes on where it stopped.
+// This package is not for applications, and stays importable only for compatibility.
 package consumer
 
 import (

@@ -2,6 +2,7 @@
 // of one request, conditional creates, ranged reads, listings, deletes. It is
 // for tests that need a store behind HTTP where no real one is installed. It
 // checks no signatures, and any bucket that is named exists.
+// This package is not for applications, and stays importable only for compatibility.
 package fakes3
 
 import (
