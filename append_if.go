@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/conditional"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // Conditional is an append that expects a tail: see Client.AppendIf.
@@ -50,14 +50,14 @@ type Conditional struct {
 //   - Otherwise this call has stored no entry: ErrNotFound; ErrInvalid, also if the ID is at IfTail with other entries;
 //     ErrLogClosed; *FencedError (the log is exclusive); *LimitError; *LevelError; ErrUnavailable.
 func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack, error) {
-	service, err := serviceAs[conditional.Appender](c)
+	service, err := serviceAs[logservice.Appender](c)
 	if err != nil {
 		return Ack{}, err
 	}
 	if err := checkNotCopied(a.Entries...); err != nil {
 		return Ack{}, err
 	}
-	r := conditional.Request{Name: name, IfTail: a.IfTail, ID: a.ID, Create: a.Create, IfLog: a.IfLog}
+	r := logservice.Conditional{Name: name, IfTail: a.IfTail, ID: a.ID, Create: a.Create, IfLog: a.IfLog}
 	for _, e := range a.Entries {
 		r.Entries = append(r.Entries, fragment.Entry{Headers: e.Headers, Data: e.Data})
 	}
@@ -78,7 +78,7 @@ func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack,
 }
 
 // requireOrigin makes a request depend on the log and the incarnation of an origin, unless that is empty.
-func (c *Client) requireOrigin(r *conditional.Request, text string) error {
+func (c *Client) requireOrigin(r *logservice.Conditional, text string) error {
 	if text == "" {
 		return nil
 	}

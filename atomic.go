@@ -12,7 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -373,12 +373,12 @@ func (a *writersAtomic) asksDespite(err error) bool { return a.mayRepeat && txn.
 
 // endFencedWriters asks which writers are fenced. Without an answer, such a writer ends at its next append.
 func (a *writersAtomic) endFencedWriters(ctx context.Context) {
-	checker, err := serviceAs[fencing.Checker](a.client)
+	checker, err := serviceAs[logservice.FenceChecker](a.client)
 	if err != nil {
 		return // the client is closed
 	}
 	writers := make([]*Writer, len(a.turns))
-	claims := make([]fencing.Claim, len(a.turns))
+	claims := make([]logservice.Claim, len(a.turns))
 	for i, t := range a.turns {
 		writers[i] = t.writer
 		claims[i], _ = t.writer.claim() // without the producer, it still covers the log

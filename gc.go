@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -208,7 +208,7 @@ func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 // KeepTrash returns a context that makes RunGC, StartGC and PlanGC keep the trash items that have not
 // expired yet.
 func KeepTrash(ctx context.Context) context.Context {
-	return trashcall.WithCycle(ctx, trashcall.Cycle{KeepTrash: true})
+	return logservice.WithCycle(ctx, logservice.Cycle{KeepTrash: true})
 }
 
 // StartGC starts the same cycle as RunGC, but does not wait for it. GCStatus reports when it has

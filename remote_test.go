@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -84,8 +84,8 @@ func (s served) Limits(id fragment.LogID) (fragment.Limits, error) {
 // neverFenced is served with the call that nodes of earlier releases lack.
 type neverFenced struct{ served }
 
-func (neverFenced) CheckFences(_ context.Context, claims []fencing.Claim, _ bool) (fencing.Result, error) {
-	return fencing.Result{Errors: make([]error, len(claims))}, nil
+func (neverFenced) CheckFences(_ context.Context, claims []logservice.Claim, _ bool) (logservice.ClaimResults, error) {
+	return logservice.ClaimResults{Errors: make([]error, len(claims))}, nil
 }
 
 // A node that closes is no end for who dialled it: the writer goes on when it,

@@ -5,10 +5,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/pinning"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
-// snapshotPin keeps a snapshot from being replaced, from one pinning.Interval after its start until stop. It
+// snapshotPin keeps a snapshot from being replaced, from one logservice.PinInterval after its start until stop. It
 // is an aid to a restore, whose result does not depend on it. Safe for concurrent use.
 type snapshotPin struct {
 	log *Log
@@ -22,17 +22,17 @@ func startPin(l *Log, id LogID) *snapshotPin {
 	p := &snapshotPin{log: l, id: id}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.timer = time.AfterFunc(pinning.Interval, p.renew)
+	p.timer = time.AfterFunc(logservice.PinInterval, p.renew)
 	return p
 }
 
 // pinSnapshot makes one call.
 func (l *Log) pinSnapshot(ctx context.Context, id LogID) error {
-	pinner, err := serviceAs[pinning.Pinner](l.client)
+	pinner, err := serviceAs[logservice.Pinner](l.client)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, pinning.Interval)
+	ctx, cancel := context.WithTimeout(ctx, logservice.PinInterval)
 	defer cancel()
 	return pinner.PinSnapshot(ctx, l.id, id)
 }
@@ -43,7 +43,7 @@ func (p *snapshotPin) renew() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.timer != nil && ctx.Err() == nil {
-		p.timer.Reset(pinning.Interval)
+		p.timer.Reset(logservice.PinInterval)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/pinning"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -31,7 +31,7 @@ func TestRestoreSlowerThanTheSnapshotsCompletes(t *testing.T) {
 		loads    int
 	}{
 		"overtaken before its pin": {time.Second, "x", 2},
-		"pinned in time":           {pinning.Lease, "x", 1},
+		"pinned in time":           {logservice.PinLease, "x", 1},
 		"idle":                     {time.Second, "", 2},
 	} {
 		onNode(t, node.Config{}, func(t *testing.T, _ *node.Node, d *database) {
@@ -64,7 +64,7 @@ func TestRestoreSlowerThanTheSnapshotsCompletes(t *testing.T) {
 			d.write("z")
 			_, err = reader.Next(d.ctx)
 			require.NoError(t, err)
-			d.saveAfter(pinning.Lease, "")
+			d.saveAfter(logservice.PinLease, "")
 			require.Len(t, d.info().Snapshots, 1, "%s: a reader that has caught up pins nothing", name)
 			require.EqualValues(t, len(d.state)+1, d.info().First, name)
 		})
@@ -78,7 +78,7 @@ func TestOpenSnapshotIsPinnedUntilClose(t *testing.T) {
 		s, err := d.log.OpenSnapshot(d.ctx)
 		require.NoError(t, err)
 		d.saveAfter(time.Second, "b")
-		d.saveAfter(2*pinning.Lease, "b")
+		d.saveAfter(2*logservice.PinLease, "b")
 		var data strings.Builder
 		_, err = s.WriteTo(&data)
 		require.NoError(t, err)
@@ -96,7 +96,7 @@ func TestOldSnapshotIsNotPinned(t *testing.T) {
 		require.NoError(t, err)
 		newDatabase(t, n.Client(), wpd.LogConfig{}).saveAfter(0, "a")
 		require.NoError(t, n.Close())
-		time.Sleep(pinning.AgeMax)
+		time.Sleep(logservice.PinAgeMax)
 
 		n, err = node.Open(t.Context(), node.Config{Bucket: bucket, Stateless: true})
 		require.NoError(t, err)
@@ -108,7 +108,7 @@ func TestOldSnapshotIsNotPinned(t *testing.T) {
 		s, err := d.log.OpenSnapshot(d.ctx)
 		require.NoError(t, err)
 		defer s.Close()
-		d.saveAfter(2*pinning.Interval, "b")
+		d.saveAfter(2*logservice.PinInterval, "b")
 		require.Len(t, d.info().Snapshots, 1)
 	})
 }

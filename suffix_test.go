@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -92,7 +92,7 @@ func (s stepped) List(ctx context.Context, prefix, after string, limit int) ([]a
 	return s.Service.List(ctx, prefix, after, limit)
 }
 
-func (s stepped) CheckFences(ctx context.Context, claims []fencing.Claim, confirm bool) (fencing.Result, error) {
+func (s stepped) CheckFences(ctx context.Context, claims []logservice.Claim, confirm bool) (logservice.ClaimResults, error) {
 	s.step()
 	return s.Service.CheckFences(ctx, claims, confirm)
 }

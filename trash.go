@@ -5,7 +5,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -142,18 +142,18 @@ func (c *Client) SetTrashWindow(ctx context.Context, window time.Duration) error
 
 // A trim that the trash keeps, and a cycle that purges only some items, are for this module's commands.
 func init() {
-	trashcall.TrimAndKeep = func(ctx context.Context, log any, before LSN) error {
+	logservice.TrimAndKeep = func(ctx context.Context, log any, before LSN) error {
 		l := log.(*Log)
 		if err := l.client.check(); err != nil {
 			return err
 		}
-		return trashcall.LogsOf(l.client.service).TrimLog(ctx, trashcall.Trim{Log: l.id, Before: before, Keep: true})
+		return logservice.LogsOf(l.client.service).TrimLog(ctx, logservice.Trim{Log: l.id, Before: before, Keep: true})
 	}
-	trashcall.CollectorOfClient = func(client any) (trashcall.Collector, error) {
+	logservice.CollectorOfClient = func(client any) (logservice.Collector, error) {
 		collector, err := client.(*Client).collector()
 		if err != nil {
 			return nil, err
 		}
-		return trashcall.CollectorOf(collector), nil
+		return logservice.CollectorOf(collector), nil
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/chunks"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // ValueBytesMax is the size of the largest value that Writer.AppendValue takes: 2 GiB.
@@ -221,7 +221,7 @@ func (w *Writer) admitLarge(ctx context.Context, headers []Header, o appendOptio
 // checkNodeKnowsValues refuses a node of an earlier release, whose filters and counts would take the chunks for
 // entries. The nodes that know large values are those that can check fences. The appends deal with any other failure.
 func (w *Writer) checkNodeKnowsValues(ctx context.Context) error {
-	checker, ok := w.client.service.(fencing.Checker)
+	checker, ok := w.client.service.(logservice.FenceChecker)
 	if !ok || !w.client.dialled || w.nodeKnowsValues.Load() {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // confirmWait is how long Confirm asks. It outlasts an election and a take-over.
@@ -52,7 +52,7 @@ func (w *Writer) Confirm(ctx context.Context) error {
 	if err := w.Err(); err != nil {
 		return err
 	}
-	checker, err := serviceAs[fencing.Checker](w.client)
+	checker, err := serviceAs[logservice.FenceChecker](w.client)
 	if err != nil {
 		return err
 	}
@@ -78,26 +78,26 @@ func (w *Writer) Confirm(ctx context.Context) error {
 
 var errReopening = errors.New("the writer is opening its producer again")
 
-func (w *Writer) confirmOnce(ctx context.Context, checker fencing.Checker) error {
+func (w *Writer) confirmOnce(ctx context.Context, checker logservice.FenceChecker) error {
 	claim, whole := w.claim()
 	if !whole {
 		return errReopening
 	}
-	failures, _ := checkWriters(ctx, checker, []*Writer{w}, []fencing.Claim{claim}, true) // the call's error is in failures too
+	failures, _ := checkWriters(ctx, checker, []*Writer{w}, []logservice.Claim{claim}, true) // the call's error is in failures too
 	return failures[0]
 }
 
 // claim returns what the service must check. While the writer raises its own producer's epoch, it does not
 // know that epoch. The claim then lacks the producer, and whole is false.
-func (w *Writer) claim() (c fencing.Claim, whole bool) {
+func (w *Writer) claim() (c logservice.Claim, whole bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.claimLocked()
 }
 
-func (w *Writer) claimLocked() (c fencing.Claim, whole bool) {
+func (w *Writer) claimLocked() (c logservice.Claim, whole bool) {
 	p := &w.pipeline
-	c = fencing.Claim{Log: w.log, Generation: p.generation}
+	c = logservice.Claim{Log: w.log, Generation: p.generation}
 	if p.name == "" {
 		return c, true
 	}
@@ -110,7 +110,7 @@ func (w *Writer) claimLocked() (c fencing.Claim, whole bool) {
 
 // checkWriters checks a claim of each writer, and ends the writers whose failure is final. If the call
 // fails, its error is the failure of each.
-func checkWriters(ctx context.Context, checker fencing.Checker, writers []*Writer, claims []fencing.Claim, confirm bool) (failures []error, err error) {
+func checkWriters(ctx context.Context, checker logservice.FenceChecker, writers []*Writer, claims []logservice.Claim, confirm bool) (failures []error, err error) {
 	result, err := checker.CheckFences(ctx, claims, confirm)
 	for i, w := range writers {
 		failure := err
@@ -127,7 +127,7 @@ func checkWriters(ctx context.Context, checker fencing.Checker, writers []*Write
 
 // endChecked ends the writer because a claim has failed for good. The batches in flight may have been stored before
 // that, so they go on to their own answers.
-func (w *Writer) endChecked(ctx context.Context, claim fencing.Claim, cause error, incarnation uint64) {
+func (w *Writer) endChecked(ctx context.Context, claim logservice.Claim, cause error, incarnation uint64) {
 	w.mu.Lock()
 	ack := w.pipeline.lastAck
 	producerGone := errors.Is(cause, ErrUnknownProducer)
@@ -175,7 +175,7 @@ type watchedWriters struct {
 
 // watch has a writer checked until it ends.
 func (c *Client) watch(w *Writer) {
-	checker, ok := c.service.(fencing.Checker)
+	checker, ok := c.service.(logservice.FenceChecker)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !ok || c.closed {
@@ -190,7 +190,7 @@ func (c *Client) watch(w *Writer) {
 }
 
 // checkWatched returns when no watched writer is open.
-func (c *Client) checkWatched(checker fencing.Checker) {
+func (c *Client) checkWatched(checker logservice.FenceChecker) {
 	warned := false
 	for writers := c.openWatched(); len(writers) > 0; writers = c.openWatched() {
 		pause := watchEvery
@@ -208,9 +208,9 @@ func (c *Client) checkWatched(checker fencing.Checker) {
 }
 
 // checkRound checks each writer once. It stops at a call that fails.
-func (c *Client) checkRound(checker fencing.Checker, all []*Writer) error {
-	for writers := range slices.Chunk(all, fencing.ClaimsMax) {
-		claims := make([]fencing.Claim, len(writers))
+func (c *Client) checkRound(checker logservice.FenceChecker, all []*Writer) error {
+	for writers := range slices.Chunk(all, logservice.ClaimsMax) {
+		claims := make([]logservice.Claim, len(writers))
 		for i, w := range writers {
 			claims[i], _ = w.claim() // without the producer, it still covers the log
 		}

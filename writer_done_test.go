@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -244,10 +244,10 @@ type countingChecks struct {
 	calls, claims atomic.Int64
 }
 
-func (s *countingChecks) CheckFences(_ context.Context, claims []fencing.Claim, _ bool) (fencing.Result, error) {
+func (s *countingChecks) CheckFences(_ context.Context, claims []logservice.Claim, _ bool) (logservice.ClaimResults, error) {
 	s.calls.Add(1)
 	s.claims.Add(int64(len(claims)))
-	return fencing.Result{Errors: make([]error, len(claims))}, nil
+	return logservice.ClaimResults{Errors: make([]error, len(claims))}, nil
 }
 
 func TestWatchedWritersShareCalls(t *testing.T) {

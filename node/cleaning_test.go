@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/dev/idletest"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -109,9 +109,9 @@ func TestCleanedPositions(t *testing.T) {
 		// Kafka's readers step back into their last chunk.
 		stream, next := l.open(api.ReadRequest{}), wpd.LSN(1)
 		for _, want := range kept {
-			stream.(readopts.Planner).Plan(c.Context(), c, next)
-			stream.(readopts.Planner).Plan(c.Context(), c, next)
-			stream.(readopts.Planner).Prefetch()
+			stream.(logservice.Planner).Plan(c.Context(), c, next)
+			stream.(logservice.Planner).Plan(c.Context(), c, next)
+			stream.(logservice.Planner).Prefetch()
 			got, _ := l.take(stream, 1)
 			require.Equal(c, want, got[0])
 			next = want.LSN + 1

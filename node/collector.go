@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
 	"github.com/wpd-io/wpd/internal/service/router"
@@ -60,9 +60,9 @@ type collector struct {
 }
 
 var (
-	_ api.Collector       = (*collector)(nil)
-	_ trashcall.Collector = clientService{}
-	_ trashcall.Logs      = clientService{}
+	_ api.Collector        = (*collector)(nil)
+	_ logservice.Collector = clientService{}
+	_ logservice.Removals  = clientService{}
 )
 
 // askNodePatience is how long the status waits for another node.
@@ -134,11 +134,11 @@ func (c *collector) SetGCPaused(ctx context.Context, paused bool) error {
 
 // RunGC implements api.Collector.
 func (c *collector) RunGC(ctx context.Context) (api.GCReport, error) {
-	return c.RunCycle(ctx, trashcall.CycleFrom(ctx))
+	return c.RunCycle(ctx, logservice.CycleFrom(ctx))
 }
 
-// RunCycle implements trashcall.Collector.
-func (c *collector) RunCycle(ctx context.Context, cycle trashcall.Cycle) (report api.GCReport, err error) {
+// RunCycle implements logservice.Collector.
+func (c *collector) RunCycle(ctx context.Context, cycle logservice.Cycle) (report api.GCReport, err error) {
 	if err := c.n.writable(); err != nil {
 		return api.GCReport{}, err
 	}
@@ -160,11 +160,11 @@ func (c *collector) RunCycle(ctx context.Context, cycle trashcall.Cycle) (report
 
 // StartGC implements api.Collector.
 func (c *collector) StartGC(ctx context.Context) error {
-	return c.StartCycle(ctx, trashcall.CycleFrom(ctx))
+	return c.StartCycle(ctx, logservice.CycleFrom(ctx))
 }
 
-// StartCycle implements trashcall.Collector.
-func (c *collector) StartCycle(ctx context.Context, cycle trashcall.Cycle) error {
+// StartCycle implements logservice.Collector.
+func (c *collector) StartCycle(ctx context.Context, cycle logservice.Cycle) error {
 	if err := c.n.writable(); err != nil {
 		return err
 	}
@@ -285,7 +285,7 @@ func (c *collector) askNode(ctx context.Context, x *fsm.Node) (api.GCNode, error
 }
 
 // survey runs f on a forecast of the metadata. For purge, see gc.Service.Forecast.
-func (c *collector) survey(ctx context.Context, purge *trashcall.Cycle, f func(context.Context, survey.Source) error) error {
+func (c *collector) survey(ctx context.Context, purge *logservice.Cycle, f func(context.Context, survey.Source) error) error {
 	return c.do(ctx, func(ctx context.Context) error {
 		select {
 		case c.surveys <- struct{}{}:
@@ -303,11 +303,11 @@ func (c *collector) survey(ctx context.Context, purge *trashcall.Cycle, f func(c
 
 // PlanGC implements api.Collector.
 func (c *collector) PlanGC(ctx context.Context, each func(api.Garbage) error) (api.GCPlan, error) {
-	return c.PlanCycle(ctx, trashcall.CycleFrom(ctx), each)
+	return c.PlanCycle(ctx, logservice.CycleFrom(ctx), each)
 }
 
-// PlanCycle implements trashcall.Collector.
-func (c *collector) PlanCycle(ctx context.Context, cycle trashcall.Cycle, each func(api.Garbage) error) (p api.GCPlan, err error) {
+// PlanCycle implements logservice.Collector.
+func (c *collector) PlanCycle(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (p api.GCPlan, err error) {
 	var stopped error // the caller's own, which it gets back unchanged
 	err = c.survey(ctx, &cycle, func(ctx context.Context, src survey.Source) (err error) {
 		p, err = survey.Plan(ctx, src, func(o api.Garbage) error {

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/transfers"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
@@ -68,7 +68,7 @@ type Node struct {
 	positions *trashpositions.Service
 	txns      *txncoordinator.Service
 	router    *router.Router
-	transfers transfer.Service
+	transfers logservice.Transfers
 	peers     *peers      // nil: there are none
 	reach     *reachWatch // nil without peers
 	mover     *mover

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -53,7 +53,7 @@ func TestLossInTheTrashIsNamed(t *testing.T) {
 		trimmed.fill(5)
 		require.NoError(c, trimmed.log().Trim(ctx, 2))
 		for _, before := range []wpd.LSN{4, 6} {
-			require.NoError(c, trashcall.TrimAndKeep(ctx, trimmed.log(), before))
+			require.NoError(c, logservice.TrimAndKeep(ctx, trimmed.log(), before))
 		}
 		deleted := c.create("deleted", api.LogConfig{})
 		deleted.fill(1)

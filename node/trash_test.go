@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -51,7 +51,7 @@ func TestUndoOutlastsCollectionAndRecovery(t *testing.T) {
 	}
 	for reason, mistake := range map[api.TrashReason]func(*keyedLog) error{
 		api.TrashDeleted:    func(l *keyedLog) error { return l.node.Client().Delete(l.Context(), l.name) },
-		api.TrashTrimmed:    func(l *keyedLog) error { return trashcall.TrimAndKeep(l.Context(), l.log(), 9) },
+		api.TrashTrimmed:    func(l *keyedLog) error { return logservice.TrimAndKeep(l.Context(), l.log(), 9) },
 		api.TrashRetention:  configure(func(c *api.LogConfig) { c.RetentionAge = time.Second }),
 		api.TrashCompaction: configure(func(c *api.LogConfig) { c.Compaction = api.Compaction{Enabled: true, MaxLag: trashCycle} }),
 	} {
@@ -238,7 +238,7 @@ func TestErasureTakesTheTrashWithIt(t *testing.T) {
 		c.gc()
 		key := l.info().Keys[0]
 
-		require.NoError(t, trashcall.TrimAndKeep(ctx, l.log(), 3))
+		require.NoError(t, logservice.TrimAndKeep(ctx, l.log(), 3))
 		beside := l.undo("b", survivors(l.all))
 		beside.has(beside.all)
 		require.Equal(t, key, beside.info().Keys[1], "it shares the entries, and has a key of its own")

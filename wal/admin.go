@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/logsettings"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/storage/storedconfig"
@@ -237,11 +237,11 @@ func (s *Service) logAtVersion(ctx context.Context, id fragment.LogID, version u
 
 // Trim implements api.Service.
 func (s *Service) Trim(ctx context.Context, id fragment.LogID, before fragment.LSN) error {
-	return trashCallsOf(s).TrimLog(ctx, trashcall.TrimFrom(ctx, id, before))
+	return trashCallsOf(s).TrimLog(ctx, logservice.TrimFrom(ctx, id, before))
 }
 
 // trim drops the entries before the LSN that point chooses, given the newest durable tail.
-// named is the LSN that the caller has given, if any. For keep, see trashcall.Trim. It returns the first LSN left.
+// named is the LSN that the caller has given, if any. For keep, see logservice.Trim. It returns the first LSN left.
 func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LSN, keep bool, point func(l *log, tail fragment.LSN) (fragment.LSN, error)) (fragment.LSN, error) {
 	if err := s.meta.Writable(); err != nil {
 		return 0, err

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -70,7 +70,7 @@ func (g *group) collect() gc.Report {
 	g.Helper()
 	v := g.meta.view("collector", 0)
 	defer g.meta.close(v)
-	r, err := gc.New(gc.Config{Store: blobstore.New(g.mem, blobstore.Options{}), Meta: collector{v, g}, Interval: time.Hour}).Collect(g.Context(), trashcall.Cycle{})
+	r, err := gc.New(gc.Config{Store: blobstore.New(g.mem, blobstore.Options{}), Meta: collector{v, g}, Interval: time.Hour}).Collect(g.Context(), logservice.Cycle{})
 	require.NoError(g, err)
 	return r
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -18,7 +18,7 @@ import (
 // Delete implements api.Service. It runs on the log's writer, so that no later append is acknowledged. Any node can delete
 // a log that has no writer.
 func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
-	return trashCallsOf(s).DeleteLog(ctx, trashcall.DeleteFrom(ctx, id))
+	return trashCallsOf(s).DeleteLog(ctx, logservice.DeleteFrom(ctx, id))
 }
 
 // deleteLog is Delete with options for the trash.

@@ -5,18 +5,18 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 var errProducersUnknown = errors.New("this node does not have the log's producers yet")
 
 // CheckProducer is for package router. It checks a claim's named producer, at a node that writes the log or while
-// the log has no writer, and does not attach the log. Its errors are those of fencing.Result.
+// the log has no writer, and does not attach the log. Its errors are those of logservice.ClaimResults.
 //
 // confirmed says that the caller has confirmed the metadata since its request arrived. The call then waits for a
 // take-over and for the log's state. Otherwise it waits only for a fence to become durable.
-func (s *Service) CheckProducer(ctx context.Context, c fencing.Claim, confirmed bool) error {
+func (s *Service) CheckProducer(ctx context.Context, c logservice.Claim, confirmed bool) error {
 	l, err := s.logs.find(ctx, c.Log)
 	if err == nil && confirmed {
 		err = s.meta.RetryStale(ctx, func() error { return s.catchUp(ctx, l) })
@@ -27,7 +27,7 @@ func (s *Service) CheckProducer(ctx context.Context, c fencing.Claim, confirmed 
 		return err
 	}
 	if err != nil {
-		return fencing.Unanswered(err)
+		return logservice.ClaimUnanswered(err)
 	}
 
 	l.mu.Lock()
@@ -42,13 +42,13 @@ func (s *Service) CheckProducer(ctx context.Context, c fencing.Claim, confirmed 
 	}
 	l.mu.Unlock()
 	if !loaded { // the chain was sealed meanwhile, perhaps without the table's last changes
-		return fencing.Unanswered(errProducersUnknown)
+		return logservice.ClaimUnanswered(errProducersUnknown)
 	}
 	if refusal == nil {
 		return nil
 	}
 	if err := chain.AwaitDurable(ctx, fence); err != nil {
-		return fencing.Unanswered(err)
+		return logservice.ClaimUnanswered(err)
 	}
 	return refusal
 }

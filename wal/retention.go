@@ -7,7 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -46,5 +46,5 @@ func (s *Service) ReleaseHold(ctx context.Context, id fragment.LogID, name strin
 
 // TrimBefore implements api.Retention.
 func (s *Service) TrimBefore(ctx context.Context, id fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
-	return trashCallsOf(s).TrimLogByTime(ctx, trashcall.TrimByTimeFrom(ctx, id, t))
+	return trashCallsOf(s).TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, id, t))
 }

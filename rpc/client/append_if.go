@@ -10,17 +10,17 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/conditional"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ conditional.Appender = (*Service)(nil)
+var _ logservice.Appender = (*Service)(nil)
 
-// AppendIf is for package wpd. It implements conditional.Appender. Like a broken read, it goes on at any node for up to
+// AppendIf is for package wpd. It implements logservice.Appender. Like a broken read, it goes on at any node for up to
 // two minutes.
-func (s *Service) AppendIf(ctx context.Context, r conditional.Request) (api.Ack, error) {
+func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (api.Ack, error) {
 	if err := r.Check(); err != nil {
 		return api.Ack{}, err
 	}
@@ -42,7 +42,7 @@ func (s *Service) AppendIf(ctx context.Context, r conditional.Request) (api.Ack,
 		return err
 	})
 	if doubt {
-		err = conditional.AfterDoubt(err)
+		err = logservice.AfterDoubt(err)
 	}
 	if err != nil {
 		return api.Ack{}, err
@@ -54,7 +54,7 @@ func (s *Service) AppendIf(ctx context.Context, r conditional.Request) (api.Ack,
 }
 
 // appendIfTo returns the message of a request. They share the entries' bytes.
-func appendIfTo(r conditional.Request) *logv1.AppendIfRequest {
+func appendIfTo(r logservice.Conditional) *logv1.AppendIfRequest {
 	q := &logv1.AppendIfRequest{Log: sendable(r.Name), IfTail: uint64(r.IfTail), Id: r.ID, IfLogId: uint64(r.IfLog), Incarnation: r.Incarnation}
 	if r.Create != nil {
 		config := *r.Create

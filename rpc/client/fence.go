@@ -6,19 +6,19 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-var _ fencing.Checker = (*Service)(nil)
+var _ logservice.FenceChecker = (*Service)(nil)
 
 // fenceCheckTimeout is when a node counts as lost if it has not answered a check without confirmation. A node needs
 // about a second at most for that, and a paused one keeps its connections long after it was taken over.
 const fenceCheckTimeout = 3 * time.Second
 
-// CheckFences is for package wpd and for other nodes. It implements fencing.Checker.
-func (s *Service) CheckFences(ctx context.Context, claims []fencing.Claim, confirm bool) (fencing.Result, error) {
+// CheckFences is for package wpd and for other nodes. It implements logservice.FenceChecker.
+func (s *Service) CheckFences(ctx context.Context, claims []logservice.Claim, confirm bool) (logservice.ClaimResults, error) {
 	q := &logv1.CheckFencesRequest{Confirm: confirm}
 	for _, c := range claims {
 		q.Claims = append(q.Claims, &logv1.FenceClaim{LogId: uint64(c.Log), Generation: uint64(c.Generation), ProducerId: uint64(c.Producer), Epoch: uint64(c.Epoch)})
@@ -29,12 +29,12 @@ func (s *Service) CheckFences(ctx context.Context, claims []fencing.Claim, confi
 		return err
 	})
 	if err != nil {
-		return fencing.Result{}, err
+		return logservice.ClaimResults{}, err
 	}
-	r := fencing.Result{Errors: make([]error, len(claims)), Incarnation: a.GetIncarnation()}
+	r := logservice.ClaimResults{Errors: make([]error, len(claims)), Incarnation: a.GetIncarnation()}
 	for _, f := range a.GetFailures() {
 		if uint64(f.GetIndex()) >= uint64(len(claims)) || f.GetError() == nil {
-			return fencing.Result{}, protocolErrorf("a failure of claim %d of %d, with the error %v", f.GetIndex(), len(claims), f.GetError())
+			return logservice.ClaimResults{}, protocolErrorf("a failure of claim %d of %d, with the error %v", f.GetIndex(), len(claims), f.GetError())
 		}
 		r.Errors[f.GetIndex()] = rpc.FromError(f.GetError())
 	}

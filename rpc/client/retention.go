@@ -6,7 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -110,11 +110,11 @@ func (s *Service) ReleaseHold(ctx context.Context, log fragment.LogID, name stri
 
 // TrimBefore implements api.Retention.
 func (s *Service) TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
-	return trashCalls{s}.TrimLogByTime(ctx, trashcall.TrimByTimeFrom(ctx, log, t))
+	return trashCalls{s}.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, t))
 }
 
-// TrimLogByTime implements trashcall.Logs.
-func (s trashCalls) TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (fragment.LSN, error) {
+// TrimLogByTime implements logservice.Removals.
+func (s trashCalls) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
 	if err := s.requireRetention(ctx); err != nil {
 		return 0, err
 	}

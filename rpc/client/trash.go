@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -68,11 +68,11 @@ func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
 	return int(a.GetItems()), err
 }
 
-// trashCalls implements trashcall.Remote.
+// trashCalls implements logservice.Remote.
 type trashCalls struct{ *Service }
 
 func init() {
-	trashcall.Dialled = func(service any) trashcall.Remote {
+	logservice.Dialled = func(service any) logservice.Remote {
 		if s, ok := service.(*Service); ok {
 			return trashCalls{s}
 		}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -20,7 +20,7 @@ type adaptedLogs struct {
 	api.Retention
 	api.Forks
 	supersedable
-	trash      trashcall.Logs
+	trash      logservice.Removals
 	withdrawal *health.Withdrawal
 	eraser     api.Eraser          // may be nil
 	deleter    api.ProducerDeleter // may be nil
@@ -58,7 +58,7 @@ func adapt(l Logs) *adaptedLogs {
 	if w, ok := l.(api.Writers); ok {
 		a.Writers, a.noWriters = w, false
 	}
-	a.trash = trashcall.LogsOf(l)
+	a.trash = logservice.LogsOf(l)
 	a.Retention, _ = l.(api.Retention)
 	a.Forks, _ = l.(api.Forks)
 	a.eraser, _ = l.(api.Eraser)

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/conditional"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -18,11 +18,11 @@ func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (
 	var ack api.Ack
 	span := x.s.traceCall(ctx, "EntryService")
 	defer func() { span.Answer(ack, err) }()
-	appender, ok := x.s.logs.Logs.(conditional.NamedAppender)
+	appender, ok := x.s.logs.Logs.(logservice.NamedAppender)
 	if !ok {
 		return nil, fmt.Errorf("%w: this service does not have AppendIf", api.ErrInvalid)
 	}
-	r := conditional.Request{Name: m.GetLog(), IfTail: fragment.LSN(m.GetIfTail()), ID: m.GetId(), IfLog: fragment.LogID(m.GetIfLogId())}
+	r := logservice.Conditional{Name: m.GetLog(), IfTail: fragment.LSN(m.GetIfTail()), ID: m.GetId(), IfLog: fragment.LogID(m.GetIfLogId())}
 	r.Incarnation = m.GetIncarnation()
 	if r.Entries, err = entriesFrom(m.GetEntries()); err != nil {
 		return nil, err

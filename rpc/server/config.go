@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/transfer"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/rpc"
@@ -73,10 +73,10 @@ type Config struct {
 
 	Transactions logv1.TransactionServiceServer // nil: there is no TransactionService
 
-	TopicForks topicForker      // nil: there is no TopicForkService
-	Records    topics.Forwarder // nil: there is no RecordService
-	Transfers  transfer.Service // nil: there is no TransferService
-	Previews   previewer        // nil: there is no PreviewService; needs Topics
+	TopicForks topicForker          // nil: there is no TopicForkService
+	Records    topics.Forwarder     // nil: there is no RecordService
+	Transfers  logservice.Transfers // nil: there is no TransferService
+	Previews   previewer            // nil: there is no PreviewService; needs Topics
 
 	Topics    topics.Admin     // nil: there is no TopicService
 	Keys      keys.Eraser      // nil: there is no KeyService

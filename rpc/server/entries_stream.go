@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc/server/internal/appendstream"
@@ -21,7 +21,7 @@ import (
 // newAppendStreams lets a stream have about as much in flight as a wpd.Writer, and all streams as much as a
 // wpd.Client. The batches are those in the buffer of the log's writer, not copies.
 func newAppendStreams(s *Server) *appendstream.Streams {
-	fences, _ := s.cfg.Logs.(fencing.Checker)
+	fences, _ := s.cfg.Logs.(logservice.FenceChecker)
 	receive := int(s.cfg.Limits.ReceiveBytes)
 	return appendstream.New(appendstream.Config{
 		Logs: s.logs, Fences: fences, Cluster: s.cfg.ClusterID, Incarnation: s.logs.incarnation,

@@ -17,7 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -88,7 +88,7 @@ type appendFunc func(context.Context, api.AppendRequest, func(api.Ack, error)) e
 // tappedLogs are a node's logs, whose answers a test can change.
 type tappedLogs struct {
 	server.Logs
-	fences      fencing.Checker
+	fences      logservice.FenceChecker
 	tap         atomic.Pointer[appendFunc]
 	incarnation atomic.Uint64
 	cutOff      atomic.Bool
@@ -96,9 +96,9 @@ type tappedLogs struct {
 
 func (l *tappedLogs) Incarnation() uint64 { return l.incarnation.Load() }
 
-func (l *tappedLogs) CheckFences(ctx context.Context, claims []fencing.Claim, confirm bool) (fencing.Result, error) {
+func (l *tappedLogs) CheckFences(ctx context.Context, claims []logservice.Claim, confirm bool) (logservice.ClaimResults, error) {
 	if l.cutOff.Load() {
-		return fencing.Result{}, api.ErrUnavailable
+		return logservice.ClaimResults{}, api.ErrUnavailable
 	}
 	return l.fences.CheckFences(ctx, claims, confirm)
 }

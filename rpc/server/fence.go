@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -17,12 +17,12 @@ import (
 type fenceService struct {
 	logv1.UnimplementedFenceServiceServer
 	s       *Server
-	checker fencing.Checker
+	checker logservice.FenceChecker
 }
 
 func (x *fenceService) CheckFences(ctx context.Context, r *logv1.CheckFencesRequest) (*logv1.CheckFencesResponse, error) {
-	if n := len(r.GetClaims()); n > fencing.ClaimsMax {
-		return nil, &api.LimitError{What: "claims of a call", Limit: fencing.ClaimsMax, Value: uint64(n)}
+	if n := len(r.GetClaims()); n > logservice.ClaimsMax {
+		return nil, &api.LimitError{What: "claims of a call", Limit: logservice.ClaimsMax, Value: uint64(n)}
 	}
 	// A confirmation may wait for a leader or a take-over, and must not hold up the node's shutdown.
 	ctx, cancel := context.WithCancel(ctx)
@@ -30,9 +30,9 @@ func (x *fenceService) CheckFences(ctx context.Context, r *logv1.CheckFencesRequ
 	defer context.AfterFunc(x.s.drained, cancel)()
 
 	failures := make([]error, len(r.GetClaims()))
-	var allowed fencing.Subset
+	var allowed logservice.ClaimSubset
 	for i, m := range r.GetClaims() {
-		c := fencing.Claim{
+		c := logservice.Claim{
 			Log: fragment.LogID(m.GetLogId()), Generation: fragment.Generation(m.GetGeneration()),
 			Producer: fragment.ProducerID(m.GetProducerId()), Epoch: fragment.ProducerEpoch(m.GetEpoch()),
 		}

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -22,7 +22,7 @@ type gcService struct {
 	adminv1.UnimplementedGCServiceServer
 	admin  *adminService
 	gc     api.Collector
-	cycles trashcall.Collector // of gc
+	cycles logservice.Collector // of gc
 }
 
 func (g *gcService) GetGCStatus(ctx context.Context, _ *adminv1.GetGCStatusRequest) (*adminv1.GetGCStatusResponse, error) {
@@ -56,7 +56,7 @@ func (g *gcService) SetGCPaused(ctx context.Context, r *adminv1.SetGCPausedReque
 func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv1.RunGCResponse, error) {
 	ctx, cancel := g.admin.untilDrain(ctx)
 	defer cancel()
-	r, err := g.cycles.RunCycle(ctx, trashcall.Cycle{KeepTrash: q.GetKeepTrash(), PurgeThrough: q.GetPurgeThrough()})
+	r, err := g.cycles.RunCycle(ctx, logservice.Cycle{KeepTrash: q.GetKeepTrash(), PurgeThrough: q.GetPurgeThrough()})
 	if err = endOf(ctx, err); err != nil && r == (api.GCReport{}) {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv
 }
 
 func (g *gcService) StartGC(ctx context.Context, r *adminv1.StartGCRequest) (*adminv1.StartGCResponse, error) {
-	cycle := trashcall.Cycle{KeepTrash: r.GetKeepTrash(), PurgeThrough: r.GetPurgeThrough()}
+	cycle := logservice.Cycle{KeepTrash: r.GetKeepTrash(), PurgeThrough: r.GetPurgeThrough()}
 	return &adminv1.StartGCResponse{}, g.cycles.StartCycle(ctx, cycle)
 }
 
@@ -88,7 +88,7 @@ func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreaming
 	if r.GetTotalsOnly() {
 		each = nil
 	}
-	p, err := g.cycles.PlanCycle(ctx, trashcall.Cycle{KeepTrash: r.GetKeepTrash()}, each)
+	p, err := g.cycles.PlanCycle(ctx, logservice.Cycle{KeepTrash: r.GetKeepTrash()}, each)
 	if err != nil {
 		return endOf(ctx, err)
 	}

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
@@ -139,14 +139,14 @@ func (l *logService) ConfigureLog(ctx context.Context, r *logv1.ConfigureLogRequ
 }
 
 func (l *logService) DeleteLog(ctx context.Context, r *logv1.DeleteLogRequest) (*logv1.DeleteLogResponse, error) {
-	request := trashcall.Delete{Log: fragment.LogID(r.GetLogId()), Owner: r.GetTrashOwner()}
+	request := logservice.Delete{Log: fragment.LogID(r.GetLogId()), Owner: r.GetTrashOwner()}
 	switch {
 	case !r.GetErase():
 		return &logv1.DeleteLogResponse{}, l.s.logs.trash.DeleteLog(ctx, request)
 	case l.s.logs.eraser == nil:
 		return nil, fmt.Errorf("%w: this service has no encrypted logs to erase", api.ErrInvalid)
 	}
-	return &logv1.DeleteLogResponse{}, trashcall.EraserOf(l.s.logs.eraser).EraseLog(ctx, request)
+	return &logv1.DeleteLogResponse{}, logservice.EraserOf(l.s.logs.eraser).EraseLog(ctx, request)
 }
 
 func (l *logService) TrimLog(ctx context.Context, r *logv1.TrimLogRequest) (*logv1.TrimLogResponse, error) {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -28,8 +28,8 @@ type previewer interface {
 // trimPreviewer is the part of a preview.Service that takes requests. previewer is the type of a
 // released field, so it cannot change.
 type trimPreviewer interface {
-	TrimLog(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error)
-	TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error)
+	TrimLog(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error)
+	TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error)
 }
 
 // writablePreviewer is another such part.
@@ -100,14 +100,14 @@ func changeIn(r *logv1.PreviewChangeRequest) any {
 	return m.Get(field).Message().Interface()
 }
 
-func (s *previewService) previewTrim(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error) {
+func (s *previewService) previewTrim(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error) {
 	if own, ok := s.previews.(trimPreviewer); ok {
 		return own.TrimLog(ctx, r)
 	}
 	return s.previews.Trim(ctx, r.Log, r.Before)
 }
 
-func (s *previewService) previewTrimByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error) {
+func (s *previewService) previewTrimByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error) {
 	if own, ok := s.previews.(trimPreviewer); ok {
 		return own.TrimLogByTime(ctx, r)
 	}

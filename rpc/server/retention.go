@@ -6,8 +6,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/logsettings"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -37,7 +37,7 @@ func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogReq
 type retentionService struct {
 	logv1.UnimplementedRetentionServiceServer
 	logs   api.Retention
-	trash  trashcall.Logs
+	trash  logservice.Removals
 	fenced api.FencedTrimmer // may be nil
 	spans  largevalue.Spans  // may be nil
 }

@@ -19,10 +19,9 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/reflection"
 
-	"github.com/wpd-io/wpd/internal/contract/fencing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc"
@@ -142,7 +141,7 @@ func New(c Config) (*Server, error) {
 	if s.logs.Forks != nil {
 		logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs, sources: s.logs})
 	}
-	if checker, ok := c.Logs.(fencing.Checker); ok {
+	if checker, ok := c.Logs.(logservice.FenceChecker); ok {
 		logv1.RegisterFenceServiceServer(r, &fenceService{s: s, checker: checker})
 	}
 	if t, ok := c.Logs.(api.Trash); ok {
@@ -189,7 +188,7 @@ func New(c Config) (*Server, error) {
 			adminv1.RegisterBackupServiceServer(r, &backupService{recorder: recorder})
 		}
 		if c.Collector != nil {
-			adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector, cycles: trashcall.CollectorOf(c.Collector)})
+			adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector, cycles: logservice.CollectorOf(c.Collector)})
 		}
 	}
 	if c.Tokens != nil {

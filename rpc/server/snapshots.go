@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/pinning"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -61,7 +61,7 @@ func (s *snapshotService) DeleteSnapshot(ctx context.Context, r *logv1.DeleteSna
 }
 
 func (s *snapshotService) PinSnapshot(ctx context.Context, r *logv1.PinSnapshotRequest) (*logv1.PinSnapshotResponse, error) {
-	pinner, ok := s.logs.(pinning.Pinner)
+	pinner, ok := s.logs.(logservice.Pinner)
 	if !ok {
 		return s.UnimplementedSnapshotServiceServer.PinSnapshot(ctx, r)
 	}

@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -19,7 +19,7 @@ type transferService struct {
 	logv1.UnimplementedTransferServiceServer
 	s         *Server
 	entries   *entryService
-	transfers transfer.Service
+	transfers logservice.Transfers
 }
 
 // needsLogID refuses a field that a later log of the same name would take for its own.
@@ -28,9 +28,9 @@ func needsLogID(field string) error {
 }
 
 // callFor finds the log of a request.
-func (x *transferService) callFor(ctx context.Context, r logRequest, incarnation uint64, client transfer.Client) (transfer.Call, error) {
+func (x *transferService) callFor(ctx context.Context, r logRequest, incarnation uint64, client logservice.TransferClient) (logservice.Transfer, error) {
 	log, err := x.s.exactLogOf(ctx, r)
-	return transfer.Call{Log: log, Name: r.GetLog(), Incarnation: incarnation, Client: client}, err
+	return logservice.Transfer{Log: log, Name: r.GetLog(), Incarnation: incarnation, Client: client}, err
 }
 
 func (x *transferService) WriteSnapshot(stream logv1.TransferService_WriteSnapshotServer) error {
@@ -50,7 +50,7 @@ func (x *transferService) WriteSnapshot(stream logv1.TransferService_WriteSnapsh
 	if err != nil {
 		return err
 	}
-	info, err := x.transfers.SaveSnapshot(ctx, call, transfer.SnapshotUpload{
+	info, err := x.transfers.SaveSnapshot(ctx, call, logservice.SnapshotUpload{
 		Next: fragment.LSN(r.GetNextLsn()), Generation: fragment.Generation(r.GetGeneration()),
 		Keep: int(r.GetKeep()), Trim: r.GetTrim(), Metadata: string(r.GetMetadata()), Data: data,
 	})
@@ -123,7 +123,7 @@ func (x *transferService) AppendValue(stream logv1.TransferService_AppendValueSe
 		return err
 	}
 	appender.log = call.Log
-	value, err := x.transfers.AppendValue(span.Into(ctx), call, transfer.ValueUpload{
+	value, err := x.transfers.AppendValue(span.Into(ctx), call, logservice.ValueUpload{
 		Headers: entries[0].Headers, Generation: fragment.Generation(r.GetProducer().GetGeneration()), IfTail: fragment.LSN(r.GetIfTail()),
 		Data: data, Check: appender.check, Append: appender.append,
 	})

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
@@ -27,7 +27,7 @@ var (
 // clientWait is the time that a transfer waits for its client. Safe for concurrent use.
 type clientWait struct{ since atomic.Pointer[time.Time] }
 
-// BlockedSince implements transfer.Client.
+// BlockedSince implements logservice.TransferClient.
 func (w *clientWait) BlockedSince() time.Time {
 	if since := w.since.Load(); since != nil {
 		return *since
@@ -38,7 +38,7 @@ func (w *clientWait) BlockedSince() time.Time {
 // begin starts a wait for a piece that has already taken some time. It calls abort if the client stalls before end.
 func (w *clientWait) begin(waited time.Duration, abort func()) (end func()) {
 	w.since.Store(new(time.Now().Add(-waited)))
-	timer := time.AfterFunc(transfer.StallTimeout-waited, abort)
+	timer := time.AfterFunc(logservice.TransferStallTimeout-waited, abort)
 	return func() {
 		timer.Stop()
 		w.since.Store(nil)
@@ -53,7 +53,7 @@ type uploadMessage interface {
 }
 
 // uploadReader returns the bytes of an upload. It returns io.EOF only if the client has marked a message as the last,
-// and has then ended its side. It implements transfer.Client.
+// and has then ended its side. It implements logservice.TransferClient.
 type uploadReader[M uploadMessage] struct {
 	clientWait
 	s    *Server
@@ -75,7 +75,7 @@ func newUploadReader[M uploadMessage](s *Server, recv func() (M, error)) *upload
 	return &uploadReader[M]{s: s, recv: recv, stalled: make(chan struct{})}
 }
 
-// Abort implements transfer.Client. It does not disturb an upload that is complete.
+// Abort implements logservice.TransferClient. It does not disturb an upload that is complete.
 func (r *uploadReader[M]) Abort() { r.once.Do(func() { close(r.stalled) }) }
 
 // first returns the message that describes the upload. Its data comes from Read too.
@@ -153,7 +153,7 @@ func (r *uploadReader[M]) receive() (none M, _ error) {
 func (r *uploadReader[M]) noteProgress(bytes int, took time.Duration) {
 	r.bytes += bytes
 	r.waited += took
-	if r.bytes >= transfer.PieceBytes {
+	if r.bytes >= logservice.TransferPieceBytes {
 		r.bytes = 0
 		r.waited = 0
 	}
@@ -167,7 +167,7 @@ func (r *uploadReader[M]) explain(err error) error {
 	return err
 }
 
-// downloadSender sends the responses of a download. It implements transfer.Client.
+// downloadSender sends the responses of a download. It implements logservice.TransferClient.
 type downloadSender struct {
 	clientWait
 	stream grpc.ServerStream
@@ -186,7 +186,7 @@ func (s *Server) download(stream grpc.ServerStream, handle func(context.Context,
 	return s.sendAway(err)
 }
 
-// Abort implements transfer.Client.
+// Abort implements logservice.TransferClient.
 func (d *downloadSender) Abort() { callOf(d.stream.Context()).cancel(errTransferStalled) }
 
 func (d *downloadSender) send(message any) error {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -19,12 +19,12 @@ type trashService struct {
 	trash api.Trash
 }
 
-func trimFrom(r *logv1.TrimLogRequest) trashcall.Trim {
-	return trashcall.Trim{Log: fragment.LogID(r.GetLogId()), Before: fragment.LSN(r.GetBeforeLsn()), Keep: r.GetKeepInTrash()}
+func trimFrom(r *logv1.TrimLogRequest) logservice.Trim {
+	return logservice.Trim{Log: fragment.LogID(r.GetLogId()), Before: fragment.LSN(r.GetBeforeLsn()), Keep: r.GetKeepInTrash()}
 }
 
-func trimByTimeFrom(r *logv1.TrimLogByTimeRequest) trashcall.TrimByTime {
-	return trashcall.TrimByTime{Log: fragment.LogID(r.GetLogId()), Before: fragment.Micros(r.GetBeforeMicros()), Keep: r.GetKeepInTrash()}
+func trimByTimeFrom(r *logv1.TrimLogByTimeRequest) logservice.TrimByTime {
+	return logservice.TrimByTime{Log: fragment.LogID(r.GetLogId()), Before: fragment.Micros(r.GetBeforeMicros()), Keep: r.GetKeepInTrash()}
 }
 
 func (s *trashService) GetTrashWindow(ctx context.Context, _ *logv1.GetTrashWindowRequest) (*logv1.GetTrashWindowResponse, error) {

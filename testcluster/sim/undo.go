@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 const (
@@ -86,7 +86,7 @@ func (u *undoer) create(ctx context.Context) error {
 
 // mistake returns a call that releases all entries of a log. Repeating it changes nothing.
 func (u *undoer) mistake(rnd *rand.Rand, x *fork) func(context.Context) error {
-	trim := func(ctx context.Context) error { return trashcall.TrimAndKeep(ctx, x.log, x.tail) }
+	trim := func(ctx context.Context) error { return logservice.TrimAndKeep(ctx, x.log, x.tail) }
 	tighten := func(ctx context.Context) error {
 		return x.log.Configure(ctx, func(c *wpd.LogConfig) { c.RetentionAge = time.Second })
 	}

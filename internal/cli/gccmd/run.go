@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 func newGCRunCommand() *cobra.Command {
@@ -48,13 +48,13 @@ during a pause. It does not foresee what cleaning frees.`,
 	cmdline.AddYesFlag(cmd)
 	return onCluster(cmd, &dryRun, func(ctx context.Context, c *wpd.Client, _ []string) (err error) {
 		var items uint64
-		var cycle trashcall.Cycle
+		var cycle logservice.Cycle
 		if keepTrash {
 			cycle.KeepTrash = true
 		} else if cycle, items, err = confirmPurge(ctx, cmd, c, dryRun); err != nil {
 			return err
 		}
-		collector, err := trashcall.CollectorOfClient(c)
+		collector, err := logservice.CollectorOfClient(c)
 		if err != nil {
 			return err
 		}
@@ -76,20 +76,20 @@ during a pause. It does not foresee what cleaning frees.`,
 
 // confirmPurge returns the request for a cycle that purges the trash, and the number of items that go.
 // At a terminal it asks, and the cycle then spares the items that have arrived since.
-func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun bool) (_ trashcall.Cycle, items uint64, _ error) {
+func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun bool) (_ logservice.Cycle, items uint64, _ error) {
 	s, err := c.GCStatus(ctx)
 	switch {
 	case err != nil:
-		return trashcall.Cycle{}, 0, err
+		return logservice.Cycle{}, 0, err
 	case dryRun, !cmdline.Asks(cmd):
-		return trashcall.Cycle{}, s.TrashItems, nil
+		return logservice.Cycle{}, s.TrashItems, nil
 	case s.TrashItems == 0, s.Paused: // during a pause, the cycle is refused
-		return trashcall.Cycle{KeepTrash: true}, 0, nil
+		return logservice.Cycle{KeepTrash: true}, 0, nil
 	}
 	var newest uint64
 	for item, err := range c.Trash(ctx, "") {
 		if err != nil {
-			return trashcall.Cycle{}, 0, err
+			return logservice.Cycle{}, 0, err
 		}
 		newest = item.ID
 		items++
@@ -98,7 +98,7 @@ func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun
 		what := fmt.Sprintf("This removes %s from the trash for good; --keep-trash would not", itemsText(items))
 		err = cmdline.Confirm(ctx, cmd, what, "purge")
 	}
-	return trashcall.Cycle{KeepTrash: true, PurgeThrough: newest}, items, err
+	return logservice.Cycle{KeepTrash: true, PurgeThrough: newest}, items, err
 }
 
 func itemsText(items uint64) string { return output.Plural(int(items), "item") }
@@ -109,7 +109,7 @@ type gcStarted struct {
 }
 
 // startGC is given the number of items that the cycle removes from the trash.
-func startGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cycle trashcall.Cycle, items uint64) error {
+func startGC(ctx context.Context, cmd *cobra.Command, c logservice.Collector, cycle logservice.Cycle, items uint64) error {
 	if err := c.StartCycle(ctx, cycle); err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ type Report struct {
 	PurgedItems    uint64  `json:"purged_items"`
 }
 
-func runGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cycle trashcall.Cycle) error {
+func runGC(ctx context.Context, cmd *cobra.Command, c logservice.Collector, cycle logservice.Cycle) error {
 	start, progress := time.Now(), output.NewProgress(cmd)
 	progress.Say("compacting and collecting")
 	r, err := c.RunCycle(ctx, cycle)
@@ -191,7 +191,7 @@ type Plan struct {
 }
 
 // planGC prints each object as it comes, so that a list of any length takes no memory. For items, see startGC.
-func planGC(ctx context.Context, cmd *cobra.Command, c trashcall.Collector, cycle trashcall.Cycle, items uint64) error {
+func planGC(ctx context.Context, cmd *cobra.Command, c logservice.Collector, cycle logservice.Cycle, items uint64) error {
 	p, err := c.PlanCycle(ctx, cycle, func(o wpd.Garbage) error {
 		return output.Result(cmd, garbageJSON(o), func(w io.Writer, ink output.Ink) error {
 			_, err := fmt.Fprintf(w, "%9s  %s  %s\n", output.Size(int64(o.Bytes)), o.Key, ink.Dim(o.Reason))

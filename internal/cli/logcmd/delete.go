@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/warn"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -108,7 +108,7 @@ func trimLog(ctx context.Context, cmd *cobra.Command, a *client.Admin, log *wpd.
 	if err := preview.Confirm(ctx, what, "yes"); err != nil {
 		return err
 	}
-	if err := trashcall.TrimAndKeep(ctx, log, lsn); err != nil {
+	if err := logservice.TrimAndKeep(ctx, log, lsn); err != nil {
 		return err
 	}
 	defer preview.SayUndo()

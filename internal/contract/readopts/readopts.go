@@ -1,5 +1,4 @@
-// Package readopts has what this module's own readers need beyond the public API: further options
-// for a wpd.Reader, and the Planner of a node's streams.
+// Package readopts has the options of a wpd.Reader, including those that only this module can set.
 package readopts
 
 import (

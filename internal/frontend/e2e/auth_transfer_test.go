@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -218,7 +218,7 @@ func TestTransferCutOffNeverCounts(t *testing.T) {
 		require.ErrorContains(t, err, "lacks the permission append")
 
 		stalled := begin(p.ctx)
-		time.Sleep(transfer.StallTimeout + time.Second)
+		time.Sleep(logservice.TransferStallTimeout + time.Second)
 		_, err = stalled.finish()
 		require.ErrorAs(t, err, new(*api.BusyError))
 

@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -16,12 +16,12 @@ import (
 // transferRoutes serves snapshots and values as plain bodies.
 type transferRoutes struct {
 	server    *Server
-	transfers transfer.Service
+	transfers logservice.Transfers
 	snapshots api.Snapshots
 }
 
 // HandleTransfers adds the routes of snapshots and values.
-func (s *Server) HandleTransfers(transfers transfer.Service, snapshots api.Snapshots) {
+func (s *Server) HandleTransfers(transfers logservice.Transfers, snapshots api.Snapshots) {
 	x := transferRoutes{s, transfers, snapshots}
 	s.Handle("PUT /v1/snapshot/{name...}", x.putSnapshot, ifWriter)
 	s.Handle("GET /v1/snapshot/{name...}", x.getSnapshot)
@@ -44,8 +44,8 @@ func (x transferRoutes) find(r *http.Request, check func(context.Context, stream
 	return found, err
 }
 
-func (st stream) transferCall(r *http.Request) transfer.Call {
-	return transfer.Call{Log: st.ID, Name: st.name, Client: pacerOf(r.Context())}
+func (st stream) transferCall(r *http.Request) logservice.Transfer {
+	return logservice.Transfer{Log: st.ID, Name: st.name, Client: pacerOf(r.Context())}
 }
 
 // lifeIn reads the parameter life. It is zero if that is absent.

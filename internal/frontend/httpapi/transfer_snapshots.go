@@ -13,7 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -42,7 +42,7 @@ func (x transferRoutes) putSnapshot(w http.ResponseWriter, r *http.Request) erro
 	if err != nil {
 		return err
 	}
-	upload := transfer.SnapshotUpload{Keep: int(min(keep, math.MaxInt32)), Trim: trim, Metadata: query.Get("metadata"), Data: body}
+	upload := logservice.SnapshotUpload{Keep: int(min(keep, math.MaxInt32)), Trim: trim, Metadata: query.Get("metadata"), Data: body}
 	st, err := x.find(r, func(ctx context.Context, st stream) (err error) {
 		if upload.Generation, err = st.writerGeneration(r.Header); err != nil {
 			return err

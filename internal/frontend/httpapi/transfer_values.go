@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
@@ -46,7 +46,7 @@ func (x transferRoutes) postValue(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	v := &valuePost{server: x.server, stream: st, post: post}
-	value, err := x.transfers.AppendValue(r.Context(), st.transferCall(r), transfer.ValueUpload{
+	value, err := x.transfers.AppendValue(r.Context(), st.transferCall(r), logservice.ValueUpload{
 		Generation: post.Generation, IfTail: post.IfTail, Data: body, Check: v.check, Append: v.append,
 	})
 	return v.answer(w, value, body.explain(err))
@@ -103,7 +103,7 @@ func (v *valuePost) check(ctx context.Context) error {
 }
 
 // answer writes the response, unless it returns an error.
-func (v *valuePost) answer(w http.ResponseWriter, value transfer.Value, err error) error {
+func (v *valuePost) answer(w http.ResponseWriter, value logservice.Value, err error) error {
 	if moved, ok := errors.AsType[*api.TailError](err); ok {
 		return answerPost(w, v.stream, v.post, streams.Result{Verdict: streams.TailMoved, Tail: moved.Tail})
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -34,7 +34,7 @@ var errOtherWriter = Errorf(http.StatusGone, "%s belongs to another stream, for 
 type Writers interface {
 	OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error)
 	api.FencedTrimmer
-	fencing.Checker
+	logservice.FenceChecker
 }
 
 type writerRoutes struct {
@@ -84,7 +84,7 @@ func (x writerRoutes) check(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		result, err := x.writers.CheckFences(ctx, []fencing.Claim{{Log: st.ID, Generation: generation}}, true)
+		result, err := x.writers.CheckFences(ctx, []logservice.Claim{{Log: st.ID, Generation: generation}}, true)
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -26,7 +26,7 @@ const readerBytes = 5 << 10
 // plannedStream is a stream of this node's log service.
 type plannedStream interface {
 	api.Stream
-	readopts.Planner
+	logservice.Planner
 }
 
 // partitionReader reads one log for one connection.
@@ -39,8 +39,8 @@ type partitionReader struct {
 
 	committed bool
 
-	stream plannedStream // nil: not opened yet
-	slice  readopts.Next // as of the last plan
+	stream plannedStream        // nil: not opened yet
+	slice  logservice.NextSlice // as of the last plan
 	ended  bool
 	err    error
 
@@ -76,7 +76,7 @@ func (r *partitionReader) plan(ctx context.Context) (ready bool) {
 		r.open(ctx)
 	}
 	r.batches = nil
-	r.slice = readopts.Next{Ready: true}
+	r.slice = logservice.NextSlice{Ready: true}
 	if r.err == nil && !r.done() {
 		r.slice = r.stream.Plan(ctx, r.owner, r.next)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/transfer"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
@@ -41,23 +41,23 @@ type Logs interface {
 	Limits(log fragment.LogID) (fragment.Limits, error)
 }
 
-// service implements transfer.Service. The rule of the front end's call has allowed the log. Safe for concurrent use.
+// service implements logservice.Transfers. The rule of the front end's call has allowed the log. Safe for concurrent use.
 type service struct {
 	logs    Logs
-	library transfer.Service
+	library logservice.Transfers
 	buffers *listenerbudget.Pool
 }
 
 // New returns the transfers of a node with a memory limit; 0: it has none. They need no closing.
-func New(logs Logs, memoryLimit int64) transfer.Service {
+func New(logs Logs, memoryLimit int64) logservice.Transfers {
 	memory := int64(memoryMax)
 	if memoryLimit > 0 {
 		memory = min(max(memoryLimit/16, memoryMin), memoryMax)
 	}
-	return &service{logs: logs, library: transfer.Library(logs, int(memory/2)), buffers: listenerbudget.NewPool(memory/2, listenerbudget.Exact)}
+	return &service{logs: logs, library: logservice.Library(logs, int(memory/2)), buffers: listenerbudget.NewPool(memory/2, listenerbudget.Exact)}
 }
 
-func (s *service) SaveSnapshot(ctx context.Context, c transfer.Call, u transfer.SnapshotUpload) (api.SnapshotInfo, error) {
+func (s *service) SaveSnapshot(ctx context.Context, c logservice.Transfer, u logservice.SnapshotUpload) (api.SnapshotInfo, error) {
 	if err := auth.From(ctx).AllowID(ctx, auth.Append, c.Log); err != nil {
 		return api.SnapshotInfo{}, err
 	}
@@ -71,15 +71,15 @@ func (s *service) SaveSnapshot(ctx context.Context, c transfer.Call, u transfer.
 	return info, forClient(err)
 }
 
-func (s *service) AppendValue(ctx context.Context, c transfer.Call, u transfer.ValueUpload) (transfer.Value, error) {
+func (s *service) AppendValue(ctx context.Context, c logservice.Transfer, u logservice.ValueUpload) (logservice.Value, error) {
 	limits, err := s.logs.Limits(c.Log)
 	if err != nil {
-		return transfer.Value{}, err
+		return logservice.Value{}, err
 	}
 	// A value is buffered until it is known to be larger than an entry.
 	hold, err := s.admit(ctx, c, 0, max(bufferBytes, 2*limits.EntryBytesMax))
 	if err != nil {
-		return transfer.Value{}, err
+		return logservice.Value{}, err
 	}
 	defer hold.Release()
 	u.Data = &upload{ctx: ctx, log: c.Log, data: u.Data}
@@ -87,7 +87,7 @@ func (s *service) AppendValue(ctx context.Context, c transfer.Call, u transfer.V
 	return value, forClient(err)
 }
 
-func (s *service) OpenSnapshot(ctx context.Context, c transfer.Call, id fragment.LogID) (api.SnapshotInfo, io.ReadCloser, error) {
+func (s *service) OpenSnapshot(ctx context.Context, c logservice.Transfer, id fragment.LogID) (api.SnapshotInfo, io.ReadCloser, error) {
 	hold, err := s.admit(ctx, c, 0, bufferBytes)
 	if err != nil {
 		return api.SnapshotInfo{}, nil, err
@@ -100,10 +100,10 @@ func (s *service) OpenSnapshot(ctx context.Context, c transfer.Call, id fragment
 	return info, snapshotDownload{&download{ctx: ctx, data: data, hold: hold}, c.Log}, nil
 }
 
-func (s *service) OpenValue(ctx context.Context, c transfer.Call, lsn fragment.LSN) (transfer.Value, io.ReadCloser, error) {
+func (s *service) OpenValue(ctx context.Context, c logservice.Transfer, lsn fragment.LSN) (logservice.Value, io.ReadCloser, error) {
 	hold, err := s.admit(ctx, c, lsn+1, bufferBytes)
 	if err != nil {
-		return transfer.Value{}, nil, err
+		return logservice.Value{}, nil, err
 	}
 	value, data, err := s.library.OpenValue(ctx, c, lsn)
 	if err != nil {
@@ -114,7 +114,7 @@ func (s *service) OpenValue(ctx context.Context, c transfer.Call, lsn fragment.L
 }
 
 // admit takes the memory of a transfer that relies on the entries before next.
-func (s *service) admit(ctx context.Context, c transfer.Call, next fragment.LSN, bytes int) (*listenerbudget.Hold, error) {
+func (s *service) admit(ctx context.Context, c logservice.Transfer, next fragment.LSN, bytes int) (*listenerbudget.Hold, error) {
 	if err := s.checkPosition(ctx, c, next); err != nil {
 		return nil, forClient(err)
 	}
@@ -126,7 +126,7 @@ func (s *service) admit(ctx context.Context, c transfer.Call, next fragment.LSN,
 
 // checkPosition fails if a restore has lost entries before next since the client read them. One check is enough,
 // because no node outlives its incarnation.
-func (s *service) checkPosition(ctx context.Context, c transfer.Call, next fragment.LSN) error {
+func (s *service) checkPosition(ctx context.Context, c logservice.Transfer, next fragment.LSN) error {
 	if c.Incarnation == 0 || next == 0 {
 		return nil
 	}

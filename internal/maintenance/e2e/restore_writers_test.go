@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -152,7 +152,7 @@ func TestStateBeforeATrimHasItsProducersUnderLoad(t *testing.T) {
 	inRestoreWorld(t, 3, func(w *restoreWorld) {
 		l := w.create("log", wpd.LogConfig{})
 		w.appendAs(l, "p", 3)
-		require.NoError(w, trashcall.TrimAndKeep(w.Context(), l, 3))
+		require.NoError(w, logservice.TrimAndKeep(w.Context(), l, 3))
 		var stop atomic.Bool
 		ended := make(chan error)
 		writer := value(l.Writer(w.Context(), wpd.ProducerID("p")))
@@ -229,7 +229,7 @@ func TestTrashRestorePausesTheSizeLimitOfALogThatLivedOn(t *testing.T) {
 	inRestoreWorld(t, 1, func(w *restoreWorld) {
 		l := w.create("ring", wpd.LogConfig{RetentionBytes: 1})
 		w.append("ring", 1)
-		require.NoError(w, trashcall.TrimAndKeep(w.Context(), l, 2))
+		require.NoError(w, logservice.TrimAndKeep(w.Context(), l, 2))
 		w.append("ring", 5)
 		restored := value(w.Client().RestoreTrash(w.Context(), wpd.TrashRestore{Name: "ring", As: "before"}))
 		require.Contains(w, fmt.Sprint(restored.Warnings), "wpd gc resume --retention before")
@@ -250,7 +250,7 @@ func TestInterruptedTrashRestoreIsFinishedBeforeItsItemGoes(t *testing.T) {
 		"expiry": func(w *restoreWorld) error {
 			require.NoError(w, w.Client().SetTrashWindow(w.Context(), time.Second))
 			time.Sleep(2 * time.Second)
-			return errorOf(w.Client().RunGC(trashcall.WithCycle(w.Context(), trashcall.Cycle{KeepTrash: true})))
+			return errorOf(w.Client().RunGC(logservice.WithCycle(w.Context(), logservice.Cycle{KeepTrash: true})))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -100,21 +100,21 @@ func TestRequestsReachTheTrash(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				w, ctx := newTrashWorld(t), t.Context()
-				logs := trashcall.LogsOf(service(w))
+				logs := logservice.LogsOf(service(w))
 				for keep, items := range map[bool]int{false: 0, true: 1} {
 					log := w.newLog()
-					require.NoError(t, logs.TrimLog(ctx, trashcall.Trim{Log: log.ID(), Before: 2, Keep: keep}))
+					require.NoError(t, logs.TrimLog(ctx, logservice.Trim{Log: log.ID(), Before: 2, Keep: keep}))
 					require.Len(t, w.trashed(log.Name()), items)
 
 					log = w.newLog()
-					first, err := logs.TrimLogByTime(ctx, trashcall.TrimByTime{Log: log.ID(), Before: fragment.Micros(time.Now().UnixMicro()), Keep: keep})
+					first, err := logs.TrimLogByTime(ctx, logservice.TrimByTime{Log: log.ID(), Before: fragment.Micros(time.Now().UnixMicro()), Keep: keep})
 					require.NoError(t, err)
 					require.EqualValues(t, 2, first)
 					require.Len(t, w.trashed(log.Name()), items)
 				}
 
 				log := w.newLog()
-				require.NoError(t, logs.DeleteLog(ctx, trashcall.Delete{Log: log.ID(), Owner: "ann"}))
+				require.NoError(t, logs.DeleteLog(ctx, logservice.Delete{Log: log.ID(), Owner: "ann"}))
 				items := w.trashed(log.Name())
 				require.Len(t, items, 1)
 				require.Equal(t, "ann", items[0].By)
@@ -137,11 +137,11 @@ func TestCyclesPurgeOnlyWhatTheRequestSays(t *testing.T) {
 				for range 3 {
 					log, err := c.Log(ctx, w.newLog().Name())
 					require.NoError(t, err)
-					require.NoError(t, trashcall.TrimAndKeep(ctx, log, 2))
+					require.NoError(t, logservice.TrimAndKeep(ctx, log, 2))
 				}
 				items := w.trashed("")
 				require.Len(t, items, 3)
-				collector, err := trashcall.CollectorOfClient(c)
+				collector, err := logservice.CollectorOfClient(c)
 				require.NoError(t, err)
 
 				purging, err := c.PlanGC(ctx, nil)
@@ -149,7 +149,7 @@ func TestCyclesPurgeOnlyWhatTheRequestSays(t *testing.T) {
 				keeping, err := c.PlanGC(wpd.KeepTrash(ctx), nil)
 				require.NoError(t, err)
 				require.Less(t, keeping.Bytes-keeping.CopiedBytes, purging.Bytes-purging.CopiedBytes)
-				requested, err := collector.PlanCycle(ctx, trashcall.Cycle{KeepTrash: true}, nil)
+				requested, err := collector.PlanCycle(ctx, logservice.Cycle{KeepTrash: true}, nil)
 				require.NoError(t, err)
 				require.Equal(t, keeping, requested)
 
@@ -158,9 +158,9 @@ func TestCyclesPurgeOnlyWhatTheRequestSays(t *testing.T) {
 				require.NoError(t, err)
 				require.Len(t, w.trashed(""), 3)
 
-				require.NoError(t, collector.StartCycle(ctx, trashcall.Cycle{KeepTrash: true, PurgeThrough: items[0].ID}))
+				require.NoError(t, collector.StartCycle(ctx, logservice.Cycle{KeepTrash: true, PurgeThrough: items[0].ID}))
 				require.Len(t, w.trashed(""), 2)
-				_, err = collector.RunCycle(ctx, trashcall.Cycle{KeepTrash: true, PurgeThrough: items[1].ID})
+				_, err = collector.RunCycle(ctx, logservice.Cycle{KeepTrash: true, PurgeThrough: items[1].ID})
 				require.NoError(t, err)
 				require.Len(t, w.trashed(""), 1)
 				_, err = c.RunGC(ctx)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
@@ -38,7 +38,7 @@ func (s *Service) cleanerJob(wake <-chan struct{}) jobs.Job {
 			return context.Cause(ctx)
 		},
 		Round: func(ctx context.Context) {
-			err := s.clean(ctx, &Report{}, trashcall.Cycle{}, false)
+			err := s.clean(ctx, &Report{}, logservice.Cycle{}, false)
 			if err != nil && ctx.Err() == nil && time.Since(warned) >= s.cfg.Interval {
 				warned = time.Now()
 				s.cfg.Logger.Warn("garbage collection", "err", err)
@@ -48,7 +48,7 @@ func (s *Service) cleanerJob(wake <-chan struct{}) jobs.Job {
 }
 
 // clean runs the Cleaner. If the disk is short, it frees what that has replaced at once. The caller must not have the turn.
-func (s *Service) clean(ctx context.Context, r *Report, cycle trashcall.Cycle, eager bool) error {
+func (s *Service) clean(ctx context.Context, r *Report, cycle logservice.Cycle, eager bool) error {
 	if s.cfg.Cleaner == nil {
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 )
 
@@ -60,7 +60,7 @@ func (s *Service) collectPending(ctx context.Context, r *Report) error {
 }
 
 // cleanAndFree is the cycle that an operator asks for. Other cycles can run while it cleans.
-func (s *Service) cleanAndFree(ctx context.Context, r *Report, cycle trashcall.Cycle) error {
+func (s *Service) cleanAndFree(ctx context.Context, r *Report, cycle logservice.Cycle) error {
 	var noRoom error
 	if s.needsRoom() {
 		noRoom = s.makeRoomInTurn(ctx, r, cycle)

@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
@@ -18,7 +18,7 @@ import (
 // whole cycle that change only them. plan returns the trims of retention; they count even if it
 // fails for some logs. Unless purge is nil, the copy loses the items of the trash that EmptyTrash and that cycle
 // would remove. Forecast proposes nothing. Errors: *fsm.LevelError.
-func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge *trashcall.Cycle) (survey.Source, error) {
+func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge *logservice.Cycle) (survey.Source, error) {
 	if err := s.Confirm(ctx); err != nil {
 		return survey.Source{}, err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 )
@@ -139,7 +139,7 @@ func (s *Service) roomDue(rested time.Duration) bool {
 }
 
 // withRoom returns a cycle that makes room first if space is short, or as soon as it turns out to be.
-func (s *Service) withRoom(cycle trashcall.Cycle, steps func(context.Context, *Report) error) func(context.Context, *Report) error {
+func (s *Service) withRoom(cycle logservice.Cycle, steps func(context.Context, *Report) error) func(context.Context, *Report) error {
 	return func(ctx context.Context, r *Report) error {
 		needsRoom := func(err error) bool {
 			return (errors.Is(err, reserve.ErrFull) || s.needsRoom()) && s.unlessPaused() == nil
@@ -162,7 +162,7 @@ func (s *Service) withRoom(cycle trashcall.Cycle, steps func(context.Context, *R
 }
 
 // makeRoomInTurn is makeRoom for a caller that does not hold the turn.
-func (s *Service) makeRoomInTurn(ctx context.Context, r *Report, cycle trashcall.Cycle) error {
+func (s *Service) makeRoomInTurn(ctx context.Context, r *Report, cycle logservice.Cycle) error {
 	return s.inTurn(ctx, r, func(ctx context.Context, r *Report) error { return s.makeRoom(ctx, r, cycle) })
 }
 
@@ -172,7 +172,7 @@ func (s *Service) makeRoomInTurn(ctx context.Context, r *Report, cycle trashcall
 //
 // When nothing else is left to delete, it purges the trash from its oldest item on. It takes twice as many
 // items each time, so that it loses few more than it must, and needs few rounds.
-func (s *Service) makeRoom(ctx context.Context, r *Report, cycle trashcall.Cycle) error {
+func (s *Service) makeRoom(ctx context.Context, r *Report, cycle logservice.Cycle) error {
 	atOnce := 1
 	for {
 		// Read first, so that a deletion which comes too late for this round wakes the next cycle.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -21,7 +21,7 @@ func TestDeletionAtAnyMomentWakesTheCollector(t *testing.T) {
 			disk := &diskOfFragments{most: 1}
 			w, s, logs := withTrash(t, 2, Config{Space: disk})
 			disk.w = w
-			_, err := s.Collect(t.Context(), trashcall.Cycle{})
+			_, err := s.Collect(t.Context(), logservice.Cycle{})
 			require.ErrorIs(t, err, errDiskFull)
 
 			var commands atomic.Int32

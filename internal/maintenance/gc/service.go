@@ -32,7 +32,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
@@ -165,7 +165,7 @@ func (s *Service) Jobs() []jobs.Job {
 			if s.require() != nil {
 				return
 			}
-			err := s.inTurn(ctx, &Report{}, s.withRoom(trashcall.Cycle{}, s.background))
+			err := s.inTurn(ctx, &Report{}, s.withRoom(logservice.Cycle{}, s.background))
 			s.record(ctx, err)
 			if err != nil && ctx.Err() == nil {
 				s.cfg.Logger.Warn("garbage collection", "err", adviseQuota(err))
@@ -184,7 +184,7 @@ func (s *Service) Jobs() []jobs.Job {
 // Collect does a whole cycle for the whole cluster now, and returns when the space is free. It leaves the items
 // of the trash that are within the window, unless the disk is full and cycle.KeepTrash is not set; see EmptyTrash.
 // Errors: *fsm.LevelError, ErrPaused, and what went wrong on the way; the report is valid then too.
-func (s *Service) Collect(ctx context.Context, cycle trashcall.Cycle) (Report, error) {
+func (s *Service) Collect(ctx context.Context, cycle logservice.Cycle) (Report, error) {
 	if err := s.CanCollect(ctx); err != nil {
 		return Report{}, s.recordIfFull(ctx, err)
 	}

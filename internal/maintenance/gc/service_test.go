@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -78,10 +78,10 @@ func TestPauseStopsASweep(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w, s, a := sealed(t, Config{DeletesPerSec: 1})
 		time.AfterFunc(4500*time.Millisecond, func() { w.Must(fsm.NewPauseCollection(true)) })
-		r, err := s.Collect(t.Context(), trashcall.Cycle{})
+		r, err := s.Collect(t.Context(), logservice.Cycle{})
 		require.ErrorIs(t, err, ErrPaused)
 		require.EqualValues(t, 5, r.Deleted.Objects, "one per second")
-		_, err = s.Collect(t.Context(), trashcall.Cycle{})
+		_, err = s.Collect(t.Context(), logservice.Cycle{})
 		require.ErrorIs(t, err, ErrPaused)
 
 		w.Trim(a, 15)
@@ -106,7 +106,7 @@ func TestNothingIsDeletedOnceARecoveryHasBegun(t *testing.T) {
 		}
 		return nil
 	})
-	_, err := s.Collect(t.Context(), trashcall.Cycle{})
+	_, err := s.Collect(t.Context(), logservice.Cycle{})
 	require.ErrorContains(t, err, fragment.IncarnationKey(2))
 	require.Zero(t, w.Faults.Count(blobtest.Delete))
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
@@ -16,7 +16,7 @@ import (
 
 // EmptyTrash removes all items of the trash before a cycle that an operator asks for, and returns their number.
 // It removes none if Collect would refuse to begin, and leaves those that the cycle keeps.
-func (s *Service) EmptyTrash(ctx context.Context, cycle trashcall.Cycle) (uint64, error) {
+func (s *Service) EmptyTrash(ctx context.Context, cycle logservice.Cycle) (uint64, error) {
 	if err := s.CanCollect(ctx); err != nil {
 		return 0, s.recordIfFull(ctx, err)
 	}
@@ -78,7 +78,7 @@ func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
 
 // purgeForRoom removes the oldest items because the disk is short, at most so many. It returns their number.
 // The items of unfinished restores go last.
-func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle trashcall.Cycle, most int) (int, error) {
+func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle logservice.Cycle, most int) (int, error) {
 	items := s.trashItems()
 	if len(items) == 0 || cycle.KeepTrash || s.unlessPaused() != nil {
 		return 0, nil
@@ -126,7 +126,7 @@ func (s *Service) Trash() (items uint64, window time.Duration) {
 }
 
 // forecastPurge removes the items from a private copy of the metadata that an operator's cycle would remove.
-func forecastPurge(private *fsm.State, cycle trashcall.Cycle) error {
+func forecastPurge(private *fsm.State, cycle logservice.Cycle) error {
 	items := slices.Collect(private.Trash())
 	if cycle.KeepTrash {
 		items = expiredTrash(private)

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -87,19 +87,19 @@ func TestOnlyEmptyTrashPurgesEarly(t *testing.T) {
 		deleteToTrash(w, logs[0])
 		time.Sleep(day)
 		deleteToTrash(w, logs[1])
-		r, err := s.Collect(t.Context(), trashcall.Cycle{})
+		r, err := s.Collect(t.Context(), logservice.Cycle{})
 		require.NoError(t, err)
 		require.EqualValues(t, 1, r.PurgedItems)
 
 		require.NoError(t, s.SetPaused(t.Context(), true))
-		_, err = s.EmptyTrash(t.Context(), trashcall.Cycle{})
+		_, err = s.EmptyTrash(t.Context(), logservice.Cycle{})
 		require.ErrorIs(t, err, ErrPaused)
 		require.NoError(t, s.SetPaused(t.Context(), false))
-		_, err = s.EmptyTrash(t.Context(), trashcall.Cycle{KeepTrash: true})
+		_, err = s.EmptyTrash(t.Context(), logservice.Cycle{KeepTrash: true})
 		require.NoError(t, err)
 		require.Equal(t, logs[1:2], logsInTrash(s))
 
-		purged, err := s.EmptyTrash(t.Context(), trashcall.Cycle{})
+		purged, err := s.EmptyTrash(t.Context(), logservice.Cycle{})
 		require.NoError(t, err)
 		require.EqualValues(t, 1, purged)
 	})
@@ -132,10 +132,10 @@ func TestFullDiskPurgesTheOldestItems(t *testing.T) {
 		disk.w = w
 		deleteToTrash(w, logs...)
 
-		_, err := s.Collect(t.Context(), trashcall.Cycle{KeepTrash: true})
+		_, err := s.Collect(t.Context(), logservice.Cycle{KeepTrash: true})
 		require.ErrorIs(t, err, errDiskFull)
 		refuse := w.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Before: blobtest.ErrFault})
-		_, err = s.Collect(t.Context(), trashcall.Cycle{})
+		_, err = s.Collect(t.Context(), logservice.Cycle{})
 		require.ErrorContains(t, err, blobtest.ErrFault.Error())
 		require.Equal(t, logs, logsInTrash(s), "a purge that can free nothing is not made")
 		refuse.Remove()

@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/service/cursors"
@@ -158,16 +158,16 @@ func nothing() *logv1.PreviewChangeResponse {
 
 // Trim previews api.Service.Trim.
 func (s *Service) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) (*logv1.PreviewChangeResponse, error) {
-	return s.TrimLog(ctx, trashcall.TrimFrom(ctx, log, before))
+	return s.TrimLog(ctx, logservice.TrimFrom(ctx, log, before))
 }
 
 // TrimByTime previews api.Retention.TrimBefore.
 func (s *Service) TrimByTime(ctx context.Context, log fragment.LogID, before fragment.Micros) (*logv1.PreviewChangeResponse, error) {
-	return s.TrimLogByTime(ctx, trashcall.TrimByTimeFrom(ctx, log, before))
+	return s.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, before))
 }
 
-// TrimLog previews that call of trashcall.Logs.
-func (s *Service) TrimLog(ctx context.Context, r trashcall.Trim) (*logv1.PreviewChangeResponse, error) {
+// TrimLog previews that call of logservice.Removals.
+func (s *Service) TrimLog(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
 		return nil, err
@@ -175,8 +175,8 @@ func (s *Service) TrimLog(ctx context.Context, r trashcall.Trim) (*logv1.Preview
 	return s.trim(ctx, t, r.Before, r.Keep)
 }
 
-// TrimLogByTime previews that call of trashcall.Logs.
-func (s *Service) TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (*logv1.PreviewChangeResponse, error) {
+// TrimLogByTime previews that call of logservice.Removals.
+func (s *Service) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
 		return nil, err

@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/conditional"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -23,18 +23,18 @@ const appendIfTimeout = 30 * time.Second
 var errNotEncrypted = fmt.Errorf("%w: only a new log can be encrypted", api.ErrInvalid)
 
 var (
-	_ conditional.Appender      = (*Router)(nil)
-	_ conditional.NamedAppender = (*Router)(nil)
+	_ logservice.Appender      = (*Router)(nil)
+	_ logservice.NamedAppender = (*Router)(nil)
 )
 
-// AppendIf implements conditional.Appender.
-func (s *Router) AppendIf(ctx context.Context, r conditional.Request) (api.Ack, error) {
+// AppendIf implements logservice.Appender.
+func (s *Router) AppendIf(ctx context.Context, r logservice.Conditional) (api.Ack, error) {
 	_, ack, err := s.AppendIfNamed(ctx, r)
 	return ack, err
 }
 
-// AppendIfNamed implements conditional.NamedAppender. The entries go to the log's writer as a post without a producer.
-func (s *Router) AppendIfNamed(ctx context.Context, r conditional.Request) (_ fragment.LogID, ack api.Ack, err error) {
+// AppendIfNamed implements logservice.NamedAppender. The entries go to the log's writer as a post without a producer.
+func (s *Router) AppendIfNamed(ctx context.Context, r logservice.Conditional) (_ fragment.LogID, ack api.Ack, err error) {
 	if err := r.Check(); err != nil {
 		return 0, api.Ack{}, err
 	}
@@ -43,7 +43,7 @@ func (s *Router) AppendIfNamed(ctx context.Context, r conditional.Request) (_ fr
 	if _, err := s.AwaitLocal(ctx); err != nil {
 		return 0, api.Ack{}, err
 	}
-	a := &conditionalAppend{Request: r, router: s, post: postOf(r)}
+	a := &conditionalAppend{Conditional: r, router: s, post: postOf(r)}
 	policy := logcall.RepeatablePost
 	err = policy.Do(func(int) (err error) {
 		ack, err = a.try(ctx)
@@ -56,14 +56,14 @@ func (s *Router) AppendIfNamed(ctx context.Context, r conditional.Request) (_ fr
 	})
 	switch {
 	case a.doubt:
-		err = conditional.AfterDoubt(err)
+		err = logservice.AfterDoubt(err)
 	case errors.Is(err, api.ErrMoved), errors.Is(err, api.ErrUncertain): // only the log's creation can be uncertain
 		err = fmt.Errorf("%w: this call has appended nothing: %v", api.ErrUnavailable, err)
 	}
 	return a.log, ack, s.Explain(err)
 }
 
-func postOf(r conditional.Request) *streams.Post {
+func postOf(r logservice.Conditional) *streams.Post {
 	p := &streams.Post{IfTail: r.IfTail}
 	for i := range r.Entries {
 		e := r.Stored(i)
@@ -75,7 +75,7 @@ func postOf(r conditional.Request) *streams.Post {
 
 // conditionalAppend is one call of AppendIf.
 type conditionalAppend struct {
-	conditional.Request
+	logservice.Conditional
 	router *Router
 	post   *streams.Post
 	log    fragment.LogID // of the last attempt
@@ -149,8 +149,8 @@ func (a *conditionalAppend) findOrCreate(ctx context.Context) (fragment.LogID, e
 		level = st.Cluster().Feature
 		_, known = st.FindLog(a.Name)
 	})
-	if level < conditional.Level {
-		return 0, &api.LevelError{Need: conditional.Level, Have: max(level, 1)}
+	if level < logservice.LevelConditional {
+		return 0, &api.LevelError{Need: logservice.LevelConditional, Have: max(level, 1)}
 	}
 	// Lookup confirms that a name is free, which takes a stateless node a read of the bucket. The commit does that too.
 	if !known && a.Creates() && s.single() {
@@ -180,7 +180,7 @@ func (a *conditionalAppend) create(ctx context.Context) (fragment.LogID, error) 
 		return 0, err
 	}
 	logs := a.router.logs
-	log, err := logs.Streams().(conditional.Creator).CreateAttached(ctx, a.Name, *a.Create)
+	log, err := logs.Streams().(logservice.Creator).CreateAttached(ctx, a.Name, *a.Create)
 	if errors.Is(err, api.ErrExists) {
 		return logs.Lookup(ctx, a.Name)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
@@ -67,7 +67,7 @@ func (s *Router) Configure(ctx context.Context, log fragment.LogID, version uint
 
 // Trim implements api.Service.
 func (s *Router) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error {
-	return s.TrimLog(ctx, trashcall.TrimFrom(ctx, log, before))
+	return s.TrimLog(ctx, logservice.TrimFrom(ctx, log, before))
 }
 
 // Tail implements api.Service.
@@ -137,7 +137,7 @@ func (s *Router) Limits(log fragment.LogID) (fragment.Limits, error) {
 }
 
 // deleteAtWriter has the writer delete a log, so that it acknowledges nothing to a log that is gone.
-func (s *Router) deleteAtWriter(ctx context.Context, r trashcall.Delete) error {
+func (s *Router) deleteAtWriter(ctx context.Context, r logservice.Delete) error {
 	var unknown error // of an earlier try, which may have deleted the log
 	err := s.atWriter(ctx, r.Log, true, func(ctx context.Context, l writer) error {
 		err := trashCallsOf(l).DeleteLog(ctx, r)
@@ -158,11 +158,11 @@ func (s *Router) deleteAtWriter(ctx context.Context, r trashcall.Delete) error {
 
 // Erase implements api.Eraser.
 func (s *Router) Erase(ctx context.Context, log fragment.LogID) error {
-	return s.EraseLog(ctx, trashcall.DeleteFrom(ctx, log))
+	return s.EraseLog(ctx, logservice.DeleteFrom(ctx, log))
 }
 
-// EraseLog implements trashcall.Eraser.
-func (s *Router) EraseLog(ctx context.Context, r trashcall.Delete) (outcome error) {
+// EraseLog implements logservice.Eraser.
+func (s *Router) EraseLog(ctx context.Context, r logservice.Delete) (outcome error) {
 	defer s.logOutcome(ctx, r.Log, changelog.Erased)(&outcome)
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
 		return nothing{}, l.EraseAfter(ctx, r.Log, func() error { return s.DeleteLog(ctx, r) })
@@ -250,5 +250,5 @@ func (s *Router) ReleaseHold(ctx context.Context, log fragment.LogID, name strin
 
 // TrimBefore implements api.Retention.
 func (s *Router) TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
-	return s.TrimLogByTime(ctx, trashcall.TrimByTimeFrom(ctx, log, t))
+	return s.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, t))
 }

@@ -7,41 +7,41 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ fencing.Checker = (*Router)(nil)
+var _ logservice.FenceChecker = (*Router)(nil)
 
 // fenceWait bounds each wait of a check that needs no confirmation. One slow log or node then does not keep
 // a client from learning of its other Writers.
 const fenceWait = 400 * time.Millisecond
 
-// CheckFences implements fencing.Checker. Every node's metadata have the logs and their generations. Only a log's
+// CheckFences implements logservice.FenceChecker. Every node's metadata have the logs and their generations. Only a log's
 // writer has the epochs of its producers.
-func (s *Router) CheckFences(ctx context.Context, claims []fencing.Claim, confirm bool) (fencing.Result, error) {
+func (s *Router) CheckFences(ctx context.Context, claims []logservice.Claim, confirm bool) (logservice.ClaimResults, error) {
 	logs, err := s.AwaitLocal(ctx)
 	if err != nil {
-		return fencing.Result{}, err
+		return logservice.ClaimResults{}, err
 	}
 	if err := logs.Err(); err != nil {
-		return fencing.Result{}, fmt.Errorf("%w: the node has failed: %w", api.ErrClosed, err)
+		return logservice.ClaimResults{}, fmt.Errorf("%w: the node has failed: %w", api.ErrClosed, err)
 	}
 	if confirm {
 		return s.confirmFences(ctx, logs, claims)
 	}
 	if err := s.requireRecent(ctx); err != nil {
-		return fencing.Result{}, err
+		return logservice.ClaimResults{}, err
 	}
 	limited, cancel := context.WithTimeout(ctx, fenceWait)
 	defer cancel()
 	result := s.checkClaims(limited, logs, claims, false)
 
-	var doubtful fencing.Subset
+	var doubtful logservice.ClaimSubset
 	for i, err := range result.Errors {
-		if fencing.MayBeLag(err) {
+		if logservice.ClaimMayLag(err) {
 			doubtful.Add(i, claims[i])
 		}
 	}
@@ -66,23 +66,23 @@ func (s *Router) confirmWithin(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := s.meta.Confirm(ctx); err != nil {
-		return fencing.Unanswered(fmt.Errorf("ask the leader: %w", err))
+		return logservice.ClaimUnanswered(fmt.Errorf("ask the leader: %w", err))
 	}
 	return nil
 }
 
-func (s *Router) confirmFences(ctx context.Context, logs *wal.Service, claims []fencing.Claim) (fencing.Result, error) {
+func (s *Router) confirmFences(ctx context.Context, logs *wal.Service, claims []logservice.Claim) (logservice.ClaimResults, error) {
 	if err := s.confirmWithin(ctx, leaderTimeout); err != nil {
-		return fencing.Result{}, err
+		return logservice.ClaimResults{}, err
 	}
 	return s.checkClaims(ctx, logs, claims, true), nil
 }
 
 // checkClaims makes at most one call to each other node.
-func (s *Router) checkClaims(ctx context.Context, logs *wal.Service, claims []fencing.Claim, confirmed bool) fencing.Result {
+func (s *Router) checkClaims(ctx context.Context, logs *wal.Service, claims []logservice.Claim, confirmed bool) logservice.ClaimResults {
 	failures := make([]error, len(claims))
 	var local []int
-	remote := map[string]*fencing.Subset{}
+	remote := map[string]*logservice.ClaimSubset{}
 	for i, c := range claims {
 		failures[i] = s.checkGeneration(c)
 		if failures[i] != nil || c.Producer == 0 {
@@ -94,7 +94,7 @@ func (s *Router) checkClaims(ctx context.Context, logs *wal.Service, claims []fe
 			continue
 		}
 		if remote[addr] == nil {
-			remote[addr] = &fencing.Subset{}
+			remote[addr] = &logservice.ClaimSubset{}
 		}
 		remote[addr].Add(i, c)
 	}
@@ -109,10 +109,10 @@ func (s *Router) checkClaims(ctx context.Context, logs *wal.Service, claims []fe
 		failures[i] = logs.CheckProducer(ctx, claims[i], confirmed)
 	}
 	forwarding.Wait()
-	return fencing.Result{Errors: failures, Incarnation: s.incarnation}
+	return logservice.ClaimResults{Errors: failures, Incarnation: s.incarnation}
 }
 
-func (s *Router) checkClaimsAt(ctx context.Context, addr string, claims []fencing.Claim, confirm bool) (result fencing.Result, err error) {
+func (s *Router) checkClaimsAt(ctx context.Context, addr string, claims []logservice.Claim, confirm bool) (result logservice.ClaimResults, err error) {
 	err = s.untilTakeover(ctx, claims[0].Log, addr, true, func(ctx context.Context) error {
 		writer, err := s.remotes.at(ctx, addr)
 		if err == nil {
@@ -123,7 +123,7 @@ func (s *Router) checkClaimsAt(ctx context.Context, addr string, claims []fencin
 	return result, err
 }
 
-func (s *Router) checkGeneration(c fencing.Claim) (err error) {
+func (s *Router) checkGeneration(c logservice.Claim) (err error) {
 	s.meta.View(func(m *fsm.State) {
 		switch l, ok := m.Log(c.Log); {
 		case ok:

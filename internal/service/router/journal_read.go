@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -71,8 +71,8 @@ type routedStream struct {
 	logs *wal.Service
 	r    api.ReadRequest // what is still to come
 
-	src     api.Stream       // nil: it is to be opened again
-	planner readopts.Planner // of src, if that reads at this node
+	src     api.Stream         // nil: it is to be opened again
+	planner logservice.Planner // of src, if that reads at this node
 	ended   bool
 
 	uploaded *uploadedPart // src, while that reads the uploaded part of another node's journal log
@@ -108,7 +108,7 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 		case part != nil:
 			st.drop()
 			st.src, st.uploaded = part, part
-			st.planner = readopts.PlannerOf(part.Stream)
+			st.planner = logservice.PlannerOf(part.Stream)
 			endsAtTail := st.r.Level.Linearizable && !st.r.Follow
 			asksForMore := st.r.To == 0 || st.r.To > part.tail
 			// In a compacted log, a cleaning during the read may leave a key's only value beyond this tail.
@@ -127,7 +127,7 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 func (st *routedStream) openLocal(ctx context.Context) (err error) {
 	st.drop()
 	st.src, err = st.logs.ReadUntilMoved(ctx, st.r)
-	st.planner = readopts.PlannerOf(st.src)
+	st.planner = logservice.PlannerOf(st.src)
 	return err
 }
 
@@ -260,8 +260,8 @@ func (st *routedStream) ReadsAt() string {
 	return st.addr
 }
 
-// Plan implements readopts.Planner. A source at another node has no plan, and cannot step back.
-func (st *routedStream) Plan(ctx context.Context, owner any, lsn fragment.LSN) readopts.Next {
+// Plan implements logservice.Planner. A source at another node has no plan, and cannot step back.
+func (st *routedStream) Plan(ctx context.Context, owner any, lsn fragment.LSN) logservice.NextSlice {
 	if st.planner != nil {
 		return st.planner.Plan(ctx, owner, lsn)
 	}
@@ -269,10 +269,10 @@ func (st *routedStream) Plan(ctx context.Context, owner any, lsn fragment.LSN) r
 		st.drop()
 		st.r.From, st.r.Value = api.FromLSN, uint64(lsn)
 	}
-	return readopts.Next{Ready: true}
+	return logservice.NextSlice{Ready: true}
 }
 
-// Prefetch implements readopts.Planner.
+// Prefetch implements logservice.Planner.
 func (st *routedStream) Prefetch() {
 	if st.planner != nil {
 		st.planner.Prefetch()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -112,36 +112,36 @@ func (s *Router) tailsForTrash(ctx context.Context, logs []*fsm.Log) ([]fragment
 }
 
 var (
-	_ trashcall.Logs   = (*Router)(nil)
-	_ trashcall.Eraser = (*Router)(nil)
+	_ logservice.Removals = (*Router)(nil)
+	_ logservice.Eraser   = (*Router)(nil)
 )
 
 // trashCallsOf returns the calls of this node's logs, or of another node's.
-func trashCallsOf(l writer) trashcall.Logs {
+func trashCallsOf(l writer) logservice.Removals {
 	if local, ok := l.(*wal.Service); ok {
-		return local.Trash().(trashcall.Logs)
+		return local.Trash().(logservice.Removals)
 	}
-	return trashcall.LogsOf(l)
+	return logservice.LogsOf(l)
 }
 
-// TrimLog implements trashcall.Logs.
-func (s *Router) TrimLog(ctx context.Context, r trashcall.Trim) error {
+// TrimLog implements logservice.Removals.
+func (s *Router) TrimLog(ctx context.Context, r logservice.Trim) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, trashCallsOf(l).TrimLog(ctx, r) })
 	return err
 }
 
-// TrimLogByTime implements trashcall.Logs.
-func (s *Router) TrimLogByTime(ctx context.Context, r trashcall.TrimByTime) (fragment.LSN, error) {
+// TrimLogByTime implements logservice.Removals.
+func (s *Router) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
 	return locally(ctx, s, func(l *wal.Service) (fragment.LSN, error) { return trashCallsOf(l).TrimLogByTime(ctx, r) })
 }
 
 // Delete implements api.Service.
 func (s *Router) Delete(ctx context.Context, log fragment.LogID) error {
-	return s.DeleteLog(ctx, trashcall.DeleteFrom(ctx, log))
+	return s.DeleteLog(ctx, logservice.DeleteFrom(ctx, log))
 }
 
-// DeleteLog implements trashcall.Logs.
-func (s *Router) DeleteLog(ctx context.Context, r trashcall.Delete) (outcome error) {
+// DeleteLog implements logservice.Removals.
+func (s *Router) DeleteLog(ctx context.Context, r logservice.Delete) (outcome error) {
 	defer s.logOutcome(ctx, r.Log, changelog.Deleted)(&outcome)
 	r.Owner = cmp.Or(auth.From(ctx).Creator(), r.Owner)
 	if _, err := s.AwaitLocal(ctx); err != nil {

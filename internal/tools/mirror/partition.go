@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
@@ -399,7 +399,7 @@ func (p *partition) followStart(ctx context.Context) {
 			return err
 		}
 		if !final {
-			return trashcall.TrimAndKeep(ctx, log, batches.LSN(before))
+			return logservice.TrimAndKeep(ctx, log, batches.LSN(before))
 		}
 		return log.Trim(ctx, batches.LSN(before))
 	})

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
@@ -127,7 +127,7 @@ func unlessSparse(m *fsm.Log, r api.ReadRequest, lsn fragment.LSN) error {
 type cleanedPart struct {
 	*base.Reader
 	log     fragment.LogID
-	planned readopts.Planner // the base's stream, after Plan
+	planned logservice.Planner // the base's stream, after Plan
 }
 
 // enterBase makes st.cleaned read the base that holds st.next.
@@ -199,13 +199,13 @@ func cleanedPartOf(m *fsm.Log) api.CleanedPart {
 }
 
 // planBase is Plan for a stream whose next LSN is cleaned.
-func (st *stream) planBase(ctx context.Context, owner any, m *fsm.Log) readopts.Next {
+func (st *stream) planBase(ctx context.Context, owner any, m *fsm.Log) logservice.NextSlice {
 	if st.enterBase(ctx, m) == nil {
 		pieces, at := st.cleaned.Unload(st.next)
-		st.cleaned.planned = readopts.PlannerOf(pieces)
+		st.cleaned.planned = logservice.PlannerOf(pieces)
 		if st.cleaned.planned != nil {
 			return st.cleaned.planned.Plan(ctx, owner, at)
 		}
 	}
-	return readopts.Next{Ready: true} // Next reports what is wrong
+	return logservice.NextSlice{Ready: true} // Next reports what is wrong
 }

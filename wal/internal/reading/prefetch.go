@@ -58,7 +58,7 @@ type prefetcher struct {
 	began  time.Time // when queue last ceased to be empty
 	used   time.Time // when the reader last took a slice, or was asked for its next one
 	group  any       // see peers
-	driven bool      // a front end chooses which of its many readers goes next: see readopts.Planner
+	driven bool      // a front end chooses which of its many readers goes next: see logservice.Planner
 	shares bool      // one request has served this reader and another
 }
 

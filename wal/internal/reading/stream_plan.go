@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
-// Plan implements readopts.Planner.
-func (st *stream) Plan(ctx context.Context, owner any, lsn fragment.LSN) readopts.Next {
+// Plan implements logservice.Planner.
+func (st *stream) Plan(ctx context.Context, owner any, lsn fragment.LSN) logservice.NextSlice {
 	p, sw := st.ahead, st.s.sweep
 	st.takeBack()
 	st.have = nil
@@ -26,20 +26,20 @@ func (st *stream) Plan(ctx context.Context, owner any, lsn fragment.LSN) readopt
 	if len(p.queue) == 0 {
 		uploaded := st.l.Uploaded()
 		if lsn >= uploaded || p.lookUp(ctx, lsn, uploaded, plannedMax) != nil {
-			return readopts.Next{Ready: true} // Next has the entries in memory, or reports why it has none
+			return logservice.NextSlice{Ready: true} // Next has the entries in memory, or reports why it has none
 		}
 	}
 	w := p.queue[0]
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
 	p.used = sw.now()
-	return readopts.Next{
+	return logservice.NextSlice{
 		Ready: w.row.Lost || w.load != nil && w.load.ready() || w.load == nil && p.isCached(w),
 		From:  w.row.TimeMin, To: w.row.TimeMax,
 	}
 }
 
-// Prefetch implements readopts.Planner.
+// Prefetch implements logservice.Planner.
 func (st *stream) Prefetch() {
 	if st.cleaned.planned != nil {
 		st.cleaned.planned.Prefetch()

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
@@ -75,7 +75,7 @@ func (w *world) corrupt(key, text string) {
 func (w *world) collect() {
 	w.t.Helper()
 	store := blobcore.New(w.Mem, blobcore.Options{})
-	_, err := gc.New(gc.Config{Store: store, Meta: w.World, Interval: time.Hour}).Collect(w.t.Context(), trashcall.Cycle{})
+	_, err := gc.New(gc.Config{Store: store, Meta: w.World, Interval: time.Hour}).Collect(w.t.Context(), logservice.Cycle{})
 	require.NoError(w.t, err)
 	require.NotContains(w.t, w.Mem.Keys(fragment.ChainsPrefix()), key(6))
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/pinning"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -23,7 +23,7 @@ import (
 const idleMax = time.Hour
 
 // pinStep is the least by which a pin is extended, so that many readers cost no more commands than one.
-const pinStep = pinning.Lease / 4
+const pinStep = logservice.PinLease / 4
 
 // Service implements api.Snapshots. Safe for concurrent use.
 type Service struct {
@@ -37,8 +37,8 @@ type Service struct {
 }
 
 var (
-	_ api.Snapshots  = Service{}
-	_ pinning.Pinner = Service{}
+	_ api.Snapshots     = Service{}
+	_ logservice.Pinner = Service{}
 )
 
 // BeginSnapshot implements api.Snapshots.
@@ -208,7 +208,7 @@ func (s Service) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) e
 	return metadata.Refusal(err)
 }
 
-// PinSnapshot implements pinning.Pinner.
+// PinSnapshot implements logservice.Pinner.
 func (s Service) PinSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	m, err := s.freshLog(ctx, log)
 	if err != nil {
@@ -219,7 +219,7 @@ func (s Service) PinSnapshot(ctx context.Context, log, data fragment.LogID) erro
 		return fmt.Errorf("snapshot %d of log %q: %w", data, m.Name, api.ErrNotFound)
 	}
 	x := m.Snapshots[i]
-	until := min(now()+micros(pinning.Lease), x.Time+micros(pinning.AgeMax))
+	until := min(now()+micros(logservice.PinLease), x.Time+micros(logservice.PinAgeMax))
 	if until < max(now(), x.PinnedUntil+micros(pinStep)) {
 		return nil
 	}

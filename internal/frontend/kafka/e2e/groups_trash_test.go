@@ -23,7 +23,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
@@ -150,7 +150,7 @@ func TestAnItemHasTheOffsetsOfItsTime(t *testing.T) {
 		require.NoError(w, err)
 		for _, offset := range []int64{2, 5} {
 			require.NoError(w, g.commit(offset))
-			require.NoError(w, trashcall.TrimAndKeep(w.Context(), partition, wpd.LSN(offset+3)))
+			require.NoError(w, logservice.TrimAndKeep(w.Context(), partition, wpd.LSN(offset+3)))
 		}
 		late := w.member(inShardOf("g"))
 		require.NoError(w, errors.Join(g.commit(10), late.commit(9)))

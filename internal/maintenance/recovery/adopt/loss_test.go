@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -99,7 +99,7 @@ func TestCollectedFragmentsAreNoLoss(t *testing.T) {
 			return in
 		}
 		outdated := preview()
-		_, err := gc.New(gc.Config{Store: w.Store, Meta: w, Interval: time.Hour}).Collect(t.Context(), trashcall.Cycle{})
+		_, err := gc.New(gc.Config{Store: w.Store, Meta: w, Interval: time.Hour}).Collect(t.Context(), logservice.Cycle{})
 		require.NoError(t, err)
 
 		_, _, err = Run(t.Context(), outdated)

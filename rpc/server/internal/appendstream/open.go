@@ -17,7 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/inflight"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -28,8 +28,8 @@ const patience = 30 * time.Second
 // Config is what the streams of a node share.
 type Config struct {
 	Logs        logcall.Logs
-	Fences      fencing.Checker // nil: a stream learns of a fence only from its next batch
-	Cluster     string          // its id
+	Fences      logservice.FenceChecker // nil: a stream learns of a fence only from its next batch
+	Cluster     string                  // its id
 	Incarnation func() uint64
 	// StreamBytes bounds the unanswered batches of one stream, and NodeBytes those of all that are not durable yet.
 	StreamBytes, NodeBytes int
@@ -69,7 +69,7 @@ func (x *Streams) Open(ctx context.Context, r api.OpenRequest) (*Stream, error) 
 		return nil, err
 	}
 	s := Session{
-		Claim:       fencing.Claim{Log: r.Log, Generation: o.Generation, Producer: o.ID, Epoch: o.Epoch},
+		Claim:       logservice.Claim{Log: r.Log, Generation: o.Generation, Producer: o.ID, Epoch: o.Epoch},
 		incarnation: x.cfg.Incarnation(),
 		first:       o.Last + 1,
 	}
@@ -125,7 +125,7 @@ func (x *Streams) checkGeneration(ctx context.Context, s Session) error {
 	if x.cfg.Fences == nil {
 		return nil
 	}
-	result, err := x.cfg.Fences.CheckFences(ctx, []fencing.Claim{{Log: s.Log, Generation: s.Generation}}, false)
+	result, err := x.cfg.Fences.CheckFences(ctx, []logservice.Claim{{Log: s.Log, Generation: s.Generation}}, false)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -125,7 +125,7 @@ func TestResumeSaysWhatIsGone(t *testing.T) {
 // Clients carry a session's text between releases, so the bytes here must never change.
 func TestSessionText(t *testing.T) {
 	east := New(Config{Cluster: "east"})
-	session := Session{Claim: fencing.Claim{Log: 7, Generation: 2, Producer: 3, Epoch: 4}, incarnation: 5, first: 300, raisedAt: 6}
+	session := Session{Claim: logservice.Claim{Log: 7, Generation: 2, Producer: 3, Epoch: 4}, incarnation: 5, first: 300, raisedAt: 6}
 	stored := []byte{1, 0xaa, 0xcc, 0xcf, 0xbe, 0x3, 7, 2, 3, 4, 5, 0xac, 0x02, 6}
 	text := base64.RawURLEncoding.EncodeToString
 	require.Equal(t, text(stored), east.encode(session))

@@ -7,14 +7,14 @@ import (
 	"hash/crc32"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Session is what one open has given a client, for all streams that resume it. A client can forge one, and gains
 // nothing that LogService.Append does not allow it.
 type Session struct {
-	fencing.Claim
+	logservice.Claim
 	incarnation uint64
 	first       uint64 // the sequence at which it began
 	raisedAt    uint64 // the last stored sequence when a refusal last raised the epoch; 0: none has

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -23,7 +23,7 @@ const (
 
 // watcher ends the streams that are fenced. One goroutine checks all of a node together, while there are any.
 type watcher struct {
-	fences fencing.Checker // may be nil
+	fences logservice.FenceChecker // may be nil
 
 	mu      sync.Mutex
 	streams map[*Stream]struct{}
@@ -84,7 +84,7 @@ func (w *watcher) run(ctx context.Context) {
 			if errors.Is(err, api.ErrClosed) {
 				s.stop(err)
 			} else if min(time.Since(checked), s.sinceProgress()) >= cutOffMax {
-				s.stop(fmt.Errorf("resume at another node: %w", fencing.Unanswered(err)))
+				s.stop(fmt.Errorf("resume at another node: %w", logservice.ClaimUnanswered(err)))
 			}
 		}
 	}
@@ -92,8 +92,8 @@ func (w *watcher) run(ctx context.Context) {
 
 // check stops the streams whose claims have failed for good. An error says that this node cannot check any.
 func (w *watcher) check(ctx context.Context, all []*Stream) error {
-	for streams := range slices.Chunk(all, fencing.ClaimsMax) {
-		claims := make([]fencing.Claim, len(streams))
+	for streams := range slices.Chunk(all, logservice.ClaimsMax) {
+		claims := make([]logservice.Claim, len(streams))
 		for i, s := range streams {
 			claims[i] = s.session.Claim
 		}

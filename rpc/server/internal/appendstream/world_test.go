@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/fencing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -135,10 +135,10 @@ func (w *world) Limits(fragment.LogID) (fragment.Limits, error) {
 	return w.now().limits, w.fault(callLimits)
 }
 
-func (w *world) CheckFences(_ context.Context, claims []fencing.Claim, _ bool) (fencing.Result, error) {
+func (w *world) CheckFences(_ context.Context, claims []logservice.Claim, _ bool) (logservice.ClaimResults, error) {
 	w.checks.Add(1)
 	now := w.now()
-	var result fencing.Result
+	var result logservice.ClaimResults
 	for _, c := range claims {
 		err := c.CheckGeneration(now.generation)
 		if c.Producer != 0 && c.Epoch != now.producer.Epoch {

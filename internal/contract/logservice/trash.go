@@ -1,7 +1,4 @@
-// Package trashcall has the calls that fill or empty the trash, with requests that say what happens to it. The
-// released interfaces of wal/api cannot gain parameters, so this module's own code calls [Logs] and [Collector]
-// instead. released.go adapts the two sets of interfaces to each other. The package does not depend on the engine.
-package trashcall
+package logservice
 
 import (
 	"context"
@@ -9,6 +6,9 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
 )
+
+// These requests say what a call does with the trash. The released methods of wal/api cannot gain parameters, so
+// this module's own code calls their counterparts that take a request.
 
 // Trim is the request of api.Service.Trim.
 type Trim struct {
@@ -42,8 +42,8 @@ type Cycle struct {
 	PurgeThrough uint64
 }
 
-// Logs is the calls that may add an item to the trash.
-type Logs interface {
+// Removals is the calls that may add an item to the trash.
+type Removals interface {
 	TrimLog(ctx context.Context, r Trim) error
 	TrimLogByTime(ctx context.Context, r TrimByTime) (first fragment.LSN, _ error)
 	DeleteLog(ctx context.Context, r Delete) error

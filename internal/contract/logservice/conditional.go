@@ -1,9 +1,4 @@
-// Package conditional is the append that names its log, expects a tail, and needs no producer.
-//
-// Such an append can be stored only at the LSN that it expects, so it is never stored twice. Its first entry has the
-// caller's id in a header. Once the tail has passed that LSN, the entry there tells a repeat from a rival. The log's
-// writer therefore remembers nothing, however many calls there are.
-package conditional
+package logservice
 
 import (
 	"cmp"
@@ -20,11 +15,17 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Level is the feature level of the call. An older writer does not tell when it has stored the entries.
-const Level uint64 = 7
+// A conditional append names its log, expects a tail, and needs no producer.
+//
+// It can be stored only at the LSN that it expects, so it is never stored twice. Its first entry has the
+// caller's id in a header. Once the tail has passed that LSN, the entry there tells a repeat from a rival. The log's
+// writer therefore remembers nothing, however many calls there are.
+
+// LevelConditional is the feature level of the call. An older writer does not tell when it has stored the entries.
+const LevelConditional uint64 = 7
 
 const (
-	// idKey is the key of the header that has Request.ID.
+	// idKey is the key of the header that has Conditional.ID.
 	idKey      = "wpd.id"
 	idBytesMax = 128
 	// countKey is the key of the header that has the number of entries, unless that is 1. The bounds of the stored
@@ -34,8 +35,8 @@ const (
 	bytesMax = 1_000_000
 )
 
-// Request is one append.
-type Request struct {
+// Conditional is one append.
+type Conditional struct {
 	Name    string
 	Entries []fragment.Entry
 	IfTail  fragment.LSN
@@ -48,12 +49,12 @@ type Request struct {
 
 // Appender is a service that has the call. Its contract is that of wpd.Client.AppendIf.
 type Appender interface {
-	AppendIf(ctx context.Context, r Request) (api.Ack, error)
+	AppendIf(ctx context.Context, r Conditional) (api.Ack, error)
 }
 
 // NamedAppender is an Appender inside a node, which can also tell the log that had the name.
 type NamedAppender interface {
-	AppendIfNamed(ctx context.Context, r Request) (fragment.LogID, api.Ack, error)
+	AppendIfNamed(ctx context.Context, r Conditional) (fragment.LogID, api.Ack, error)
 }
 
 // Creator is implemented by every streams.Local, which as a released interface cannot gain a method.
@@ -63,7 +64,7 @@ type Creator interface {
 }
 
 // Check returns why no log would take the request.
-func (r Request) Check() error {
+func (r Conditional) Check() error {
 	switch {
 	case r.Name == "":
 		return fmt.Errorf("%w: the append names no log", api.ErrInvalid)
@@ -78,7 +79,7 @@ func (r Request) Check() error {
 }
 
 // Bytes is the size of the entries, as the limit counts it.
-func (r Request) Bytes() int {
+func (r Conditional) Bytes() int {
 	var size txn.Size
 	for _, e := range r.Entries {
 		size.Add(e)
@@ -87,11 +88,11 @@ func (r Request) Bytes() int {
 }
 
 // Creates reports whether the request creates its log if that is missing. A new log must meet its conditions.
-func (r Request) Creates() bool { return r.Create != nil && r.IfTail == 1 && r.IfLog == 0 }
+func (r Conditional) Creates() bool { return r.Create != nil && r.IfTail == 1 && r.IfLog == 0 }
 
 // Stored returns entry i as the log stores it. The first has the id and the count as its last headers, except that
 // the list of a Kafka record's nulls must stay last. That list numbers the other headers, so they keep their places.
-func (r Request) Stored(i int) fragment.Entry {
+func (r Conditional) Stored(i int) fragment.Entry {
 	e := r.Entries[i]
 	if i > 0 {
 		return e
@@ -108,7 +109,9 @@ func (r Request) Stored(i int) fragment.Entry {
 	return e
 }
 
-func (r Request) idHeader() fragment.Header { return fragment.Header{Key: idKey, Value: []byte(r.ID)} }
+func (r Conditional) idHeader() fragment.Header {
+	return fragment.Header{Key: idKey, Value: []byte(r.ID)}
+}
 
 // AfterDoubt returns the result of an append of which an earlier attempt may be stored, or still be on its way.
 // A refusal stays only if it covers that attempt too.

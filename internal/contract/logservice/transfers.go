@@ -1,7 +1,4 @@
-// Package transfer is how a node saves and reads snapshots and values for a client that only sends and
-// receives their bytes. Package wpd does the work, as it does for a Go program. Package transfers
-// adds the node's limits, and the front ends decode and encode.
-package transfer
+package logservice
 
 import (
 	"context"
@@ -12,37 +9,41 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// A client is stalled if it takes more than StallTimeout for PieceBytes.
+// With a transfer, a node saves or reads a snapshot or a value for a client that only sends and receives its bytes.
+// Package wpd does the work, as it does for a Go program. Package frontend/transfers adds the node's limits, and
+// the front ends decode and encode.
+
+// A client is stalled if it takes more than TransferStallTimeout for TransferPieceBytes.
 const (
-	PieceBytes   = 64 << 10
-	StallTimeout = time.Minute
+	TransferPieceBytes   = 64 << 10
+	TransferStallTimeout = time.Minute
 )
 
-// Service makes transfers. An upload counts only if its data ends with io.EOF. A download verifies its
+// Transfers makes transfers. An upload counts only if its data ends with io.EOF. A download verifies its
 // bytes before it returns the last of them, and must be closed. Errors are those of package api.
-type Service interface {
-	SaveSnapshot(ctx context.Context, c Call, u SnapshotUpload) (api.SnapshotInfo, error)
+type Transfers interface {
+	SaveSnapshot(ctx context.Context, c Transfer, u SnapshotUpload) (api.SnapshotInfo, error)
 	// OpenSnapshot opens and pins a snapshot; id 0 means the newest. It returns a nil reader if the log has none.
-	OpenSnapshot(ctx context.Context, c Call, id fragment.LogID) (api.SnapshotInfo, io.ReadCloser, error)
-	AppendValue(ctx context.Context, c Call, u ValueUpload) (Value, error)
-	OpenValue(ctx context.Context, c Call, lsn fragment.LSN) (Value, io.ReadCloser, error)
+	OpenSnapshot(ctx context.Context, c Transfer, id fragment.LogID) (api.SnapshotInfo, io.ReadCloser, error)
+	AppendValue(ctx context.Context, c Transfer, u ValueUpload) (Value, error)
+	OpenValue(ctx context.Context, c Transfer, lsn fragment.LSN) (Value, io.ReadCloser, error)
 }
 
-// Library returns the Service of package wpd, which sets this variable. All its uploads together have at most
-// inFlightBytes without an acknowledgement. It ignores Call.Incarnation and Call.Client.
-var Library func(logs api.Service, inFlightBytes int) Service
+// Library returns the Transfers of package wpd, which sets this variable. All its uploads together have at most
+// inFlightBytes without an acknowledgement. It ignores Transfer.Incarnation and Transfer.Client.
+var Library func(logs api.Service, inFlightBytes int) Transfers
 
-// Call is what all transfers have.
-type Call struct {
+// Transfer is what all transfers have.
+type Transfer struct {
 	Log  fragment.LogID
 	Name string // of the log, for errors; may be empty
 	// Incarnation is where the client got the snapshot's boundary or the value's LSN; see api.Level.
 	Incarnation uint64
-	Client      Client
+	Client      TransferClient
 }
 
-// Client is the connection that a transfer waits for. Its methods must not block.
-type Client interface {
+// TransferClient is the connection that a transfer waits for. Its methods must not block.
+type TransferClient interface {
 	// BlockedSince returns when the wait for the current piece began; zero: there is none.
 	BlockedSince() time.Time
 	// Abort makes that wait fail.

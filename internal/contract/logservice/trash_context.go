@@ -1,4 +1,4 @@
-package trashcall
+package logservice
 
 import (
 	"context"
@@ -58,13 +58,13 @@ var Dialled = func(any) Remote { return nil }
 
 // Remote is the calls that a dialled client sends.
 type Remote interface {
-	Logs
+	Removals
 	Collector
 }
 
-// LogsOf returns the Logs of any service.
-func LogsOf(s api.Service) Logs {
-	if own, ok := s.(Logs); ok {
+// LogsOf returns the Removals of any service.
+func LogsOf(s api.Service) Removals {
+	if own, ok := s.(Removals); ok {
 		return own
 	}
 	if remote := Dialled(s); remote != nil {

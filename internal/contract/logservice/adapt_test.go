@@ -1,4 +1,4 @@
-package trashcall_test
+package logservice_test
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/trash/trashcall"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -18,6 +18,6 @@ type refusing struct{ *client.Service }
 func (refusing) Trim(context.Context, fragment.LogID, fragment.LSN) error { return api.ErrForbidden }
 
 func TestAnOverriddenMethodIsCalled(t *testing.T) {
-	err := trashcall.LogsOf(refusing{}).TrimLog(t.Context(), trashcall.Trim{Log: 1, Before: 2, Keep: true})
+	err := logservice.LogsOf(refusing{}).TrimLog(t.Context(), logservice.Trim{Log: 1, Before: 2, Keep: true})
 	require.ErrorIs(t, err, api.ErrForbidden)
 }

@@ -1,4 +1,4 @@
-package readopts
+package logservice
 
 import (
 	"context"
@@ -17,7 +17,7 @@ type Planner interface {
 	// the next slices to the node. The caller must hold no chunk of the stream any more: the node
 	// counts the memory of the rest of the slice, and may free it. Streams with the same owner, which
 	// must be comparable and not nil, are prefetched together.
-	Plan(ctx context.Context, owner any, lsn fragment.LSN) Next
+	Plan(ctx context.Context, owner any, lsn fragment.LSN) NextSlice
 	// Prefetch starts to load the next slice if there is memory for it.
 	Prefetch()
 }
@@ -28,8 +28,8 @@ func PlannerOf(stream api.Stream) Planner {
 	return planner
 }
 
-// Next describes the slice that a stream reads next.
-type Next struct {
+// NextSlice describes the slice that a stream reads next.
+type NextSlice struct {
 	// Ready says that the stream can return a chunk or an error without fetching the slice.
 	Ready bool
 	// From and To are when its first and last batch were appended; zero if that is not known.

@@ -1,4 +1,4 @@
-package conditional
+package logservice
 
 import (
 	"bytes"
@@ -20,8 +20,8 @@ type Reader interface {
 // FindOriginal returns the LSNs and time with which an earlier attempt has stored the request. tail is a durable tail
 // of the log beyond IfTail. Errors: *api.TailError if another append has that LSN; *api.TrimmedError if
 // a trim or compaction has removed its entry; api.ErrInvalid if the id is there with other entries; those of a read.
-func (r Request) FindOriginal(ctx context.Context, logs Reader, log fragment.LogID, tail fragment.LSN) (api.Ack, error) {
-	s := search{Request: r, tail: tail}
+func (r Conditional) FindOriginal(ctx context.Context, logs Reader, log fragment.LogID, tail fragment.LSN) (api.Ack, error) {
+	s := search{Conditional: r, tail: tail}
 	end := r.IfTail + fragment.LSN(len(r.Entries))
 	to := min(end, tail)
 	// The read shows the log as it is stored: it neither skips the entries of transactions nor waits for them.
@@ -58,7 +58,7 @@ func (r Request) FindOriginal(ctx context.Context, logs Reader, log fragment.Log
 
 // search compares the entries of a log with those of a request. Compaction may have removed any of them.
 type search struct {
-	Request
+	Conditional
 	tail  fragment.LSN
 	found bool            // the entry at IfTail has the id
 	time  fragment.Micros // of that entry

@@ -1,0 +1,28 @@
+package logservice
+
+import (
+	"context"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// A pin keeps a snapshot of a log from being replaced while a client restores from it.
+//
+// A pin is a lease that all readers of the snapshot share. No call releases it, so a reader that dies leaves nothing behind.
+
+const (
+	// PinInterval is how often a reader repeats its call.
+	PinInterval = 10 * time.Second
+	// PinLease is how long a pin lasts after a call, at most. It is short, because a quick read holds back trims for that long.
+	PinLease = time.Minute
+	// PinAgeMax is the age of a snapshot at which its pin ends, so that no reader holds back trims for ever.
+	PinAgeMax = 24 * time.Hour
+)
+
+// Pinner is an optional part of an api.Service.
+type Pinner interface {
+	// PinSnapshot pins a snapshot, or renews its pin. It is safe to repeat.
+	// Errors: api.ErrNotFound, api.ErrDeleted, *api.LevelError, api.ErrInvalid, api.ErrUnavailable.
+	PinSnapshot(ctx context.Context, log, data fragment.LogID) error
+}
