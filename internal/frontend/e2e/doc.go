@@ -4,5 +4,6 @@
 //   - auth: tokens, quotas and the audit log.
 //   - http, console: the HTTP API and the console.
 //   - cursors, filter, feed, stream: cursors, filtered reads, the slices that a feed carries, and streams.
+//   - resolve: one table of how each call answers for a missing or deleted log, a stale id and a stale incarnation.
 //   - monitoring: the alerts and the dashboard in deploy, against the metrics that nodes export.
 package e2e
