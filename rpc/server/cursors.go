@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -17,7 +18,7 @@ type cursorService struct {
 }
 
 func (x *cursorService) OpenCursor(ctx context.Context, r *logv1.OpenCursorRequest) (*logv1.OpenCursorResponse, error) {
-	log, err := x.s.exactLogOf(ctx, r)
+	log, err := logcall.Resolve(ctx, x.s.logs, targetOf(r))
 	if err != nil {
 		return nil, err
 	}
@@ -30,21 +31,19 @@ func (x *cursorService) OpenCursor(ctx context.Context, r *logv1.OpenCursorReque
 }
 
 func (x *cursorService) CommitCursor(ctx context.Context, r *logv1.CommitCursorRequest) (*logv1.CommitCursorResponse, error) {
-	log, err := x.s.exactLogOf(ctx, r)
+	target := targetOf(r)
+	target.Incarnation = r.GetIncarnation()
+	target.Next = fragment.LSN(r.GetNextLsn())
+	log, err := logcall.Resolve(ctx, x.s.logs, target)
 	if err != nil {
 		return nil, err
 	}
-	if read := r.GetIncarnation(); read != 0 && read != x.s.logs.incarnation() && r.GetNextLsn() > 1 {
-		if _, err := x.s.logs.Tail(ctx, log, api.Level{AtLeast: fragment.LSN(r.GetNextLsn() - 1), Incarnation: read}); err != nil {
-			return nil, err
-		}
-	}
-	c, err := x.cursors.CommitCursor(ctx, log, r.GetName(), r.GetEpoch(), fragment.LSN(r.GetNextLsn()))
+	c, err := x.cursors.CommitCursor(ctx, log, r.GetName(), r.GetEpoch(), target.Next)
 	return &logv1.CommitCursorResponse{Cursor: rpc.CursorTo(c)}, err
 }
 
 func (x *cursorService) SetCursor(ctx context.Context, r *logv1.SetCursorRequest) (*logv1.SetCursorResponse, error) {
-	log, err := x.s.exactLogOf(ctx, r)
+	log, err := logcall.Resolve(ctx, x.s.logs, targetOf(r))
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +56,7 @@ func (x *cursorService) SetCursor(ctx context.Context, r *logv1.SetCursorRequest
 }
 
 func (x *cursorService) DeleteCursor(ctx context.Context, r *logv1.DeleteCursorRequest) (*logv1.DeleteCursorResponse, error) {
-	log, err := x.s.exactLogOf(ctx, r)
+	log, err := logcall.Resolve(ctx, x.s.logs, targetOf(r))
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +64,7 @@ func (x *cursorService) DeleteCursor(ctx context.Context, r *logv1.DeleteCursorR
 }
 
 func (x *cursorService) GetCursor(ctx context.Context, r *logv1.GetCursorRequest) (*logv1.GetCursorResponse, error) {
-	log, err := x.s.exactLogOf(ctx, r)
+	log, err := logcall.Resolve(ctx, x.s.logs, targetOf(r))
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +73,7 @@ func (x *cursorService) GetCursor(ctx context.Context, r *logv1.GetCursorRequest
 }
 
 func (x *cursorService) ListCursors(ctx context.Context, r *logv1.ListCursorsRequest) (*logv1.ListCursorsResponse, error) {
-	log, err := x.s.exactLogOf(ctx, r)
+	log, err := logcall.Resolve(ctx, x.s.logs, targetOf(r))
 	if err != nil {
 		return nil, err
 	}

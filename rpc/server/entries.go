@@ -35,7 +35,7 @@ func (x *entryService) AppendEntries(ctx context.Context, r *logv1.AppendEntries
 	if err != nil {
 		return nil, err
 	}
-	log, err := x.s.exactLogOf(ctx, r)
+	log, err := logcall.Resolve(ctx, x.s.logs, targetOf(r))
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -88,7 +89,7 @@ func (s *Server) readOf(ctx context.Context, m entriesRequest, timeAllowed bool)
 	if r.From != api.FromLSN && r.From != api.FromLast && r.Value != 0 || r.From != api.FromTime && r.Time != 0 && !timeAllowed {
 		return r, fmt.Errorf("%w: value needs from READ_FROM_LSN or READ_FROM_LAST, and time_micros needs READ_FROM_TIME", api.ErrInvalid)
 	}
-	r.Log, err = s.exactLogOf(ctx, m)
+	r.Log, err = logcall.Resolve(ctx, s.logs, targetOf(m))
 	return r, err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc/server/internal/appendstream"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -70,7 +71,7 @@ func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*ap
 	if m.GetResume() != "" {
 		return x.resumeStream(ctx, m)
 	}
-	log, err := x.s.exactLogOf(ctx, m)
+	log, err := logcall.Resolve(ctx, x.s.logs, targetOf(m))
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +97,7 @@ func (x *entryService) resumeStream(ctx context.Context, m *logv1.StreamOpen) (*
 	if err != nil {
 		return nil, err
 	}
-	log, err := x.s.exactLogOf(ctx, m)
+	log, err := logcall.Resolve(ctx, x.s.logs, targetOf(m))
 	if err != nil {
 		return nil, err
 	}

@@ -17,11 +17,12 @@ type logRequest interface {
 	GetLogId() uint64
 }
 
-// exactLogOf finds the log of a request. A name and an id must belong to the same log, so the call's rule may check
-// the name alone.
-func (s *Server) exactLogOf(ctx context.Context, r logRequest) (fragment.LogID, error) {
-	return logcall.Find(ctx, s.logs, r.GetLog(), fragment.LogID(r.GetLogId()))
+func targetOf(r logRequest) logcall.Target {
+	return logcall.Target{Name: r.GetLog(), ID: fragment.LogID(r.GetLogId())}
 }
+
+// Incarnation implements logcall.Catalog.
+func (a *adaptedLogs) Incarnation() uint64 { return a.incarnation() }
 
 // visible refuses an internal log as if it did not exist, unless a node makes the call.
 func (s *Server) visible(ctx context.Context, log fragment.LogID) error {

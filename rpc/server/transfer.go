@@ -29,7 +29,7 @@ func needsLogID(field string) error {
 
 // callFor finds the log of a request.
 func (x *transferService) callFor(ctx context.Context, r logRequest, incarnation uint64, client logservice.TransferClient) (logservice.Transfer, error) {
-	log, err := x.s.exactLogOf(ctx, r)
+	log, err := logcall.Resolve(ctx, x.s.logs, targetOf(r))
 	return logservice.Transfer{Log: log, Name: r.GetLog(), Incarnation: incarnation, Client: client}, err
 }
 

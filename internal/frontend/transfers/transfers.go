@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
@@ -38,6 +37,7 @@ var errFull = &api.BusyError{What: "too many snapshots and values are being tran
 // Logs is the router. It also needs the optional interfaces for snapshots, pins and spans.
 type Logs interface {
 	api.Service
+	logcall.Catalog
 	Limits(log fragment.LogID) (fragment.Limits, error)
 }
 
@@ -115,31 +115,13 @@ func (s *service) OpenValue(ctx context.Context, c logservice.Transfer, lsn frag
 
 // admit takes the memory of a transfer that relies on the entries before next.
 func (s *service) admit(ctx context.Context, c logservice.Transfer, next fragment.LSN, bytes int) (*listenerbudget.Hold, error) {
-	if err := s.checkPosition(ctx, c, next); err != nil {
+	if _, err := logcall.Resolve(ctx, s.logs, logcall.Target{ID: c.Log, Incarnation: c.Incarnation, Next: next}); err != nil {
 		return nil, forClient(err)
 	}
 	waiting, cancel := context.WithTimeoutCause(ctx, admitWait, errFull)
 	defer cancel()
 	hold := s.buffers.Hold(c.Client)
 	return hold, hold.Take(waiting, bytes)
-}
-
-// checkPosition fails if a restore has lost entries before next since the client read them. One check is enough,
-// because no node outlives its incarnation.
-func (s *service) checkPosition(ctx context.Context, c logservice.Transfer, next fragment.LSN) error {
-	if c.Incarnation == 0 || next == 0 {
-		return nil
-	}
-	stream, err := s.logs.Read(ctx, api.ReadRequest{
-		Log: c.Log, From: api.FromLSN, Value: uint64(next), To: next, Level: api.Level{Incarnation: c.Incarnation}, Sparse: true,
-	})
-	if errs.Has[*api.TrimmedError](err) { // the transfer has a better error
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return stream.Close()
 }
 
 // forClient converts the errors that only a Go program or a node would know what to do with.

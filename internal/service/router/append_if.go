@@ -101,10 +101,7 @@ func (a *conditionalAppend) attempt(ctx context.Context) (api.Ack, error) {
 	if err != nil {
 		return api.Ack{}, err
 	}
-	if err := a.checkLog(ctx, log); err != nil {
-		return api.Ack{}, err
-	}
-	if err := a.router.checkPosition(ctx, log, a.IfTail, a.Incarnation); err != nil {
+	if err := a.checkEncryption(ctx, log); err != nil {
 		return api.Ack{}, err
 	}
 	a.log = log
@@ -140,7 +137,7 @@ func (a *conditionalAppend) answerRefusal(ctx context.Context, log fragment.LogI
 	return ack, err
 }
 
-// findOrCreate returns the log that has the name.
+// findOrCreate returns the log of the request.
 func (a *conditionalAppend) findOrCreate(ctx context.Context) (fragment.LogID, error) {
 	s := a.router
 	var level uint64
@@ -156,12 +153,11 @@ func (a *conditionalAppend) findOrCreate(ctx context.Context) (fragment.LogID, e
 	if !known && a.Creates() && s.single() {
 		return a.create(ctx)
 	}
-	log, err := s.logs.Lookup(ctx, a.Name)
+	log, err := logcall.Resolve(ctx, s, logcall.Target{Name: a.Name, ID: a.IfLog, Incarnation: a.Incarnation, Next: a.IfTail})
+	nameIsFree := errors.Is(err, api.ErrNotFound) && !errors.Is(err, api.ErrDeleted)
 	switch {
-	case !errors.Is(err, api.ErrNotFound):
+	case !nameIsFree:
 		return log, err
-	case a.IfLog != 0:
-		return 0, a.deleted()
 	case a.Creates():
 		return a.create(ctx)
 	case a.Create != nil:
@@ -188,11 +184,8 @@ func (a *conditionalAppend) create(ctx context.Context) (fragment.LogID, error) 
 	return log, err
 }
 
-// checkLog returns an error unless a log is the one that the request wants.
-func (a *conditionalAppend) checkLog(ctx context.Context, log fragment.LogID) error {
-	if a.IfLog != 0 && a.IfLog != log {
-		return a.deleted()
-	}
+// checkEncryption returns an error if the request wants an encrypted log, and the log is not.
+func (a *conditionalAppend) checkEncryption(ctx context.Context, log fragment.LogID) error {
 	if a.Create == nil || !a.Create.Encrypt {
 		return nil
 	}
@@ -201,8 +194,4 @@ func (a *conditionalAppend) checkLog(ctx context.Context, log fragment.LogID) er
 		return fmt.Errorf("%w, and log %q exists without encryption; choose another name", errNotEncrypted, a.Name)
 	}
 	return err
-}
-
-func (a *conditionalAppend) deleted() error {
-	return fmt.Errorf("log %d does not have the name %q: %w", a.IfLog, a.Name, api.ErrDeleted)
 }

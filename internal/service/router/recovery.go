@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -48,5 +49,6 @@ func (s *Router) checkPosition(ctx context.Context, log fragment.LogID, next fra
 
 // CheckPosition implements httpapi.Logs.
 func (s *Streams) CheckPosition(ctx context.Context, log fragment.LogID, next fragment.LSN, incarnation uint64) error {
-	return s.router.checkPosition(ctx, log, next, incarnation)
+	_, err := logcall.Resolve(ctx, s.router, logcall.Target{ID: log, Incarnation: incarnation, Next: next})
+	return err
 }

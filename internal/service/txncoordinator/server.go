@@ -166,10 +166,10 @@ func (v *Server) authorizeAppend(ctx context.Context, q *logv1.AppendAtomicReque
 	return r, nil
 }
 
-// findPart is logcall.Find, except that it returns the id of a deleted log. The coordinator refuses that too, but first
+// findPart is logcall.Resolve, except that it returns the id of a deleted log. The coordinator refuses that too, but first
 // tells a repeat that it was committed, and so is stored in the other logs.
 func (v *Server) findPart(ctx context.Context, name string, id fragment.LogID) (fragment.LogID, error) {
-	log, err := logcall.Find(ctx, v.s.cfg.Router, name, id)
+	log, err := logcall.Resolve(ctx, v.s.cfg.Router, logcall.Target{Name: name, ID: id})
 	if errors.Is(err, api.ErrDeleted) && v.s.shards.Deleted(id) {
 		return id, nil
 	}

@@ -1,6 +1,6 @@
 // Package logcall is the part of the router that front ends link: the interface through which
-// they reach logs, the table of what may be retried, and a single append with its retries.
-// It does not depend on the engine.
+// they reach logs, the function that resolves the log of a request, the table of what may be retried,
+// and a single append with its retries. It does not depend on the engine.
 package logcall
 
 import (
