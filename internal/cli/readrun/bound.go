@@ -40,7 +40,7 @@ func (o *readOutput) checkBound(ctx context.Context, log *wpd.Log, r *wpd.Reader
 	}
 	info, err := log.Info(ctx)
 	if err != nil || info.Cleaning.To <= r.Position() {
-		return err
+		return causeIfDone(ctx, err)
 	}
 	return o.endedInCleanedPart(info.Cleaning.Time.After(began))
 }

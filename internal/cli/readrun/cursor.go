@@ -214,7 +214,7 @@ func (c *cursorRead) notePassed(next wpd.LSN) {
 func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err error) {
 	if c.cursor.Exec != "" {
 		err = c.runCommand(entries)
-	} else if err = c.out.write(entries); err == nil {
+	} else if err = causeIfDone(ctx, c.out.write(entries)); err == nil {
 		err = c.out.w.Flush()
 	}
 	failed := slices.IndexFunc(entries, func(e wpd.Entry) bool { return e.LSN == c.out.values.failed })
@@ -226,9 +226,18 @@ func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err err
 	}
 	c.done.Store(uint64(entries[len(entries)-1].LSN + 1))
 	if c.cursor.Exec != "" {
-		return c.commit(ctx)
+		return causeIfDone(ctx, c.commit(ctx)) // if ctx is done, run commits again and reports a failure
 	}
 	return nil
+}
+
+// causeIfDone replaces an error with the cause of ctx if that is done. The client reports a
+// cancelled call as unavailable, which would give an interrupt the exit code of an outage.
+func causeIfDone(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
 }
 
 // runCommand runs the command of --exec to its end, also after an interrupt: a success must be committed.

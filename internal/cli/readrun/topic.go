@@ -31,9 +31,8 @@ func FromTopic(ctx context.Context, t *topicio.Topic, q topicio.Query, s *Option
 		return adviseOnOffsets(t, err)
 	}
 	defer watchReaderOf(s.Streams.Out, cancel)()
-	if err = out.copy(ctx, s.From.Kind == cmdline.PlaceLSN || q.FromEach != nil); err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
+	resumes := s.From.Kind == cmdline.PlaceLSN || q.FromEach != nil
+	err = causeIfDone(ctx, out.copy(ctx, resumes))
 	if err == nil {
 		err = out.checkBounds(began)
 	}
