@@ -70,6 +70,12 @@ type OpenError struct {
 func (e *OpenError) Error() string { return fmt.Sprintf("raft's directory %s: %v", e.Reason, e.Err) }
 func (e *OpenError) Unwrap() error { return e.Err }
 
+// damaged returns the error for files that could be read, but are wrong.
+func damaged(err error) *OpenError {
+	const advice = `replace or recover the node: see "Damaged Raft files" in docs/operations/troubleshooting.md`
+	return &OpenError{Reason: "has damaged raft files", Err: fmt.Errorf("%w; %s", err, advice)}
+}
+
 // Open opens the stores in an existing directory and reads all of them once, so
 // that damage is an error here and not a panic in raft's goroutines. It returns
 // ErrLocked, an *OpenError or an error of Options.SyncDir.
@@ -79,18 +85,21 @@ func Open(dir string, o Options) (*Stores, error) {
 	}
 	s := &Stores{dir: dir, options: o, Close: func() error { return nil }, writeFailed: new(atomic.Bool)}
 	if err := checkSums(dir); err != nil {
-		return nil, &OpenError{Reason: "has damaged raft files", Err: err}
+		return nil, damaged(err)
 	}
 	if err := dropSums(dir, o.NoSync, o.SyncDir); err != nil {
 		return nil, &OpenError{Reason: "can't be written to", Err: err}
 	}
-	if err := Guard(s.open); errors.Is(err, bolterrors.ErrTimeout) {
+	switch err := Guard(s.open); {
+	case errors.Is(err, bolterrors.ErrTimeout):
 		return nil, ErrLocked // bbolt did not open, so there is nothing to close
-	} else if err != nil {
+	case errors.Is(err, errInconsistent):
+		return nil, damaged(err)
+	case err != nil:
 		return nil, &OpenError{Reason: "has damaged or unreadable raft files", Err: errors.Join(err, s.Close())}
 	}
 	if err := Guard(s.verify); err != nil {
-		return nil, &OpenError{Reason: "has damaged raft files", Err: errors.Join(err, s.Close())}
+		return nil, damaged(errors.Join(err, s.Close()))
 	}
 	// Make the files' names durable, whether this start or an earlier one created them.
 	if err := o.SyncDir(dir); err != nil {
@@ -103,8 +112,12 @@ func (s *Stores) open() error {
 	if err := makeBolt(s.dir, s.options.SyncDir); err != nil {
 		return err
 	}
+	name := filepath.Join(s.dir, BoltName)
+	if err := checkPages(name); err != nil {
+		return fmt.Errorf("%s: %w", BoltName, err)
+	}
 	bolt, err := raftboltdb.New(raftboltdb.Options{
-		Path:   filepath.Join(s.dir, BoltName),
+		Path:   name,
 		NoSync: s.options.NoSync,
 		BoltOptions: &bbolt.Options{
 			Timeout:      boltLockTimeout,
