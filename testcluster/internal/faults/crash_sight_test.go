@@ -12,22 +12,17 @@ import (
 // TestMissingSyncs: a node that left out a sync would be found out. The recorded
 // one does not; it is the disk that is not told of some.
 func TestMissingSyncs(t *testing.T) {
-	const raftStore = "./node/raft/raft.db"
 	s := seed(t)
 	r := record(t, t.TempDir(), s, 1, nil, 0)
 	for what, is := range map[string]func(path string) bool{
 		"objects, which have no name yet": func(path string) bool { return path == "" },
 		"directories of chains":           func(path string) bool { return strings.HasPrefix(path, "./objects/chains") },
-		"raft's store":                    func(path string) bool { return path == raftStore },
+		"raft's store":                    func(path string) bool { return path == "./node/raft/raft.db" },
 	} {
 		t.Run(what, func(t *testing.T) {
 			lax := without(r.Recording, is)
 			require.Less(t, len(lax.Ops), len(r.Ops))
 			for i, p := range points(lax, 0, 100, s) {
-				if is(raftStore) {
-					// Lose all unsynced writes. Some of them may leave a cycle of pages, which bbolt follows until memory runs out.
-					p.fate = 0
-				}
 				if err := p.try(t, lax, t.TempDir()); err != nil {
 					first, _, _ := strings.Cut(err.Error(), "\n")
 					t.Logf("found at crash point %d: %s", i+1, first)
