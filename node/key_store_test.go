@@ -122,7 +122,7 @@ type sealable struct{ sealed atomic.Bool }
 var sealableService sealable
 
 func init() {
-	keystore.Openers["sealable"] = func(context.Context, *url.URL) (keystore.Service, error) { return &sealableService, nil }
+	keystore.Register("sealable", func(context.Context, *url.URL) (keystore.Service, error) { return &sealableService, nil })
 }
 
 func (s *sealable) Encrypt(ctx context.Context, plain []byte) ([]byte, string, error) {

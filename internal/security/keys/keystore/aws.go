@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
-func init() { Openers["awskms"] = openAWS }
+func init() { Register("awskms", openAWS) }
 
 // awsKey is a key in AWS KMS. The driver of gocloud.dev sends no key id with a ciphertext. KMS then
 // uses the key that the ciphertext names, so a URL with any other name would seem to work.

@@ -27,8 +27,18 @@ type Service interface {
 	Close() error
 }
 
-// Openers replace the drivers of gocloud.dev/secrets, by scheme. Only init functions may add to it.
-var Openers = map[string]func(context.Context, *url.URL) (Service, error){}
+// Opener opens the key that a URL names.
+type Opener = func(context.Context, *url.URL) (Service, error)
+
+var openers = map[string]Opener{}
+
+// Register replaces the driver of gocloud.dev/secrets for a scheme, and returns the Opener that the scheme had, or nil.
+// Only init functions and tests may call it.
+func Register(scheme string, open Opener) (previous Opener) {
+	previous = openers[scheme]
+	openers[scheme] = open
+	return previous
+}
 
 // serviceSchemes are those whose URLs name a key, and do not hold it.
 var serviceSchemes = []string{"awskms", "azurekeyvault", "gcpkms", "hashivault"}
@@ -49,11 +59,11 @@ func ShowURL(serviceURL string) string {
 
 func parseServiceURL(raw string) (*url.URL, error) {
 	u, err := url.Parse(raw)
-	known := err == nil && (Openers[u.Scheme] != nil || secrets.DefaultURLMux().ValidKeeperScheme(u.Scheme))
+	known := err == nil && (openers[u.Scheme] != nil || secrets.DefaultURLMux().ValidKeeperScheme(u.Scheme))
 	switch {
 	case err != nil && strings.HasPrefix(raw, "awskms://arn:"):
 		return nil, errors.New("master key URL: an ARN needs three slashes, as in awskms:///arn:aws:kms:…")
-	case err == nil && u.Scheme == "awskms" && Openers[u.Scheme] == nil: // gocloud's driver will not do: see awsKey
+	case err == nil && u.Scheme == "awskms" && openers[u.Scheme] == nil: // gocloud's driver will not do: see awsKey
 		return nil, fmt.Errorf("master key URL: %w", buildtags.NoS3.Refuse("awskms://"))
 	case err == nil && slices.Contains(serviceSchemes, u.Scheme) && !known:
 		return nil, fmt.Errorf(`master key URL: the program must import _ "gocloud.dev/secrets/%s"`, u.Scheme)
@@ -83,7 +93,7 @@ func openService(ctx context.Context, u *url.URL) (Service, error) {
 }
 
 func openClient(ctx context.Context, u *url.URL) (Service, error) {
-	if open := Openers[u.Scheme]; open != nil {
+	if open := openers[u.Scheme]; open != nil {
 		return open(ctx, u)
 	}
 	if u.Scheme == "gcpkms" { // Google decrypts only by the key's name

@@ -23,7 +23,7 @@ import (
 )
 
 func init() {
-	keystore.Openers[gcpkms.Scheme] = func(ctx context.Context, u *url.URL) (keystore.Service, error) { return openGoogle(ctx, u) }
+	keystore.Register(gcpkms.Scheme, func(ctx context.Context, u *url.URL) (keystore.Service, error) { return openGoogle(ctx, u) })
 }
 
 // Google is a key in Google Cloud KMS. Unlike the driver of gocloud.dev, it tells which version has

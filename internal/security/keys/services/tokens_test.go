@@ -107,9 +107,8 @@ func serveGoogle(t *testing.T, accepts func(authorization string) bool) {
 	t.Cleanup(server.Stop)
 
 	trust := credentials.NewTLS(certified.Client().Transport.(*http.Transport).TLSClientConfig)
-	before := keystore.Openers[gcpkms.Scheme]
-	t.Cleanup(func() { keystore.Openers[gcpkms.Scheme] = before })
-	keystore.Openers[gcpkms.Scheme] = func(ctx context.Context, u *url.URL) (keystore.Service, error) {
+	before := keystore.Register(gcpkms.Scheme, func(ctx context.Context, u *url.URL) (keystore.Service, error) {
 		return services.OpenGoogle(ctx, u, option.WithEndpoint(l.Addr().String()), option.WithGRPCDialOption(grpc.WithTransportCredentials(trust)))
-	}
+	})
+	t.Cleanup(func() { keystore.Register(gcpkms.Scheme, before) })
 }
