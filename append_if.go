@@ -50,8 +50,7 @@ type Conditional struct {
 //   - Otherwise this call has stored no entry: ErrNotFound; ErrInvalid, also if the ID is at IfTail with other entries;
 //     ErrLogClosed; *FencedError (the log is exclusive); *LimitError; *LevelError; ErrUnavailable.
 func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack, error) {
-	service, err := serviceAs[logservice.Appender](c)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return Ack{}, err
 	}
 	if err := checkNotCopied(a.Entries...); err != nil {
@@ -64,7 +63,7 @@ func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack,
 	if err := c.requireOrigin(&r, a.Origin); err != nil {
 		return Ack{}, err
 	}
-	ack, err := service.AppendIf(ctx, r)
+	ack, err := c.service.AppendIf(ctx, r)
 	if lost, ok := errors.AsType[*BeyondTailError](err); ok && lost.Restored {
 		err = fmt.Errorf("log %q: %w: %w", name, ErrOtherLog, err)
 	}
@@ -82,7 +81,7 @@ func (c *Client) requireOrigin(r *logservice.Conditional, text string) error {
 	if text == "" {
 		return nil
 	}
-	service, err := serviceAs[clusterService](c)
+	cluster, err := c.service.ClusterID()
 	if err != nil {
 		return err
 	}
@@ -90,8 +89,8 @@ func (c *Client) requireOrigin(r *logservice.Conditional, text string) error {
 	switch {
 	case err != nil:
 		return err
-	case o.cluster != service.Cluster():
-		return fmt.Errorf("%w: it was built in cluster %s, and this is cluster %s", ErrOtherLog, o.cluster, service.Cluster())
+	case o.cluster != cluster:
+		return fmt.Errorf("%w: it was built in cluster %s, and this is cluster %s", ErrOtherLog, o.cluster, cluster)
 	case r.IfLog != 0 && r.IfLog != o.log:
 		return fmt.Errorf("%w: IfLog is %d, but Origin is that of log %d", ErrInvalid, r.IfLog, o.log)
 	}

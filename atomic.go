@@ -62,8 +62,7 @@ type Part struct {
 // ErrUnavailable, or the error that has ended a part's Writer. ErrStored says that the Sequence was committed
 // before, and that a log of the call is deleted or has no usable key.
 func (c *Client) AppendAtomic(ctx context.Context, a Atomic) (_ []Ack, err error) {
-	service, err := serviceAs[api.Transactions](c)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return nil, err
 	}
 	r := api.AtomicRequest{ID: a.ID, Sequence: a.Sequence}
@@ -85,10 +84,10 @@ func (c *Client) AppendAtomic(ctx context.Context, a Atomic) (_ []Ack, err error
 	}
 	var stored []api.Ack
 	if len(turns) == 0 {
-		stored, err = service.AppendAtomic(ctx, r)
+		stored, err = c.service.AppendAtomic(ctx, r)
 		finished()
 	} else {
-		call := &writersAtomic{client: c, service: service, request: r, turns: turns, mayRepeat: a.ID != "", finished: finished}
+		call := &writersAtomic{client: c, request: r, turns: turns, mayRepeat: a.ID != "", finished: finished}
 		stored, err = call.run(ctx)
 	}
 	var acks []Ack
@@ -270,7 +269,6 @@ func (t turn) end(outcome error) {
 // writersAtomic is an atomic append whose parts name Writers.
 type writersAtomic struct {
 	client    *Client
-	service   api.Transactions
 	request   api.AtomicRequest
 	turns     turns
 	mayRepeat bool   // an earlier call or attempt may have committed the request
@@ -353,7 +351,7 @@ func (a *writersAtomic) send(ctx context.Context) ([]api.Ack, error) {
 
 // attempt sends the request once.
 func (a *writersAtomic) attempt(ctx context.Context) ([]api.Ack, error) {
-	acks, err := a.service.AppendAtomic(ctx, a.request)
+	acks, err := a.client.service.AppendAtomic(ctx, a.request)
 	if txn.WriterFenced(err) {
 		// The error does not name its log, and several writers may be fenced.
 		ctx, cancel := context.WithTimeout(ctx, fenceCheckWait)
@@ -373,8 +371,7 @@ func (a *writersAtomic) asksDespite(err error) bool { return a.mayRepeat && txn.
 
 // endFencedWriters asks which writers are fenced. Without an answer, such a writer ends at its next append.
 func (a *writersAtomic) endFencedWriters(ctx context.Context) {
-	checker, err := serviceAs[logservice.FenceChecker](a.client)
-	if err != nil {
+	if a.client.check() != nil {
 		return // the client is closed
 	}
 	writers := make([]*Writer, len(a.turns))
@@ -383,7 +380,7 @@ func (a *writersAtomic) endFencedWriters(ctx context.Context) {
 		writers[i] = t.writer
 		claims[i], _ = t.writer.claim() // without the producer, it still covers the log
 	}
-	_, _ = checkWriters(ctx, checker, writers, claims, true) // it ends them
+	_, _ = a.client.checkWriters(ctx, writers, claims, true) // it ends them
 }
 
 // copyEntries gives a request its own bytes, because the caller may reuse its entries while the append goes on.

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
-	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/internal/admission/inflight"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
@@ -20,21 +20,18 @@ import (
 
 // Client is a client of a log service. It is safe for concurrent use.
 type Client struct {
-	service   api.Service
+	handle
+	transfersHandle
+
+	service   logservice.Service
 	budget    *inflight.Budget // shared by all writers
 	submitted atomic.Int64     // the bytes of budget whose batches were passed to the service at least once
 
-	node     embeddedNode    // the service, if it is a node of this process; otherwise nil
-	dialled  bool            // the service is in another process
-	logger   *slog.Logger    // for the warnings of readers; nil: none
-	reads    context.Context // ends when the client is closed
+	node     logservice.Embedded // the service, if it is a node of this process; otherwise nil
+	dialled  bool                // the service is in another process
+	logger   *slog.Logger        // for the warnings of readers; nil: none
+	reads    context.Context     // ends when the client is closed
 	endReads context.CancelFunc
-
-	// Optional parts of the service; nil if it lacks them. serviceAs finds the others.
-	producers     api.Writers
-	remoteCursors remoteCursors
-	gc            api.Collector
-	tokenStore    api.Tokens
 
 	tracer atomic.Pointer[tracing.Tracer] // for new writers; nil: they do not trace
 
@@ -51,22 +48,33 @@ type Client struct {
 	closeService func() error // runs once
 }
 
+// These give this module's commands and front ends the calls that are not for users.
+type (
+	handle          = logservice.Handle
+	transfersHandle = logservice.TransfersHandle
+)
+
 // NewClient returns a client of a service. Close calls the closers in reverse order. Most programs
 // get a client from Dial or from package node instead.
 func NewClient(s api.Service, closers ...func() error) *Client {
+	if dialled, ok := s.(*client.Service); ok {
+		c := newClient(logservice.Of(dialled), closers)
+		c.dialled = true
+		return c
+	}
+	return newClient(logservice.Adapt(s), closers)
+}
+
+func newClient(s logservice.Service, closers []func() error) *Client {
 	c := &Client{
-		service: s, budget: inflight.NewBudget(clientBytes), writers: map[*Writer]struct{}{},
+		service: s, node: s.Embedded(), budget: inflight.NewBudget(clientBytes), writers: map[*Writer]struct{}{},
 		closeService: sync.OnceValue(func() error { return closeAll(closers) }),
 	}
-	_, c.dialled = s.(*client.Service)
-	c.producers, _ = s.(api.Writers)
-	c.remoteCursors, _ = s.(remoteCursors)
-	c.gc, _ = s.(api.Collector)
-	c.tokenStore, _ = s.(api.Tokens)
+	c.handle = logservice.NewHandle(s)
+	c.transfersHandle = logservice.NewTransfersHandle(c.openTransfers)
 	c.reads, c.endReads = context.WithCancel(context.Background())
-	if node, ok := s.(embeddedNode); ok {
-		c.node = node
-		c.logger = node.ClientLogger()
+	if c.node != nil {
+		c.logger = c.node.ClientLogger()
 	}
 	return c
 }
@@ -126,15 +134,14 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 // is not encrypted, or a fork needs its key); ErrKey; ErrUncertain, whose message says how to
 // finish.
 func (c *Client) Erase(ctx context.Context, name string) error {
-	eraser, err := serviceAs[api.Eraser](c)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return err
 	}
 	log, err := c.Log(ctx, name)
 	if err != nil {
 		return err
 	}
-	return eraser.Erase(ctx, log.id)
+	return c.service.Erase(ctx, log.id)
 }
 
 // Close closes all open writers, as Writer.Close does, and then the client's connections. It returns
@@ -172,15 +179,6 @@ func (c *Client) unregister(w *Writer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.writers, w)
-}
-
-// serviceAs returns the client's service as one of the optional interfaces of package api.
-func serviceAs[S any](c *Client) (S, error) {
-	s, ok := c.service.(S)
-	if !ok {
-		return s, fmt.Errorf("%w: the service %T does not implement %v", ErrInvalid, c.service, reflect.TypeFor[S]())
-	}
-	return s, c.check()
 }
 
 const (

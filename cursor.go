@@ -48,7 +48,7 @@ func SkipLost() ReadOption { return func(o *readopts.Options) { o.SkipLost = tru
 // a-z 0-9 . _ -, and does not begin with a dot. Errors: those of Reader, with a *TrimmedError if the log was
 // trimmed past the cursor; *LimitError; *LevelError; ErrInvalid for Restore.
 func (l *Log) CursorReader(ctx context.Context, name string, start Position, opts ...ReadOption) (*CursorReader, error) {
-	cursors, at, err := l.cursorsAt(start)
+	at, err := l.cursorStart(start)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	if err := l.checkFilter(ctx, o); err != nil {
 		return nil, err
 	}
-	c, err := cursors.OpenCursor(ctx, l.id, name, at)
+	c, err := l.client.service.OpenCursor(ctx, l.id, name, at)
 	if err != nil {
 		return nil, l.client.explain(err)
 	}
@@ -95,35 +95,24 @@ func (r *CursorReader) CommitTo(ctx context.Context, next LSN) error {
 		}
 		return fmt.Errorf("cursor %s does not pass LSN %d without SkipLost: %w", r.name, loss.From, loss)
 	}
-	cursors, err := serviceAs[api.Cursors](r.log.client)
-	if err != nil {
+	if err := r.log.client.check(); err != nil {
 		return err
 	}
 	if r.holds {
 		next = r.values.beforeChunks(next)
 	}
-	if remote := r.log.client.remoteCursors; remote != nil {
-		_, err = remote.CommitCursorFrom(ctx, r.log.id, r.name, r.epoch, next, r.incarnation.Load())
-	} else {
-		_, err = cursors.CommitCursor(ctx, r.log.id, r.name, r.epoch, next)
-	}
+	_, err := r.log.client.service.CommitCursorFrom(ctx, r.log.id, r.name, r.epoch, next, r.incarnation.Load())
 	return r.log.client.explain(err)
-}
-
-// remoteCursors is a service whose cluster may be restored while a reader is open. A commit must
-// not move the cursor past new entries that have taken the LSNs of what the reader has read.
-type remoteCursors interface {
-	CommitCursorFrom(ctx context.Context, log LogID, name string, epoch uint64, next LSN, incarnation uint64) (Cursor, error)
 }
 
 // SetCursor creates a cursor or moves it in either direction, and fences its reader. Errors:
 // *TrimmedError, *BeyondTailError, *LimitError, *LevelError, ErrInvalid, ErrDeleted, ErrUncertain.
 func (l *Log) SetCursor(ctx context.Context, name string, to Position) (Cursor, error) {
-	cursors, at, err := l.cursorsAt(to)
+	at, err := l.cursorStart(to)
 	if err != nil {
 		return Cursor{}, err
 	}
-	c, err := cursors.SetCursor(ctx, l.id, name, at, nil)
+	c, err := l.client.service.SetCursor(ctx, l.id, name, at, nil)
 	return c, l.client.explain(err)
 }
 
@@ -131,53 +120,48 @@ func (l *Log) SetCursor(ctx context.Context, name string, to Position) (Cursor, 
 // on are not trimmed, and the log can't be deleted. Errors: ErrNotFound, *TrimmedError, ErrDeleted,
 // ErrUncertain.
 func (l *Log) HoldCursor(ctx context.Context, name string, hold bool) (Cursor, error) {
-	cursors, err := serviceAs[api.Cursors](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return Cursor{}, err
 	}
-	c, err := cursors.SetCursor(ctx, l.id, name, api.CursorStays, &hold)
+	c, err := l.client.service.SetCursor(ctx, l.id, name, api.CursorStays, &hold)
 	return c, l.client.explain(err)
 }
 
 // DeleteCursor removes a cursor. Errors: ErrNotFound, ErrDeleted, ErrUncertain.
 func (l *Log) DeleteCursor(ctx context.Context, name string) error {
-	cursors, err := serviceAs[api.Cursors](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return err
 	}
-	return l.client.explain(cursors.DeleteCursor(ctx, l.id, name))
+	return l.client.explain(l.client.service.DeleteCursor(ctx, l.id, name))
 }
 
 // Cursor returns a cursor with its lag. Errors: ErrNotFound, ErrDeleted.
 func (l *Log) Cursor(ctx context.Context, name string) (Cursor, error) {
-	cursors, err := serviceAs[api.Cursors](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return Cursor{}, err
 	}
-	c, err := cursors.Cursor(ctx, l.id, name)
+	c, err := l.client.service.Cursor(ctx, l.id, name)
 	return c, l.client.explain(err)
 }
 
 // Cursors lists the log's cursors by name, with their lag. It ends after an error.
 func (l *Log) Cursors(ctx context.Context) iter.Seq2[Cursor, error] {
 	return pages(func(after string) ([]Cursor, error) {
-		cursors, err := serviceAs[api.Cursors](l.client)
-		if err != nil {
+		if err := l.client.check(); err != nil {
 			return nil, err
 		}
-		page, err := cursors.Cursors(ctx, l.id, after, 0)
+		page, err := l.client.service.Cursors(ctx, l.id, after, 0)
 		return page, l.client.explain(err)
 	}, func(c Cursor) string { return c.Name })
 }
 
-func (l *Log) cursorsAt(p Position) (api.Cursors, api.CursorStart, error) {
+func (l *Log) cursorStart(p Position) (api.CursorStart, error) {
 	at := api.CursorStart{From: p.from, Value: p.value}
 	if p.from == api.FromTime {
 		at.Time = max(microsOf(p.time), 0)
 	}
 	if at == api.CursorStays {
-		return nil, at, fmt.Errorf("%w: From(0); LSNs start at 1", ErrInvalid)
+		return at, fmt.Errorf("%w: From(0); LSNs start at 1", ErrInvalid)
 	}
-	cursors, err := serviceAs[api.Cursors](l.client)
-	return cursors, at, err
+	return at, l.client.check()
 }

@@ -2,7 +2,6 @@ package wpd
 
 import (
 	"context"
-	"log/slog"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -11,16 +10,6 @@ import (
 // A connection gives a reader its own bytes, and ends all calls when it is closed. For a service in
 // the same process, the client does both. Such a service returns the very bytes that it has yet to
 // upload, and those of its cache, from which it also compacts and cleans. See also reader_memory.go.
-
-// embeddedNode is the service that package node makes its client of.
-type embeddedNode interface {
-	ClientLogger() *slog.Logger
-	Incarnation() uint64
-	// Refusal returns the error of all calls once the node is superseded, and nil before.
-	Refusal() error
-	// Explain adds that cause to the error of a call that it has interrupted.
-	Explain(error) error
-}
 
 // refusal returns an error once the client's own node serves no more calls. No other node can take its place, so
 // nothing may be retried then.

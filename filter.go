@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -57,16 +58,15 @@ type filtering struct {
 }
 
 func openFiltered(ctx context.Context, l *Log, r api.FilterRequest) (*Reader, error) {
-	filters, err := serviceAs[api.Filters](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return nil, err
 	}
-	stream, err := filters.Filter(ctx, r)
+	stream, err := l.client.service.Filter(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	reader := &Reader{client: l.client, log: l.id, filter: &filtering{stream: stream}, pos: stream.Position()}
-	reader.remote = asRemote(stream)
+	reader.remote = logservice.RemoteOf(stream)
 	return reader, nil
 }
 

@@ -40,11 +40,10 @@ type ForkOptions struct {
 // does not change the other. The fork has no producers, holds or exclusive writer. Errors:
 // ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, *LevelError, ErrInvalid.
 func (l *Log) Fork(ctx context.Context, name string, o ForkOptions) (*Log, error) {
-	forks, err := serviceAs[api.Forks](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return nil, err
 	}
-	info, err := forks.Fork(ctx, api.ForkRequest{Source: l.id, Name: name, At: o.At, Config: o.Config})
+	info, err := l.client.service.Fork(ctx, api.ForkRequest{Source: l.id, Name: name, At: o.At, Config: o.Config})
 	if err != nil {
 		return nil, err
 	}

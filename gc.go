@@ -2,8 +2,6 @@ package wpd
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
@@ -174,21 +172,19 @@ type (
 
 // GCStatus returns the state of garbage collection, and of each node's cycles. Errors: *LevelError.
 func (c *Client) GCStatus(ctx context.Context) (GCStatus, error) {
-	s, err := c.collector()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return GCStatus{}, err
 	}
-	return s.GCStatus(ctx)
+	return c.service.GCStatus(ctx)
 }
 
 // SetGCPaused pauses or resumes compaction and deletion on all nodes. A pause persists across
 // restarts. Requests to the bucket that are in flight still complete. Errors: *LevelError.
 func (c *Client) SetGCPaused(ctx context.Context, paused bool) error {
-	s, err := c.collector()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return err
 	}
-	return s.SetGCPaused(ctx, paused)
+	return c.service.SetGCPaused(ctx, paused)
 }
 
 // RunGC runs a full cycle of retention, compaction and garbage collection for the whole cluster,
@@ -198,11 +194,10 @@ func (c *Client) SetGCPaused(ctx context.Context, paused bool) error {
 //
 // Unlike the background cycles, it first empties the trash. [KeepTrash] prevents that.
 func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
-	s, err := c.collector()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return GCReport{}, err
 	}
-	return s.RunGC(ctx)
+	return c.service.RunGC(ctx)
 }
 
 // KeepTrash returns a context that makes RunGC, StartGC and PlanGC keep the trash items that have not
@@ -214,38 +209,28 @@ func KeepTrash(ctx context.Context) context.Context {
 // StartGC starts the same cycle as RunGC, but does not wait for it. GCStatus reports when it has
 // ended and whether it failed. Errors: ErrGCPaused, *LevelError.
 func (c *Client) StartGC(ctx context.Context) error {
-	s, err := c.collector()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return err
 	}
-	return s.StartGC(ctx)
+	return c.service.StartGC(ctx)
 }
 
 // PlanGC is a dry run of RunGC: it calls each for every object that the cycle would delete, and
 // changes nothing. It also works while collection is paused. The function each may be nil. If it
 // returns an error, PlanGC stops and returns that error. Errors: *LevelError.
 func (c *Client) PlanGC(ctx context.Context, each func(Garbage) error) (GCPlan, error) {
-	s, err := c.collector()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return GCPlan{}, err
 	}
-	return s.PlanGC(ctx, each)
+	return c.service.PlanGC(ctx, each)
 }
 
 // Usage returns the bucket's stored bytes and request rates: in total, and for each log
 // whose name starts with prefix. It lists the bucket, reads every index, and makes a small
 // read of each object that a cycle would delete. Errors: *LevelError.
 func (c *Client) Usage(ctx context.Context, prefix string) (Usage, error) {
-	s, err := c.collector()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return Usage{}, err
 	}
-	return s.Usage(ctx, prefix)
-}
-
-func (c *Client) collector() (api.Collector, error) {
-	if c.gc == nil {
-		return nil, fmt.Errorf("%w: this service has no garbage collection", errors.ErrUnsupported)
-	}
-	return c.gc, c.check()
+	return c.service.Usage(ctx, prefix)
 }

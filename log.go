@@ -19,6 +19,7 @@ import (
 // returns ErrDeleted, even if a new log has the name. A handle does not need to be closed. After
 // Client.Close, its calls return ErrClosed. It is safe for concurrent use.
 type Log struct {
+	handle
 	client *Client
 	name   string
 	id     LogID
@@ -120,11 +121,10 @@ func (l *Log) Producers(ctx context.Context) iter.Seq2[ProducerInfo, error] {
 // that has it open ends with ErrUnknownProducer, and a later one of that name has Stored() == 0. See also
 // LogConfig.ProducerExpiry. Errors: ErrNotFound, *LevelError, ErrInvalid, ErrDeleted, ErrUnavailable, ErrUncertain.
 func (l *Log) DeleteProducer(ctx context.Context, name string) error {
-	d, err := serviceAs[api.ProducerDeleter](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return err
 	}
-	return d.DeleteProducer(ctx, l.id, name)
+	return l.client.service.DeleteProducer(ctx, l.id, name)
 }
 
 // Writer opens a writer; Close it when done. Without ProducerID, the writer gets an anonymous
@@ -143,11 +143,10 @@ func (l *Log) Writer(ctx context.Context, opts ...WriterOption) (*Writer, error)
 // ordinary writers be opened again. Writers that were fenced stay fenced. It does nothing
 // to a log that is not exclusive. Errors: *LevelError, ErrDeleted, ErrUnavailable, ErrUncertain.
 func (l *Log) ReleaseExclusive(ctx context.Context) error {
-	w, err := serviceAs[api.Writers](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return err
 	}
-	return w.ReleaseExclusive(ctx, l.id)
+	return l.client.service.ReleaseExclusive(ctx, l.id)
 }
 
 // Reader opens a reader at a position; Close it when done. Without Follow it
@@ -208,7 +207,7 @@ type logReads struct {
 }
 
 func newLog(c *Client, name string, id LogID) *Log {
-	return &Log{client: c, name: name, id: id, reads: &logReads{}}
+	return &Log{handle: c.handle, client: c, name: name, id: id, reads: &logReads{}}
 }
 
 // noteReached tells the reader's Log that the program may have the entries before next.

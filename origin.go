@@ -56,15 +56,12 @@ func parseOrigin(text string) (o origin, _ error) {
 	return o, nil
 }
 
-// clusterService is a service that knows the UUID of its cluster.
-type clusterService interface{ Cluster() string }
-
 func (l *Log) origin(ctx context.Context) (origin, error) {
-	service, err := serviceAs[clusterService](l.client)
+	cluster, err := l.client.service.ClusterID()
 	if err != nil {
 		return origin{}, err
 	}
-	o := origin{cluster: service.Cluster(), log: l.id}
+	o := origin{cluster: cluster, log: l.id}
 	r, err := l.Reader(ctx, Tail, readopts.WithIncarnation(&o.incarnation))
 	if err != nil {
 		return origin{}, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -59,17 +60,7 @@ type Reader struct {
 	firstLoss   atomic.Pointer[DataLossError] // the first one returned; CursorReader.CommitTo reads it
 	incarnation atomic.Uint64                 // of the cluster that pos belongs to, also for CommitTo; 0: unknown
 	shared      *uint64                       // the caller's copy of incarnation: see readopts.WithIncarnation; may be nil
-	remote      remoteStream                  // the stream, if it comes over the network; otherwise nil
-}
-
-// remoteStream is a stream that knows its cluster's incarnation. Only one over the network does,
-// because a client in the node's process does not outlive a recovery.
-type remoteStream interface{ Incarnation() uint64 }
-
-// asRemote returns nil unless an api.Stream or api.FilterStream is a remoteStream.
-func asRemote(stream any) remoteStream {
-	remote, _ := stream.(remoteStream)
-	return remote
+	remote      logservice.Remote             // the stream, if it comes over the network; otherwise nil
 }
 
 func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*Reader, error) {
@@ -96,7 +87,7 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 		return nil, err
 	}
 	reader := &Reader{client: l.client, log: l.id, stream: stream, since: r.Time, pos: stream.Position(), left: r.Limit, noLimit: r.Limit == 0}
-	reader.remote = asRemote(stream)
+	reader.remote = logservice.RemoteOf(stream)
 	if r.Limit != 0 {
 		reader.unlimited = func(ctx context.Context, at LSN) (api.Stream, error) {
 			r.From, r.Value, r.Time, r.Limit = api.FromLSN, uint64(at), 0, 0
@@ -283,7 +274,7 @@ func (r *Reader) dropLimit(ctx context.Context) error {
 	}
 	old := r.stream
 	r.stream = stream
-	r.remote = asRemote(stream)
+	r.remote = logservice.RemoteOf(stream)
 	r.unlimited = nil
 	r.freeChunk()
 	r.chunk = api.Chunk{}

@@ -21,11 +21,10 @@ import (
 // TrimBefore drops all entries that were appended before t, and returns the oldest retained LSN. It
 // is durable on return. Errors: *HeldError (nothing is trimmed then), ErrDeleted.
 func (l *Log) TrimBefore(ctx context.Context, t time.Time) (LSN, error) {
-	r, err := serviceAs[api.Retention](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return 0, err
 	}
-	return r.TrimBefore(ctx, l.id, microsOf(t))
+	return l.client.service.TrimBefore(ctx, l.id, microsOf(t))
 }
 
 // Hold keeps the entries from an LSN on until Release: neither retention nor Trim drops them, and
@@ -34,20 +33,18 @@ func (l *Log) TrimBefore(ctx context.Context, t time.Time) (LSN, error) {
 // names, and a log has at most 256 holds. Errors: *TrimmedError, *LevelError, ErrInvalid,
 // ErrDeleted.
 func (l *Log) Hold(ctx context.Context, name string, from LSN) (Hold, error) {
-	r, err := serviceAs[api.Retention](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return Hold{}, err
 	}
-	return r.SetHold(ctx, l.id, Hold{Name: name, From: from})
+	return l.client.service.SetHold(ctx, l.id, Hold{Name: name, From: from})
 }
 
 // Release removes a hold. Errors: ErrNotFound, *LevelError, ErrDeleted.
 func (l *Log) Release(ctx context.Context, name string) error {
-	r, err := serviceAs[api.Retention](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return err
 	}
-	return r.ReleaseHold(ctx, l.id, name)
+	return l.client.service.ReleaseHold(ctx, l.id, name)
 }
 
 // RecoveryHold is the name of the hold that a recovery uses to pause retention. If the recovery
@@ -64,8 +61,7 @@ const releasesAtOnce = 32
 // an error, the count covers the logs that are known to be resumed, and the call can be repeated. Errors:
 // ErrNotAllowed, *LevelError.
 func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
-	r, err := serviceAs[api.Retention](c)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return 0, err
 	}
 	paused, err := c.pausedLogs(ctx)
@@ -77,7 +73,7 @@ func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
 	releases.SetLimit(releasesAtOnce)
 	for id, name := range paused {
 		releases.Go(func() error {
-			if err := r.ReleaseHold(ctx, id, RecoveryHold); err != nil && !errors.Is(err, ErrNotFound) {
+			if err := c.service.ReleaseHold(ctx, id, RecoveryHold); err != nil && !errors.Is(err, ErrNotFound) {
 				return fmt.Errorf("resume the retention of log %q: %w", name, err)
 			}
 			resumed.Add(1)
@@ -195,11 +191,10 @@ func (w *Writer) endIfFenced(ctx context.Context, err error) {
 }
 
 func (l *Log) trimFenced(ctx context.Context, g fragment.Generation, before LSN) error {
-	trimmer, err := serviceAs[api.FencedTrimmer](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return err
 	}
-	return trimmer.TrimFenced(ctx, l.id, g, before)
+	return l.client.service.TrimFenced(ctx, l.id, g, before)
 }
 
 // exclusiveGeneration returns the generation by which the metadata fence a method of this writer.

@@ -51,21 +51,19 @@ const snapshotWait = time.Minute
 // Snapshots lists the log's snapshots, the newest last. It makes no request to the object store. Errors:
 // ErrDeleted.
 func (l *Log) Snapshots(ctx context.Context) ([]SnapshotInfo, error) {
-	snapshots, err := serviceAs[api.Snapshots](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return nil, err
 	}
-	return snapshots.ListSnapshots(ctx, l.id)
+	return l.client.service.ListSnapshots(ctx, l.id)
 }
 
 // DeleteSnapshot removes the snapshot with that SnapshotInfo.ID. Forks keep it. If the log is trimmed and has no
 // other snapshot, the state cannot be restored any more. Errors: ErrNotFound, ErrDeleted, ErrUncertain.
 func (l *Log) DeleteSnapshot(ctx context.Context, id LogID) error {
-	snapshots, err := serviceAs[api.Snapshots](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return err
 	}
-	return snapshots.DeleteSnapshot(ctx, l.id, id)
+	return l.client.service.DeleteSnapshot(ctx, l.id, id)
 }
 
 // OpenSnapshot opens the log's newest snapshot; Close it when done. ctx also bounds the reads of the snapshot.

@@ -28,13 +28,12 @@ func startPin(l *Log, id LogID) *snapshotPin {
 
 // pinSnapshot makes one call.
 func (l *Log) pinSnapshot(ctx context.Context, id LogID) error {
-	pinner, err := serviceAs[logservice.Pinner](l.client)
-	if err != nil {
+	if err := l.client.check(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, logservice.PinInterval)
 	defer cancel()
-	return pinner.PinSnapshot(ctx, l.id, id)
+	return l.client.service.PinSnapshot(ctx, l.id, id)
 }
 
 func (p *snapshotPin) renew() {

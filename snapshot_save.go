@@ -122,14 +122,13 @@ func writtenBy(write func(io.Writer) error) snapshotSource {
 type snapshotSave struct {
 	log     *Log
 	primary *Writer // nil for Log.SaveSnapshot
-	service api.Snapshots
 	request api.SnapshotRequest
 
 	inFlight int // 0: snapshotInFlight
 }
 
 func (s *snapshotSave) save(ctx context.Context, at Boundary, data snapshotSource, o SnapshotOptions) (_ SnapshotInfo, err error) {
-	s.service, err = serviceAs[api.Snapshots](s.log.client)
+	err = s.log.client.check()
 	switch {
 	case err != nil:
 		return SnapshotInfo{}, err
@@ -156,7 +155,7 @@ func (s *snapshotSave) save(ctx context.Context, at Boundary, data snapshotSourc
 }
 
 func (s *snapshotSave) run(ctx context.Context, data snapshotSource, codec Codec) (info SnapshotInfo, err error) {
-	s.request.Snapshot.ID, err = s.service.BeginSnapshot(ctx, s.request)
+	s.request.Snapshot.ID, err = s.log.client.service.BeginSnapshot(ctx, s.request)
 	if err != nil {
 		return SnapshotInfo{}, err
 	}
@@ -164,7 +163,7 @@ func (s *snapshotSave) run(ctx context.Context, data snapshotSource, codec Codec
 	if err != nil {
 		aborting, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortWait)
 		defer cancel()
-		_ = s.service.AbortSnapshot(aborting, s.log.id, s.request.Snapshot.ID) // if this fails, the snapshot expires
+		_ = s.log.client.service.AbortSnapshot(aborting, s.log.id, s.request.Snapshot.ID) // if this fails, the snapshot expires
 	}
 	return info, err
 }
@@ -258,7 +257,7 @@ func (s *snapshotSave) explain(ctx context.Context, err error) error {
 func (s *snapshotSave) commit(ctx context.Context) (SnapshotInfo, error) {
 	uncertain := false
 	for n := 0; ; n++ {
-		info, err := s.service.CommitSnapshot(ctx, s.request)
+		info, err := s.log.client.service.CommitSnapshot(ctx, s.request)
 		if err == nil {
 			return info, nil
 		}

@@ -2,7 +2,6 @@ package wpd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/wpd-io/wpd/internal/security/auth/secret"
@@ -88,8 +87,7 @@ func (c *Client) CreateToken(ctx context.Context, name string, config TokenConfi
 		t, err := c.createLogin(ctx, name, config)
 		return t, "", err
 	}
-	s, err := c.tokens()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return Token{}, "", err
 	}
 	var text string
@@ -98,7 +96,7 @@ func (c *Client) CreateToken(ctx context.Context, name string, config TokenConfi
 		text = secret.New()
 		hash = []byte(secret.Hash(text))
 	}
-	t, err := s.CreateToken(ctx, name, hash, config)
+	t, err := c.service.CreateToken(ctx, name, hash, config)
 	if err != nil {
 		return Token{}, "", err
 	}
@@ -107,12 +105,11 @@ func (c *Client) CreateToken(ctx context.Context, name string, config TokenConfi
 
 // Tokens returns all tokens, including revoked ones, sorted by name.
 func (c *Client) Tokens(ctx context.Context) (all []Token, err error) {
-	s, err := c.tokens()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return nil, err
 	}
 	for after := ""; ; after = all[len(all)-1].Name {
-		page, err := s.ListTokens(ctx, after)
+		page, err := c.service.ListTokens(ctx, after)
 		if err != nil {
 			return nil, err
 		}
@@ -126,28 +123,19 @@ func (c *Client) Tokens(ctx context.Context) (all []Token, err error) {
 // RevokeToken permanently revokes a token. Within 5 s no node accepts it, and its open streams have
 // ended. Its name can be reused. Errors: ErrNotFound, *LevelError.
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
-	s, err := c.tokens()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return err
 	}
-	return s.RevokeToken(ctx, name)
+	return c.service.RevokeToken(ctx, name)
 }
 
 // ResumeToken reactivates a token that was suspended by a restore or a recovery. Errors:
 // ErrNotFound, *LevelError; ErrInvalid if it is revoked.
 func (c *Client) ResumeToken(ctx context.Context, name string) error {
-	s, err := c.tokens()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return err
 	}
-	return s.ResumeToken(ctx, name)
-}
-
-func (c *Client) tokens() (api.Tokens, error) {
-	if c.tokenStore == nil {
-		return nil, fmt.Errorf("%w: this service has no tokens", errors.ErrUnsupported)
-	}
-	return c.tokenStore, c.check()
+	return c.service.ResumeToken(ctx, name)
 }
 
 // TokenChange says what [Client.SetToken] changes. A field that is nil or empty changes nothing.
@@ -177,34 +165,34 @@ type TokenChange = api.TokenChange
 // permission have ended. Errors: ErrNotFound, ErrInvalid, *StaleError, *LimitError, *LevelError.
 // After ErrUncertain, [Client.Tokens] shows whether the change was made.
 func (c *Client) SetToken(ctx context.Context, name string, change TokenChange) (Token, error) {
-	s, err := c.logins()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return Token{}, err
 	}
 	var verifier []byte
+	var err error
 	if change.Password != "" {
 		if verifier, err = verifierOf(change.Password); err != nil {
 			return Token{}, err
 		}
 		change.Password = ""
 	}
-	return s.SetToken(ctx, name, verifier, change)
+	return c.service.SetToken(ctx, name, verifier, change)
 }
 
 // createLogin is CreateToken for a certificate's subject, a claim or a user.
 func (c *Client) createLogin(ctx context.Context, name string, config TokenConfig) (Token, error) {
-	s, err := c.logins()
-	if err != nil {
+	if err := c.check(); err != nil {
 		return Token{}, err
 	}
 	var verifier []byte
+	var err error
 	if config.User != "" || config.Password != "" {
 		if verifier, err = verifierOf(config.Password); err != nil {
 			return Token{}, err
 		}
 		config.Password = ""
 	}
-	return s.CreateLogin(ctx, name, verifier, config)
+	return c.service.CreateLogin(ctx, name, verifier, config)
 }
 
 func verifierOf(password string) ([]byte, error) {
@@ -213,12 +201,4 @@ func verifierOf(password string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	return []byte(v), nil
-}
-
-func (c *Client) logins() (api.Logins, error) {
-	s, ok := c.tokenStore.(api.Logins)
-	if !ok {
-		return nil, fmt.Errorf("%w: this service cannot change tokens, and has none for subjects or users", errors.ErrUnsupported)
-	}
-	return s, c.check()
 }

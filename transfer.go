@@ -13,12 +13,11 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-func init() {
-	logservice.Library = func(logs api.Service, inFlightBytes int) logservice.Transfers {
-		client := NewClient(logs)
-		client.budget = inflight.NewBudget(inFlightBytes)
-		return transfers{client: client, inFlight: inFlightBytes / 2}
-	}
+// openTransfers is for logservice.TransfersOf. The transfers get a client of their own, for its budget.
+func (c *Client) openTransfers(inFlightBytes int) logservice.Transfers {
+	client := newClient(c.service, nil)
+	client.budget = inflight.NewBudget(inFlightBytes)
+	return transfers{client: client, inFlight: inFlightBytes / 2}
 }
 
 // transfers implements logservice.Transfers. It differs from the methods of Writer and Log in that the producer

@@ -5,7 +5,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -78,11 +77,10 @@ const (
 // item if the caller has no permission on its name, and ends after an error.
 func (c *Client) Trash(ctx context.Context, prefix string) iter.Seq2[TrashItem, error] {
 	return pages(func(after uint64) ([]TrashItem, error) {
-		trash, err := serviceAs[api.Trash](c)
-		if err != nil {
+		if err := c.check(); err != nil {
 			return nil, err
 		}
-		return trash.ListTrash(ctx, prefix, after)
+		return c.service.ListTrash(ctx, prefix, after)
 	}, func(item TrashItem) uint64 { return item.ID })
 }
 
@@ -92,68 +90,45 @@ func (c *Client) Trash(ctx context.Context, prefix string) iter.Seq2[TrashItem, 
 // create permission on the new one. After ErrUncertain, repeat the call to finish the restore. Errors:
 // ErrNotFound, ErrExists (the name is taken), ErrInvalid, *LimitError.
 func (c *Client) RestoreTrash(ctx context.Context, r TrashRestore) (TrashRestored, error) {
-	trash, err := serviceAs[api.Trash](c)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return TrashRestored{}, err
 	}
-	return trash.RestoreTrash(ctx, r)
+	return c.service.RestoreTrash(ctx, r)
 }
 
 // PurgeTrash permanently removes the item with that name and id, or all items with that name if id
 // is 0. It returns how many it removed, and needs the delete permission on the name. Errors:
 // ErrNotFound.
 func (c *Client) PurgeTrash(ctx context.Context, name string, id uint64) (int, error) {
-	trash, err := serviceAs[api.Trash](c)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return 0, err
 	}
-	return trash.PurgeTrash(ctx, name, id)
+	return c.service.PurgeTrash(ctx, name, id)
 }
 
 // EmptyTrash permanently removes all items from the trash, and returns how many it removed. It
 // needs the admin permission.
 func (c *Client) EmptyTrash(ctx context.Context) (int, error) {
-	trash, err := serviceAs[api.Trash](c)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return 0, err
 	}
-	return trash.EmptyTrash(ctx)
+	return c.service.EmptyTrash(ctx)
 }
 
 // TrashWindow returns how long the trash keeps an item. 0 means that the trash is off.
 func (c *Client) TrashWindow(ctx context.Context) (time.Duration, error) {
-	trash, err := serviceAs[api.Trash](c)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return 0, err
 	}
-	return trash.TrashWindow(ctx)
+	return c.service.TrashWindow(ctx)
 }
 
 // SetTrashWindow sets how long the trash keeps an item: from a second to 365 days, or 0 to turn the trash
 // off. It also applies to items already in the trash, so a shorter window can expire some. It needs the
 // admin permission. Errors: ErrInvalid, *LevelError.
 func (c *Client) SetTrashWindow(ctx context.Context, window time.Duration) error {
-	trash, err := serviceAs[api.Trash](c)
-	if err != nil {
+	if err := c.check(); err != nil {
 		return err
 	}
-	return trash.SetTrashWindow(ctx, window)
-}
-
-// A trim that the trash keeps, and a cycle that purges only some items, are for this module's commands.
-func init() {
-	logservice.TrimAndKeep = func(ctx context.Context, log any, before LSN) error {
-		l := log.(*Log)
-		if err := l.client.check(); err != nil {
-			return err
-		}
-		return logservice.LogsOf(l.client.service).TrimLog(ctx, logservice.Trim{Log: l.id, Before: before, Keep: true})
-	}
-	logservice.CollectorOfClient = func(client any) (logservice.Collector, error) {
-		collector, err := client.(*Client).collector()
-		if err != nil {
-			return nil, err
-		}
-		return logservice.CollectorOf(collector), nil
-	}
+	return c.service.SetTrashWindow(ctx, window)
 }

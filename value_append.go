@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/chunks"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // ValueBytesMax is the size of the largest value that Writer.AppendValue takes: 2 GiB.
@@ -221,11 +220,10 @@ func (w *Writer) admitLarge(ctx context.Context, headers []Header, o appendOptio
 // checkNodeKnowsValues refuses a node of an earlier release, whose filters and counts would take the chunks for
 // entries. The nodes that know large values are those that can check fences. The appends deal with any other failure.
 func (w *Writer) checkNodeKnowsValues(ctx context.Context) error {
-	checker, ok := w.client.service.(logservice.FenceChecker)
-	if !ok || !w.client.dialled || w.nodeKnowsValues.Load() {
+	if !w.client.dialled || w.nodeKnowsValues.Load() {
 		return nil
 	}
-	_, err := checker.CheckFences(ctx, nil, false)
+	_, err := w.client.service.CheckFences(ctx, nil, false)
 	if errors.Is(err, ErrInvalid) {
 		return fmt.Errorf("the value is larger than an entry, and the node is too old for large values: %w", err)
 	}
@@ -353,27 +351,25 @@ const spanCloseWait = 10 * time.Second
 // other program's trim cuts through it. It is not safe for concurrent use.
 type recordedSpan struct {
 	writer  *Writer
-	service largevalue.Spans // nil: the service records no spans
 	span    largevalue.Span
 	renewed time.Time // zero: it was never sent
+	refused bool      // the service records no spans
 }
 
 // newRecordedSpan makes no call. first is the log's tail.
 func newRecordedSpan(w *Writer, id largevalue.ID, first LSN) *recordedSpan {
-	s := &recordedSpan{writer: w, span: largevalue.Span{Log: w.log, Value: id.Short(), First: first, Open: true}}
-	s.service, _ = w.client.service.(largevalue.Spans)
-	return s
+	return &recordedSpan{writer: w, span: largevalue.Span{Log: w.log, Value: id.Short(), First: first, Open: true}}
 }
 
 // keepOpen opens the span, or renews it long before it expires. Like an append, it waits for a service that is unavailable.
 func (s *recordedSpan) keepOpen(ctx context.Context) error {
-	if s.service == nil || time.Since(s.renewed) < largevalue.IdleMax/4 {
+	if s.refused || time.Since(s.renewed) < largevalue.IdleMax/4 {
 		return nil
 	}
 	s.renewed = time.Now()
-	err := s.writer.whileUnavailable(ctx, func() error { return s.service.SetValueSpan(ctx, s.span) })
+	err := s.writer.whileUnavailable(ctx, func() error { return s.writer.client.service.SetValueSpan(ctx, s.span) })
 	if errs.Has[*LevelError](err) || errors.Is(err, ErrInvalid) { // the cluster or the node is too old for spans
-		s.service = nil
+		s.refused = true
 		return nil
 	}
 	if err != nil {
@@ -385,7 +381,7 @@ func (s *recordedSpan) keepOpen(ctx context.Context) error {
 // close ends the span of a value whose final entry is at last; 0 means that it is certainly not stored.
 // An open span holds back trims, so the attempts go on in the background.
 func (s *recordedSpan) close(ctx context.Context, value largevalue.Value, last LSN) {
-	if s.service == nil || s.renewed.IsZero() {
+	if s.refused || s.renewed.IsZero() {
 		return
 	}
 	closed := largevalue.Span{Log: s.span.Log, Value: s.span.Value}
@@ -411,7 +407,7 @@ func (s *recordedSpan) sendUntilAnswered(span largevalue.Span) {
 	var ended time.Time
 	for attempt := 0; ended.IsZero() || time.Since(ended) < spanCloseWait; attempt++ {
 		limited, cancel := context.WithTimeout(ctx, spanCloseWait)
-		err := s.service.SetValueSpan(limited, span)
+		err := s.writer.client.service.SetValueSpan(limited, span)
 		unanswered := errors.Is(err, ErrUnavailable) || err != nil && limited.Err() != nil
 		cancel()
 		if !unanswered || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {

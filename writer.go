@@ -89,7 +89,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		return nil, fmt.Errorf("%w: unknown %v", ErrInvalid, o.codec)
 	}
 	service := l.client.service
-	reuse := l.client.producers != nil && o.name == ""
+	reuse := o.name == ""
 	opened, err := openProducer(ctx, service, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive, Reuse: reuse, Generation: o.generation}, o.term)
 	if err != nil {
 		return nil, err
@@ -335,7 +335,7 @@ func (w *Writer) closeProducer() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeProducerWait)
 	defer cancel()
-	_ = w.client.producers.CloseProducer(ctx, w.log, p.id, p.epoch)
+	_ = w.client.service.CloseProducer(ctx, w.log, p.id, p.epoch)
 }
 
 // stopLocked makes further appends fail with err, unless the writer was stopped before.

@@ -52,14 +52,13 @@ func (w *Writer) Confirm(ctx context.Context) error {
 	if err := w.Err(); err != nil {
 		return err
 	}
-	checker, err := serviceAs[logservice.FenceChecker](w.client)
-	if err != nil {
+	if err := w.client.check(); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, confirmWait)
 	defer cancel()
 	for n := 0; ; n++ {
-		err := w.confirmOnce(limited, checker)
+		err := w.confirmOnce(limited)
 		if ended := w.Err(); ended != nil {
 			return ended
 		}
@@ -78,12 +77,12 @@ func (w *Writer) Confirm(ctx context.Context) error {
 
 var errReopening = errors.New("the writer is opening its producer again")
 
-func (w *Writer) confirmOnce(ctx context.Context, checker logservice.FenceChecker) error {
+func (w *Writer) confirmOnce(ctx context.Context) error {
 	claim, whole := w.claim()
 	if !whole {
 		return errReopening
 	}
-	failures, _ := checkWriters(ctx, checker, []*Writer{w}, []logservice.Claim{claim}, true) // the call's error is in failures too
+	failures, _ := w.client.checkWriters(ctx, []*Writer{w}, []logservice.Claim{claim}, true) // the call's error is in failures too
 	return failures[0]
 }
 
@@ -110,8 +109,8 @@ func (w *Writer) claimLocked() (c logservice.Claim, whole bool) {
 
 // checkWriters checks a claim of each writer, and ends the writers whose failure is final. If the call
 // fails, its error is the failure of each.
-func checkWriters(ctx context.Context, checker logservice.FenceChecker, writers []*Writer, claims []logservice.Claim, confirm bool) (failures []error, err error) {
-	result, err := checker.CheckFences(ctx, claims, confirm)
+func (c *Client) checkWriters(ctx context.Context, writers []*Writer, claims []logservice.Claim, confirm bool) (failures []error, err error) {
+	result, err := c.service.CheckFences(ctx, claims, confirm)
 	for i, w := range writers {
 		failure := err
 		if err == nil {
@@ -175,26 +174,25 @@ type watchedWriters struct {
 
 // watch has a writer checked until it ends.
 func (c *Client) watch(w *Writer) {
-	checker, ok := c.service.(logservice.FenceChecker)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !ok || c.closed {
+	if c.closed || c.service.Lacks().Fences {
 		return
 	}
 	if !c.watched.running {
 		c.watched.set = map[*Writer]struct{}{}
 		c.watched.running = true
-		c.watched.wg.Go(func() { c.checkWatched(checker) })
+		c.watched.wg.Go(c.checkWatched)
 	}
 	c.watched.set[w] = struct{}{}
 }
 
 // checkWatched returns when no watched writer is open.
-func (c *Client) checkWatched(checker logservice.FenceChecker) {
+func (c *Client) checkWatched() {
 	warned := false
 	for writers := c.openWatched(); len(writers) > 0; writers = c.openWatched() {
 		pause := watchEvery
-		if err := c.checkRound(checker, writers); errors.Is(err, ErrInvalid) {
+		if err := c.checkRound(writers); errors.Is(err, ErrInvalid) {
 			if !warned && c.logger != nil {
 				c.logger.Warn("an idle writer will not learn that it was fenced", "err", err)
 			}
@@ -208,13 +206,13 @@ func (c *Client) checkWatched(checker logservice.FenceChecker) {
 }
 
 // checkRound checks each writer once. It stops at a call that fails.
-func (c *Client) checkRound(checker logservice.FenceChecker, all []*Writer) error {
+func (c *Client) checkRound(all []*Writer) error {
 	for writers := range slices.Chunk(all, logservice.ClaimsMax) {
 		claims := make([]logservice.Claim, len(writers))
 		for i, w := range writers {
 			claims[i], _ = w.claim() // without the producer, it still covers the log
 		}
-		if _, err := checkWriters(c.reads, checker, writers, claims, false); err != nil {
+		if _, err := c.checkWriters(c.reads, writers, claims, false); err != nil {
 			return err
 		}
 	}

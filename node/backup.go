@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -134,16 +135,6 @@ type BackupSource interface {
 	SaveSnapshot(ctx context.Context, w io.Writer) error
 }
 
-// momentSaver is what a BackupSource needs besides for a backup of one moment.
-type momentSaver interface {
-	SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
-}
-
-// commitPauser is what a BackupSource needs besides in a cluster with transactions.
-type commitPauser interface {
-	PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error)
-}
-
 // PauseCommits implements the call of the same name in wpd.log.v1.TransactionService. It is used by
 // Backup.
 func (n *Node) PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error) {
@@ -225,17 +216,18 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
 	run.Keep = c.Keep
 	run.Approve = c.Approve
-	if p, ok := from.(commitPauser); ok {
-		run.Pause = p.PauseCommits
+	admin, lacks := logservice.AdaptAdmin(from)
+	if !lacks.Pauses {
+		run.Pause = admin.PauseCommits
 	}
-	if m, ok := from.(momentSaver); ok {
+	if !lacks.Moments {
 		run.Moment = func(ctx context.Context, w io.Writer) (backup.Moment, error) {
-			saved, err := m.SaveMoment(ctx, w)
+			saved, err := admin.SaveMoment(ctx, w)
 			return backup.Moment{LastFragments: saved.GetLastFragments(), Failure: saved.GetFailure(), Temporary: saved.GetTemporary()}, err
 		}
 	}
 	report, err := backup.Run(ctx, run)
-	recordGoodBackup(ctx, from, report, targetStore.URL(), c.Logger)
+	recordGoodBackup(ctx, admin, report, targetStore.URL(), c.Logger)
 	return report, err
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -15,40 +14,12 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
-	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// clientService is what the client of a node calls.
-type (
-	clientService struct {
-		*router.Router
-		*collector
-		tokenCalls
-		cursorCalls
-		api.Transactions
-	}
-	cursorCalls = api.Cursors // as a field named Cursors, it would hide its own method
-	tokenCalls  interface {
-		api.Tokens
-		api.Logins
-	}
-)
-
-// ClientLogger tells wpd.NewClient where the warnings of readers go.
-func (s clientService) ClientLogger() *slog.Logger {
-	if logger := s.n.cfg.Logger; logger != noLogger {
-		return logger
-	}
-	return slog.Default()
-}
-
-// Cluster gives Log.CheckOrigin the UUID that a dialled client gets from Hello.
-func (s clientService) Cluster() string { return s.n.member.ClusterID().String() }
-
-// collector implements api.Collector for a node.
+// collector implements logservice.Collector for a node.
 type collector struct {
 	n *Node
 
@@ -59,11 +30,7 @@ type collector struct {
 	surveys chan struct{} // holds one for each survey; each has a copy of the metadata
 }
 
-var (
-	_ api.Collector        = (*collector)(nil)
-	_ logservice.Collector = clientService{}
-	_ logservice.Removals  = clientService{}
-)
+var _ logservice.Collector = (*collector)(nil)
 
 // askNodePatience is how long the status waits for another node.
 const askNodePatience = 5 * time.Second

@@ -34,7 +34,8 @@ func (n *Node) openCursors() {
 		Checkpoint: n.checkpointForTransactions, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.router.SetTransactions(n.txns.Settle)
-	n.router.SetTrash(trash.Node{Checkpoint: n.checkpoint, Positions: n.positions, AbortDeleted: n.txns.AbortDeleted}, n.txns.PauseCommits)
+	forTrash := trash.Node{Checkpoint: n.checkpoint, Positions: n.positions, HasGroups: n.positions.HasGroups, AbortDeleted: n.txns.AbortDeleted}
+	n.router.SetTrash(forTrash, n.txns.PauseCommits)
 	n.closers = append(n.closers, func(context.Context) error {
 		n.txns.Close()
 		n.cursors.Close()

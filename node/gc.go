@@ -10,13 +10,12 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 )
 
 // GCConfig tunes retention, compaction and garbage collection. A zero field selects its default.
@@ -54,10 +53,10 @@ func (n *Node) openGC() error {
 	n.retention = retention.New(n.member, n.logs)
 	cleaner := keycompact.New(keycompact.Config{
 		Meta: n.member, Logs: n.logs, Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve, Alone: n.cfg.Stateless,
-		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, TopicSettings: topics.Extend(n.logs.Topics()).Settings, Logger: n.cfg.Logger,
+		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, TopicSettings: engine.Of(n.logs).Topics.Settings, Logger: n.cfg.Logger,
 	})
 	n.gc = gc.New(gc.Config{
-		Retention: n.expire, Cleaner: cleaner, Restores: n.logs.Trash().(trash.Finisher), Unsaved: n.saver.Err,
+		Retention: n.expire, Cleaner: cleaner, Restores: engine.Of(n.logs).Trash, Unsaved: n.saver.Err,
 		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: repack.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace},
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -72,8 +73,7 @@ func BenchmarkPromotion(b *testing.B) {
 
 // openImport creates an importing topic, and opens all its partitions.
 func openImport(tb testing.TB, c *wpd.Client, partitions int) (promote func() error, _ []*importing.Writer) {
-	service, err := importing.ServiceOf(c)
-	require.NoError(tb, err)
+	service := logservice.Of(c).Imports()
 	sender := importing.NewSender(service, importing.BytesDefault)
 	tb.Cleanup(sender.Close)
 	first := make([]wpd.LSN, partitions)

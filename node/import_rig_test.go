@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // importSource makes up the batches of a source, and remembers their entries.
@@ -96,8 +97,7 @@ type importClient struct {
 }
 
 func importsOf(t *testing.T, c *wpd.Client) importClient {
-	service, err := importing.ServiceOf(c)
-	require.NoError(t, err)
+	service := logservice.Of(c).Imports()
 	sender := importing.NewSender(service, importing.BytesDefault)
 	t.Cleanup(sender.Close)
 	return importClient{service, t, sender}

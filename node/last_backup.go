@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -22,25 +24,19 @@ import (
 // recordBackupWait outlasts an election. The backup is committed by then, so it does not wait longer.
 const recordBackupWait = 10 * time.Second
 
-// backupRecorder is what a BackupSource needs besides, so that the cluster learns of its backups.
-type backupRecorder interface {
-	RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
-}
-
 // recordGoodBackup tells the cluster of a run that was committed whole. r may be nil.
-func recordGoodBackup(ctx context.Context, from BackupSource, r *BackupReport, target string, logger *slog.Logger) {
-	recorder, ok := from.(backupRecorder)
+func recordGoodBackup(ctx context.Context, admin logservice.Admin, r *BackupReport, target string, logger *slog.Logger) {
 	good := r != nil && r.DamagedTotal == 0 && len(r.Incomplete) == 0
-	if !ok || !good {
+	if !good {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordBackupWait)
 	defer cancel()
-	err := recorder.RecordBackup(ctx, &adminv1.RecordBackupRequest{
+	err := admin.RecordBackup(ctx, &adminv1.RecordBackupRequest{
 		ClusterId: r.Cluster,
 		Backup:    &adminv1.LastBackup{TimeMicros: r.Began.UnixMicro(), Target: shownTarget(target), Incarnation: r.Incarnation},
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, logservice.ErrNotImplemented) {
 		logger.Warn("the backup is committed, but the cluster could not record that, so its status and metrics do not show it", "err", err)
 	}
 }

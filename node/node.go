@@ -138,7 +138,8 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		Superseded: func() error { return supersededBy(n.member) },
 		Verdicts:   func() map[string]health.Verdict { return cluster.Verdicts(n.member) },
 	})
-	n.transfers = transfers.New(clientService{Router: n.router, collector: &n.collector}, n.cfg.MemoryLimit)
+	// Transfers need only logs, and must exist before the listeners and the other parts do.
+	n.transfers = transfers.New(n.router, wpd.NewClient(clientService{Router: n.router, collector: &n.collector}), n.cfg.MemoryLimit)
 	defer func() {
 		if err == nil {
 			return
@@ -174,7 +175,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n.sampleRequests()
 	n.router.Start(n.logs, n.history)
 	n.kind.startServices()
-	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.cursors, n.txns})
+	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.txns, n.cursors})
 	n.client.SetTracerProvider(c.TracerProvider)
 	n.closers = append(n.closers, n.closeClient)
 	if n.peers != nil {

@@ -5,15 +5,12 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-var _ logservice.Creator = streamWriter{}
-
-// CreateAttached implements logservice.Creator. Each command of a stateless node takes a write to the bucket, so there
+// CreateAttached implements engine.Streams. Each command of a stateless node takes a write to the bucket, so there
 // the command that creates the log also attaches it. The first append then finds that attachment in the metadata, as
 // after an attach whose outcome was lost: see adopt. With Raft a command is cheap, and the leader chooses the writer.
 func (w streamWriter) CreateAttached(ctx context.Context, name string, c api.LogConfig) (fragment.LogID, error) {

@@ -133,7 +133,7 @@ func (i importer) Create(ctx context.Context, spec importing.Spec) (importing.Cr
 	return i.s.topics.CreateImport(ctx, spec)
 }
 
-// SetMirrorState implements importing.MirrorStates.
+// SetMirrorState implements logservice.ImportStates.
 func (i importer) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error {
 	return i.s.topics.SetMirrorState(ctx, first, version, s)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -33,6 +34,7 @@ type FeedStream = reading.FeedStream
 
 // Service is this node's logs. It implements api.Service.
 type Service struct {
+	handle
 	cfg      Config
 	tasks    *tasks.Group
 	meta     *metadata.Client
@@ -54,6 +56,9 @@ type Service struct {
 }
 
 var _ api.Service = (*Service)(nil)
+
+// handle gives the router the complete interfaces of package engine.
+type handle = engine.Handle
 
 // Open seals the chains that earlier boots of this node left open, opens a new chain, and returns the service. The metadata
 // must be caught up.
@@ -91,6 +96,9 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.forks = &forkPlanner{meta: s.meta, logs: s.logs, reads: s.reads, entries: s, snapshots: s.snapshots()}
 	s.undo = newUndo(s)
 	s.topics = newLocalTopics(s)
+	s.handle = engine.NewHandle(engine.Calls{
+		Imports: importer{s}, Snapshots: s.snapshots(), Streams: streamWriter{s}, Topics: s.topics, Trash: trashCallsOf(s),
+	})
 	err := s.metrics.register(cfg.Registerer, s)
 	if err == nil && !cfg.ReadOnly {
 		err = s.chains.Open(ctx)

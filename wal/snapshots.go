@@ -35,7 +35,7 @@ func (s *Service) TrimFenced(ctx context.Context, id fragment.LogID, g fragment.
 	return nil
 }
 
-// Snapshots returns the calls on the snapshots of logs. It is for the router. The result is a logservice.Pinner too.
+// Snapshots returns the calls on the snapshots of logs.
 func (s *Service) Snapshots() api.Snapshots { return s.snapshots() }
 
 // ExpireSnapshots deletes the unfinished snapshots that were abandoned.

@@ -42,9 +42,7 @@ func (w streamWriter) Create(ctx context.Context, c streams.Creation) (fragment.
 	return r.Log.ID, nil
 }
 
-var _ streams.Digester = streamWriter{}
-
-// Digest implements streams.Digester.
+// Digest implements engine.Streams.
 func (w streamWriter) Digest(ctx context.Context, log fragment.LogID, digest string) (string, error) {
 	return w.s.keys.Digest(ctx, log, digest)
 }

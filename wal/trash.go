@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/trashops"
 )
 
-// Trash returns the calls on the trash. It is for the router, and also implements logservice.Removals and trash.Finisher.
+// Trash returns the calls on the trash.
 func (s *Service) Trash() api.Trash { return trashCallsOf(s) }
 
 // SetTrashNode gives the trash what it needs from the rest of the node. Call it before the first other call.
@@ -44,8 +44,6 @@ func recordRestored(ctx context.Context, s *Service, id fragment.LogID) error {
 	return s.Release(ctx, id)
 }
 
-var _ logservice.Removals = trashCalls{}
-
 // trashCalls is the calls on the trash, and those that may add an item to it.
 type trashCalls struct {
 	api.Trash
@@ -55,20 +53,20 @@ type trashCalls struct {
 
 func trashCallsOf(s *Service) trashCalls { return trashCalls{Trash: s.undo, Finisher: s.undo, s: s} }
 
-// TrimLog implements logservice.Removals.
+// TrimLog implements logservice.Trash.
 func (t trashCalls) TrimLog(ctx context.Context, r logservice.Trim) error {
 	_, err := t.s.trim(ctx, r.Log, r.Before, r.Keep, func(*log, fragment.LSN) (fragment.LSN, error) { return r.Before, nil })
 	return err
 }
 
-// TrimLogByTime implements logservice.Removals.
+// TrimLogByTime implements logservice.Trash.
 func (t trashCalls) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
 	return t.s.trim(ctx, r.Log, 0, r.Keep, func(l *log, tail fragment.LSN) (fragment.LSN, error) {
 		return t.s.reads.Position(ctx, l.read, api.ReadRequest{From: api.FromTime, Time: r.Before, Uncommitted: true}, tail)
 	})
 }
 
-// DeleteLog implements logservice.Removals.
+// DeleteLog implements logservice.Trash.
 func (t trashCalls) DeleteLog(ctx context.Context, r logservice.Delete) error {
 	return deleteLog(ctx, t.s, r.Log, trashops.Options{Owner: r.Owner})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 )
 
@@ -69,8 +70,7 @@ func TestRestoreSaysWhatBecomesOfAMirrorsCopy(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		copied := filepath.Join(t.TempDir(), "copy")
 		c := w.Client()
-		imports, err := importing.ServiceOf(c)
-		require.NoError(t, err)
+		imports := logservice.Of(c).Imports()
 		create := func(name string) importing.Created {
 			created, err := imports.Create(t.Context(), importing.Spec{Name: name, Source: importing.MirrorSourcePrefix + "c", First: []wpd.LSN{1, 1}, Topic: true})
 			require.NoError(t, err)
@@ -78,7 +78,7 @@ func TestRestoreSaysWhatBecomesOfAMirrorsCopy(t *testing.T) {
 		}
 		create("running")
 		stop := importing.MirrorState{StopCause: "diverged", StopReason: "the source has other records", Warnings: []string{importing.WarningUnshared}}
-		require.NoError(t, importing.SetMirrorState(t.Context(), imports, create("stopped").Logs[0], 1, stop))
+		require.NoError(t, imports.SetMirrorState(t.Context(), create("stopped").Logs[0], 1, stop))
 		require.NoError(t, imports.Promote(t.Context(), create("promoted").Logs[0]))
 		w.OK("backup", "--to", copied)
 
@@ -96,10 +96,9 @@ func TestRestoreSaysWhatBecomesOfAMirrorsCopy(t *testing.T) {
 func TestAnUnfinishedRestoreIsSeenAndCanBeDeleted(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		c := w.Client()
-		imports, err := importing.ServiceOf(c)
-		require.NoError(t, err)
+		imports := logservice.Of(c).Imports()
 		for _, name := range []string{"t", "t2"} {
-			_, err = imports.Create(t.Context(), importing.Spec{Name: name, Source: "a backup", First: []wpd.LSN{1, 1}, Topic: true, Hold: wpd.RecoveryHold})
+			_, err := imports.Create(t.Context(), importing.Spec{Name: name, Source: "a backup", First: []wpd.LSN{1, 1}, Topic: true, Hold: wpd.RecoveryHold})
 			require.NoError(t, err)
 		}
 

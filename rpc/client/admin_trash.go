@@ -10,12 +10,12 @@ import (
 
 // TrashWindow returns how long the trash keeps an item. 0 means that it is off. An older node answers with api.ErrInvalid.
 func (a *Admin) TrashWindow(ctx context.Context) (time.Duration, error) {
-	return (&Service{pool: poolOf(a.pool)}).TrashWindow(ctx)
+	return newService(poolOf(a.pool)).TrashWindow(ctx)
 }
 
 // Trash lists the items of the trash whose names start with prefix, the oldest first. It ends after an error.
 func (a *Admin) Trash(ctx context.Context, prefix string) iter.Seq2[api.TrashItem, error] {
-	s := &Service{pool: poolOf(a.pool)}
+	s := newService(poolOf(a.pool))
 	return func(yield func(api.TrashItem, error) bool) {
 		for after := uint64(0); ; {
 			page, err := s.ListTrash(ctx, prefix, after)

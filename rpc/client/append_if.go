@@ -16,9 +16,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ logservice.Appender = (*Service)(nil)
-
-// AppendIf is for package wpd. It implements logservice.Appender. Like a broken read, it goes on at any node for up to
+// AppendIf is for package wpd. It implements logservice.Appends. Like a broken read, it goes on at any node for up to
 // two minutes.
 func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (api.Ack, error) {
 	if err := r.Check(); err != nil {

@@ -12,6 +12,7 @@ import (
 // concurrent use. In addition to the errors listed there, every call may return ErrUnavailable if no node answers after
 // several attempts. A call that changes something may return ErrUncertain if the connection broke after it was sent.
 type Service struct {
+	handle
 	pool *pool
 
 	once sync.Once
@@ -27,7 +28,7 @@ func Dial(ctx context.Context, c Config) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Service{pool: p}, nil
+	return newService(p), nil
 }
 
 // dial makes a pool and finds its home node. With follows, the pool also uses nodes that are not in c. If no node

@@ -11,8 +11,6 @@ import (
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-var _ logservice.FenceChecker = (*Service)(nil)
-
 // fenceCheckTimeout is when a node counts as lost if it has not answered a check without confirmation. A node needs
 // about a second at most for that, and a paused one keeps its connections long after it was taken over.
 const fenceCheckTimeout = 3 * time.Second

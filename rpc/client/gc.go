@@ -45,11 +45,11 @@ func (s *Service) SetGCPaused(ctx context.Context, paused bool) error {
 // RunGC implements api.Collector. It is not repeated once it was sent: a cycle may take
 // hours, and the caller would not learn what the first one did.
 func (s *Service) RunGC(ctx context.Context) (api.GCReport, error) {
-	return trashCalls{s}.RunCycle(ctx, logservice.CycleFrom(ctx))
+	return calls{s}.RunCycle(ctx, logservice.CycleFrom(ctx))
 }
 
 // RunCycle implements logservice.Collector.
-func (s trashCalls) RunCycle(ctx context.Context, cycle logservice.Cycle) (api.GCReport, error) {
+func (s calls) RunCycle(ctx context.Context, cycle logservice.Cycle) (api.GCReport, error) {
 	request := &adminv1.RunGCRequest{KeepTrash: cycle.KeepTrash, PurgeThrough: cycle.PurgeThrough}
 	m, err := ask(ctx, s.pool, nonIdempotent, request, gcOf, adminv1.GCServiceClient.RunGC)
 	if err != nil {
@@ -64,11 +64,11 @@ func (s trashCalls) RunCycle(ctx context.Context, cycle logservice.Cycle) (api.G
 
 // StartGC implements api.Collector.
 func (s *Service) StartGC(ctx context.Context) error {
-	return trashCalls{s}.StartCycle(ctx, logservice.CycleFrom(ctx))
+	return calls{s}.StartCycle(ctx, logservice.CycleFrom(ctx))
 }
 
 // StartCycle implements logservice.Collector.
-func (s trashCalls) StartCycle(ctx context.Context, cycle logservice.Cycle) error {
+func (s calls) StartCycle(ctx context.Context, cycle logservice.Cycle) error {
 	request := &adminv1.StartGCRequest{KeepTrash: cycle.KeepTrash, PurgeThrough: cycle.PurgeThrough}
 	_, err := ask(ctx, s.pool, idempotent, request, gcOf, adminv1.GCServiceClient.StartGC)
 	return err
@@ -76,11 +76,11 @@ func (s trashCalls) StartCycle(ctx context.Context, cycle logservice.Cycle) erro
 
 // PlanGC implements api.Collector.
 func (s *Service) PlanGC(ctx context.Context, each func(api.Garbage) error) (api.GCPlan, error) {
-	return trashCalls{s}.PlanCycle(ctx, logservice.CycleFrom(ctx), each)
+	return calls{s}.PlanCycle(ctx, logservice.CycleFrom(ctx), each)
 }
 
 // PlanCycle implements logservice.Collector.
-func (s trashCalls) PlanCycle(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (api.GCPlan, error) {
+func (s calls) PlanCycle(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (api.GCPlan, error) {
 	var p *adminv1.GCPlan
 	var stopped error
 	err := receiveFrom(ctx, s.pool, &adminv1.PlanGCRequest{TotalsOnly: each == nil, KeepTrash: cycle.KeepTrash}, gcOf, adminv1.GCServiceClient.PlanGC, func(m *adminv1.PlanGCResponse) error {

@@ -88,11 +88,11 @@ func pageOf(limit int) uint32 { return uint32(min(max(limit, 0), math.MaxInt32))
 
 // Delete implements api.Service.
 func (s *Service) Delete(ctx context.Context, log fragment.LogID) error {
-	return trashCalls{s}.DeleteLog(ctx, logservice.DeleteFrom(ctx, log))
+	return calls{s}.DeleteLog(ctx, logservice.DeleteFrom(ctx, log))
 }
 
-// DeleteLog implements logservice.Removals.
-func (s trashCalls) DeleteLog(ctx context.Context, r logservice.Delete) error {
+// DeleteLog implements logservice.Trash.
+func (s calls) DeleteLog(ctx context.Context, r logservice.Delete) error {
 	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.DeleteLogRequest{LogId: uint64(r.Log), TrashOwner: r.Owner}, logv1.LogServiceClient.DeleteLog)
 	return err
 }
@@ -108,11 +108,11 @@ func (s *Service) Configure(ctx context.Context, log fragment.LogID, version uin
 
 // Trim implements api.Service. It is idempotent.
 func (s *Service) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error {
-	return trashCalls{s}.TrimLog(ctx, logservice.TrimFrom(ctx, log, before))
+	return calls{s}.TrimLog(ctx, logservice.TrimFrom(ctx, log, before))
 }
 
-// TrimLog implements logservice.Removals.
-func (s trashCalls) TrimLog(ctx context.Context, r logservice.Trim) error {
+// TrimLog implements logservice.Trash.
+func (s calls) TrimLog(ctx context.Context, r logservice.Trim) error {
 	q := &logv1.TrimLogRequest{LogId: uint64(r.Log), BeforeLsn: uint64(r.Before), KeepInTrash: r.Keep}
 	_, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.TrimLog)
 	return err

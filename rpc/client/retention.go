@@ -110,11 +110,11 @@ func (s *Service) ReleaseHold(ctx context.Context, log fragment.LogID, name stri
 
 // TrimBefore implements api.Retention.
 func (s *Service) TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
-	return trashCalls{s}.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, t))
+	return calls{s}.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, t))
 }
 
-// TrimLogByTime implements logservice.Removals.
-func (s trashCalls) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
+// TrimLogByTime implements logservice.Trash.
+func (s calls) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
 	if err := s.requireRetention(ctx); err != nil {
 		return 0, err
 	}
@@ -123,9 +123,7 @@ func (s trashCalls) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) 
 	return fragment.LSN(a.GetFirstLsn()), err
 }
 
-var _ largevalue.Spans = (*Service)(nil)
-
-// SetValueSpan is for package wpd. It implements largevalue.Spans.
+// SetValueSpan is for package wpd. It implements logservice.Appends.
 func (s *Service) SetValueSpan(ctx context.Context, x largevalue.Span) error {
 	q := &logv1.SetValueSpanRequest{LogId: uint64(x.Log), Value: x.Value, FirstLsn: uint64(x.First), LastLsn: uint64(x.Last), Open: x.Open}
 	_, err := ask(ctx, s.pool, idempotent, q, retentionOf, logv1.RetentionServiceClient.SetValueSpan)

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -13,7 +12,6 @@ import (
 var (
 	_ api.FencedTrimmer = (*Service)(nil)
 	_ api.Snapshots     = (*Service)(nil)
-	_ logservice.Pinner = (*Service)(nil)
 )
 
 // TrimFenced implements api.FencedTrimmer. It is a call of its own, so that an older node cannot ignore the generation.
@@ -72,7 +70,7 @@ func (s *Service) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) 
 	return err
 }
 
-// PinSnapshot is for package wpd. It implements logservice.Pinner.
+// PinSnapshot is for package wpd. It implements logservice.Snapshots.
 func (s *Service) PinSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	q := &logv1.PinSnapshotRequest{LogId: uint64(log), SnapshotId: uint64(data)}
 	_, err := ask(ctx, s.pool, idempotent, q, snapshotsOf, logv1.SnapshotServiceClient.PinSnapshot)

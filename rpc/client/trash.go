@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -66,16 +65,4 @@ func (s *Service) PurgeTrash(ctx context.Context, name string, id uint64) (int, 
 func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
 	a, err := ask(ctx, s.pool, nonIdempotent, &logv1.EmptyTrashRequest{}, trashOf, logv1.TrashServiceClient.EmptyTrash)
 	return int(a.GetItems()), err
-}
-
-// trashCalls implements logservice.Remote.
-type trashCalls struct{ *Service }
-
-func init() {
-	logservice.Dialled = func(service any) logservice.Remote {
-		if s, ok := service.(*Service); ok {
-			return trashCalls{s}
-		}
-		return nil
-	}
 }

@@ -128,7 +128,7 @@ func (a *appending) result(x answer) *logv1.AppendResult {
 	r := &logv1.AppendResult{Request: x.batch.request}
 	if x.err == nil {
 		r.FromLsn, r.ToLsn, r.TimeMicros = uint64(x.ack.From), uint64(x.ack.To), int64(x.ack.Time)
-		r.Durability, r.Incarnation = logv1.Durability(x.ack.Durability), a.s.logs.incarnation()
+		r.Durability, r.Incarnation = logv1.Durability(x.ack.Durability), a.s.logs.Incarnation()
 		return r
 	}
 	a.s.metrics.refusedBatches.Inc()

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
@@ -18,10 +17,6 @@ func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (
 	var ack api.Ack
 	span := x.s.traceCall(ctx, "EntryService")
 	defer func() { span.Answer(ack, err) }()
-	appender, ok := x.s.logs.Logs.(logservice.NamedAppender)
-	if !ok {
-		return nil, fmt.Errorf("%w: this service does not have AppendIf", api.ErrInvalid)
-	}
 	r := logservice.Conditional{Name: m.GetLog(), IfTail: fragment.LSN(m.GetIfTail()), ID: m.GetId(), IfLog: fragment.LogID(m.GetIfLogId())}
 	r.Incarnation = m.GetIncarnation()
 	if r.Entries, err = entriesFrom(m.GetEntries()); err != nil {
@@ -41,9 +36,9 @@ func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (
 		return nil, errTooManyEntries
 	}
 	defer x.appending.Release(int64(size))
-	log, ack, err := appender.AppendIfNamed(span.Into(ctx), r)
+	log, ack, err := x.s.logs.AppendIfNamed(span.Into(ctx), r)
 	return &logv1.AppendIfResponse{
 		FromLsn: uint64(ack.From), ToLsn: uint64(ack.To), TimeMicros: int64(ack.Time), Durability: logv1.Durability(ack.Durability),
-		Incarnation: x.s.logs.incarnation(), LogId: uint64(log),
+		Incarnation: x.s.logs.Incarnation(), LogId: uint64(log),
 	}, err
 }

@@ -3,20 +3,16 @@ package server
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
-
-// backupRecorder is a Cluster that remembers its last good backup.
-type backupRecorder interface {
-	RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
-}
 
 // backupService is wpd.admin.v1.BackupService.
 type backupService struct {
 	adminv1.UnimplementedBackupServiceServer
-	recorder backupRecorder
+	admin logservice.Admin
 }
 
 func (s *backupService) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) (*adminv1.RecordBackupResponse, error) {
-	return &adminv1.RecordBackupResponse{}, s.recorder.RecordBackup(ctx, r)
+	return &adminv1.RecordBackupResponse{}, s.admin.RecordBackup(ctx, r)
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -41,11 +42,6 @@ type Cluster interface {
 	UpgradeCluster(ctx context.Context) (from, level uint64, err error)
 }
 
-// momentSaver is a Cluster that can answer SaveSnapshotRequest.moment.
-type momentSaver interface {
-	SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
-}
-
 // clusterService is wpd.admin.v1.ClusterService.
 type clusterService struct {
 	adminv1.UnimplementedClusterServiceServer
@@ -53,15 +49,13 @@ type clusterService struct {
 	cluster Cluster
 	saving  sync.Mutex // one snapshot at a time is in memory
 
-	// The optional parts of cluster; nil if it lacks them.
-	moments momentSaver
-	losses  journalLoss
+	more  logservice.Admin // the calls that Cluster lacks
+	lacks logservice.Lacking
 }
 
 func newClusterService(admin *adminService, cluster Cluster) *clusterService {
 	c := &clusterService{admin: admin, cluster: cluster}
-	c.moments, _ = cluster.(momentSaver)
-	c.losses, _ = cluster.(journalLoss)
+	c.more, c.lacks = logservice.AdaptAdmin(cluster)
 	return c
 }
 
@@ -126,8 +120,8 @@ func (c *clusterService) SaveSnapshot(r *adminv1.SaveSnapshotRequest, stream grp
 	w := &pieces{send: func(b []byte) error {
 		return c.admin.sendSoon(ctx, stream, &adminv1.SaveSnapshotResponse{Data: b})
 	}}
-	if c.moments != nil && r.GetMoment() {
-		moment, err := c.moments.SaveMoment(ctx, w)
+	if r.GetMoment() && !c.lacks.Moments {
+		moment, err := c.more.SaveMoment(ctx, w)
 		if err == nil {
 			err = w.flush()
 		}
@@ -161,16 +155,8 @@ func (c *clusterService) UpgradeCluster(ctx context.Context, _ *adminv1.UpgradeC
 	return &adminv1.UpgradeClusterResponse{FromLevel: from, Level: level}, err
 }
 
-// journalLoss is an optional part of a Cluster.
-type journalLoss interface {
-	AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error)
-}
-
 func (c *clusterService) AcceptJournalLoss(ctx context.Context, r *adminv1.AcceptJournalLossRequest) (*adminv1.AcceptJournalLossResponse, error) {
-	if c.losses == nil {
-		return c.UnimplementedClusterServiceServer.AcceptJournalLoss(ctx, r)
-	}
-	lost, err := c.losses.AcceptJournalLoss(ctx, r.GetChainEpoch())
+	lost, err := c.more.AcceptJournalLoss(ctx, r.GetChainEpoch())
 	return &adminv1.AcceptJournalLossResponse{Lost: lost}, err
 }
 

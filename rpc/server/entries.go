@@ -57,7 +57,6 @@ func (x *entryService) AppendEntries(ctx context.Context, r *logv1.AppendEntries
 func (x *entryService) append(ctx context.Context, r logcall.Request, p *logv1.ProducerSequence) (api.Ack, error) {
 	logs := x.s.logs
 	if p == nil {
-		r.NoReuse = logs.noWriters
 		return logcall.Once(ctx, logs, r)
 	}
 	if p.GetProducerId() == 0 || p.GetEpoch() == 0 || p.GetSequence() == 0 || p.GetSequence() > math.MaxInt64 {

@@ -34,7 +34,7 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 	}
 	return x.s.scan(stream, open, api.FilterRequest{ReadRequest: r}, func(p api.FilterPage) proto.Message {
 		return &logv1.ReadEntriesResponse{
-			Entries: convert(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.incarnation(),
+			Entries: convert(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.Incarnation(),
 			Cleaned: rpc.CleanedTo(p.Cleaned), LargeValues: m.GetLargeValues(), LogId: uint64(r.Log),
 		}
 	})
@@ -59,7 +59,7 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 				Scanned: p.Counts.Scanned, ScannedBytes: p.Counts.ScannedBytes, Matched: p.Counts.Matched,
 				MissingField: p.Counts.MissingField, NotJson: p.Counts.NotJSON, Failed: p.Counts.Failed,
 			},
-			Warnings: p.Warnings, Incarnation: x.s.logs.incarnation(), Cleaned: rpc.CleanedTo(p.Cleaned), LogId: uint64(r.Log),
+			Warnings: p.Warnings, Incarnation: x.s.logs.Incarnation(), Cleaned: rpc.CleanedTo(p.Cleaned), LogId: uint64(r.Log),
 		}
 	})
 }
@@ -102,7 +102,7 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })()
-	defer s.logs.withdrawal.LimitRead(ctx, health.ReadGrace, cancel)()
+	defer s.logs.Withdrawal().LimitRead(ctx, health.ReadGrace, cancel)()
 	s.reads.Add(1)
 	s.metrics.reads.Inc()
 	defer s.reads.Add(-1)

@@ -16,8 +16,7 @@ import (
 // fenceService is wpd.log.v1.FenceService.
 type fenceService struct {
 	logv1.UnimplementedFenceServiceServer
-	s       *Server
-	checker logservice.FenceChecker
+	s *Server
 }
 
 func (x *fenceService) CheckFences(ctx context.Context, r *logv1.CheckFencesRequest) (*logv1.CheckFencesResponse, error) {
@@ -44,7 +43,7 @@ func (x *fenceService) CheckFences(ctx context.Context, r *logv1.CheckFencesRequ
 			allowed.Add(i, c)
 		}
 	}
-	result, err := x.checker.CheckFences(ctx, allowed.Claims, r.GetConfirm())
+	result, err := x.s.logs.CheckFences(ctx, allowed.Claims, r.GetConfirm())
 	if x.s.drained.Err() != nil {
 		return nil, fmt.Errorf("this node is about to stop: %w", api.ErrClosed)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/logsettings"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
@@ -14,8 +15,7 @@ import (
 // forkService is wpd.log.v1.ForkService.
 type forkService struct {
 	logv1.UnimplementedForkServiceServer
-	logs    api.Forks
-	sources api.Service
+	logs logservice.Logs
 }
 
 // ForkLog checks the permission on the source. The call's rule has already checked the permission on the new name.
@@ -27,7 +27,7 @@ func (s *forkService) ForkLog(ctx context.Context, r *logv1.ForkLogRequest) (*lo
 	if m := r.GetConfig(); m != nil {
 		q.Config = new(rpc.ConfigFrom(m))
 		if inherited := logsettings.Inherited(m); len(inherited) > 0 { // the client does not know these settings
-			source, err := s.sources.Info(ctx, q.Source)
+			source, err := s.logs.Info(ctx, q.Source)
 			if err != nil {
 				return nil, err
 			}

@@ -20,9 +20,8 @@ const listedMax = 1000
 // gcService is wpd.admin.v1.GCService.
 type gcService struct {
 	adminv1.UnimplementedGCServiceServer
-	admin  *adminService
-	gc     api.Collector
-	cycles logservice.Collector // of gc
+	admin *adminService
+	gc    logservice.Collector
 }
 
 func (g *gcService) GetGCStatus(ctx context.Context, _ *adminv1.GetGCStatusRequest) (*adminv1.GetGCStatusResponse, error) {
@@ -56,7 +55,7 @@ func (g *gcService) SetGCPaused(ctx context.Context, r *adminv1.SetGCPausedReque
 func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv1.RunGCResponse, error) {
 	ctx, cancel := g.admin.untilDrain(ctx)
 	defer cancel()
-	r, err := g.cycles.RunCycle(ctx, logservice.Cycle{KeepTrash: q.GetKeepTrash(), PurgeThrough: q.GetPurgeThrough()})
+	r, err := g.gc.RunCycle(ctx, logservice.Cycle{KeepTrash: q.GetKeepTrash(), PurgeThrough: q.GetPurgeThrough()})
 	if err = endOf(ctx, err); err != nil && r == (api.GCReport{}) {
 		return nil, err
 	}
@@ -69,7 +68,7 @@ func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv
 
 func (g *gcService) StartGC(ctx context.Context, r *adminv1.StartGCRequest) (*adminv1.StartGCResponse, error) {
 	cycle := logservice.Cycle{KeepTrash: r.GetKeepTrash(), PurgeThrough: r.GetPurgeThrough()}
-	return &adminv1.StartGCResponse{}, g.cycles.StartCycle(ctx, cycle)
+	return &adminv1.StartGCResponse{}, g.gc.StartCycle(ctx, cycle)
 }
 
 func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreamingServer[adminv1.PlanGCResponse]) error {
@@ -88,7 +87,7 @@ func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreaming
 	if r.GetTotalsOnly() {
 		each = nil
 	}
-	p, err := g.cycles.PlanCycle(ctx, logservice.Cycle{KeepTrash: r.GetKeepTrash()}, each)
+	p, err := g.gc.PlanCycle(ctx, logservice.Cycle{KeepTrash: r.GetKeepTrash()}, each)
 	if err != nil {
 		return endOf(ctx, err)
 	}

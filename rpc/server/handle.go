@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
@@ -139,7 +140,7 @@ func (c *call) mayBegin(ctx context.Context) error {
 // leaveIfSick refuses the call if the node's metadata are stale, or else arranges for its end once they are. That
 // closes its connection: the handler may be blocked on the disk, and a client knows which calls to repeat after that.
 func (c *call) leaveIfSick() error {
-	withdrawal := c.s.logs.withdrawal
+	withdrawal := c.s.logs.Withdrawal()
 	if err := withdrawal.Refusal(); err != nil {
 		return err
 	}
@@ -197,6 +198,9 @@ func (c *call) end(ctx context.Context, err error, panicked any) error {
 	}
 	if errors.Is(err, health.ErrNoBucket) && !errors.Is(err, api.ErrUncertain) {
 		err = c.s.sendAway(err)
+	}
+	if errors.Is(err, logservice.ErrNotImplemented) {
+		err = status.Error(codes.Unimplemented, err.Error())
 	}
 	answer := c.finish(ctx, err)
 	if answer != nil && strings.HasPrefix(c.m.name, "wpd.log.") {

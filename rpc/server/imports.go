@@ -7,6 +7,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/largebatch"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/rpc"
@@ -14,17 +15,11 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// importingLogs is an optional part of Logs.
-type importingLogs interface {
-	importing.Provider
-	MayBeImporting(fragment.LogID) bool
-}
-
 // importService is wpd.log.v1.ImportService. The rules of its calls check the permission create.
 type importService struct {
 	logv1.UnimplementedImportServiceServer
 	s       *Server
-	imports importing.Service
+	imports logservice.Imports
 }
 
 func (s *importService) CreateImport(ctx context.Context, r *logv1.CreateImportRequest) (*logv1.CreateImportResponse, error) {
@@ -78,7 +73,7 @@ func (s *importService) ImportWriters(ctx context.Context, r *logv1.ImportWriter
 		return nil, err
 	}
 	writers := importing.Writers{State: r.GetState(), Term: r.GetTerm(), Exclusive: r.GetExclusive()}
-	return &logv1.ImportWritersResponse{}, importing.ImportWriters(ctx, s.imports, log, writers)
+	return &logv1.ImportWritersResponse{}, s.imports.ImportWriters(ctx, log, writers)
 }
 
 func (s *importService) PromoteImport(ctx context.Context, r *logv1.PromoteImportRequest) (*logv1.PromoteImportResponse, error) {
@@ -92,7 +87,7 @@ func (s *importService) PromoteImport(ctx context.Context, r *logv1.PromoteImpor
 // mirrorService is wpd.log.v1.MirrorService. The rule of its call checks the permission create.
 type mirrorService struct {
 	logv1.UnimplementedMirrorServiceServer
-	imports importing.Service
+	imports logservice.Imports
 }
 
 func (s *mirrorService) SetMirrorState(ctx context.Context, r *logv1.SetMirrorStateRequest) (*logv1.SetMirrorStateResponse, error) {
@@ -102,13 +97,13 @@ func (s *mirrorService) SetMirrorState(ctx context.Context, r *logv1.SetMirrorSt
 	}
 	given := r.GetState()
 	state := importing.MirrorState{Overrides: given.GetOverrides(), StopCause: given.GetStopCause(), StopReason: given.GetStopReason(), Warnings: given.GetWarnings()}
-	return &logv1.SetMirrorStateResponse{}, importing.SetMirrorState(ctx, s.imports, log, r.GetConfigVersion(), state)
+	return &logv1.SetMirrorStateResponse{}, s.imports.SetMirrorState(ctx, log, r.GetConfigVersion(), state)
 }
 
 // batchBytesMax returns the limit of the batch that begins. An importer's batch may be one of Kafka records.
 func (s *Server) batchBytesMax(b *incoming) int {
 	most := b.limits.BatchBytesMax()
-	if b.bytes <= most || s.logs.imports == nil || !s.logs.imports.MayBeImporting(b.id.log) {
+	if b.bytes <= most || !s.logs.MayBeImporting(b.id.log) {
 		return most
 	}
 	return int(min(fragment.ImportBytesMax, receivePartsBytes(s.cfg.Limits)))

@@ -20,12 +20,7 @@ type KeyStoreAdmin interface {
 type keyService struct {
 	adminv1.UnimplementedKeyServiceServer
 	keys  keys.Eraser
-	admin KeyStoreAdmin // keys, or nil if that is none
-}
-
-func newKeyService(eraser keys.Eraser) *keyService {
-	admin, _ := eraser.(KeyStoreAdmin)
-	return &keyService{keys: eraser, admin: admin}
+	admin KeyStoreAdmin
 }
 
 func (s *keyService) EraseKey(ctx context.Context, r *adminv1.EraseKeyRequest) (*adminv1.EraseKeyResponse, error) {
@@ -36,25 +31,14 @@ func (s *keyService) EraseKey(ctx context.Context, r *adminv1.EraseKeyRequest) (
 	return &adminv1.EraseKeyResponse{}, s.keys.EraseKey(ctx, id)
 }
 
-var errNoKeyStoreAdmin = fmt.Errorf("%w: this server does not manage a key store", api.ErrInvalid)
-
 func (s *keyService) GetKeyStore(ctx context.Context, _ *adminv1.GetKeyStoreRequest) (*adminv1.GetKeyStoreResponse, error) {
-	if s.admin == nil {
-		return nil, errNoKeyStoreAdmin
-	}
 	return s.admin.KeyStore(ctx)
 }
 
 func (s *keyService) AdoptKeyStore(ctx context.Context, _ *adminv1.AdoptKeyStoreRequest) (*adminv1.AdoptKeyStoreResponse, error) {
-	if s.admin == nil {
-		return nil, errNoKeyStoreAdmin
-	}
 	return &adminv1.AdoptKeyStoreResponse{}, s.admin.AdoptKeyStore(ctx)
 }
 
 func (s *keyService) AddClusterKey(ctx context.Context, r *adminv1.AddClusterKeyRequest) (*adminv1.AddClusterKeyResponse, error) {
-	if s.admin == nil {
-		return nil, errNoKeyStoreAdmin
-	}
 	return &adminv1.AddClusterKeyResponse{}, s.admin.AddClusterKey(ctx, r.GetSealedKey(), r.GetWrite())
 }

@@ -11,11 +11,7 @@ import (
 )
 
 func (s *tokenService) CreateLogin(ctx context.Context, r *adminv1.CreateLoginRequest) (*adminv1.CreateLoginResponse, error) {
-	logins, ok := s.tokens.(api.Logins)
-	if !ok {
-		return s.UnimplementedTokenServiceServer.CreateLogin(ctx, r)
-	}
-	t, err := logins.CreateLogin(ctx, r.GetName(), r.GetVerifier(), api.TokenConfig{
+	t, err := s.tokens.CreateLogin(ctx, r.GetName(), r.GetVerifier(), api.TokenConfig{
 		Allow: r.GetAllow(), Certificate: r.GetCertificate(), User: r.GetUser(), Claim: r.GetClaim(),
 		Lifetime: lifetimeFrom(r.GetLifetimeMicros()), AppendBytesPerSec: r.GetAppendBytesPerSec(), LogsMax: r.GetLogsMax(),
 	})
@@ -23,10 +19,6 @@ func (s *tokenService) CreateLogin(ctx context.Context, r *adminv1.CreateLoginRe
 }
 
 func (s *tokenService) SetToken(ctx context.Context, r *adminv1.SetTokenRequest) (*adminv1.SetTokenResponse, error) {
-	logins, ok := s.tokens.(api.Logins)
-	if !ok {
-		return s.UnimplementedTokenServiceServer.SetToken(ctx, r)
-	}
 	change := api.TokenChange{
 		Add: r.GetAdd(), Remove: r.GetRemove(), Allow: r.GetAllow(), IfVersion: r.GetIfVersion(),
 		AppendBytesPerSec: r.AppendBytesPerSec, LogsMax: r.LogsMax,
@@ -37,7 +29,7 @@ func (s *tokenService) SetToken(ctx context.Context, r *adminv1.SetTokenRequest)
 	if len(r.GetVerifier()) > 0 {
 		auth.From(ctx).Audit("new_password", true) // the audit log leaves out the verifier
 	}
-	t, err := logins.SetToken(ctx, r.GetName(), r.GetVerifier(), change)
+	t, err := s.tokens.SetToken(ctx, r.GetName(), r.GetVerifier(), change)
 	return &adminv1.SetTokenResponse{Token: tokenTo(t)}, err
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -24,20 +23,21 @@ type logService struct {
 	s *Server
 }
 
-func (l *logService) logs() logcall.Logs { return l.s.logs }
+func (l *logService) logs() logservice.Router { return l.s.logs }
 
 func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloResponse, error) {
 	c := l.s.cfg
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr, Zone: c.Zone}
-	m.KnowsRetention = l.s.logs.Retention != nil
-	m.KnowsForks = l.s.logs.Forks != nil
+	lacks := l.s.logs.Lacks()
+	m.KnowsRetention = !lacks.Retention
+	m.KnowsForks = !lacks.Forks
 	m.KnowsDurability = true
 	m.KnowsContentType = true
 	m.KnowsCompaction = true
 	m.KnowsProducerExpiry = true
-	m.KnowsEncryption = l.s.logs.eraser != nil
-	m.Incarnation = l.s.logs.incarnation()
-	m.Sick = l.s.logs.withdrawal.ReadFailure() != nil
+	m.KnowsEncryption = !lacks.Eraser
+	m.Incarnation = l.s.logs.Incarnation()
+	m.Sick = l.s.logs.Withdrawal().ReadFailure() != nil
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()
 	}
@@ -87,7 +87,7 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 			return nil, err
 		}
 		if r.GetIdOnly() {
-			importing := l.s.logs.imports != nil && l.s.logs.imports.MayBeImporting(id)
+			importing := l.s.logs.MayBeImporting(id)
 			return &logv1.GetLogResponse{Log: &logv1.Log{Name: by.Name, Id: uint64(id), WriterAddr: l.s.writer(id), Importing: importing}}, nil
 		}
 		info, err = l.logs().Info(ctx, id)
@@ -140,17 +140,14 @@ func (l *logService) ConfigureLog(ctx context.Context, r *logv1.ConfigureLogRequ
 
 func (l *logService) DeleteLog(ctx context.Context, r *logv1.DeleteLogRequest) (*logv1.DeleteLogResponse, error) {
 	request := logservice.Delete{Log: fragment.LogID(r.GetLogId()), Owner: r.GetTrashOwner()}
-	switch {
-	case !r.GetErase():
-		return &logv1.DeleteLogResponse{}, l.s.logs.trash.DeleteLog(ctx, request)
-	case l.s.logs.eraser == nil:
-		return nil, fmt.Errorf("%w: this service has no encrypted logs to erase", api.ErrInvalid)
+	if r.GetErase() {
+		return &logv1.DeleteLogResponse{}, l.logs().EraseLog(ctx, request)
 	}
-	return &logv1.DeleteLogResponse{}, logservice.EraserOf(l.s.logs.eraser).EraseLog(ctx, request)
+	return &logv1.DeleteLogResponse{}, l.logs().DeleteLog(ctx, request)
 }
 
 func (l *logService) TrimLog(ctx context.Context, r *logv1.TrimLogRequest) (*logv1.TrimLogResponse, error) {
-	return &logv1.TrimLogResponse{}, l.s.logs.trash.TrimLog(ctx, trimFrom(r))
+	return &logv1.TrimLogResponse{}, l.s.logs.TrimLog(ctx, trimFrom(r))
 }
 
 func (l *logService) GetTail(ctx context.Context, r *logv1.GetTailRequest) (*logv1.GetTailResponse, error) {

@@ -25,22 +25,13 @@ type previewer interface {
 	DeleteTopic(ctx context.Context, t *topics.Topic, erase bool) (*logv1.PreviewChangeResponse, error)
 }
 
-// trimPreviewer is the part of a preview.Service that takes requests. previewer is the type of a
-// released field, so it cannot change.
-type trimPreviewer interface {
-	TrimLog(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error)
-	TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error)
-}
-
-// writablePreviewer is another such part.
-type writablePreviewer interface{ CheckWritable() error }
-
 // previewService is wpd.log.v1.PreviewService.
 type previewService struct {
 	logv1.UnimplementedPreviewServiceServer
 	logs     *logService
 	topics   *topicService
 	previews previewer
+	requests logservice.Previews // of previews
 }
 
 // PreviewChange checks that the caller may know of the log or topic. The previewer checks the permission for the change.
@@ -48,7 +39,7 @@ func (s *previewService) PreviewChange(ctx context.Context, r *logv1.PreviewChan
 	request := changeIn(r)
 	_, onlyPermission := request.(*logv1.NeededPermission)
 	// Without the bucket, the answer would be that nothing is known. Another node can count what the change removes.
-	if leave := s.logs.s.logs.withdrawal.ReadFailure(); leave != nil && !onlyPermission {
+	if leave := s.logs.s.logs.Withdrawal().ReadFailure(); leave != nil && !onlyPermission {
 		return nil, leave
 	}
 	switch change := request.(type) {
@@ -84,10 +75,7 @@ func (s *previewService) previewPermission(ctx context.Context, need *logv1.Need
 	if err := auth.From(ctx).WouldAllowNamed(need.GetPermission(), need.GetOn()); err != nil {
 		return err
 	}
-	if own, ok := s.previews.(writablePreviewer); ok {
-		return own.CheckWritable()
-	}
-	return nil
+	return s.requests.CheckWritable()
 }
 
 // changeIn returns the request of the other call; nil if there is none.
@@ -100,26 +88,12 @@ func changeIn(r *logv1.PreviewChangeRequest) any {
 	return m.Get(field).Message().Interface()
 }
 
-func (s *previewService) previewTrim(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error) {
-	if own, ok := s.previews.(trimPreviewer); ok {
-		return own.TrimLog(ctx, r)
-	}
-	return s.previews.Trim(ctx, r.Log, r.Before)
-}
-
-func (s *previewService) previewTrimByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error) {
-	if own, ok := s.previews.(trimPreviewer); ok {
-		return own.TrimLogByTime(ctx, r)
-	}
-	return s.previews.TrimByTime(ctx, r.Log, r.Before)
-}
-
 func (s *previewService) previewLog(ctx context.Context, log fragment.LogID, r *logv1.PreviewChangeRequest) (*logv1.PreviewChangeResponse, error) {
 	switch {
 	case r.GetTrimLog() != nil:
-		return s.previewTrim(ctx, trimFrom(r.GetTrimLog()))
+		return s.requests.TrimLog(ctx, trimFrom(r.GetTrimLog()))
 	case r.GetTrimLogByTime() != nil:
-		return s.previewTrimByTime(ctx, trimByTimeFrom(r.GetTrimLogByTime()))
+		return s.requests.TrimLogByTime(ctx, trimByTimeFrom(r.GetTrimLogByTime()))
 	case r.GetDeleteLog() != nil:
 		return s.previews.DeleteLog(ctx, log, r.GetDeleteLog().GetErase())
 	}

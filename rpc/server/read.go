@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
@@ -59,7 +60,7 @@ func (x *reading) run() error {
 	next, cancel := context.WithCancelCause(x.ctx)
 	x.next = next
 	undrain := context.AfterFunc(x.s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })
-	defer x.s.logs.withdrawal.LimitRead(next, health.ReadGrace, cancel)()
+	defer x.s.logs.Withdrawal().LimitRead(next, health.ReadGrace, cancel)()
 	defer func() {
 		undrain()
 		cancel(nil)
@@ -84,7 +85,7 @@ func (x *reading) run() error {
 
 // sendAway sends the client of a call that has failed for now to another node, if this one cannot use the bucket.
 func (s *Server) sendAway(err error) error {
-	if leave := s.logs.withdrawal.ReadFailure(); leave != nil && errors.Is(err, api.ErrUnavailable) {
+	if leave := s.logs.Withdrawal().ReadFailure(); leave != nil && errors.Is(err, api.ErrUnavailable) {
 		return leave
 	}
 	return err
@@ -97,10 +98,7 @@ func (x *reading) all() error {
 		return err
 	}
 	x.src, x.at = src, src.Position()
-	start := &logv1.ReadStart{Position: uint64(x.at), Incarnation: x.s.logs.incarnation()}
-	if routed, ok := src.(interface{ ReadsAt() string }); ok {
-		start.WriterAddr = routed.ReadsAt()
-	}
+	start := &logv1.ReadStart{Position: uint64(x.at), Incarnation: x.s.logs.Incarnation(), WriterAddr: logservice.ReadsAt(src)}
 	err = x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Start{Start: start}})
 	for err == nil {
 		err = x.chunk()

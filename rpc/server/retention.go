@@ -18,7 +18,7 @@ import (
 func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogRequest) (api.LogConfig, error) {
 	config := rpc.ConfigFrom(r.GetConfig())
 	absent := logsettings.Absent(r.GetConfig())
-	if l.s.logs.Retention == nil || len(absent) == 0 {
+	if l.s.logs.Lacks().Retention || len(absent) == 0 {
 		return config, nil
 	}
 	info, err := l.logs().Info(ctx, fragment.LogID(r.GetLogId()))
@@ -36,14 +36,11 @@ func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogReq
 // retentionService is wpd.log.v1.RetentionService.
 type retentionService struct {
 	logv1.UnimplementedRetentionServiceServer
-	logs   api.Retention
-	trash  logservice.Removals
-	fenced api.FencedTrimmer // may be nil
-	spans  largevalue.Spans  // may be nil
+	logs logservice.Logs
 }
 
 func (s *retentionService) TrimLogByTime(ctx context.Context, r *logv1.TrimLogByTimeRequest) (*logv1.TrimLogByTimeResponse, error) {
-	first, err := s.trash.TrimLogByTime(ctx, trimByTimeFrom(r))
+	first, err := s.logs.TrimLogByTime(ctx, trimByTimeFrom(r))
 	return &logv1.TrimLogByTimeResponse{FirstLsn: uint64(first)}, err
 }
 
@@ -57,10 +54,7 @@ func (s *retentionService) ReleaseHold(ctx context.Context, r *logv1.ReleaseHold
 }
 
 func (s *retentionService) SetValueSpan(ctx context.Context, r *logv1.SetValueSpanRequest) (*logv1.SetValueSpanResponse, error) {
-	if s.spans == nil {
-		return s.UnimplementedRetentionServiceServer.SetValueSpan(ctx, r)
-	}
-	return &logv1.SetValueSpanResponse{}, s.spans.SetValueSpan(ctx, largevalue.Span{
+	return &logv1.SetValueSpanResponse{}, s.logs.SetValueSpan(ctx, largevalue.Span{
 		Log: fragment.LogID(r.GetLogId()), Value: r.GetValue(), First: fragment.LSN(r.GetFirstLsn()), Last: fragment.LSN(r.GetLastLsn()), Open: r.GetOpen(),
 	})
 }

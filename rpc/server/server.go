@@ -17,11 +17,8 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/reflection"
 
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc"
@@ -34,7 +31,7 @@ import (
 // Server serves a node's logs. Safe for concurrent use.
 type Server struct {
 	cfg     Config
-	logs    *adaptedLogs
+	logs    logservice.Router
 	grpc    *grpc.Server
 	health  *health.Server
 	methods map[string]*method // by full name; fixed
@@ -87,7 +84,7 @@ func New(c Config) (*Server, error) {
 	}
 	l := c.Limits
 	s := &Server{
-		cfg: c, logs: adapt(c.Logs), methods: make(map[string]*method), metrics: newMetrics(), health: health.NewServer(),
+		cfg: c, logs: logservice.AdaptRouter(c.Logs), methods: make(map[string]*method), metrics: newMetrics(), health: health.NewServer(),
 		tracer:         tracing.New(c.TracerProvider, c.NodeID),
 		conns:          conns{clientsMax: l.Connections, peersMax: l.PeerConnections, trialsMax: cmp.Or(c.TrialConnections, trialsMax), all: make(map[*conn]struct{})},
 		clients:        callQuota{calls: pool{most: l.Calls}, waiting: pool{most: l.WaitingCalls}, backlog: newBacklog(l.ReceiveBytes)},
@@ -124,86 +121,7 @@ func New(c Config) (*Server, error) {
 		}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: rpc.PingEveryMin, PermitWithoutStream: true}),
 	)
-	r := registrar{Server: s.grpc, s: s}
-	logv1.RegisterLogServiceServer(r, &logService{s: s})
-	if s.logs.Retention != nil {
-		fenced, _ := c.Logs.(api.FencedTrimmer)
-		spans, _ := c.Logs.(largevalue.Spans)
-		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs, trash: s.logs.trash, fenced: fenced, spans: spans})
-	}
-	if snapshots, ok := c.Logs.(api.Snapshots); ok {
-		logv1.RegisterSnapshotServiceServer(r, &snapshotService{logs: snapshots})
-	}
-	if s.logs.imports != nil {
-		logv1.RegisterImportServiceServer(r, &importService{s: s, imports: s.logs.imports.Imports()})
-		logv1.RegisterMirrorServiceServer(r, &mirrorService{imports: s.logs.imports.Imports()})
-	}
-	if s.logs.Forks != nil {
-		logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs, sources: s.logs})
-	}
-	if checker, ok := c.Logs.(logservice.FenceChecker); ok {
-		logv1.RegisterFenceServiceServer(r, &fenceService{s: s, checker: checker})
-	}
-	if t, ok := c.Logs.(api.Trash); ok {
-		logv1.RegisterTrashServiceServer(r, &trashService{trash: t})
-	}
-	appending := semaphore.NewWeighted(l.ReceiveBytes)
-	logv1.RegisterEntryServiceServer(r, &entryService{s: s, streams: newAppendStreams(s), appending: appending})
-	if c.Records != nil {
-		logv1.RegisterRecordServiceServer(r, &recordService{limits: l, topics: c.Records, appending: appending})
-	}
-	if c.Transfers != nil {
-		logv1.RegisterTransferServiceServer(r, &transferService{s: s, entries: &entryService{s: s}, transfers: c.Transfers})
-	}
-	logv1.RegisterFilterServiceServer(r, &filterService{s: s})
-	if c.Cursors != nil {
-		logv1.RegisterCursorServiceServer(r, &cursorService{s: s, cursors: c.Cursors})
-	}
-	if c.Transactions != nil {
-		logv1.RegisterTransactionServiceServer(r, c.Transactions)
-	}
-	if c.Groups != nil {
-		logv1.RegisterGroupServiceServer(r, c.Groups)
-	}
-	if admin, ok := c.Topics.(topics.DefaultsAdmin); ok {
-		logv1.RegisterTopicDefaultsServiceServer(r, &topicDefaultsService{admin: admin})
-	}
-	if c.Topics != nil {
-		topics := &topicService{logs: s.logs, topics: c.Topics}
-		logv1.RegisterTopicServiceServer(r, topics)
-		if c.Previews != nil {
-			logv1.RegisterPreviewServiceServer(r, &previewService{logs: &logService{s: s}, topics: topics, previews: c.Previews})
-		}
-		if c.TopicForks != nil {
-			logv1.RegisterTopicForkServiceServer(r, &topicForkService{topics: topics, forker: c.TopicForks})
-		}
-	}
-	if c.Admin != nil {
-		admin := newAdminService(s)
-		adminv1.RegisterAdminServiceServer(r, admin)
-		if c.Cluster != nil {
-			adminv1.RegisterClusterServiceServer(r, newClusterService(admin, c.Cluster))
-		}
-		if recorder, ok := c.Cluster.(backupRecorder); ok {
-			adminv1.RegisterBackupServiceServer(r, &backupService{recorder: recorder})
-		}
-		if c.Collector != nil {
-			adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector, cycles: logservice.CollectorOf(c.Collector)})
-		}
-	}
-	if c.Tokens != nil {
-		adminv1.RegisterTokenServiceServer(r, &tokenService{tokens: c.Tokens})
-	}
-	if c.Keys != nil {
-		adminv1.RegisterKeyServiceServer(r, newKeyService(c.Keys))
-	}
-	if c.Register != nil {
-		c.Register(registrar{Server: s.grpc, s: s, peers: true})
-	}
-	healthv1.RegisterHealthServer(r, healthService{s.health, s})
-	if c.Reflection {
-		reflection.Register(r)
-	}
+	s.register()
 	status := healthv1.HealthCheckResponse_SERVING
 	if c.Starting {
 		status = healthv1.HealthCheckResponse_NOT_SERVING

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
@@ -12,17 +11,14 @@ import (
 )
 
 func (s *retentionService) TrimLogFenced(ctx context.Context, r *logv1.TrimLogFencedRequest) (*logv1.TrimLogFencedResponse, error) {
-	if s.fenced == nil {
-		return nil, fmt.Errorf("%w: this service cannot fence a trim", api.ErrInvalid)
-	}
-	err := s.fenced.TrimFenced(ctx, fragment.LogID(r.GetLogId()), fragment.Generation(r.GetGeneration()), fragment.LSN(r.GetBeforeLsn()))
+	err := s.logs.TrimFenced(ctx, fragment.LogID(r.GetLogId()), fragment.Generation(r.GetGeneration()), fragment.LSN(r.GetBeforeLsn()))
 	return &logv1.TrimLogFencedResponse{}, err
 }
 
 // snapshotService is wpd.log.v1.SnapshotService.
 type snapshotService struct {
 	logv1.UnimplementedSnapshotServiceServer
-	logs api.Snapshots
+	logs logservice.Snapshots
 }
 
 func (s *snapshotService) BeginSnapshot(ctx context.Context, r *logv1.BeginSnapshotRequest) (*logv1.BeginSnapshotResponse, error) {
@@ -61,11 +57,7 @@ func (s *snapshotService) DeleteSnapshot(ctx context.Context, r *logv1.DeleteSna
 }
 
 func (s *snapshotService) PinSnapshot(ctx context.Context, r *logv1.PinSnapshotRequest) (*logv1.PinSnapshotResponse, error) {
-	pinner, ok := s.logs.(logservice.Pinner)
-	if !ok {
-		return s.UnimplementedSnapshotServiceServer.PinSnapshot(ctx, r)
-	}
-	return &logv1.PinSnapshotResponse{}, pinner.PinSnapshot(ctx, fragment.LogID(r.GetLogId()), fragment.LogID(r.GetSnapshotId()))
+	return &logv1.PinSnapshotResponse{}, s.logs.PinSnapshot(ctx, fragment.LogID(r.GetLogId()), fragment.LogID(r.GetSnapshotId()))
 }
 
 // visibleForEntries is visible for the calls that append and read. They may also name the data log of a snapshot.

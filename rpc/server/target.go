@@ -21,9 +21,6 @@ func targetOf(r logRequest) logcall.Target {
 	return logcall.Target{Name: r.GetLog(), ID: fragment.LogID(r.GetLogId())}
 }
 
-// Incarnation implements logcall.Catalog.
-func (a *adaptedLogs) Incarnation() uint64 { return a.incarnation() }
-
 // visible refuses an internal log as if it did not exist, unless a node makes the call.
 func (s *Server) visible(ctx context.Context, log fragment.LogID) error {
 	if log == 0 || s.cfg.Internal == nil || rpc.Forwarded(ctx) || !s.cfg.Internal(log) {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -10,7 +11,7 @@ import (
 // tokenService is wpd.admin.v1.TokenService.
 type tokenService struct {
 	adminv1.UnimplementedTokenServiceServer
-	tokens api.Tokens
+	tokens logservice.Tokens
 }
 
 func (s *tokenService) CreateToken(ctx context.Context, r *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {

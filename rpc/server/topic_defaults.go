@@ -46,9 +46,8 @@ func (s *topicDefaultsService) ChangeTopicDefaults(ctx context.Context, r *logv1
 
 // defaults returns the cluster's defaults for new topics.
 func (s *topicService) defaults(ctx context.Context) (topics.Defaults, error) {
-	admin, ok := s.topics.(topics.DefaultsAdmin)
-	if !ok {
+	if s.defaultsAdmin == nil {
 		return nil, nil
 	}
-	return admin.Defaults(ctx)
+	return s.defaultsAdmin.Defaults(ctx)
 }

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/logsettings"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -26,8 +26,9 @@ const partitionsAtOnce = 16
 // topicService is wpd.log.v1.TopicService.
 type topicService struct {
 	logv1.UnimplementedTopicServiceServer
-	logs   logcall.Logs
-	topics topics.Admin
+	logs          logservice.Router
+	topics        topics.Admin
+	defaultsAdmin topics.DefaultsAdmin // nil: topics has no defaults
 }
 
 // kafkaName returns the topic that a request names. The call's rule has checked the name as a

@@ -70,7 +70,7 @@ func (x *transferService) ReadSnapshot(r *logv1.ReadSnapshotRequest, stream logv
 		if err != nil {
 			return err
 		}
-		first := &logv1.ReadSnapshotResponse{LogId: uint64(call.Log), NextLsn: 1, Incarnation: x.s.logs.incarnation()}
+		first := &logv1.ReadSnapshotResponse{LogId: uint64(call.Log), NextLsn: 1, Incarnation: x.s.logs.Incarnation()}
 		if data == nil {
 			return out.send(first)
 		}

@@ -178,7 +178,7 @@ func (s *Server) download(stream grpc.ServerStream, handle func(context.Context,
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(s.drained, func() { cancel(errTransferDrained) })()
-	defer s.logs.withdrawal.LimitRead(ctx, health.ReadGrace, cancel)()
+	defer s.logs.Withdrawal().LimitRead(ctx, health.ReadGrace, cancel)()
 	err := handle(ctx, &downloadSender{stream: stream})
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, api.ErrClosed) {
 		return cause

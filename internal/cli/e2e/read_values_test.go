@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 func TestLargeValues(t *testing.T) {
@@ -69,8 +70,7 @@ func TestLargeValues(t *testing.T) {
 		client := w.Client()
 		log, err := client.Log(t.Context(), "a")
 		require.NoError(t, err)
-		spans, err := largevalue.SpansOf(client)
-		require.NoError(t, err)
+		spans := logservice.Of(client)
 		require.NoError(t, spans.SetValueSpan(t.Context(), largevalue.Span{Log: log.ID(), First: 3, Last: 7}))
 		w.OK("log", "trim", "a", "--before", "7", "--yes")
 		code, stdout, stderr = w.Run("read", "a")

@@ -54,10 +54,7 @@ during a pause. It does not foresee what cleaning frees.`,
 		} else if cycle, items, err = confirmPurge(ctx, cmd, c, dryRun); err != nil {
 			return err
 		}
-		collector, err := logservice.CollectorOfClient(c)
-		if err != nil {
-			return err
-		}
+		collector := logservice.Of(c)
 		switch bucket, _ := cmd.Flags().GetString("bucket"); {
 		case dryRun:
 			err = planGC(ctx, cmd, collector, cycle, items)

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 func newLogPromoteCommand() *cobra.Command {
@@ -42,10 +43,7 @@ rest. This command does neither, so it asks. Without a terminal it then requires
 		if err := confirmMirrored(ctx, cmd, log, topic); err != nil {
 			return err
 		}
-		imports, err := importing.ServiceOf(c)
-		if err != nil {
-			return err
-		}
+		imports := logservice.Of(c).Imports()
 		if err := imports.Promote(ctx, log.ID()); err != nil {
 			return err
 		}

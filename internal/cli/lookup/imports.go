@@ -7,15 +7,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // isImporting is for a warning. If the node cannot tell, the command's own calls report why.
 func isImporting(ctx context.Context, c *wpd.Client, name string) bool {
-	imports, err := importing.ServiceOf(c)
-	if err != nil {
-		return false
-	}
+	imports := logservice.Of(c).Imports()
 	is, err := imports.Importing(ctx, name)
 	return err == nil && is
 }

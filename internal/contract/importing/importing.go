@@ -15,7 +15,6 @@ package importing
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -52,30 +51,6 @@ type Local interface {
 	Open(ctx context.Context, log fragment.LogID) (Opened, error)
 	Promote(ctx context.Context, log fragment.LogID) error
 }
-
-// MirrorStates is an optional part of a Service and of a Local. Exported methods return those, so they cannot grow.
-type MirrorStates interface {
-	// SetMirrorState replaces the state of the copy whose partition 0 is first, and raises its config version by one.
-	// It needs feature level 7. To remove an override, or to store one that differs from the topic's setting, it needs
-	// admin. Errors: *api.StaleError (the copy has another version, also through an earlier try), api.ErrInvalid,
-	// api.ErrDeleted, *api.LevelError.
-	SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s MirrorState) error
-}
-
-// SetMirrorState calls the MirrorStates of a Service or a Local.
-func SetMirrorState(ctx context.Context, imports Local, first fragment.LogID, version uint64, s MirrorState) error {
-	states, ok := imports.(MirrorStates)
-	if !ok {
-		return fmt.Errorf("%w: the service %T stores no state of a mirror", api.ErrInvalid, imports)
-	}
-	return states.SetMirrorState(ctx, first, version, s)
-}
-
-// Provider is an optional part of an api.Service.
-type Provider interface{ Imports() Service }
-
-// ServiceOf returns the Service of a *wpd.Client, whether it has dialled or is that of an embedded node. Package wpd sets it.
-var ServiceOf func(client any) (Service, error)
 
 // Spec describes the log or topic to create.
 type Spec struct {

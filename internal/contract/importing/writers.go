@@ -2,7 +2,6 @@ package importing
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"slices"
 
@@ -19,22 +18,6 @@ type Writers struct {
 	State     []byte
 	Term      uint64 // the highest that the log has seen
 	Exclusive bool   // the log takes only exclusive writers
-}
-
-// WriterImports is an optional part of a Service and of a Local, as MirrorStates is.
-type WriterImports interface {
-	// ImportWriters adds to what an importing log remembers, once it has its entries. Named producers get new ids. It needs
-	// feature level 7. Errors: api.ErrInvalid (also if the log is not importing), api.ErrDeleted, *api.LimitError, *api.LevelError.
-	ImportWriters(ctx context.Context, log fragment.LogID, w Writers) error
-}
-
-// ImportWriters calls the WriterImports of a Service or a Local.
-func ImportWriters(ctx context.Context, imports Local, log fragment.LogID, w Writers) error {
-	writers, ok := imports.(WriterImports)
-	if !ok {
-		return fmt.Errorf("%w: the service %T imports no writers", api.ErrInvalid, imports)
-	}
-	return writers.ImportWriters(ctx, log, w)
 }
 
 // SplitState returns the values of Writers.State that carry a log's state. Each fits into a message.

@@ -15,7 +15,7 @@ import (
 
 // A trim that keeps a value's final entry must keep its chunks. If no other entry lies between them, the
 // entries at the trim point show the value: see Start. For any other value, and for one that is still being
-// appended, the log's metadata have a span: see Spans.
+// appended, the log's metadata have a Span.
 
 // IdleMax is how long an unfinished value is protected after its last sign of progress.
 const IdleMax = time.Hour
@@ -29,16 +29,6 @@ type Span struct {
 	Last fragment.LSN
 	Open bool // the value is being appended
 }
-
-// Spans is an optional part of an api.Service.
-type Spans interface {
-	// SetValueSpan replaces the span of a value. It is safe to repeat.
-	// Errors: *api.LevelError, *api.BeyondTailError, api.ErrInvalid, api.ErrDeleted, api.ErrUnavailable.
-	SetValueSpan(ctx context.Context, s Span) error
-}
-
-// SpansOf returns the Spans of a *wpd.Client. Package wpd sets it.
-var SpansOf func(client any) (Spans, error)
 
 // Short returns the number by which a Span names the value. It is not 0.
 func (id ID) Short() uint64 { return binary.BigEndian.Uint64(id[:]) | 1 }

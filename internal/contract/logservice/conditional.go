@@ -2,7 +2,6 @@ package logservice
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -45,22 +44,6 @@ type Conditional struct {
 	IfLog   fragment.LogID // 0: any log that has the name
 	// Incarnation is the one in which the caller has learnt IfTail; see api.Level.Incarnation. 0: no check.
 	Incarnation uint64
-}
-
-// Appender is a service that has the call. Its contract is that of wpd.Client.AppendIf.
-type Appender interface {
-	AppendIf(ctx context.Context, r Conditional) (api.Ack, error)
-}
-
-// NamedAppender is an Appender inside a node, which can also tell the log that had the name.
-type NamedAppender interface {
-	AppendIfNamed(ctx context.Context, r Conditional) (fragment.LogID, api.Ack, error)
-}
-
-// Creator is implemented by every streams.Local, which as a released interface cannot gain a method.
-type Creator interface {
-	// CreateAttached is api.Service.Create for a log whose first append follows at once.
-	CreateAttached(ctx context.Context, name string, c api.LogConfig) (fragment.LogID, error)
 }
 
 // Check returns why no log would take the request.

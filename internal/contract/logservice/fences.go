@@ -35,7 +35,7 @@ type ClaimResults struct {
 	Incarnation uint64 // of the cluster, as in api.Ack
 }
 
-// FenceChecker is an optional part of an api.Service.
+// FenceChecker is the call that checks claims.
 type FenceChecker interface {
 	// CheckFences checks claims. With confirm, a claim that holds did so at some moment during the call. Without it,
 	// the node may not know of a recent fence yet. An error that matches api.ErrClosed says that the node has ended.

@@ -1,11 +1,6 @@
 package logservice
 
-import (
-	"context"
-	"time"
-
-	"github.com/wpd-io/wpd/fragment"
-)
+import "time"
 
 // A pin keeps a snapshot of a log from being replaced while a client restores from it.
 //
@@ -19,10 +14,3 @@ const (
 	// PinAgeMax is the age of a snapshot at which its pin ends, so that no reader holds back trims for ever.
 	PinAgeMax = 24 * time.Hour
 )
-
-// Pinner is an optional part of an api.Service.
-type Pinner interface {
-	// PinSnapshot pins a snapshot, or renews its pin. It is safe to repeat.
-	// Errors: api.ErrNotFound, api.ErrDeleted, *api.LevelError, api.ErrInvalid, api.ErrUnavailable.
-	PinSnapshot(ctx context.Context, log, data fragment.LogID) error
-}

@@ -29,10 +29,6 @@ type Transfers interface {
 	OpenValue(ctx context.Context, c Transfer, lsn fragment.LSN) (Value, io.ReadCloser, error)
 }
 
-// Library returns the Transfers of package wpd, which sets this variable. All its uploads together have at most
-// inFlightBytes without an acknowledgement. It ignores Transfer.Incarnation and Transfer.Client.
-var Library func(logs api.Service, inFlightBytes int) Transfers
-
 // Transfer is what all transfers have.
 type Transfer struct {
 	Log  fragment.LogID

@@ -1,11 +1,6 @@
 package logservice
 
-import (
-	"context"
-
-	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/wal/api"
-)
+import "github.com/wpd-io/wpd/fragment"
 
 // These requests say what a call does with the trash. The released methods of wal/api cannot gain parameters, so
 // this module's own code calls their counterparts that take a request.
@@ -41,30 +36,3 @@ type Cycle struct {
 	// A forecast ignores it.
 	PurgeThrough uint64
 }
-
-// Removals is the calls that may add an item to the trash.
-type Removals interface {
-	TrimLog(ctx context.Context, r Trim) error
-	TrimLogByTime(ctx context.Context, r TrimByTime) (first fragment.LSN, _ error)
-	DeleteLog(ctx context.Context, r Delete) error
-}
-
-// Eraser is api.Eraser with a request.
-type Eraser interface {
-	EraseLog(ctx context.Context, r Delete) error
-}
-
-// Collector is RunGC, StartGC and PlanGC of api.Collector with a request.
-type Collector interface {
-	RunCycle(ctx context.Context, r Cycle) (api.GCReport, error)
-	StartCycle(ctx context.Context, r Cycle) error
-	PlanCycle(ctx context.Context, r Cycle, each func(api.Garbage) error) (api.GCPlan, error)
-}
-
-// Package wpd sets these. They are for this module's commands, so they are no methods there.
-var (
-	// TrimAndKeep is Trim of a *wpd.Log, with [Trim.Keep].
-	TrimAndKeep func(ctx context.Context, log any, before fragment.LSN) error
-	// CollectorOfClient returns the Collector of a *wpd.Client.
-	CollectorOfClient func(client any) (Collector, error)
-)

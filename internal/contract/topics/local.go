@@ -38,7 +38,7 @@ type Local interface {
 	AppendNow(ctx context.Context, b Batch, resumes func() bool, done func(api.Ack, error)) (bool, error)
 }
 
-// Extended is what wal.Service.Topics returns in fact. Package wal has released Local and Watcher,
+// Extended is all that one node's logs provide to the router. Package wal has released Local and Watcher,
 // so further methods go here and into Follower.
 type Extended interface {
 	Local
@@ -56,9 +56,6 @@ type Extended interface {
 	// Settings returns the Config.Settings of a log's topic, as this node knows them.
 	Settings(log fragment.LogID) (map[string]string, error)
 }
-
-// Extend returns the result of wal.Service.Topics with all its methods. It panics for another Local.
-func Extend(l Local) Extended { return l.(Extended) }
 
 // Forker makes the fork of a topic.
 type Forker interface {

@@ -1,5 +1,5 @@
 // Package topics is the interface through which the Kafka front end reaches topics, their
-// partitions and their leaders. Each partition is a log, and is read through logcall.Logs.
+// partitions and their leaders. Each partition is a log, and is read through logservice.Router.
 // The package does not depend on the engine.
 package topics
 

@@ -33,7 +33,7 @@ var layers = []struct {
 	{"one chain", []string{"segment"}},
 	{"maintenance", []string{"internal/maintenance", "internal/maintenance/recovery/positions"}},
 	{"engine", []string{
-		"wal", "cluster", "rpc/server", "rpc/peer",
+		"wal", "cluster", "rpc/server", "rpc/peer", "internal/service/router/engine",
 		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt", "internal/maintenance/recovery/reindex",
 	}},
 	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics", "internal/maintenance/recovery"}},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -18,14 +19,12 @@ func TestOverrideThatChangesATopicNeedsAdmin(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		audit := filepath.Join(t.TempDir(), "audit")
 		w := newWorld(t, 1, testcluster.WithConfig(func(_ int, c *node.Config) { c.Auth.AuditLog = audit }))
-		plain, err := importing.ServiceOf(w.client(0, w.token("plain", wpd.TokenConfig{}, "create:orders", "append:orders")))
-		require.NoError(t, err)
-		owner, err := importing.ServiceOf(w.client(0, w.token("owner", wpd.TokenConfig{}, "admin:orders")))
-		require.NoError(t, err)
+		plain := logservice.Of(w.client(0, w.token("plain", wpd.TokenConfig{}, "create:orders", "append:orders"))).Imports()
+		owner := logservice.Of(w.client(0, w.token("owner", wpd.TokenConfig{}, "admin:orders"))).Imports()
 		created, err := plain.Create(w.ctx, importing.Spec{Name: "orders", Source: importing.MirrorSourcePrefix + "c", First: []wpd.LSN{1}, Topic: true})
 		require.NoError(t, err)
-		set := func(s importing.Service, version uint64, overrides ...string) error {
-			return importing.SetMirrorState(w.ctx, s, created.Logs[0], version, importing.MirrorState{Overrides: overrides})
+		set := func(s logservice.Imports, version uint64, overrides ...string) error {
+			return s.SetMirrorState(w.ctx, created.Logs[0], version, importing.MirrorState{Overrides: overrides})
 		}
 		require.ErrorIs(t, set(plain, 1, "retention=1"), api.ErrInvalid)
 		require.ErrorIs(t, set(plain, 1, "retention.ms=1"), api.ErrNotAllowed)
@@ -33,7 +32,7 @@ func TestOverrideThatChangesATopicNeedsAdmin(t *testing.T) {
 		require.ErrorAs(t, set(owner, 1), new(*api.StaleError))
 		require.ErrorIs(t, set(plain, 2), api.ErrNotAllowed)
 		require.NoError(t, set(owner, 2, "retention.ms=1"))
-		require.NoError(t, importing.SetMirrorState(w.ctx, plain, created.Logs[0], 3, importing.MirrorState{Overrides: []string{"retention.ms=1"}, StopCause: "diverged", StopReason: "r"}))
+		require.NoError(t, plain.SetMirrorState(w.ctx, created.Logs[0], 3, importing.MirrorState{Overrides: []string{"retention.ms=1"}, StopCause: "diverged", StopReason: "r"}))
 		require.Regexp(t, `"owner".*SetMirrorState`, w.read(audit))
 	})
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -64,7 +64,7 @@ func (h *adminHandler) administer(ctx context.Context, r *request, need auth.Per
 
 // checkUnambiguous refuses a topic's name with two dots if it may also stand for another log. The
 // caller may mean that log, and the call would change or create the topic's.
-func checkUnambiguous(ctx context.Context, logs logcall.Logs, call *auth.Call, topic string) error {
+func checkUnambiguous(ctx context.Context, logs logservice.Router, call *auth.Call, topic string) error {
 	log, err := topics.LogName(topic)
 	if err != nil {
 		return err

@@ -5,9 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -15,7 +15,7 @@ import (
 // adminHandler serves the APIs with which tools describe and change topics and brokers.
 type adminHandler struct {
 	topics       topics.Service
-	logs         logcall.Logs
+	logs         logservice.Router
 	cursors      api.Cursors
 	offsets      *offsetHandler
 	groups       *groups.Service         // for its settings

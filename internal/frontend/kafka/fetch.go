@@ -10,9 +10,9 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/largebatch"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 // fetchHandler serves Fetch. It has what all consumers share; connFetches has the state of one.
 type fetchHandler struct {
 	topics topics.Service
-	logs   logcall.Logs
+	logs   logservice.Router
 	zone   string // of this node; empty: none
 
 	responseBytesMax int                  // of the records in one response

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -49,7 +49,7 @@ func controllerOf(l topics.Layout) int32 {
 // metadataHandler serves the APIs with which clients find brokers, topics and leaders.
 type metadataHandler struct {
 	topics     topics.Service
-	logs       logcall.Logs
+	logs       logservice.Router
 	autoCreate bool // see Config
 	partitions int  // of a topic that is created automatically
 }

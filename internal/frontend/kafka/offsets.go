@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -35,13 +35,13 @@ const timeoutSince = 10
 // offsetHandler serves the APIs that look up offsets in a partition. The offsets that groups
 // commit belong to groupHandler.
 type offsetHandler struct {
-	logs  logcall.Logs
+	logs  logservice.Router
 	times *timesearch.Searcher
 }
 
 // newOffsetHandler returns a handler whose searches by time hold at most so many slices of logs,
 // which the cache may have dropped.
-func newOffsetHandler(logs logcall.Logs, index timesearch.Index, slicesMax int) *offsetHandler {
+func newOffsetHandler(logs logservice.Router, index timesearch.Index, slicesMax int) *offsetHandler {
 	reads := make(slots, slicesMax)
 	return &offsetHandler{logs: logs, times: &timesearch.Searcher{Logs: logs, Index: index, Enter: reads.enter, Leave: reads.leave}}
 }

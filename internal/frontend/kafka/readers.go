@@ -24,7 +24,7 @@ const readerLinger = 5 * time.Second
 const readerBytes = 5 << 10
 
 // plannedStream is a stream of this node's log service.
-type plannedStream interface {
+type plannedStream struct {
 	api.Stream
 	logservice.Planner
 }
@@ -39,7 +39,7 @@ type partitionReader struct {
 
 	committed bool
 
-	stream plannedStream        // nil: not opened yet
+	stream *plannedStream       // nil: not opened yet
 	slice  logservice.NextSlice // as of the last plan
 	ended  bool
 	err    error
@@ -58,12 +58,13 @@ func (r *partitionReader) open(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	var ok bool
-	r.stream, ok = stream.(plannedStream)
-	if !ok {
+	planner := logservice.PlannerOf(stream)
+	if planner == nil {
 		_ = stream.Close() // it only frees
 		r.err = fmt.Errorf("a stream of type %T cannot serve Kafka clients", stream)
+		return
 	}
+	r.stream = &plannedStream{stream, planner}
 }
 
 // done reports whether the reader has reached the tail that it knows.

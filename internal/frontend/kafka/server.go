@@ -25,13 +25,13 @@ import (
 
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/wal/api"
@@ -46,7 +46,7 @@ const (
 // Config configures a Server.
 type Config struct {
 	Topics topics.Service
-	Logs   logcall.Logs
+	Logs   logservice.Router
 	Index  timesearch.Index
 	Groups *groups.Service
 	Auth   *auth.Authorizer // nil: nothing is checked

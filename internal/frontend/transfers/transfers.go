@@ -34,27 +34,21 @@ const (
 
 var errFull = &api.BusyError{What: "too many snapshots and values are being transferred", RetryAfter: time.Second}
 
-// Logs is the router. It also needs the optional interfaces for snapshots, pins and spans.
-type Logs interface {
-	api.Service
-	logcall.Catalog
-	Limits(log fragment.LogID) (fragment.Limits, error)
-}
-
 // service implements logservice.Transfers. The rule of the front end's call has allowed the log. Safe for concurrent use.
 type service struct {
-	logs    Logs
+	logs    logservice.Router
 	library logservice.Transfers
 	buffers *listenerbudget.Pool
 }
 
-// New returns the transfers of a node with a memory limit; 0: it has none. They need no closing.
-func New(logs Logs, memoryLimit int64) logservice.Transfers {
+// New returns the transfers of a node with a memory limit; 0: it has none. They use the service of the client,
+// which must be that of logs, and need no closing.
+func New(logs logservice.Router, client *wpd.Client, memoryLimit int64) logservice.Transfers {
 	memory := int64(memoryMax)
 	if memoryLimit > 0 {
 		memory = min(max(memoryLimit/16, memoryMin), memoryMax)
 	}
-	return &service{logs: logs, library: logservice.Library(logs, int(memory/2)), buffers: listenerbudget.NewPool(memory/2, listenerbudget.Exact)}
+	return &service{logs: logs, library: logservice.TransfersOf(client, int(memory/2)), buffers: listenerbudget.NewPool(memory/2, listenerbudget.Exact)}
 }
 
 func (s *service) SaveSnapshot(ctx context.Context, c logservice.Transfer, u logservice.SnapshotUpload) (api.SnapshotInfo, error) {

@@ -275,10 +275,10 @@ func TestInterruptedTrashRestoreIsFinishedBeforeItsItemGoes(t *testing.T) {
 
 func TestImportRefusesWritersThatDoNotFit(t *testing.T) {
 	inRestoreWorld(t, 1, func(w *restoreWorld) {
-		imports := value(importing.ServiceOf(w.Client()))
+		imports := logservice.Of(w.Client()).Imports()
 		id := value(imports.Create(w.Context(), importing.Spec{Name: "log", Source: "a backup", First: []wpd.LSN{5}})).Logs[0]
 		send := func(state []byte) error {
-			return importing.ImportWriters(w.Context(), imports, id, importing.Writers{State: state})
+			return imports.ImportWriters(w.Context(), id, importing.Writers{State: state})
 		}
 		stream := func(producer string) fragment.LogState {
 			return fragment.LogState{Stream: &fragment.StreamState{Version: 1, Producers: []fragment.StreamProducer{{Name: producer, Version: 1}}}}

@@ -100,7 +100,7 @@ func TestRequestsReachTheTrash(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				w, ctx := newTrashWorld(t), t.Context()
-				logs := logservice.LogsOf(service(w))
+				logs := logservice.Of(wpd.NewClient(service(w)))
 				for keep, items := range map[bool]int{false: 0, true: 1} {
 					log := w.newLog()
 					require.NoError(t, logs.TrimLog(ctx, logservice.Trim{Log: log.ID(), Before: 2, Keep: keep}))
@@ -141,8 +141,7 @@ func TestCyclesPurgeOnlyWhatTheRequestSays(t *testing.T) {
 				}
 				items := w.trashed("")
 				require.Len(t, items, 3)
-				collector, err := logservice.CollectorOfClient(c)
-				require.NoError(t, err)
+				collector := logservice.Of(c)
 
 				purging, err := c.PlanGC(ctx, nil)
 				require.NoError(t, err)

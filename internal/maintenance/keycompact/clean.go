@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -33,7 +33,7 @@ type Logs interface {
 type Config struct {
 	Meta   retention.Meta
 	Logs   Logs
-	Router logcall.Logs // appends to bases, which may move like any log
+	Router logservice.Router // appends to bases, which may move like any log
 	// TopicSettings returns the Kafka settings of a log, by name.
 	TopicSettings func(fragment.LogID) (map[string]string, error)
 	// Interval is that of garbage collection. It scales how long the background lets small amounts wait.

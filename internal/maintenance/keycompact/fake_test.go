@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -36,7 +36,7 @@ type localLogs = Logs
 
 // fakeNode is the real metadata, with logs in memory.
 type fakeNode struct {
-	logcall.Logs
+	logservice.Router
 	localLogs
 
 	// before is called before each step. An error becomes that of the step.

@@ -22,12 +22,14 @@ type Node struct {
 	// Checkpoint writes the metadata to the bucket.
 	Checkpoint func(context.Context) error
 	Positions  Positions // nil: the node has no groups and cursors
+	// HasGroups reports whether the cluster has ever had a consumer group. It is set if Positions is.
+	HasGroups func() bool
 	// AbortDeleted aborts a transaction that is open in a deleted log, unless it is decided. If it has committed, the
 	// log's item gets that. nil: the node has no transactions.
 	AbortDeleted func(context.Context, fragment.LogID, fragment.OpenTxn) (EndedTxn, error)
 }
 
-// Finisher is an optional part of an api.Trash.
+// Finisher finishes interrupted restores.
 type Finisher interface {
 	// FinishRestore finishes an item's interrupted restore, if it has one, and leaves the item. It must precede
 	// a purge, because the restored logs take their producers, commits and positions from the item until then.
@@ -48,12 +50,6 @@ type Positions interface {
 	// Restore gives the positions to the logs that item.Restored names. It can be repeated.
 	// The item is removed after it has succeeded.
 	Restore(ctx context.Context, item *fsm.TrashItem) (RestoredPositions, error)
-}
-
-// Groups is an optional part of Positions.
-type Groups interface {
-	// HasGroups reports whether the cluster has ever had a consumer group.
-	HasGroups() bool
 }
 
 // RestoredPositions is the outcome of Positions.Restore.

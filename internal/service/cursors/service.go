@@ -10,8 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -24,7 +24,7 @@ type shard = shardlog.Shard
 type Meta = shardlog.Meta
 
 // Logs is the cluster's logs, wherever they are written.
-type Logs = logcall.Logs
+type Logs = logservice.Router
 
 // Config is what a Service works with.
 type Config struct {

@@ -12,9 +12,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 )
 
@@ -28,7 +28,7 @@ const (
 type Config struct {
 	Settings
 	Meta    shardlog.Meta
-	Logs    logcall.Logs
+	Logs    logservice.Router
 	Topics  topics.Service
 	History func() positions.History // see shardlog.Config
 	// AtWriter calls f with the node that writes a log, or with nil if that is this node. A

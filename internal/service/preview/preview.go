@@ -166,7 +166,9 @@ func (s *Service) TrimByTime(ctx context.Context, log fragment.LogID, before fra
 	return s.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, before))
 }
 
-// TrimLog previews that call of logservice.Removals.
+var _ logservice.Previews = (*Service)(nil)
+
+// TrimLog implements logservice.Previews.
 func (s *Service) TrimLog(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
@@ -175,7 +177,7 @@ func (s *Service) TrimLog(ctx context.Context, r logservice.Trim) (*logv1.Previe
 	return s.trim(ctx, t, r.Before, r.Keep)
 }
 
-// TrimLogByTime previews that call of logservice.Removals.
+// TrimLogByTime implements logservice.Previews.
 func (s *Service) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
@@ -22,18 +23,13 @@ const appendIfTimeout = 30 * time.Second
 
 var errNotEncrypted = fmt.Errorf("%w: only a new log can be encrypted", api.ErrInvalid)
 
-var (
-	_ logservice.Appender      = (*Router)(nil)
-	_ logservice.NamedAppender = (*Router)(nil)
-)
-
-// AppendIf implements logservice.Appender.
+// AppendIf implements logservice.Appends.
 func (s *Router) AppendIf(ctx context.Context, r logservice.Conditional) (api.Ack, error) {
 	_, ack, err := s.AppendIfNamed(ctx, r)
 	return ack, err
 }
 
-// AppendIfNamed implements logservice.NamedAppender. The entries go to the log's writer as a post without a producer.
+// AppendIfNamed implements logservice.Router. The entries go to the log's writer as a post without a producer.
 func (s *Router) AppendIfNamed(ctx context.Context, r logservice.Conditional) (_ fragment.LogID, ack api.Ack, err error) {
 	if err := r.Check(); err != nil {
 		return 0, api.Ack{}, err
@@ -176,7 +172,7 @@ func (a *conditionalAppend) create(ctx context.Context) (fragment.LogID, error) 
 		return 0, err
 	}
 	logs := a.router.logs
-	log, err := logs.Streams().(logservice.Creator).CreateAttached(ctx, a.Name, *a.Create)
+	log, err := engine.Of(logs).Streams.CreateAttached(ctx, a.Name, *a.Create)
 	if errors.Is(err, api.ErrExists) {
 		return logs.Lookup(ctx, a.Name)
 	}

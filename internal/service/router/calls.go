@@ -76,7 +76,7 @@ func (s *Router) Tail(ctx context.Context, log fragment.LogID, level api.Level) 
 	return tail, err
 }
 
-// TailAge implements logcall.Logs.
+// TailAge implements logservice.Router.
 func (s *Router) TailAge(ctx context.Context, log fragment.LogID, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
 	_, err = locally(ctx, s, func(l *wal.Service) (_ nothing, err error) {
 		if err := s.checkPosition(ctx, log, level.AtLeast+1, level.Incarnation); err != nil {
@@ -128,7 +128,7 @@ func (s *Router) Producers(ctx context.Context, log fragment.LogID, after string
 	return locally(ctx, s, func(l *wal.Service) ([]api.ProducerInfo, error) { return l.Producers(ctx, log, after, limit) })
 }
 
-// Limits implements logcall.Logs.
+// Limits implements logservice.Router.
 func (s *Router) Limits(log fragment.LogID) (fragment.Limits, error) {
 	if logs := s.Local(); logs != nil {
 		return logs.Limits(log)
@@ -161,7 +161,7 @@ func (s *Router) Erase(ctx context.Context, log fragment.LogID) error {
 	return s.EraseLog(ctx, logservice.DeleteFrom(ctx, log))
 }
 
-// EraseLog implements logservice.Eraser.
+// EraseLog implements logservice.Logs.
 func (s *Router) EraseLog(ctx context.Context, r logservice.Delete) (outcome error) {
 	defer s.logOutcome(ctx, r.Log, changelog.Erased)(&outcome)
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {

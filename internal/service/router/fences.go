@@ -13,8 +13,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ logservice.FenceChecker = (*Router)(nil)
-
 // fenceWait bounds each wait of a check that needs no confirmation. One slow log or node then does not keep
 // a client from learning of its other Writers.
 const fenceWait = 400 * time.Millisecond

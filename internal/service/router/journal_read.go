@@ -251,6 +251,11 @@ func (st *routedStream) Position() fragment.LSN {
 	return st.src.Position()
 }
 
+var (
+	_ logservice.Routed  = (*routedStream)(nil)
+	_ logservice.Planner = (*routedStream)(nil)
+)
+
 // ReadsAt returns the address of the node that the newest entries come from; empty: this one. The
 // gRPC server tells its client, which can go there itself.
 func (st *routedStream) ReadsAt() string {

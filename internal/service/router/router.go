@@ -13,11 +13,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -52,7 +52,7 @@ type Config struct {
 	Verdicts func() map[string]health.Verdict
 }
 
-// Router implements logcall.Logs. Calls wait for Start. Safe for concurrent use.
+// Router implements logservice.Router. Calls wait for Start. Safe for concurrent use.
 type Router struct {
 	cfg     Config
 	meta    Meta
@@ -76,6 +76,8 @@ type Router struct {
 	txns    transacting
 	trash   trashing
 }
+
+var _ logservice.Router = (*Router)(nil)
 
 // New returns the router of a single node. Its listeners need it before the node's other
 // parts exist, so those are added by SetPeers, SetMeta and Start.
@@ -105,8 +107,7 @@ func (s *Router) Start(logs *wal.Service, history positions.History) {
 	s.logs = logs
 	s.history = history
 	s.incarnation = history.Current()
-	s.topics.own = topics.Extend(logs.Topics())
-	s.streams.digester = logs.Streams().(streams.Digester)
+	s.topics.own = engine.Of(logs).Topics
 	logs.SetSettle(s.txns.settle)
 	logs.SetTrashNode(s.trash.node)
 	s.topics.start(func() { close(s.started) })
@@ -118,6 +119,9 @@ func (s *Router) Refuse(err error) { s.refuse(err) }
 // Withdrawal returns the signals with which the front ends send their clients away from a sick node. They do not
 // concern the node's own client, which has no other node to go to.
 func (s *Router) Withdrawal() *health.Withdrawal { return &s.withdrawal }
+
+// Lacks implements logservice.Logs.
+func (s *Router) Lacks() logservice.Lacking { return logservice.Lacking{} }
 
 // Close ends the calls to other nodes. No new call may arrive.
 func (s *Router) Close() error {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -44,12 +44,10 @@ func (s *Router) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) e
 	return err
 }
 
-var _ logservice.Pinner = (*Router)(nil)
-
-// PinSnapshot implements logservice.Pinner.
+// PinSnapshot implements logservice.Snapshots.
 func (s *Router) PinSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
-		return nothing{}, l.Snapshots().(logservice.Pinner).PinSnapshot(ctx, log, data)
+		return nothing{}, engine.Of(l).Snapshots.PinSnapshot(ctx, log, data)
 	})
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/rpc"
@@ -30,7 +31,6 @@ const (
 // Streams implements httpapi.Logs. It passes each request to the log's writer.
 type Streams struct {
 	router       *Router
-	digester     streams.Digester // set by Router.Start
 	calls, waits chan struct{}
 	ids          postIDs
 }
@@ -55,7 +55,7 @@ func (s *Streams) Create(ctx context.Context, c streams.Creation) (l streams.Log
 
 // Digest implements httpapi.Logs.
 func (s *Streams) Digest(ctx context.Context, log fragment.LogID, digest string) (string, error) {
-	return s.digester.Digest(ctx, log, digest)
+	return engine.Of(s.router.logs).Streams.Digest(ctx, log, digest)
 }
 
 func streamLogOf(m *fsm.Log) (l streams.Log, err error) {

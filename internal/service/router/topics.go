@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal"
@@ -56,7 +57,7 @@ func (t *Topics) Advertise(address, named string) {
 	defer t.mu.Unlock()
 	t.address, t.named = address, named
 	if logs := t.router.Local(); logs != nil {
-		topics.Extend(logs.Topics()).AdvertiseListeners(address, named)
+		engine.Of(logs).Topics.AdvertiseListeners(address, named)
 	}
 }
 

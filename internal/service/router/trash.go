@@ -15,7 +15,9 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -111,26 +113,21 @@ func (s *Router) tailsForTrash(ctx context.Context, logs []*fsm.Log) ([]fragment
 	return tails, s.betweenCommits(ctx, name, read)
 }
 
-var (
-	_ logservice.Removals = (*Router)(nil)
-	_ logservice.Eraser   = (*Router)(nil)
-)
-
 // trashCallsOf returns the calls of this node's logs, or of another node's.
-func trashCallsOf(l writer) logservice.Removals {
+func trashCallsOf(l writer) logservice.Trash {
 	if local, ok := l.(*wal.Service); ok {
-		return local.Trash().(logservice.Removals)
+		return engine.Of(local).Trash
 	}
-	return logservice.LogsOf(l)
+	return logservice.Of(l.(*client.Service))
 }
 
-// TrimLog implements logservice.Removals.
+// TrimLog implements logservice.Trash.
 func (s *Router) TrimLog(ctx context.Context, r logservice.Trim) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, trashCallsOf(l).TrimLog(ctx, r) })
 	return err
 }
 
-// TrimLogByTime implements logservice.Removals.
+// TrimLogByTime implements logservice.Trash.
 func (s *Router) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
 	return locally(ctx, s, func(l *wal.Service) (fragment.LSN, error) { return trashCallsOf(l).TrimLogByTime(ctx, r) })
 }
@@ -140,7 +137,7 @@ func (s *Router) Delete(ctx context.Context, log fragment.LogID) error {
 	return s.DeleteLog(ctx, logservice.DeleteFrom(ctx, log))
 }
 
-// DeleteLog implements logservice.Removals.
+// DeleteLog implements logservice.Trash.
 func (s *Router) DeleteLog(ctx context.Context, r logservice.Delete) (outcome error) {
 	defer s.logOutcome(ctx, r.Log, changelog.Deleted)(&outcome)
 	r.Owner = cmp.Or(auth.From(ctx).Creator(), r.Owner)

@@ -8,9 +8,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ largevalue.Spans = (*Router)(nil)
-
-// SetValueSpan implements largevalue.Spans.
+// SetValueSpan implements logservice.Appends.
 func (s *Router) SetValueSpan(ctx context.Context, x largevalue.Span) error {
 	if x.Last != 0 { // a span beyond the tail would hold back the trims of entries that are not appended yet
 		tail, err := s.Tail(ctx, x.Log, api.Level{Linearizable: true})

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
@@ -37,7 +38,7 @@ type Config struct {
 	// Noun is what the tables hold, and its command. For "cursor", the logs are $cursors/NN.
 	Noun     string
 	Meta     Meta
-	Logs     logcall.Logs
+	Logs     logservice.Router
 	NewTable func() Table
 	Journal  bool // new shards get journal durability
 	ReadOnly bool // see Writable

@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -70,7 +70,7 @@ var errRefused = errors.New("the test refuses the append")
 // world is the metadata and the log of one shard. A test lets one goroutine use it at a time.
 type world struct {
 	Meta
-	logcall.Logs
+	logservice.Router
 	t       *testing.T
 	state   *fsm.State
 	batches []fragment.Batch // from LSN 1 on

@@ -53,9 +53,3 @@ type Local interface {
 	Writer
 	Create(ctx context.Context, c Creation) (fragment.LogID, error)
 }
-
-// Digester is implemented by every Local, which as a released interface cannot gain a method.
-type Digester interface {
-	// Digest returns what Attributes.Content is if the log was created with that digest.
-	Digest(ctx context.Context, log fragment.LogID, digest string) (string, error)
-}

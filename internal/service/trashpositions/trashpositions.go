@@ -51,7 +51,6 @@ type Service struct {
 
 var (
 	_ trash.Positions = (*Service)(nil)
-	_ trash.Groups    = (*Service)(nil)
 )
 
 // Keep makes the shards' writers learn of an item, so that no commit after the change counts for it. A deleted log
@@ -108,7 +107,7 @@ func (s *Service) Restore(ctx context.Context, item *fsm.TrashItem) (r trash.Res
 	return r, nil
 }
 
-// HasGroups implements trash.Groups.
+// HasGroups implements trash.Node.HasGroups.
 func (s *Service) HasGroups() bool {
 	for shard := range shardlog.Count {
 		if s.Groups.Log(shard) != 0 {

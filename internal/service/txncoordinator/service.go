@@ -14,10 +14,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -28,8 +28,7 @@ const noun = "transaction"
 
 // Router reaches the writers of logs.
 type Router interface {
-	logcall.Logs
-	logcall.Catalog
+	logservice.Router
 	// Transact makes a call at the node that writes a log, and repeats it through take-overs until ctx ends.
 	Transact(ctx context.Context, log fragment.LogID, q *peerv1.TransactRequest, here peer.TransactFunc) (*peerv1.TransactResponse, error)
 	// Participant returns this node's logs; nil while the node starts.

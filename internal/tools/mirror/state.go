@@ -160,7 +160,7 @@ func (t *topic) changeState(ctx context.Context, a *attachment, known *logv1.Top
 			return copied, nil
 		}
 		err = call(ctx, t.m.calls, func() error {
-			return importing.SetMirrorState(ctx, t.m.imports, fragment.LogID(a.id()), copied.GetConfigVersion(), state)
+			return t.m.imports.SetMirrorState(ctx, fragment.LogID(a.id()), copied.GetConfigVersion(), state)
 		})
 		if errs.Has[*wpd.StaleError](err) {
 			continue

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/wal/api"
@@ -106,10 +107,8 @@ func (p *partition) closeValueSpans(ctx context.Context) error {
 }
 
 func (p *partition) setValueSpan(ctx context.Context, x largevalue.Span) error {
-	spans, err := largevalue.SpansOf(p.t.m.cfg.Client)
-	if err == nil {
-		err = call(ctx, p.t.m.calls, func() error { return spans.SetValueSpan(ctx, x) })
-	}
+	logs := logservice.Of(p.t.m.cfg.Client)
+	err := call(ctx, p.t.m.calls, func() error { return logs.SetValueSpan(ctx, x) })
 	switch {
 	case errs.Has[*api.LevelError](err) || errors.Is(err, api.ErrInvalid):
 		p.t.warnOnce("a trim of the copy can cut a large value that has other records between its chunks, because the cluster is below feature level 7")

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
@@ -68,7 +69,7 @@ type Progress struct {
 // restore is one call of Run.
 type restore struct {
 	Config
-	imports importing.Service
+	imports logservice.Imports
 	origin  origin
 	run     *source.Run
 	logs    []*source.Log // in the backup, by partition
@@ -89,10 +90,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	imports, err := importing.ServiceOf(c.Client)
-	if err != nil {
-		return nil, err
-	}
+	imports := logservice.Of(c.Client).Imports()
 	r := &restore{Config: c, imports: imports}
 	if err := r.checkNames(); err != nil {
 		return nil, err

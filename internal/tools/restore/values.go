@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -29,10 +30,7 @@ func (r *restore) bringValueSpans(ctx context.Context) error {
 }
 
 func (r *restore) bringValueSpansOf(ctx context.Context, p int) error {
-	spans, err := largevalue.SpansOf(r.Client)
-	if err != nil {
-		return err
-	}
+	spans := logservice.Of(r.Client)
 	target := r.targets[p]
 	tail, err := target.Tail(ctx, wpd.Linearizable())
 	if err != nil {

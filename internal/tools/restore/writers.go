@@ -19,7 +19,7 @@ func (r *restore) bringWriters(ctx context.Context) error {
 	refusals := make([]error, len(r.logs))
 	err := r.eachPartition(ctx, func(ctx context.Context, p int) error {
 		for _, w := range r.writersOf(p) {
-			err := importing.Retry(ctx, func() error { return importing.ImportWriters(ctx, r.imports, r.targets[p].ID(), w) })
+			err := importing.Retry(ctx, func() error { return r.imports.ImportWriters(ctx, r.targets[p].ID(), w) })
 			if errors.Is(err, api.ErrInvalid) || errs.Has[*api.LevelError](err) || errs.Has[*api.LimitError](err) {
 				refusals[p] = err
 			} else if err != nil {

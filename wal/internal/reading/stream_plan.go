@@ -7,6 +7,8 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
+var _ logservice.Planner = (*stream)(nil)
+
 // Plan implements logservice.Planner.
 func (st *stream) Plan(ctx context.Context, owner any, lsn fragment.LSN) logservice.NextSlice {
 	p, sw := st.ahead, st.s.sweep

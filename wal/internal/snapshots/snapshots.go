@@ -37,8 +37,7 @@ type Service struct {
 }
 
 var (
-	_ api.Snapshots     = Service{}
-	_ logservice.Pinner = Service{}
+	_ api.Snapshots = Service{}
 )
 
 // BeginSnapshot implements api.Snapshots.
@@ -208,7 +207,7 @@ func (s Service) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) e
 	return metadata.Refusal(err)
 }
 
-// PinSnapshot implements logservice.Pinner.
+// PinSnapshot implements logservice.Snapshots.
 func (s Service) PinSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	m, err := s.freshLog(ctx, log)
 	if err != nil {

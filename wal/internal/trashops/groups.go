@@ -5,7 +5,6 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -14,8 +13,7 @@ import (
 // gives each group back what it had. Under another name it adds to the groups, as the copy into a fork does.
 func (r *restore) allowedGroups(caller *auth.Call) (_ *fsmpb.GroupPatterns, err error) {
 	patterns, all := caller.GroupPatterns()
-	groups, known := r.Node.Positions.(trash.Groups)
-	hasGroups := r.Node.Positions != nil && (!known || groups.HasGroups())
+	hasGroups := r.Node.HasGroups != nil && r.Node.HasGroups()
 	if all || !hasGroups || r.answer.Name == r.item.Name() {
 		return nil, nil
 	}

@@ -29,7 +29,7 @@ type Service struct {
 	Logs Logs
 }
 
-// SetValueSpan implements largevalue.Spans. The caller vouches that the log has reached x.Last.
+// SetValueSpan implements logservice.Appends. The caller vouches that the log has reached x.Last.
 func (s Service) SetValueSpan(ctx context.Context, x largevalue.Span) error {
 	command := fsm.NewCloseValueSpan(x.Log, x.Value, x.First, x.Last)
 	if x.Open {

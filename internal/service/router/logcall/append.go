@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -24,15 +25,14 @@ type Request struct {
 	Entries []fragment.Entry // at least one
 	IfTail  fragment.LSN
 	Codec   fragment.Codec
-	NoReuse bool // Once opens a new producer, because the service cannot close any
 }
 
 // Once appends under an anonymous producer that it borrows for the call. Errors: those of Send.
-func Once(ctx context.Context, logs Logs, r Request) (ack api.Ack, err error) {
+func Once(ctx context.Context, logs logservice.Logs, r Request) (ack api.Ack, err error) {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
 	err = borrow.Do(func(int) error {
-		o, err := logs.OpenProducer(ctx, api.OpenRequest{Log: r.Log, Reuse: !r.NoReuse})
+		o, err := logs.OpenProducer(ctx, api.OpenRequest{Log: r.Log, Reuse: true})
 		if err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func Once(ctx context.Context, logs Logs, r Request) (ack api.Ack, err error) {
 // Send appends as the given producer, and resends the identical batch until it has an answer.
 // After api.ErrUncertain the entries may be stored, now or later. After any other error except
 // api.ErrStored, this call has stored nothing.
-func Send(ctx context.Context, logs Logs, r Request, meta fragment.BatchMeta, limits fragment.Limits) (ack api.Ack, err error) {
+func Send(ctx context.Context, logs logservice.Logs, r Request, meta fragment.BatchMeta, limits fragment.Limits) (ack api.Ack, err error) {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
 	meta.Codec = r.Codec
@@ -97,7 +97,7 @@ func Send(ctx context.Context, logs Logs, r Request, meta fragment.BatchMeta, li
 	return ack, err
 }
 
-func attempt(ctx context.Context, logs Logs, r api.AppendRequest) (_ api.Ack, taken bool, _ error) {
+func attempt(ctx context.Context, logs logservice.Logs, r api.AppendRequest) (_ api.Ack, taken bool, _ error) {
 	type answer struct {
 		ack api.Ack
 		err error

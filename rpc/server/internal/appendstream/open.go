@@ -27,7 +27,7 @@ const patience = 30 * time.Second
 
 // Config is what the streams of a node share.
 type Config struct {
-	Logs        logcall.Logs
+	Logs        logservice.Router
 	Fences      logservice.FenceChecker // nil: a stream learns of a fence only from its next batch
 	Cluster     string                  // its id
 	Incarnation func() uint64

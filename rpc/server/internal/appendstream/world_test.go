@@ -14,7 +14,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -60,7 +59,7 @@ type state struct {
 
 // world is a node with one log. It stores nothing: the test answers each attempt.
 type world struct {
-	logcall.Logs
+	logservice.Router
 	t        *testing.T
 	streams  *Streams
 	attempts chan attempt

@@ -7,6 +7,32 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
+// api.Stream is released, so it cannot gain methods. The functions here find those that only some streams have.
+
+// Remote is a stream that comes over the network. Only such a stream knows its cluster's incarnation, because a client
+// in the node's process does not outlive a recovery.
+type Remote interface{ Incarnation() uint64 }
+
+// RemoteOf returns nil unless an api.Stream or api.FilterStream is Remote.
+func RemoteOf(stream any) Remote { return optional[Remote](stream, nil) }
+
+// Routed is a stream of the router.
+type Routed interface {
+	// ReadsAt returns the address of the node that the newest entries come from; empty: this one.
+	ReadsAt() string
+}
+
+// ReadsAt returns that of a Routed stream, and is empty for any other.
+func ReadsAt(stream api.Stream) string {
+	if routed, ok := stream.(Routed); ok {
+		return routed.ReadsAt()
+	}
+	return ""
+}
+
+// PlannerOf returns nil unless a stream is a Planner.
+func PlannerOf(stream api.Stream) Planner { return optional[Planner](stream, nil) }
+
 // Planner is implemented by a node's own streams. It is for a front end that serves many logs to
 // one client and may choose their order. If the front end reads the streams that are ready, and else
 // the one with the oldest slice, then the node reads each object once.
@@ -20,12 +46,6 @@ type Planner interface {
 	Plan(ctx context.Context, owner any, lsn fragment.LSN) NextSlice
 	// Prefetch starts to load the next slice if there is memory for it.
 	Prefetch()
-}
-
-// PlannerOf returns nil unless a stream is a Planner. api.Stream is released, so it cannot gain the methods.
-func PlannerOf(stream api.Stream) Planner {
-	planner, _ := stream.(Planner)
-	return planner
 }
 
 // NextSlice describes the slice that a stream reads next.

@@ -1,0 +1,27 @@
+package logservice
+
+import (
+	"context"
+	"io"
+
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+)
+
+// Admin is the operator's calls that server.Cluster and node.BackupSource lack. A node.Node and a client.Admin have
+// them. Their contracts are those of the RPCs.
+type Admin interface {
+	SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
+	PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error)
+	RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
+	AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error)
+}
+
+// Previews is the calls that the type of server.Config.Previews lacks.
+type Previews interface {
+	// TrimLog and TrimLogByTime preview those calls of Trash.
+	TrimLog(ctx context.Context, r Trim) (*logv1.PreviewChangeResponse, error)
+	TrimLogByTime(ctx context.Context, r TrimByTime) (*logv1.PreviewChangeResponse, error)
+	// CheckWritable returns the error with which the node refuses every change, if it does.
+	CheckWritable() error
+}

@@ -1,0 +1,164 @@
+package logservice
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Service is all calls of a wpd.Client.
+type Service interface {
+	Logs
+	Cursors
+	Collector
+	Tokens
+	api.Transactions
+
+	// ClusterID returns the cluster's UUID. Log ids mean something only within it.
+	ClusterID() (string, error)
+	// Embedded returns the node that serves the calls if it is in this process, and otherwise nil.
+	Embedded() Embedded
+}
+
+// Router is the logs as a front end sees them. Only Logs and AppendIfNamed may wait.
+type Router interface {
+	Logs
+	Node
+
+	// AppendIfNamed is AppendIf, and also returns the log that had the name.
+	AppendIfNamed(ctx context.Context, r Conditional) (fragment.LogID, api.Ack, error)
+	// Limits returns the limits of a log's batches.
+	Limits(log fragment.LogID) (fragment.Limits, error)
+	// MayBeImporting reports whether a log is importing, or is not known at this node yet.
+	MayBeImporting(log fragment.LogID) bool
+	// Withdrawal signals when the clients of a sick node should go to another.
+	Withdrawal() *health.Withdrawal
+}
+
+// Node is the state of the node in this process.
+type Node interface {
+	// Incarnation returns the cluster's, or 0 if it is not known. See api.Level.
+	Incarnation() uint64
+	// Refusal returns the error of all calls once a newer instance or a recovery has replaced the node, and nil before.
+	Refusal() error
+	// Explain adds that cause to the error of a call that it has interrupted.
+	Explain(error) error
+}
+
+// Embedded is a node as its own client sees it.
+type Embedded interface {
+	Node
+	// ClientLogger returns the logger for the warnings of readers.
+	ClientLogger() *slog.Logger
+}
+
+// Logs is the cluster's logs, wherever they are written.
+type Logs interface {
+	api.Service
+	api.Forks
+	api.Eraser
+	Appends
+	Reads
+	Retention
+	Snapshots
+	Trash
+
+	// EraseLog is api.Eraser.Erase with a request.
+	EraseLog(ctx context.Context, r Delete) error
+	Imports() Imports
+	// Lacks is the zero value, except for an adapted service.
+	Lacks() Lacking
+}
+
+// Appends is the calls of writers, besides those of api.Service.
+type Appends interface {
+	api.Writers
+	api.ProducerDeleter
+	FenceChecker
+
+	// AppendIf has the contract of wpd.Client.AppendIf.
+	AppendIf(ctx context.Context, r Conditional) (api.Ack, error)
+	// SetValueSpan replaces the span of a large value. It is safe to repeat.
+	// Errors: *api.LevelError, *api.BeyondTailError, api.ErrInvalid, api.ErrDeleted, api.ErrUnavailable.
+	SetValueSpan(ctx context.Context, s largevalue.Span) error
+}
+
+// Reads is the calls of readers, besides those of api.Service.
+type Reads interface {
+	api.Filters
+
+	// TailAge is Tail, and how old the answer may be.
+	TailAge(ctx context.Context, log fragment.LogID, l api.Level) (fragment.LSN, time.Duration, error)
+}
+
+// Retention is the holds, and the trims that the trash does not keep.
+type Retention interface {
+	api.Retention
+	api.FencedTrimmer
+}
+
+// Snapshots is the calls on the snapshots of logs.
+type Snapshots interface {
+	api.Snapshots
+
+	// PinSnapshot pins a snapshot, or renews its pin. It is safe to repeat.
+	// Errors: api.ErrNotFound, api.ErrDeleted, *api.LevelError, api.ErrInvalid, api.ErrUnavailable.
+	PinSnapshot(ctx context.Context, log, data fragment.LogID) error
+}
+
+// Trash is the calls on the trash, and those that may add an item to it.
+type Trash interface {
+	api.Trash
+
+	TrimLog(ctx context.Context, r Trim) error
+	TrimLogByTime(ctx context.Context, r TrimByTime) (first fragment.LSN, _ error)
+	DeleteLog(ctx context.Context, r Delete) error
+}
+
+// Imports is the calls of an importer.
+type Imports interface {
+	importing.Service
+	ImportStates
+}
+
+// ImportStates is the calls that store what an importing log has besides its entries. They need feature level 7.
+type ImportStates interface {
+	// SetMirrorState replaces the state of the copy whose partition 0 is first, and raises its config version by one.
+	// To remove an override, or to store one that differs from the topic's setting, it needs admin. Errors:
+	// *api.StaleError (the copy has another version, also through an earlier try), api.ErrInvalid, api.ErrDeleted,
+	// *api.LevelError.
+	SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error
+	// ImportWriters adds to what an importing log remembers, once it has its entries. Named producers get new ids.
+	// Errors: api.ErrInvalid (also if the log is not importing), api.ErrDeleted, *api.LimitError, *api.LevelError.
+	ImportWriters(ctx context.Context, log fragment.LogID, w importing.Writers) error
+}
+
+// Cursors is the calls on cursors.
+type Cursors interface {
+	api.Cursors
+
+	// CommitCursorFrom is CommitCursor for a position that was read in an incarnation; 0: in an unknown one. After a
+	// recovery, a commit must not move the cursor past new entries that have taken the LSNs of lost ones.
+	CommitCursorFrom(ctx context.Context, log fragment.LogID, name string, epoch uint64, next fragment.LSN, incarnation uint64) (api.Cursor, error)
+}
+
+// Collector is the calls on garbage collection. The cycles are RunGC, StartGC and PlanGC with a request.
+type Collector interface {
+	api.Collector
+
+	RunCycle(ctx context.Context, r Cycle) (api.GCReport, error)
+	StartCycle(ctx context.Context, r Cycle) error
+	PlanCycle(ctx context.Context, r Cycle, each func(api.Garbage) error) (api.GCPlan, error)
+}
+
+// Tokens is the calls on tokens and logins.
+type Tokens interface {
+	api.Tokens
+	api.Logins
+}

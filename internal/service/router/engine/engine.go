@@ -1,0 +1,57 @@
+// Package engine has the complete interfaces through which the router and the node call a wal.Service. The methods
+// of that type return released interfaces, which cannot gain a method. These may change freely.
+package engine
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Calls is one node's logs, by subject.
+type Calls struct {
+	Imports   Imports
+	Snapshots logservice.Snapshots
+	Streams   Streams
+	Topics    topics.Extended
+	Trash     Trash
+}
+
+// Imports is the calls of an importer.
+type Imports interface {
+	importing.Local
+	logservice.ImportStates
+}
+
+// Streams is the calls of the HTTP API and of conditional appends.
+type Streams interface {
+	streams.Local
+
+	// CreateAttached is api.Service.Create for a log whose first append follows at once.
+	CreateAttached(ctx context.Context, name string, c api.LogConfig) (fragment.LogID, error)
+	// Digest returns what streams.Attributes.Content is if the log was created with that digest.
+	Digest(ctx context.Context, log fragment.LogID, digest string) (string, error)
+}
+
+// Trash is the calls on the trash.
+type Trash interface {
+	logservice.Trash
+	trash.Finisher
+}
+
+// Handle is embedded in wal.Service under an unexported name, for the reason that logservice.Handle gives.
+type Handle struct{ calls *Calls }
+
+// NewHandle returns the Handle of c.
+func NewHandle(c Calls) Handle { return Handle{&c} }
+
+func (h Handle) held() *Calls { return h.calls }
+
+// Of returns the Calls of a *wal.Service.
+func Of(logs interface{ held() *Calls }) *Calls { return logs.held() }
