@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -216,7 +216,7 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
 	run.Keep = c.Keep
 	run.Approve = c.Approve
-	admin, lacks := logservice.AdaptAdmin(from)
+	admin, lacks := adminservice.Adapt(from)
 	if !lacks.Pauses {
 		run.Pause = admin.PauseCommits
 	}
@@ -227,7 +227,9 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 		}
 	}
 	report, err := backup.Run(ctx, run)
-	recordGoodBackup(ctx, admin, report, targetStore.URL(), c.Logger)
+	if !lacks.Backups {
+		recordGoodBackup(ctx, admin, report, targetStore.URL(), c.Logger)
+	}
 	return report, err
 }
 

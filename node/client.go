@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -24,7 +25,7 @@ type cursorCalls = api.Cursors // as a field named Cursors, it would hide its ow
 
 var (
 	_ logservice.Service   = clientService{}
-	_ logservice.Admin     = (*Node)(nil)
+	_ adminservice.Admin   = (*Node)(nil)
 	_ server.KeyStoreAdmin = (*keyAdmin)(nil)
 )
 

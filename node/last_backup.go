@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -16,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -25,7 +24,7 @@ import (
 const recordBackupWait = 10 * time.Second
 
 // recordGoodBackup tells the cluster of a run that was committed whole. r may be nil.
-func recordGoodBackup(ctx context.Context, admin logservice.Admin, r *BackupReport, target string, logger *slog.Logger) {
+func recordGoodBackup(ctx context.Context, admin adminservice.Admin, r *BackupReport, target string, logger *slog.Logger) {
 	good := r != nil && r.DamagedTotal == 0 && len(r.Incomplete) == 0
 	if !good {
 		return
@@ -36,7 +35,7 @@ func recordGoodBackup(ctx context.Context, admin logservice.Admin, r *BackupRepo
 		ClusterId: r.Cluster,
 		Backup:    &adminv1.LastBackup{TimeMicros: r.Began.UnixMicro(), Target: shownTarget(target), Incarnation: r.Incarnation},
 	})
-	if err != nil && !errors.Is(err, logservice.ErrNotImplemented) {
+	if err != nil {
 		logger.Warn("the backup is committed, but the cluster could not record that, so its status and metrics do not show it", "err", err)
 	}
 }

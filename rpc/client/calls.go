@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
@@ -20,9 +21,9 @@ func newService(p *pool) *Service {
 }
 
 var (
-	_ logservice.Admin  = (*Admin)(nil)
-	_ logservice.Remote = (*stream)(nil)
-	_ logservice.Remote = (*filterStream)(nil)
+	_ adminservice.Admin = (*Admin)(nil)
+	_ logservice.Remote  = (*stream)(nil)
+	_ logservice.Remote  = (*filterStream)(nil)
 )
 
 // ClusterID implements logservice.Service.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/keys"
@@ -12,7 +13,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// This file is the part of logservice's adapter for the fields of Config whose types a client must not link.
+// This file is the part of the adapter for the fields of Config whose types only this package has, or a client must
+// not link. See package logservice.
 
 // adaptKeys returns the KeyStoreAdmin of Config.Keys.
 func adaptKeys(eraser keys.Eraser) KeyStoreAdmin {
@@ -41,8 +43,8 @@ func adaptDefaults(admin topics.Admin) topics.DefaultsAdmin {
 }
 
 // adaptPreviews returns the calls that the type of Config.Previews lacks.
-func adaptPreviews(p previewer) logservice.Previews {
-	if own, ok := p.(logservice.Previews); ok {
+func adaptPreviews(p previewer) adminservice.Previews {
+	if own, ok := p.(adminservice.Previews); ok {
 		return own
 	}
 	return adaptedPreviews{p}

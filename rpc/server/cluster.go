@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -49,13 +49,13 @@ type clusterService struct {
 	cluster Cluster
 	saving  sync.Mutex // one snapshot at a time is in memory
 
-	more  logservice.Admin // the calls that Cluster lacks
-	lacks logservice.Lacking
+	more  adminservice.Admin // the calls that Cluster lacks
+	lacks adminservice.Lacking
 }
 
 func newClusterService(admin *adminService, cluster Cluster) *clusterService {
 	c := &clusterService{admin: admin, cluster: cluster}
-	c.more, c.lacks = logservice.AdaptAdmin(cluster)
+	c.more, c.lacks = adminservice.Adapt(cluster)
 	return c
 }
 

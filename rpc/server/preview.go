@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
@@ -31,7 +31,7 @@ type previewService struct {
 	logs     *logService
 	topics   *topicService
 	previews previewer
-	requests logservice.Previews // of previews
+	requests adminservice.Previews // of previews
 }
 
 // PreviewChange checks that the caller may know of the log or topic. The previewer checks the permission for the change.

@@ -10,8 +10,8 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-// register registers the gRPC services. One is left out only if its field of Config is nil. A call that Config.Logs
-// lacks is refused by the adapter.
+// register registers the gRPC services. One is left out if its field of Config is nil, or is another program's
+// implementation that lacks the calls.
 func (s *Server) register() {
 	c := &s.cfg
 	r := registrar{Server: s.grpc, s: s}
@@ -41,15 +41,28 @@ func (s *Server) registerLogs(r registrar) {
 	c := &s.cfg
 	appending := semaphore.NewWeighted(c.Limits.ReceiveBytes)
 	logv1.RegisterLogServiceServer(r, &logService{s: s})
-	logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs})
-	logv1.RegisterSnapshotServiceServer(r, &snapshotService{logs: s.logs})
-	logv1.RegisterImportServiceServer(r, &importService{s: s, imports: s.logs.Imports()})
-	logv1.RegisterMirrorServiceServer(r, &mirrorService{imports: s.logs.Imports()})
-	logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs})
-	logv1.RegisterFenceServiceServer(r, &fenceService{s: s})
-	logv1.RegisterTrashServiceServer(r, &trashService{trash: s.logs})
 	logv1.RegisterEntryServiceServer(r, &entryService{s: s, streams: newAppendStreams(s), appending: appending})
 	logv1.RegisterFilterServiceServer(r, &filterService{s: s})
+	lacks := s.logs.Lacks()
+	if !lacks.Retention {
+		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs})
+	}
+	if !lacks.Snapshots {
+		logv1.RegisterSnapshotServiceServer(r, &snapshotService{logs: s.logs})
+	}
+	if !lacks.Imports {
+		logv1.RegisterImportServiceServer(r, &importService{s: s, imports: s.logs.Imports()})
+		logv1.RegisterMirrorServiceServer(r, &mirrorService{imports: s.logs.Imports()})
+	}
+	if !lacks.Forks {
+		logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs})
+	}
+	if !lacks.Fences {
+		logv1.RegisterFenceServiceServer(r, &fenceService{s: s})
+	}
+	if !lacks.Trash {
+		logv1.RegisterTrashServiceServer(r, &trashService{trash: s.logs})
+	}
 	if c.Records != nil {
 		logv1.RegisterRecordServiceServer(r, &recordService{limits: c.Limits, topics: c.Records, appending: appending})
 	}
@@ -90,7 +103,9 @@ func (s *Server) registerAdmin(r registrar) {
 	if c.Cluster != nil {
 		cluster := newClusterService(admin, c.Cluster)
 		adminv1.RegisterClusterServiceServer(r, cluster)
-		adminv1.RegisterBackupServiceServer(r, &backupService{admin: cluster.more})
+		if !cluster.lacks.Backups {
+			adminv1.RegisterBackupServiceServer(r, &backupService{admin: cluster.more})
+		}
 	}
 	if c.Collector != nil {
 		adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: logservice.AdaptCollector(c.Collector)})

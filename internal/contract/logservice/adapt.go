@@ -2,14 +2,12 @@ package logservice
 
 import (
 	"context"
-	"io"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -18,11 +16,8 @@ import (
 // each call goes to the released method, so that a type which embeds a *client.Service keeps its overrides.
 
 // Lacking says which optional interfaces an adapted service lacks. It lists only those for which the error of a call
-// would come too late, for example because a server announces them.
-type Lacking struct {
-	Retention, Forks, Eraser, Fences bool // of Logs
-	Moments, Pauses                  bool // of Admin
-}
+// would come too late: a server announces them, and leaves their gRPC services out.
+type Lacking struct{ Eraser, Fences, Forks, Imports, Retention, Snapshots, Trash bool }
 
 // Adapt returns the Service of a client's service.
 func Adapt(s api.Service) Service {
@@ -71,23 +66,6 @@ func AdaptTokens(t api.Tokens) Tokens {
 	}{t, optional[api.Logins](t, missing{t})}
 }
 
-// AdaptAdmin returns the Admin of a server.Cluster or a node.BackupSource.
-func AdaptAdmin(s any) (Admin, Lacking) {
-	lacks := missing{s}
-	admin := struct {
-		momentSaver
-		commitPauser
-		backupRecorder
-		lossAccepter
-	}{
-		optional[momentSaver](s, lacks),
-		optional[commitPauser](s, lacks),
-		optional[backupRecorder](s, lacks),
-		optional[lossAccepter](s, lacks),
-	}
-	return admin, Lacking{Moments: !has[momentSaver](s), Pauses: !has[commitPauser](s)}
-}
-
 // optional returns s as a T, or else the fallback.
 func optional[T any](s any, fallback T) T {
 	if t, ok := s.(T); ok {
@@ -124,18 +102,6 @@ type (
 	}
 	recoveryCommitter interface {
 		CommitCursorFrom(ctx context.Context, log fragment.LogID, name string, epoch uint64, next fragment.LSN, incarnation uint64) (api.Cursor, error)
-	}
-	momentSaver interface {
-		SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
-	}
-	commitPauser interface {
-		PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error)
-	}
-	backupRecorder interface {
-		RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
-	}
-	lossAccepter interface {
-		AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error)
 	}
 )
 
@@ -179,10 +145,13 @@ func adaptLogs(s api.Service) adaptedLogs {
 
 func (a *adaptedLogs) Lacks() Lacking {
 	return Lacking{
-		Retention: !has[api.Retention](a.Service),
-		Forks:     !has[api.Forks](a.Service),
 		Eraser:    !has[api.Eraser](a.Service),
 		Fences:    !has[FenceChecker](a.Service),
+		Forks:     !has[api.Forks](a.Service),
+		Imports:   !has[importer](a.Service),
+		Retention: !has[api.Retention](a.Service),
+		Snapshots: !has[api.Snapshots](a.Service),
+		Trash:     !has[api.Trash](a.Service),
 	}
 }
 
@@ -269,8 +238,12 @@ func (a *adaptedRouter) AppendIfNamed(context.Context, Conditional) (fragment.Lo
 	return 0, api.Ack{}, missing{a.Service}.invalid("AppendIf")
 }
 
-// Imports refuses all calls: without MayBeImporting, the server could not admit an importer's batches.
-func (a *adaptedRouter) Imports() Imports { return missingImports{missing{a.Service}} }
+// Lacks includes the imports: without MayBeImporting, the server could not admit an importer's batches.
+func (a *adaptedRouter) Lacks() Lacking {
+	lacks := a.adaptedLogs.Lacks()
+	lacks.Imports = true
+	return lacks
+}
 
 func (a *adaptedRouter) MayBeImporting(fragment.LogID) bool { return false }
 

@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -103,67 +101,67 @@ func (m missing) AppendIf(context.Context, Conditional) (api.Ack, error) {
 }
 
 func (m missing) Fork(context.Context, api.ForkRequest) (api.LogInfo, error) {
-	return api.LogInfo{}, m.notImplemented("api.Forks")
+	return api.LogInfo{}, m.invalid("api.Forks")
 }
 
 func (m missing) SetHold(context.Context, fragment.LogID, api.Hold) (api.Hold, error) {
-	return api.Hold{}, m.notImplemented("api.Retention")
+	return api.Hold{}, m.invalid("api.Retention")
 }
 
 func (m missing) ReleaseHold(context.Context, fragment.LogID, string) error {
-	return m.notImplemented("api.Retention")
+	return m.invalid("api.Retention")
 }
 
 func (m missing) TrimBefore(context.Context, fragment.LogID, fragment.Micros) (fragment.LSN, error) {
-	return 0, m.notImplemented("api.Retention")
+	return 0, m.invalid("api.Retention")
 }
 
 func (m missing) BeginSnapshot(context.Context, api.SnapshotRequest) (fragment.LogID, error) {
-	return 0, m.notImplemented("api.Snapshots")
+	return 0, m.invalid("api.Snapshots")
 }
 
 func (m missing) CommitSnapshot(context.Context, api.SnapshotRequest) (api.SnapshotInfo, error) {
-	return api.SnapshotInfo{}, m.notImplemented("api.Snapshots")
+	return api.SnapshotInfo{}, m.invalid("api.Snapshots")
 }
 
 func (m missing) AbortSnapshot(context.Context, fragment.LogID, fragment.LogID) error {
-	return m.notImplemented("api.Snapshots")
+	return m.invalid("api.Snapshots")
 }
 
 func (m missing) ListSnapshots(context.Context, fragment.LogID) ([]api.SnapshotInfo, error) {
-	return nil, m.notImplemented("api.Snapshots")
+	return nil, m.invalid("api.Snapshots")
 }
 
 func (m missing) DeleteSnapshot(context.Context, fragment.LogID, fragment.LogID) error {
-	return m.notImplemented("api.Snapshots")
+	return m.invalid("api.Snapshots")
 }
 
 func (m missing) TrashWindow(context.Context) (time.Duration, error) {
-	return 0, m.notImplemented("api.Trash")
+	return 0, m.invalid("api.Trash")
 }
 
 func (m missing) SetTrashWindow(context.Context, time.Duration) error {
-	return m.notImplemented("api.Trash")
+	return m.invalid("api.Trash")
 }
 
 func (m missing) ListTrash(context.Context, string, uint64) ([]api.TrashItem, error) {
-	return nil, m.notImplemented("api.Trash")
+	return nil, m.invalid("api.Trash")
 }
 
 func (m missing) RestoreTrash(context.Context, api.TrashRestore) (api.TrashRestored, error) {
-	return api.TrashRestored{}, m.notImplemented("api.Trash")
+	return api.TrashRestored{}, m.invalid("api.Trash")
 }
 
 func (m missing) PurgeTrash(context.Context, string, uint64) (int, error) {
-	return 0, m.notImplemented("api.Trash")
+	return 0, m.invalid("api.Trash")
 }
 
 func (m missing) EmptyTrash(context.Context) (int, error) {
-	return 0, m.notImplemented("api.Trash")
+	return 0, m.invalid("api.Trash")
 }
 
 func (m missing) CheckFences(context.Context, []Claim, bool) (ClaimResults, error) {
-	return ClaimResults{}, m.notImplemented("CheckFences")
+	return ClaimResults{}, m.invalid("CheckFences")
 }
 
 func (m missing) SetValueSpan(context.Context, largevalue.Span) error {
@@ -172,22 +170,6 @@ func (m missing) SetValueSpan(context.Context, largevalue.Span) error {
 
 func (m missing) PinSnapshot(context.Context, fragment.LogID, fragment.LogID) error {
 	return m.notImplemented("PinSnapshot")
-}
-
-func (m missing) SaveMoment(context.Context, io.Writer) (*adminv1.Moment, error) {
-	return nil, m.notImplemented("SaveMoment")
-}
-
-func (m missing) PauseCommits(context.Context, uint64, bool) ([]uint64, error) {
-	return nil, m.notImplemented("PauseCommits")
-}
-
-func (m missing) RecordBackup(context.Context, *adminv1.RecordBackupRequest) error {
-	return m.notImplemented("RecordBackup")
-}
-
-func (m missing) AcceptJournalLoss(context.Context, uint64) ([]*adminv1.LostRange, error) {
-	return nil, m.notImplemented("AcceptJournalLoss")
 }
 
 func (missing) GCStatus(context.Context) (api.GCStatus, error) {
@@ -241,7 +223,7 @@ func (missing) SetToken(context.Context, string, []byte, api.TokenChange) (api.T
 // missingImports is apart from missing, because two of its methods have the names of those of api.Service.
 type missingImports struct{ lacks missing }
 
-func (m missingImports) err() error { return m.lacks.notImplemented("Imports") }
+func (m missingImports) err() error { return m.lacks.invalid("Imports") }
 
 func (m missingImports) Create(context.Context, importing.Spec) (importing.Created, error) {
 	return importing.Created{}, m.err()

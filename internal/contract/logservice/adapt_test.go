@@ -66,31 +66,25 @@ func TestMissingCallsAreRefused(t *testing.T) {
 		assert.ErrorContains(t, err, "*logservice_test.bare does not implement", name)
 	}
 	for name, err := range errorsOf(t, service.Imports()) {
-		assert.ErrorIs(t, err, logservice.ErrNotImplemented, name)
+		assert.ErrorIs(t, err, api.ErrInvalid, name)
 	}
 	_, err := service.ClusterID()
 	require.ErrorIs(t, err, api.ErrInvalid)
 	require.Nil(t, service.Embedded())
-	require.Equal(t, logservice.Lacking{Retention: true, Forks: true, Eraser: true, Fences: true}, service.Lacks())
-
-	admin, lacks := logservice.AdaptAdmin(&bare{})
-	require.Equal(t, logservice.Lacking{Moments: true, Pauses: true}, lacks)
-	for name, err := range errorsOf(t, admin) {
-		assert.ErrorIs(t, err, logservice.ErrNotImplemented, name)
-	}
+	all := logservice.Lacking{Eraser: true, Fences: true, Forks: true, Imports: true, Retention: true, Snapshots: true, Trash: true}
+	require.Equal(t, all, service.Lacks())
 }
 
-// TestMissingCallsKeepTheirCodes lists the calls that a server refuses as invalid, and not as unimplemented.
+// TestMissingCallsKeepTheirCodes lists the calls that a server refuses as unimplemented although it has their service.
 func TestMissingCallsKeepTheirCodes(t *testing.T) {
-	var invalid []string
+	var unimplemented []string
 	for name, err := range errorsOf(t, logservice.AdaptRouter(&bare{}), servedByRequired...) {
 		require.ErrorIs(t, err, api.ErrInvalid, name)
-		if !errors.Is(err, logservice.ErrNotImplemented) {
-			invalid = append(invalid, name)
+		if errors.Is(err, logservice.ErrNotImplemented) {
+			unimplemented = append(unimplemented, name)
 		}
 	}
-	want := []string{"AppendIf", "AppendIfNamed", "DeleteProducer", "Erase", "EraseLog", "Filter", "ReleaseExclusive", "TrimFenced"}
-	require.ElementsMatch(t, want, invalid)
+	require.ElementsMatch(t, []string{"PinSnapshot", "SetValueSpan"}, unimplemented)
 }
 
 func TestRequiredMethodsStandIn(t *testing.T) {

@@ -6,7 +6,6 @@
 //   - [Logs] is the calls on logs. The router and the gRPC client implement it.
 //   - [Service] is what a wpd.Client calls: Logs, cursors, transactions, collection and tokens.
 //   - [Router] is what a front end calls: Logs, and the state of its node.
-//   - [Admin] is the operator's calls that the released interfaces lack.
 //
 // Another program's implementation of a released interface may lack any optional method. [Adapt] and its like
 // complete it, and no other code asks a service which methods it has.

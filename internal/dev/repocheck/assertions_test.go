@@ -12,7 +12,7 @@ import (
 )
 
 // capabilityAssertion matches a type assertion to an interface of the service. Those to errors name a pointer.
-var capabilityAssertion = regexp.MustCompile(`\.\((api|logservice|engine|importing|largevalue|streams|topics|trash)\.[A-Z]\w*\)`)
+var capabilityAssertion = regexp.MustCompile(`\.\((api|logservice|adminservice|engine|importing|largevalue|streams|topics|trash)\.[A-Z]\w*\)`)
 
 // adapters are the files that may ask a service which methods it has.
 var adapters = []string{"internal/contract/logservice/adapt.go", "rpc/server/adapt.go"}

@@ -25,7 +25,7 @@ var layers = []struct {
 	{"admission", []string{"internal/admission"}},
 	{"security", []string{"internal/security"}},
 	{"wire", []string{"rpc"}},
-	{"contract", []string{"internal/contract", "internal/telemetry/changelog", "internal/service/streams", "internal/service/router/logcall"}},
+	{"contract", []string{"internal/contract", "internal/telemetry/changelog", "internal/membership/health", "internal/service/streams", "internal/service/router/logcall"}},
 	{"client", []string{".", "rpc/client"}},
 	{"entries", []string{"internal/entries"}},
 	{"membership", []string{"internal/membership"}},

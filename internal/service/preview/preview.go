@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
@@ -166,9 +167,9 @@ func (s *Service) TrimByTime(ctx context.Context, log fragment.LogID, before fra
 	return s.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, before))
 }
 
-var _ logservice.Previews = (*Service)(nil)
+var _ adminservice.Previews = (*Service)(nil)
 
-// TrimLog implements logservice.Previews.
+// TrimLog implements adminservice.Previews.
 func (s *Service) TrimLog(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
@@ -177,7 +178,7 @@ func (s *Service) TrimLog(ctx context.Context, r logservice.Trim) (*logv1.Previe
 	return s.trim(ctx, t, r.Before, r.Keep)
 }
 
-// TrimLogByTime implements logservice.Previews.
+// TrimLogByTime implements adminservice.Previews.
 func (s *Service) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -19,21 +20,13 @@ type Target struct {
 	Next        fragment.LSN
 }
 
-// Catalog is what Resolve asks of the logs.
-type Catalog interface {
-	Lookup(ctx context.Context, name string) (fragment.LogID, error)
-	Tail(ctx context.Context, log fragment.LogID, l api.Level) (fragment.LSN, error)
-	// Incarnation returns that of the cluster, or 0 if it is unknown.
-	Incarnation() uint64
-}
-
 // Resolve returns the log of a request. A name and an id must belong to the same log, because a log that was created
 // again gives out the same LSNs, producers and generations. So a caller that has authorized either one has authorized
 // the result. An id alone is not looked up: the call that uses it finds out whether the log exists.
 //
 // Errors: api.ErrNotFound for a name alone; api.ErrDeleted if the id does not have the name; *api.BeyondTailError if
 // a recovery has lost entries before t.Next; api.ErrInvalid; api.ErrUnavailable. They contain no name but t.Name.
-func Resolve(ctx context.Context, logs Catalog, t Target) (fragment.LogID, error) {
+func Resolve(ctx context.Context, logs logservice.Router, t Target) (fragment.LogID, error) {
 	log, err := identify(ctx, logs, t.Name, t.ID)
 	if err != nil {
 		return 0, err
@@ -48,7 +41,7 @@ func Resolve(ctx context.Context, logs Catalog, t Target) (fragment.LogID, error
 	return log, nil
 }
 
-func identify(ctx context.Context, logs Catalog, name string, id fragment.LogID) (fragment.LogID, error) {
+func identify(ctx context.Context, logs logservice.Router, name string, id fragment.LogID) (fragment.LogID, error) {
 	if name == "" && id == 0 {
 		return 0, fmt.Errorf("%w: the request has neither log nor log_id", api.ErrInvalid)
 	}

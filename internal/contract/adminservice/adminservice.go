@@ -1,9 +1,12 @@
-package logservice
+// Package adminservice is the counterpart of logservice for the operator's calls. Their signatures have messages of gRPC,
+// which the engine must not link.
+package adminservice
 
 import (
 	"context"
 	"io"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -19,9 +22,9 @@ type Admin interface {
 
 // Previews is the calls that the type of server.Config.Previews lacks.
 type Previews interface {
-	// TrimLog and TrimLogByTime preview those calls of Trash.
-	TrimLog(ctx context.Context, r Trim) (*logv1.PreviewChangeResponse, error)
-	TrimLogByTime(ctx context.Context, r TrimByTime) (*logv1.PreviewChangeResponse, error)
+	// TrimLog and TrimLogByTime preview those calls of logservice.Trash.
+	TrimLog(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error)
+	TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error)
 	// CheckWritable returns the error with which the node refuses every change, if it does.
 	CheckWritable() error
 }
