@@ -50,8 +50,6 @@ func oneRecord() []byte {
 // Where RPCs depart from the rule. Released clients may depend on these answers.
 var (
 	takesAnyID = outcomes{byID: {missingLog: isServed, deletedLog: isServed, staleID: isServed}}
-	// The leader refuses to choose a writer for an id that was never given out, and the node takes that for temporary.
-	asksForWriter = outcomes{byID: {missingLog: isUnavailable}}
 	// ErrDeleted matches ErrNotFound too.
 	unknownIsDeleted = outcomes{byID: {missingLog: isDeleted}}
 	deletedIsUnknown = outcomes{byID: {deletedLog: isNotFound, staleID: isNotFound}}
@@ -74,7 +72,7 @@ var rpcCalls = []logCall{
 	{name: "LogService/ConfigureLog", by: byID, ownLog: true, request: func(l namedLog) proto.Message {
 		return &logv1.ConfigureLogRequest{LogId: l.id, ConfigVersion: 1, Config: &logv1.LogConfig{}}
 	}},
-	{name: "LogService/DeleteLog", by: byID, ownLog: true, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "LogService/DeleteLog", by: byID, ownLog: true, request: func(l namedLog) proto.Message {
 		return &logv1.DeleteLogRequest{LogId: l.id}
 	}},
 	{name: "LogService/TrimLog", by: byID, request: func(l namedLog) proto.Message {
@@ -87,14 +85,14 @@ var rpcCalls = []logCall{
 	{name: "LogService/GetTail", by: byID, stale: isRestored, request: func(l namedLog) proto.Message {
 		return &logv1.GetTailRequest{LogId: l.id, Level: &logv1.Level{AtLeastLsn: callerNext - 1, Incarnation: l.incarnation}}
 	}},
-	{name: "LogService/OpenProducer", by: byID, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "LogService/OpenProducer", by: byID, request: func(l namedLog) proto.Message {
 		return &logv1.OpenProducerRequest{LogId: l.id}
 	}},
 	// A deleted log has no producers left to close.
 	{name: "LogService/CloseProducer", by: byID, except: takesAnyID, request: func(l namedLog) proto.Message {
 		return &logv1.CloseProducerRequest{LogId: l.id, ProducerId: neverGiven, Epoch: 1}
 	}},
-	{name: "LogService/ReleaseExclusive", by: byID, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "LogService/ReleaseExclusive", by: byID, request: func(l namedLog) proto.Message {
 		return &logv1.ReleaseExclusiveRequest{LogId: l.id}
 	}},
 	{name: "LogService/GetProducer", by: byID, request: func(l namedLog) proto.Message {
@@ -103,23 +101,23 @@ var rpcCalls = []logCall{
 	{name: "LogService/ListProducers", by: byID, request: func(l namedLog) proto.Message {
 		return &logv1.ListProducersRequest{LogId: l.id}
 	}},
-	{name: "LogService/DeleteProducer", by: byID, ownLog: true, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "LogService/DeleteProducer", by: byID, ownLog: true, request: func(l namedLog) proto.Message {
 		return &logv1.DeleteProducerRequest{LogId: l.id, Name: "p"}
 	}},
-	{name: "LogService/Append", by: byID, live: isUnknownProducer, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "LogService/Append", by: byID, live: isUnknownProducer, request: func(l namedLog) proto.Message {
 		return &logv1.AppendRequest{Parts: []*logv1.AppendPart{strangersBatch(l.id)}}
 	}},
 	{name: "LogService/Read", by: byID, stale: isRestored, request: func(l namedLog) proto.Message {
 		return &logv1.ReadRequest{LogId: l.id, From: logv1.ReadFrom_READ_FROM_LSN, Value: callerNext, Level: &logv1.Level{Incarnation: l.incarnation}}
 	}},
 
-	{name: "EntryService/AppendEntries", by: byAny, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "EntryService/AppendEntries", by: byAny, request: func(l namedLog) proto.Message {
 		return &logv1.AppendEntriesRequest{Log: l.name, LogId: l.id, Entries: oneEntry()}
 	}},
-	{name: "EntryService/AppendStream", by: byAny, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "EntryService/AppendStream", by: byAny, request: func(l namedLog) proto.Message {
 		return streamOpen(&logv1.StreamOpen{Log: l.name, LogId: l.id, Producer: "s"})
 	}},
-	{name: "EntryService/AppendStream", by: byID | byBoth, stale: isFenced, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "EntryService/AppendStream", by: byID | byBoth, stale: isFenced, request: func(l namedLog) proto.Message {
 		return streamOpen(&logv1.StreamOpen{Log: l.name, LogId: l.id, Producer: "resumed", Resume: l.resume})
 	}},
 	{name: "EntryService/AppendIf", by: byName | byBoth, ownLog: true, stale: isRestored, request: func(l namedLog) proto.Message {
@@ -197,7 +195,7 @@ var rpcCalls = []logCall{
 	{name: "TransferService/ReadSnapshot", by: byAny, except: unknownIsDeleted, request: func(l namedLog) proto.Message {
 		return &logv1.ReadSnapshotRequest{Log: l.name, LogId: l.id}
 	}},
-	{name: "TransferService/AppendValue", by: byAny, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "TransferService/AppendValue", by: byAny, request: func(l namedLog) proto.Message {
 		return &logv1.AppendValueRequest{Log: l.name, LogId: l.id, Data: []byte("x"), Last: true}
 	}},
 	{name: "TransferService/ReadValue", by: byAny, stale: isRestored, request: func(l namedLog) proto.Message {
@@ -239,13 +237,13 @@ var rpcCalls = []logCall{
 		return &logv1.CreateImportRequest{Name: l.name, Source: "elsewhere", FirstLsns: []uint64{1}}
 	}},
 	// The live log is no import, for this row and the next ones.
-	{name: "ImportService/OpenImport", by: byID, live: isInvalid, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "ImportService/OpenImport", by: byID, live: isInvalid, request: func(l namedLog) proto.Message {
 		return &logv1.OpenImportRequest{LogId: l.id}
 	}},
-	{name: "ImportService/ImportWriters", by: byID, live: isInvalid, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "ImportService/ImportWriters", by: byID, live: isInvalid, request: func(l namedLog) proto.Message {
 		return &logv1.ImportWritersRequest{LogId: l.id}
 	}},
-	{name: "ImportService/PromoteImport", by: byID, live: isInvalid, except: asksForWriter, request: func(l namedLog) proto.Message {
+	{name: "ImportService/PromoteImport", by: byID, live: isInvalid, request: func(l namedLog) proto.Message {
 		return &logv1.PromoteImportRequest{LogId: l.id}
 	}},
 	{name: "MirrorService/SetMirrorState", by: byID, ownLog: true, live: isInvalid, except: unknownIsDeleted, request: func(l namedLog) proto.Message {

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -57,7 +56,6 @@ const (
 	isFenced          outcome = "fenced"
 	isInvalid         outcome = "invalid"
 	isTaken           outcome = "exists"
-	isUnavailable     outcome = "unavailable, or still trying"
 	isUnknownProducer outcome = "unknown producer"
 )
 
@@ -82,8 +80,6 @@ func outcomeOf(err error) outcome {
 		return isTaken
 	case errors.Is(err, api.ErrUnknownProducer):
 		return isUnknownProducer
-	case errors.Is(err, api.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
-		return isUnavailable
 	}
 	return outcome(err.Error())
 }

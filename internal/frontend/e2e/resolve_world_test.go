@@ -268,11 +268,7 @@ func (w *resolveWorld) try(x trial) error {
 	case byName:
 		l.id = 0
 	}
-	patience := time.Minute
-	if x.want(x.naming, x.logCase) == isUnavailable { // the node's retries would take most of the test's time
-		patience = time.Second
-	}
-	ctx, cancel := context.WithTimeout(w.ctx, patience)
+	ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
 	defer cancel()
 	if x.method == nil {
 		_, err := w.call(ctx, x.via.node, x.name, x.request(l), x.then)
@@ -309,7 +305,7 @@ func (w *resolveWorld) call(ctx context.Context, at int, name string, messages .
 			return responses, nil
 		}
 		if err != nil {
-			return nil, errors.Join(rpc.FromStatus(err, true), ctx.Err())
+			return nil, rpc.FromStatus(err, true)
 		}
 		if failure := failureIn(response); failure != nil {
 			return nil, rpc.FromError(failure)

@@ -183,7 +183,7 @@ func (s *Router) writerOf(ctx context.Context, log fragment.LogID) (addr string,
 		ctx, cancel := withLeaderTimeout(ctx)
 		defer cancel()
 		if identity, err = s.meta.Place(ctx, log); err != nil {
-			return "", s.notPlaced(log, err)
+			return "", s.notPlaced(ctx, log, err)
 		}
 		addr = s.AddressOf(identity)
 	}
@@ -198,10 +198,14 @@ func (s *Router) writerOf(ctx context.Context, log fragment.LogID) (addr string,
 	return addr, nil
 }
 
-// notPlaced explains why a log got no writer. A deleted log never gets one, so its callers must not try again.
-func (s *Router) notPlaced(log fragment.LogID, cause error) error {
+// notPlaced explains why a log got no writer. A deleted or unknown log never gets one, so its callers must not try again.
+func (s *Router) notPlaced(ctx context.Context, log fragment.LogID, cause error) error {
+	confirmed := !s.hasLog(log) && s.meta.Confirm(ctx) == nil // this node may lag behind the log's creation
 	if _, err := s.Limits(log); errors.Is(err, api.ErrDeleted) {
 		return err
+	}
+	if confirmed && !s.hasLog(log) {
+		return fmt.Errorf("log %d: %w", log, api.ErrNotFound)
 	}
 	return fmt.Errorf("%w: choose a node to write log %d: %w", api.ErrUnavailable, log, cause)
 }
