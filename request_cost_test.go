@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/node"
@@ -23,14 +23,14 @@ import (
 
 // TestChoicesMatchANode compares the forecast with a node on the model of S3, on fake time.
 func TestChoicesMatchANode(t *testing.T) {
-	var choices []requestcost.Choice
+	var choices []requestbudget.Choice
 	prices, _ := price.OrS3("")
 	bubble.Test(t, func(t *testing.T) { // as wpd doctor measures
 		bucket := blobstore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobstore.Options{HedgePercent: -1})
 		defer bucket.Close()
 		put, err := rawlimit.New(bucket, "scratch/", 1).Run(t.Context(), rawlimit.Run{ObjectBytes: 1344, Concurrency: 8, Objects: 4000, For: 3 * time.Second})
 		require.NoError(t, err)
-		choices = requestcost.Choices("s3://wpd", put.Creates, prices)
+		choices = requestbudget.Choices("s3://wpd", put.Creates, prices)
 	})
 	require.Len(t, choices, 3)
 	for _, c := range choices {

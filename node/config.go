@@ -15,7 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -213,8 +213,8 @@ func (c *Config) validate() error {
 		return errors.New("the memory limit is negative")
 	case c.HedgePercent < -1 || c.HedgePercent > 100:
 		return fmt.Errorf("HedgePercent is %d, want -1 to 100", c.HedgePercent)
-	case c.RequestBudget != 0 && (c.RequestBudget < requestcost.BudgetMin || c.RequestBudget > requestcost.BudgetMax):
-		return fmt.Errorf("RequestBudget is %d, want 0, or %d to %d", c.RequestBudget, requestcost.BudgetMin, requestcost.BudgetMax)
+	case c.RequestBudget != 0 && (c.RequestBudget < requestbudget.BudgetMin || c.RequestBudget > requestbudget.BudgetMax):
+		return fmt.Errorf("RequestBudget is %d, want 0, or %d to %d", c.RequestBudget, requestbudget.BudgetMin, requestbudget.BudgetMax)
 	}
 	if _, ok := c.Registerer.(prometheus.Gatherer); !ok && c.HTTPListen != "" {
 		return fmt.Errorf("metrics can't be served: the registerer is a %T, and no prometheus.Gatherer", c.Registerer)

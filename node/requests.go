@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
@@ -59,9 +59,9 @@ func (n *Node) sampleRequests() {
 	})
 }
 
-func (n *Node) requestBudget() *requestcost.Budget {
+func (n *Node) requestBudget() *requestbudget.Budget {
 	prices, _ := price.OrS3(n.store.URL())
-	return requestcost.NewBudget(n.cfg.RequestBudget, prices)
+	return requestbudget.NewBudget(n.cfg.RequestBudget, prices)
 }
 
 // warnOfCost logs that requests are expensive, until ctx ends. A bucket without list prices costs nothing.
@@ -71,7 +71,7 @@ func (h *requestHistory) warnOfCost(ctx context.Context, store *blobstore.Bucket
 		pause = rateWindowMin
 		r := h.rates(store)
 		dollars := prices.Requests(r.Create, r.Read, r.List, r.Delete) * price.HoursPerMonth
-		if text := requestcost.Warning(dollars, c.RequestBudget, requestcost.ModeOf(c.Stateless, c.ReadOnly)); text != "" {
+		if text := requestbudget.Warning(dollars, c.RequestBudget, requestbudget.ModeOf(c.Stateless, c.ReadOnly)); text != "" {
 			c.Logger.Warn(text, "prices", prices.Source)
 			pause = costWarningEvery
 		}

@@ -8,14 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // tenASecond returns a budget that buys ten creates a second, with 7 % for their hedges, and saves 20.
-func tenASecond() *requestcost.Budget {
-	return requestcost.NewBudget(10*3600*price.HoursPerMonth*107/100, &price.List{Create: 1000})
+func tenASecond() *requestbudget.Budget {
+	return requestbudget.NewBudget(10*3600*price.HoursPerMonth*107/100, &price.List{Create: 1000})
 }
 
 func TestBudget(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 )
 
 // Chain identifies a chain and its writer.
@@ -48,7 +48,7 @@ type Options struct {
 	PartialMax int
 	// Budget delays fragments that are neither full nor flushed. With a Journal it only
 	// counts them. nil: none.
-	Budget *requestcost.Budget
+	Budget *requestbudget.Budget
 	// Room bounds the bytes that are not durable yet, over all writers that share it. It must be large enough for any
 	// batch. If it is nil, this writer gets its own, of (Window + 4) × FragmentBytes and at least 24 MiB.
 	Room *semaphore.Weighted

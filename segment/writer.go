@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 )
 
 // Writer writes one chain. It is safe for concurrent use, but the caller must submit each log's batches and notes in
@@ -52,7 +52,7 @@ type Writer struct {
 	err       error               // why the chain is over
 	sealedAt  uint64              // number of its committed seal; 0: not known
 
-	turn requestcost.Reservation // of the open fragment; guarded by mu
+	turn requestbudget.Reservation // of the open fragment; guarded by mu
 }
 
 // Create opens a chain by creating its object 0, and returns its writer. fs.ErrExist means that the epoch is or was in

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -59,7 +59,7 @@ type Config struct {
 	FlushInterval time.Duration
 	// Budget limits the creates of fragments that are not full; nil: none. A node makes it from
 	// its RequestBudget.
-	Budget *requestcost.Budget
+	Budget *requestbudget.Budget
 	// UploadInterval is FlushInterval for entries that were acknowledged from journals:
 	// their upload starts within this time. Default 1 s.
 	UploadInterval time.Duration

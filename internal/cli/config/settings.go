@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/storage/diskcache"
@@ -134,7 +134,7 @@ func (s *Settings) writeGroup() group {
 			help: "Number of fragments in flight at once (W). Throughput is at most window × fragment_size ÷ the time of one create. Unless it is set, only 8 of them may be partly filled; see [Throughput](#throughput)."},
 		{key: "fragment_size", value: size(&w.FragmentBytes, 64<<10, fragment.FragmentBytes), help: "Size at which a fragment is full and is sent."},
 		{key: "flush_interval", value: duration(&w.FlushInterval, 0, 10*time.Minute), help: "Minimum time since the last fragment before a partly filled one is sent. Longer means fewer requests and later acknowledgements. 0: the node decides, for low latency."},
-		{key: "request_budget", value: dollars(&s.Node.RequestBudget, requestcost.BudgetMin, requestcost.BudgetMax), help: "US dollars a month that this node may spend on requests for partly filled fragments. Occasional appends are stored at once, a steady trickle is batched just enough, and full fragments never wait; see [cost.md](../operations/cost.md#a-request-budget). 0: no limit."},
+		{key: "request_budget", value: dollars(&s.Node.RequestBudget, requestbudget.BudgetMin, requestbudget.BudgetMax), help: "US dollars a month that this node may spend on requests for partly filled fragments. Occasional appends are stored at once, a steady trickle is batched just enough, and full fragments never wait; see [cost.md](../operations/cost.md#a-request-budget). 0: no limit."},
 		{key: "buffer", value: sizeOrDefault(&w.BufferBytes, 3*fragment.FragmentBytes, 64*giB), unset: "window × fragment_size, at least 24MiB", show: func(string) string { return sizeText(w.WithDefaults().BufferBytes) },
 			help: "Maximum bytes accepted but not yet durable; further appends wait. 0: derived from window and fragment_size, with 4 fragments more if window is set."},
 		{key: "cut_size", value: size(&w.CutBytes, 1<<20, 1024*giB), help: "Make a cut after this many bytes. A cut stores an index of the fragments since the last cut as a separate object."},

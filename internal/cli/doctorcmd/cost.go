@@ -5,20 +5,20 @@ import (
 	"io"
 
 	"github.com/wpd-io/wpd/blobstore/doctor"
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
 // costForecast is what the ready settings would mean on the bucket that wpd doctor has measured.
 type costForecast struct {
-	Prices  string               `json:"prices,omitempty"` // whose; "": the bucket has none
-	Choices []requestcost.Choice `json:"choices"`
+	Prices  string                 `json:"prices,omitempty"` // whose; "": the bucket has none
+	Choices []requestbudget.Choice `json:"choices"`
 }
 
 // forecastCost returns nil if the bucket is unsafe, or its speed was not measured. prices may be nil.
 func forecastCost(r *doctor.Report, prices *price.List) *costForecast {
-	choices := requestcost.Choices(r.Bucket, r.SmallCreates, prices)
+	choices := requestbudget.Choices(r.Bucket, r.SmallCreates, prices)
 	if len(choices) == 0 || r.Verdict() == doctor.Broken {
 		return nil
 	}

@@ -3,7 +3,7 @@ package statuscmd
 import (
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
@@ -20,7 +20,7 @@ type requestCost struct {
 }
 
 // costOf compares two looks at a node. It is nil if the node does not count its requests.
-func costOf(from, to *adminv1.Stats, p *price.List, budget int, mode requestcost.Mode) *requestCost {
+func costOf(from, to *adminv1.Stats, p *price.List, budget int, mode requestbudget.Mode) *requestCost {
 	a, b := from.GetRequests(), to.GetRequests()
 	if b == nil {
 		return nil
@@ -35,7 +35,7 @@ func costOf(from, to *adminv1.Stats, p *price.List, budget int, mode requestcost
 	c := &requestCost{Requests: r.Rounded(), Budget: budget}
 	if p != nil {
 		c.Prices, c.Dollars = p.Source, new(price.Round(r.DollarsPerMonth(p)))
-		c.Warning = requestcost.Warning(*c.Dollars, budget, mode)
+		c.Warning = requestbudget.Warning(*c.Dollars, budget, mode)
 	}
 	return c
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/notice"
@@ -164,7 +164,7 @@ func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus
 		return nil, err
 	}
 	n := statusOf(s, nodestats.Between(first, last))
-	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()), requestcost.ModeOf(n.Stateless, n.ReadOnly != nil))
+	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()), requestbudget.ModeOf(n.Stateless, n.ReadOnly != nil))
 	n.GC = readGCProblems(ctx, a, n.Node)
 	return n, nil
 }

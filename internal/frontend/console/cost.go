@@ -3,7 +3,7 @@ package console
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/admission/requestcost"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -39,8 +39,8 @@ func costOf(s Survey) (c requestCost, problems []problem) {
 		r := m.GC.Requests
 		c.PerHour += r.Create + r.Read + r.List + r.Delete
 		c.Dollars += c.perMonth(r)
-		mode := requestcost.ModeOf(nodestats.Stateless(m.Status), m.Status.GetReadOnly() != nil)
-		if text := requestcost.Warning(c.perMonth(r), int(m.Status.GetRequestBudgetDollars()), mode); text != "" && !c.Assumed && m.Err == nil {
+		mode := requestbudget.ModeOf(nodestats.Stateless(m.Status), m.Status.GetReadOnly() != nil)
+		if text := requestbudget.Warning(c.perMonth(r), int(m.Status.GetRequestBudgetDollars()), mode); text != "" && !c.Assumed && m.Err == nil {
 			name := m.Node.GetNodeId()
 			problems = append(problems, problem{Severity: warning, Node: name, Text: "Node " + name + "'s " + text + "."})
 		}

@@ -1,4 +1,4 @@
-package requestcost
+package requestbudget
 
 import "fmt"
 

@@ -1,6 +1,6 @@
-// Package requestcost keeps a node's requests to the bucket within a budget, says when they
+// Package requestbudget keeps a node's requests to the bucket within a budget, says when they
 // cost more than users expect, and forecasts latency and cost for the ready budgets.
-package requestcost
+package requestbudget
 
 import (
 	"sync"
