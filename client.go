@@ -57,7 +57,7 @@ type (
 // NewClient returns a client of a service. Close calls the closers in reverse order. Most programs
 // get a client from Dial or from package node instead.
 func NewClient(s api.Service, closers ...func() error) *Client {
-	if dialled, ok := s.(*client.Service); ok {
+	if dialled, _ := s.(*client.Service); dialled != nil && logservice.Of(dialled) != nil {
 		c := newClient(logservice.Of(dialled), closers)
 		c.dialled = true
 		return c
@@ -134,8 +134,8 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 // is not encrypted, or a fork needs its key); ErrKey; ErrUncertain, whose message says how to
 // finish.
 func (c *Client) Erase(ctx context.Context, name string) error {
-	if err := c.check(); err != nil {
-		return err
+	if c.service.Lacks().Eraser {
+		return errLacking("api.Eraser")
 	}
 	log, err := c.Log(ctx, name)
 	if err != nil {
@@ -162,6 +162,11 @@ func (c *Client) check() error {
 		return ErrClosed
 	}
 	return nil
+}
+
+// errLacking refuses a call that would have other effects before the service could refuse it.
+func errLacking(part string) error {
+	return fmt.Errorf("%w: the service does not implement %s", ErrInvalid, part)
 }
 
 // register makes Close wait for w; it fails once the client is closed.

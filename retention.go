@@ -61,6 +61,9 @@ const releasesAtOnce = 32
 // an error, the count covers the logs that are known to be resumed, and the call can be repeated. Errors:
 // ErrNotAllowed, *LevelError.
 func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
+	if c.service.Lacks().Retention {
+		return 0, errLacking("api.Retention")
+	}
 	if err := c.check(); err != nil {
 		return 0, err
 	}

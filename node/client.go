@@ -8,7 +8,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router"
-	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -24,9 +23,8 @@ type clientService struct {
 type cursorCalls = api.Cursors // as a field named Cursors, it would hide its own method
 
 var (
-	_ logservice.Service   = clientService{}
-	_ adminservice.Admin   = (*Node)(nil)
-	_ server.KeyStoreAdmin = (*keyAdmin)(nil)
+	_ logservice.Service = clientService{}
+	_ adminservice.Admin = (*Node)(nil)
 )
 
 // Embedded implements logservice.Service.

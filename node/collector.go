@@ -30,8 +30,6 @@ type collector struct {
 	surveys chan struct{} // holds one for each survey; each has a copy of the metadata
 }
 
-var _ logservice.Collector = (*collector)(nil)
-
 // askNodePatience is how long the status waits for another node.
 const askNodePatience = 5 * time.Second
 

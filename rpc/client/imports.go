@@ -17,7 +17,7 @@ import (
 // imports implements importing.Service.
 type imports struct{ s *Service }
 
-// Imports is for package wpd and for other nodes. It implements logservice.Logs.
+// Imports returns the calls of an importer. They are for this module.
 func (s *Service) Imports() importing.Service { return imports{s} }
 
 func importsOf(c *conn) logv1.ImportServiceClient { return logv1.NewImportServiceClient(c.ClientConn) }

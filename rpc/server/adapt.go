@@ -16,6 +16,9 @@ import (
 // This file is the part of the adapter for the fields of Config whose types only this package has, or a client must
 // not link. See package logservice.
 
+// Another program may implement Aged, which the adapter finds by this method.
+var _ Aged = logservice.Router(nil)
+
 // adaptKeys returns the KeyStoreAdmin of Config.Keys.
 func adaptKeys(eraser keys.Eraser) KeyStoreAdmin {
 	if admin, ok := eraser.(KeyStoreAdmin); ok {

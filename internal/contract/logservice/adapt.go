@@ -16,8 +16,8 @@ import (
 // each call goes to the released method, so that a type which embeds a *client.Service keeps its overrides.
 
 // Lacking says which optional interfaces an adapted service lacks. It lists only those for which the error of a call
-// would come too late: a server announces them, and leaves their gRPC services out.
-type Lacking struct{ Eraser, Fences, Forks, Imports, Retention, Snapshots, Trash bool }
+// would come too late: a server announces them or leaves their gRPC services out, or a client has other effects first.
+type Lacking struct{ Eraser, Fences, Forks, Imports, Retention, Snapshots, Transactions, Trash bool }
 
 // Adapt returns the Service of a client's service.
 func Adapt(s api.Service) Service {
@@ -145,13 +145,14 @@ func adaptLogs(s api.Service) adaptedLogs {
 
 func (a *adaptedLogs) Lacks() Lacking {
 	return Lacking{
-		Eraser:    !has[api.Eraser](a.Service),
-		Fences:    !has[FenceChecker](a.Service),
-		Forks:     !has[api.Forks](a.Service),
-		Imports:   !has[importer](a.Service),
-		Retention: !has[api.Retention](a.Service),
-		Snapshots: !has[api.Snapshots](a.Service),
-		Trash:     !has[api.Trash](a.Service),
+		Eraser:       !has[api.Eraser](a.Service),
+		Fences:       !has[FenceChecker](a.Service),
+		Forks:        !has[api.Forks](a.Service),
+		Imports:      !has[importer](a.Service),
+		Retention:    !has[api.Retention](a.Service),
+		Snapshots:    !has[api.Snapshots](a.Service),
+		Transactions: !has[api.Transactions](a.Service),
+		Trash:        !has[api.Trash](a.Service),
 	}
 }
 

@@ -71,7 +71,7 @@ func TestMissingCallsAreRefused(t *testing.T) {
 	_, err := service.ClusterID()
 	require.ErrorIs(t, err, api.ErrInvalid)
 	require.Nil(t, service.Embedded())
-	all := logservice.Lacking{Eraser: true, Fences: true, Forks: true, Imports: true, Retention: true, Snapshots: true, Trash: true}
+	all := logservice.Lacking{Eraser: true, Fences: true, Forks: true, Imports: true, Retention: true, Snapshots: true, Transactions: true, Trash: true}
 	require.Equal(t, all, service.Lacks())
 }
 

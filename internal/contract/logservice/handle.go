@@ -27,7 +27,7 @@ type LogHolder interface {
 	ID() fragment.LogID
 }
 
-// TrimAndKeep is wpd.Log.Trim with [Trim.Keep].
+// TrimAndKeep trims a log with [Trim.Keep].
 func TrimAndKeep(ctx context.Context, log LogHolder, before fragment.LSN) error {
 	return Of(log).TrimLog(ctx, Trim{Log: log.ID(), Before: before, Keep: true})
 }

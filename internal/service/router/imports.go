@@ -38,7 +38,7 @@ func (s *Router) MayBeImporting(log fragment.LogID) (may bool) {
 
 // Create implements importing.Service.
 func (i imports) Create(ctx context.Context, spec importing.Spec) (importing.Created, error) {
-	return locally(ctx, i.router, func(l *wal.Service) (importing.Created, error) { return l.Imports().Create(ctx, spec) })
+	return locally(ctx, i.router, func(l *wal.Service) (importing.Created, error) { return engine.Of(l).Imports.Create(ctx, spec) })
 }
 
 // SetMirrorState implements logservice.ImportStates.

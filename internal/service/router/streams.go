@@ -48,7 +48,7 @@ func (s *Streams) Delete(ctx context.Context, log fragment.LogID) error {
 // Create implements httpapi.Logs.
 func (s *Streams) Create(ctx context.Context, c streams.Creation) (l streams.Log, err error) {
 	l.Attributes, l.Incarnation = c.Attributes, s.router.incarnation
-	l.ID, err = s.router.logs.Streams().Create(ctx, c)
+	l.ID, err = engine.Of(s.router.logs).Streams.Create(ctx, c)
 	s.router.meta.View(func(st *fsm.State) { l.Cluster, l.Level = st.Cluster().ID, st.Cluster().Feature })
 	return l, err
 }
@@ -179,7 +179,7 @@ func (s *Streams) try(ctx, routing context.Context, r streams.Request, first boo
 		}
 	}
 	if addr == "" {
-		return s.router.logs.Streams().Do(ctx, r)
+		return engine.Of(s.router.logs).Streams.Do(ctx, r)
 	}
 	if rpc.Forwarded(ctx) {
 		return result, fmt.Errorf("%w: another node writes the log", api.ErrMoved)

@@ -78,12 +78,12 @@ func (t *Topics) local() (topics.Local, error) {
 		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, Starting)
 	}
 	if !t.atLevel.Load() {
-		if err := logs.Topics().CheckLevel(); err != nil {
+		if err := engine.Of(logs).Topics.CheckLevel(); err != nil {
 			return nil, err
 		}
 		t.atLevel.Store(true)
 	}
-	return logs.Topics(), nil
+	return engine.Of(logs).Topics, nil
 }
 
 // Ready implements topics.Service.
@@ -112,7 +112,7 @@ func (t *Topics) CheckListenerLevel(listener string) (err error) {
 // Create implements topics.Admin.
 func (t *Topics) Create(ctx context.Context, name string, partitions int, c topics.Config, checkOnly bool) (*topics.Topic, error) {
 	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) {
-		return l.Topics().Create(ctx, name, partitions, c, checkOnly)
+		return engine.Of(l).Topics.Create(ctx, name, partitions, c, checkOnly)
 	})
 }
 
@@ -121,13 +121,17 @@ func (t *Topics) Grow(ctx context.Context, name string, partitions int, checkOnl
 	if !checkOnly {
 		defer t.logGrowth(ctx, name, partitions)(&outcome)
 	}
-	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Grow(ctx, name, partitions, checkOnly) })
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) {
+		return engine.Of(l).Topics.Grow(ctx, name, partitions, checkOnly)
+	})
 }
 
 // Configure implements topics.Admin.
 func (t *Topics) Configure(ctx context.Context, name string, change func(*topics.Config) error, checkOnly bool) (*topics.Topic, error) {
 	configure := func(change func(*topics.Config) error) (*topics.Topic, error) {
-		return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Configure(ctx, name, change, checkOnly) })
+		return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) {
+			return engine.Of(l).Topics.Configure(ctx, name, change, checkOnly)
+		})
 	}
 	if checkOnly {
 		return configure(change)
@@ -137,22 +141,22 @@ func (t *Topics) Configure(ctx context.Context, name string, change func(*topics
 
 // Describe implements topics.Admin.
 func (t *Topics) Describe(ctx context.Context, name string) (*topics.Topic, error) {
-	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Describe(ctx, name) })
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return engine.Of(l).Topics.Describe(ctx, name) })
 }
 
 // List implements topics.Admin.
 func (t *Topics) List(ctx context.Context) ([]*topics.Topic, error) {
-	return locally(ctx, t.router, func(l *wal.Service) ([]*topics.Topic, error) { return l.Topics().List(ctx) })
+	return locally(ctx, t.router, func(l *wal.Service) ([]*topics.Topic, error) { return engine.Of(l).Topics.List(ctx) })
 }
 
 // Find implements topics.Service.
 func (t *Topics) Find(ctx context.Context, name string) (*topics.Topic, error) {
-	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Find(ctx, name) })
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return engine.Of(l).Topics.Find(ctx, name) })
 }
 
 // FindID implements topics.Service.
 func (t *Topics) FindID(ctx context.Context, id topics.ID) (*topics.Topic, error) {
-	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().FindID(ctx, id) })
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return engine.Of(l).Topics.FindID(ctx, id) })
 }
 
 // Producers implements topics.Service.
@@ -197,7 +201,7 @@ func (t *Topics) Delete(ctx context.Context, name string) (outcome error) {
 func (t *Topics) delete(ctx context.Context, name string) error {
 	s := t.router
 	writers, err := locally(ctx, s, func(l *wal.Service) (map[fragment.LogID]*api.ElsewhereError, error) {
-		return l.Topics().Drop(ctx, name)
+		return engine.Of(l).Topics.Drop(ctx, name)
 	})
 	if err != nil {
 		return err

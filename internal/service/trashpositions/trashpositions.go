@@ -49,9 +49,7 @@ type Service struct {
 	Cursors *cursors.Service
 }
 
-var (
-	_ trash.Positions = (*Service)(nil)
-)
+var _ trash.Positions = (*Service)(nil)
 
 // Keep makes the shards' writers learn of an item, so that no commit after the change counts for it. A deleted log
 // takes no commits, so its deletion waits for no node.

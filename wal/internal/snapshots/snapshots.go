@@ -36,9 +36,7 @@ type Service struct {
 	ValueStart func(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error)
 }
 
-var (
-	_ api.Snapshots = Service{}
-)
+var _ api.Snapshots = Service{}
 
 // BeginSnapshot implements api.Snapshots.
 func (s Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fragment.LogID, error) {

@@ -13,7 +13,7 @@ import (
 // gives each group back what it had. Under another name it adds to the groups, as the copy into a fork does.
 func (r *restore) allowedGroups(caller *auth.Call) (_ *fsmpb.GroupPatterns, err error) {
 	patterns, all := caller.GroupPatterns()
-	hasGroups := r.Node.HasGroups != nil && r.Node.HasGroups()
+	hasGroups := r.Node.Positions != nil && r.Node.HasGroups()
 	if all || !hasGroups || r.answer.Name == r.item.Name() {
 		return nil, nil
 	}
