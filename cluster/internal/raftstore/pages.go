@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/hashicorp/go-hclog"
 	"go.etcd.io/bbolt"
 
 	"github.com/wpd-io/wpd/internal/base/localdisk"
@@ -48,7 +49,7 @@ func inconsistent(id uint64, problem string) error {
 //
 // bbolt trusts its pages. It follows a cycle until memory runs out, which no recover can catch,
 // and so does its own Tx.Check. It also overwrites a page that is both free and in use.
-func checkPages(name string) (err error) {
+func checkPages(name string, logger hclog.Logger) (err error) {
 	if info, err := os.Stat(name); err != nil || info.Size() == 0 { // bbolt initializes an empty file
 		return err
 	}
@@ -72,7 +73,15 @@ func checkPages(name string) (err error) {
 		return err
 	}
 	w := pageWalk{file: file, pageSize: uint64(db.Info().PageSize)}
-	return w.checkFile(uint64(info.Size()))
+	if err := w.checkFile(uint64(info.Size())); err != nil {
+		return err
+	}
+	// A torn write leaves this too, and then nothing acknowledged is lost. The file does not tell which it was.
+	if w.lostMeta {
+		logger.Warn("one of the two meta pages of raft.db is damaged, so a single node may have lost its last change "+
+			`of the metadata: see "Damaged Raft files" in docs/operations/troubleshooting.md`, "file", name)
+	}
+	return nil
 }
 
 // pageWalk visits the pages of a bbolt file.
@@ -80,6 +89,7 @@ type pageWalk struct {
 	file     io.ReaderAt
 	pageSize uint64
 	claimed  []bool // by page id: the page was found in a tree or in the freelist
+	lostMeta bool   // a meta page has a wrong checksum
 	spare    page   // a buffer that the next read may take
 }
 
@@ -135,7 +145,9 @@ func (w *pageWalk) currentMeta() (*boltMeta, error) {
 		}
 		sum := fnv.New64a()
 		sum.Write(b[:len(b)-8])
-		if sum.Sum64() == meta.Checksum && (current == nil || meta.Txid > current.Txid) {
+		if sum.Sum64() != meta.Checksum {
+			w.lostMeta = true
+		} else if current == nil || meta.Txid > current.Txid {
 			current = meta
 		}
 	}

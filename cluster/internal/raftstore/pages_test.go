@@ -9,9 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/metrics"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
@@ -296,5 +298,27 @@ func TestOpenAcceptsEveryFormOfFreelist(t *testing.T) {
 			require.NoError(t, db.Close())
 			appendCommands(t, open(t, dir), 1, 3)
 		})
+	}
+}
+
+func TestOpenWarnsOfADamagedMetaPage(t *testing.T) {
+	for damaged := range 3 { // 2: none
+		dir := newDir(t, bbolt.Options{PageSize: pageSize})
+		s := open(t, dir)
+		appendCommands(t, s, 1, 10)
+		require.NoError(t, s.Close())
+		if damaged < 2 {
+			file := readDatabase(t, dir)
+			pageOf(file, damaged)[40]++
+			writeDatabase(t, dir, file)
+		}
+
+		var log strings.Builder
+		o := options()
+		o.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
+		s, err := raftstore.Open(dir, o)
+		require.NoError(t, err)
+		require.NoError(t, s.Close())
+		require.Equal(t, damaged < 2, strings.Contains(log.String(), "meta pages of raft.db is damaged"), "page %d: %s", damaged, &log)
 	}
 }

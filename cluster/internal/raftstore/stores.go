@@ -70,9 +70,10 @@ type OpenError struct {
 func (e *OpenError) Error() string { return fmt.Sprintf("raft's directory %s: %v", e.Reason, e.Err) }
 func (e *OpenError) Unwrap() error { return e.Err }
 
+const advice = `replace or recover the node: see "Damaged Raft files" in docs/operations/troubleshooting.md`
+
 // damaged returns the error for files that could be read, but are wrong.
 func damaged(err error) *OpenError {
-	const advice = `replace or recover the node: see "Damaged Raft files" in docs/operations/troubleshooting.md`
 	return &OpenError{Reason: "has damaged raft files", Err: fmt.Errorf("%w; %s", err, advice)}
 }
 
@@ -96,7 +97,8 @@ func Open(dir string, o Options) (*Stores, error) {
 	case errors.Is(err, errInconsistent):
 		return nil, damaged(err)
 	case err != nil:
-		return nil, &OpenError{Reason: "has damaged or unreadable raft files", Err: errors.Join(err, s.Close())}
+		err = fmt.Errorf("%w; if the disk and the permissions are in order, %s", errors.Join(err, s.Close()), advice)
+		return nil, &OpenError{Reason: "has damaged or unreadable raft files", Err: err}
 	}
 	if err := Guard(s.verify); err != nil {
 		return nil, damaged(errors.Join(err, s.Close()))
@@ -113,7 +115,7 @@ func (s *Stores) open() error {
 		return err
 	}
 	name := filepath.Join(s.dir, BoltName)
-	if err := checkPages(name); err != nil {
+	if err := checkPages(name, s.options.Logger); err != nil {
 		return fmt.Errorf("%s: %w", BoltName, err)
 	}
 	bolt, err := raftboltdb.New(raftboltdb.Options{

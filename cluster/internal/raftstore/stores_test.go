@@ -239,6 +239,7 @@ func TestOpenRefusesAFileThatIsNoDatabase(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, raftstore.BoltName), bytes.Repeat([]byte("x"), 1<<16), 0o600))
 	requireRefused(t, dir, "damaged or unreadable")
+	requireRefused(t, dir, "troubleshooting.md")
 }
 
 func TestOpenRefusesAnyChangeAfterACleanShutdown(t *testing.T) {
