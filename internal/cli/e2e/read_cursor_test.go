@@ -88,3 +88,21 @@ func TestSignalDuringExec(t *testing.T) {
 		})
 	}
 }
+
+func TestInterruptDoesNotHideAFailedCommit(t *testing.T) {
+	w := clitest.ServerWorld(t)
+	w.OK("append", "a", clitest.InputFile(t, "first\nsecond\n"), "--create")
+	hold := filepath.Join(t.TempDir(), "hold")
+	require.NoError(t, os.WriteFile(hold, nil, 0o600))
+	defer os.Remove(hold) //nolint:errcheck // it is left only if the test fails
+	command := fmt.Sprintf("cat; while [ -e '%s' ]; do sleep 0.01; done", hold)
+
+	p := w.Go("read", "a", "--cursor", "c", "--batch", "1", "--exec", command)
+	require.Equal(t, "first", p.Line())
+	w.OK("cursor", "set", "a", "c", "earliest") // fences the reader
+	p.Interrupt()
+	require.NoError(t, os.Remove(hold))
+	code, _ := p.End()
+	require.Equal(t, exit.Conflict, code, p.Said())
+	require.Contains(t, p.Said(), "commit cursor c at LSN 2")
+}

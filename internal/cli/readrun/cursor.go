@@ -3,6 +3,7 @@ package readrun
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,10 +106,12 @@ func (c *cursorRead) run(ctx context.Context) error {
 	last, stop := context.WithTimeout(context.WithoutCancel(ctx), lastCommitPatience)
 	defer stop()
 	defer c.out.checkDeletions(last, wpd.LSN(c.done.Load()))
-	if failed := c.commit(last); failed != nil && (err == nil || ctx.Err() != nil) {
-		return failed
+	failed := c.commit(last)
+	if failed != nil && ctx.Err() != nil { // without a code of its own, it would be reported as a mere interrupt
+		code, _ := exit.Classify(failed)
+		return exit.WithCode(code, failed)
 	}
-	return err
+	return cmp.Or(err, failed)
 }
 
 // commit commits what was handed over. It outlasts a server that goes away only if it follows.
