@@ -56,6 +56,10 @@ type (
 
 // NewClient returns a client of a service. Close calls the closers in reverse order. Most programs
 // get a client from Dial or from package node instead.
+//
+// Many calls need an optional interface of package api, such as api.Cursors, and are refused if s lacks it.
+// If s embeds another service, an override changes only that method. For example, Writer.Trim and Log.TrimBefore
+// do not call Trim, and AppendIf and AppendAtomic do not call Append.
 func NewClient(s api.Service, closers ...func() error) *Client {
 	if dialled, _ := s.(*client.Service); dialled != nil && logservice.Of(dialled) != nil {
 		c := newClient(logservice.Of(dialled), closers)

@@ -22,8 +22,8 @@ type (
 	//		Paused bool
 	//		// RetentionPaused counts the logs that have RecoveryHold.
 	//		RetentionPaused uint64
-	//		// Pending says that the metadata have changed since the last collection point, so that
-	//		// the next cycles may have something to delete.
+	//		// Pending reports whether the next cycles may have something to delete, because the metadata
+	//		// have changed since the checkpoint that collection last worked from.
 	//		Pending bool
 	//		// Collected is when the last collection ended; zero if none has.
 	//		Collected time.Time

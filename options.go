@@ -62,8 +62,8 @@ func ExclusiveAt64(term uint64) WriterOption {
 	return func(o *writerOptions) { o.exclusive, o.term = true, term }
 }
 
-// ProducerID names the producer, with at most 255 bytes. The log permanently remembers how many
-// entries a named producer has stored (Writer.Stored), so a program can resume exactly there after
+// ProducerID names the producer, with at most 255 bytes. Until it expires or is deleted, the log
+// remembers how many entries the producer has stored (Writer.Stored), so a program can resume exactly there after
 // a restart. Opening a name again fences the writer that had it. The empty name means none.
 // Use it with StopOnError.
 func ProducerID(name string) WriterOption { return func(o *writerOptions) { o.name = name } }

@@ -9,7 +9,7 @@ import (
 
 // The types that the client shares with the service.
 type (
-	// LSN is an entry's position in its log. LSNs are consecutive and start at 1; 0 means none.
+	// LSN is an entry's position in its log. LSNs start at 1 and increase; 0 means none.
 	//
 	// Its definition:
 	//

@@ -97,7 +97,7 @@ type (
 	//
 	//	type BackupProgress struct {
 	//		Objects, Bytes uint64 // stored by this run
-	//		Cuts, Of       uint64 // cuts examined so far, and in total; both restart with a newer snapshot
+	//		Cuts, Of       uint64 // Cuts of a total of Of have been examined; both restart with a newer snapshot
 	//	}
 	BackupProgress = backup.Progress
 	// BackupDamageError means that a backup was committed without some objects, because they are

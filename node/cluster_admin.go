@@ -261,8 +261,8 @@ func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) 
 
 // SaveSnapshot writes the metadata. From feature level 2 on, it first asks the writers to cut their
 // chains. The metadata then record how far each chain reaches, so a restore detects a bucket that
-// holds less. SaveSnapshot does not wait for a writer that fails to respond in time; the metadata
-// then show that its cut is outstanding.
+// holds less. SaveSnapshot does not wait for a writer that fails to respond in time. The metadata
+// then show that the cut was requested but not made.
 //
 // After an *api.IncompleteError the snapshot is complete and can be restored, but the logs that the
 // error names may have acknowledged entries that are only in journals.

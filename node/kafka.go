@@ -47,8 +47,8 @@ type KafkaConfig struct {
 	// GroupSession and GroupHeartbeat are the session timeout and the heartbeat interval of members
 	// with group.protocol=consumer; default 45 and 5 seconds.
 	GroupSession, GroupHeartbeat time.Duration
-	// GroupTokenPercent is the percentage that the groups of one token may use of the capacity left by
-	// all other groups, 1 to 100; default 50.
+	// GroupTokenPercent limits the groups of one token to this percentage of the space that all other
+	// groups leave free. It is 1 to 100; default 50.
 	GroupTokenPercent int
 	// TransactionRetention is how long an unused transactional id is kept, including the id of an atomic append;
 	// at least 15 minutes. A full shard then refuses new ids. 0: 7 days, but a full shard forgets idle ids early.

@@ -259,7 +259,7 @@ func (n *Node) closeClient(ctx context.Context) error {
 // Client returns the client of this node. It is closed with the node.
 func (n *Node) Client() *wpd.Client { return n.client }
 
-// Logs returns the service behind the client.
+// Logs returns this node's engine, which has fewer calls than Client and forwards none to other nodes.
 func (n *Node) Logs() *wal.Service { return n.logs }
 
 // Failed returns a channel that is closed when the node can no longer write: its chain holds a

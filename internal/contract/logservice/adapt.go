@@ -216,7 +216,7 @@ func (a *adaptedService) ClusterID() (string, error) {
 	if s, ok := a.Service.(clustered); ok {
 		return s.Cluster(), nil
 	}
-	return "", missing{a.Service}.invalid("Cluster")
+	return "", missing{a.Service}.invalid("the method Cluster, which identifies its cluster")
 }
 
 func (a *adaptedService) Embedded() Embedded { return nil }

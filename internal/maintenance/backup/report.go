@@ -17,7 +17,7 @@ const damagedKept = 1000
 // Progress reports the progress of a backup.
 type Progress struct {
 	Objects, Bytes uint64 // stored by this run
-	Cuts, Of       uint64 // cuts examined so far, and in total; both restart with a newer snapshot
+	Cuts, Of       uint64 // Cuts of a total of Of have been examined; both restart with a newer snapshot
 }
 
 // Report says what a backup holds, and what the run did.
