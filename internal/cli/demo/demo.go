@@ -429,7 +429,7 @@ func (d *demo) summary(keep bool) {
 	rows := [][2]string{
 		{"ingest", fmt.Sprintf("%s MB/s, %s entries/s, each durable before it is acknowledged", output.Digits(r.MBPerS), output.Count(int64(r.EntriesPS)))},
 		{"", fmt.Sprintf("append latency %s; follower latency %s", pair(r.AppendP50, r.AppendP99), pair(r.TailP50, r.TailP99))},
-		{"at " + output.Count(quietRate) + "/s", fmt.Sprintf("append latency %s; follower latency %s", pair(r.Quiet.AppendP50, r.Quiet.AppendP99), pair(r.Quiet.TailP50, r.Quiet.TailP99))},
+		{"low rate", fmt.Sprintf("a second log at %d entries/s: append latency %s; follower latency %s", quietRate, pair(r.Quiet.AppendP50, r.Quiet.AppendP99), pair(r.Quiet.TailP50, r.Quiet.TailP99))},
 		{"stored", fmt.Sprintf("%s in %s, for a file of %s", output.Size(r.Stored), output.Plural(r.Objects, "object"), output.Size(r.Bytes))},
 	}
 	fmt.Fprintln(w)

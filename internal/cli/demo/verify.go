@@ -29,6 +29,6 @@ func verifyOffline(ctx context.Context, url string) (_ string, err error) {
 	if r.Sealed != r.Chains {
 		return "", fmt.Errorf("verify: only %d of %d chains are sealed, although the node was closed", r.Sealed, r.Chains)
 	}
-	return fmt.Sprintf("the bucket, read without a node: %s (%s) valid, %s complete and sealed, %s entries with no duplicates",
+	return fmt.Sprintf("the bucket, read without a node: %s (%s) valid, %s complete and sealed, %s entries in both logs, with no duplicates",
 		output.Plural(int(r.Objects), "object"), output.Size(int64(r.Bytes)), output.Plural(int(r.Chains), "chain"), output.Count(r.Entries)), nil
 }
