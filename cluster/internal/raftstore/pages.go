@@ -77,8 +77,9 @@ func checkPages(name string, logger hclog.Logger) (err error) {
 		return err
 	}
 	// A torn write leaves this too, and then nothing acknowledged is lost. The file does not tell which it was.
+	// Package raftlog lowers each level by one, so this is a warning in the node's log.
 	if w.lostMeta {
-		logger.Warn("one of the two meta pages of raft.db is damaged, so a single node may have lost its last change "+
+		logger.Error("one of the two meta pages of raft.db is damaged, so a single node may have lost its last change "+
 			`of the metadata: see "Damaged Raft files" in docs/operations/troubleshooting.md`, "file", name)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"flag"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -13,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftlog"
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 )
 
@@ -315,7 +316,7 @@ func TestOpenWarnsOfADamagedMetaPage(t *testing.T) {
 
 		var log strings.Builder
 		o := options()
-		o.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
+		o.Logger = raftlog.New(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})))
 		s, err := raftstore.Open(dir, o)
 		require.NoError(t, err)
 		require.NoError(t, s.Close())

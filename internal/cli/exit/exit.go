@@ -183,7 +183,7 @@ var kinds = []kind{
 	{isBucketWithoutCluster, Conflict, "use the data directory and the bucket that belong together. If they do, " + tryClusterObject},
 	{errs.Has[*cluster.OtherClusterError], Conflict, "use the data directory and the bucket that belong together"},
 	{errs.Has[*cluster.CopiedError], Conflict, "use the data directory that was used last"},
-	{errs.Has[*cluster.RolledBackError], Conflict, "use the data directory that was used last; a stateless node has lost records, and needs wpd cluster recover --stateless"},
+	{errs.Has[*cluster.RolledBackError], Conflict, "use the data directory that was used last; if this is the one, it is damaged, and a single node needs wpd cluster recover; a stateless node has lost records, and needs wpd cluster recover --stateless"},
 	{errs.Has[*cluster.RecoveryCutError], Conflict, "run wpd cluster recover, convert or snapshot restore again"},
 	{isOverWithoutDataDir, Conflict, "let the recovery or conversion end, or run it again if it was cut off; then start this instance again, unless the bucket now belongs to a node with a data directory"},
 	{errs.Has[*cluster.OverError], Conflict, "move the data directory away, and start the node again: it joins as a new one"},
