@@ -30,6 +30,7 @@
 //     and [Cluster.Heal]. [Cluster.Net] delays, drops and duplicates packets, and counts what
 //     it affected.
 //   - The store: each [Node]'s Faults fail, delay or hold back requests, and lose responses.
+//     [WithNodeStore] adds a wrapper of your own for each node.
 //   - Disks: [Cluster.Wipe], [Cluster.SaveDir] and [Cluster.RestoreDir]. Each Node's Disk can
 //     fill up, fail, or lose unsynced data.
 //   - Clocks: each Node's Clock.

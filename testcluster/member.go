@@ -35,6 +35,9 @@ type Node struct {
 	expect  int  // nodes that found the cluster with this one; 0: it joins
 	removed bool // guarded by the cluster's lock
 
+	store        blobstore.Raw // Faults, behind the wrapper of WithNodeStore
+	storeOptions *blobstore.Options
+
 	mu   sync.Mutex // guards what follows
 	life *life      // the last one; nil: it was never started
 }
@@ -51,11 +54,17 @@ type life struct {
 func newNode(c *Cluster, i, expect int) *Node {
 	name := fmt.Sprintf("n%d", i+1)
 	c.Net.Host(name) // has an address from now on, which others may ask for
-	return &Node{
+	n := &Node{
 		Name: name, Dir: filepath.Join(c.dir, name), Faults: blobtest.NewFaults(c.checked),
 		Disk: newDisk(), Clock: new(Clock),
 		cluster: c, index: i, expect: expect,
 	}
+	n.store = n.Faults
+	n.storeOptions = new(c.opts.bucketOptions())
+	if c.opts.nodeStore != nil {
+		n.store = c.opts.nodeStore(i, n.Faults, n.storeOptions)
+	}
+	return n
 }
 
 // Addr is where clients dial the node.
@@ -126,10 +135,7 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 	logger := c.journal.logger(n.Name, slog.LevelInfo, c.opts.logger)
 	conf := node.Config{
 		Name: n.Name, DataDir: n.Dir, Logger: logger,
-		Store: blobstore.New(&line{raw: n.Faults, host: l.host, dead: l.dead}, blobstore.Options{
-			RequestTimeout: 2 * time.Second, BackoffMin: 5 * time.Millisecond, BackoffMax: c.opts.backoff, Logger: logger,
-			HedgePercent: c.opts.hedgePercent,
-		}),
+		Store:        l.bucket(n.store, *n.storeOptions, logger),
 		CloseTimeout: 10 * time.Second,
 		// A bubble's time stands still while a disk writes: a year of commands
 		// would take as long as the disk likes, and no test here turns off its power.
@@ -145,16 +151,19 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 		return nil, err
 	}
 	if c.opts.keyStore != nil {
-		store := blobstore.New(&line{raw: c.opts.keyStore, host: l.host, dead: l.dead}, blobstore.Options{
-			RequestTimeout: 2 * time.Second, BackoffMin: 5 * time.Millisecond, BackoffMax: c.opts.backoff, Logger: logger,
-			HedgePercent: c.opts.hedgePercent,
-		})
+		store := l.bucket(c.opts.keyStore, c.opts.bucketOptions(), logger)
 		conf.Encryption = node.EncryptionConfig{Store: store, MasterKey: masterKey}
 	}
 	if c.opts.config != nil {
 		c.opts.config(n.index, &conf)
 	}
 	return node.Open(ctx, conf)
+}
+
+// bucket returns a bucket whose requests cross the network, and end with the life.
+func (l *life) bucket(raw blobstore.Raw, o blobstore.Options, logger *slog.Logger) *blobstore.Bucket {
+	o.Logger = logger
+	return blobstore.New(&line{raw: raw, host: l.host, dead: l.dead}, o)
 }
 
 // Kill disconnects the node from everything and drops it: see [Cluster.Kill]. What is

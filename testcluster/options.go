@@ -18,6 +18,7 @@ type options struct {
 	backoff       time.Duration
 	hedgePercent  int
 	wrapStore     func(blobstore.Raw) blobstore.Raw
+	nodeStore     func(i int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw
 	secure        bool
 	keyStore      *blobtest.Mem // nil: the nodes have no keys
 }
@@ -62,6 +63,20 @@ func WithHedging() Option { return func(o *options) { o.hedgePercent = 0 } }
 // and the audit bypass it.
 func WithStoreWrapper(wrap func(blobstore.Raw) blobstore.Raw) Option {
 	return func(o *options) { o.wrapStore = wrap }
+}
+
+// WithNodeStore gives each node its own way to the store, for example a link with a limited rate. wrap is called once
+// for node i, and its result serves all the node's lives. It lies in front of the node's Faults.
+//
+// wrap may change o, the options of the node's bucket. They have short timeouts for tests, and the zero value has the
+// defaults of wpd serve.
+func WithNodeStore(wrap func(i int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw) Option {
+	return func(o *options) { o.nodeStore = wrap }
+}
+
+// bucketOptions returns the options of a node's buckets, without a logger.
+func (o options) bucketOptions() blobstore.Options {
+	return blobstore.Options{RequestTimeout: 2 * time.Second, BackoffMin: 5 * time.Millisecond, BackoffMax: o.backoff, HedgePercent: o.hedgePercent}
 }
 
 func makeOptions(opts []Option) options {
