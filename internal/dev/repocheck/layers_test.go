@@ -19,7 +19,7 @@ var layers = []struct {
 	folders []string
 }{
 	{"formats", []string{"fragment", "fsm/fsmpb", "rpc/wpdpb"}},
-	{"base", []string{"internal/base", "internal/admission/readmem", "internal/security/certs", "internal/telemetry/metricset"}},
+	{"base", []string{"internal/base", "internal/admission/readmem", "internal/admission/fairqueue", "internal/security/certs", "internal/telemetry/metricset"}},
 	{"metadata and buckets", []string{"fsm", "wal/api", "internal/contract/logsettings", "blobstore", "internal/storage/blobcore", "internal/base/errs/openerr"}},
 	{"telemetry", []string{"internal/telemetry"}},
 	{"admission", []string{"internal/admission"}},

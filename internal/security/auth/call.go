@@ -55,6 +55,14 @@ func From(ctx context.Context) *Call {
 	return c
 }
 
+// Tenant names the caller for a fair share of a resource: see package fairqueue. It is empty if the node checks nothing.
+func (c *Call) Tenant() string {
+	if c == nil || c.who == nil {
+		return ""
+	}
+	return c.who.name
+}
+
 // Begin authenticates a call, and applies its rule as far as that needs no request. action is
 // the RPC's full name or the route's pattern. End must follow, also after an error. Errors:
 // api.ErrUnauthenticated, api.ErrNotAllowed, api.ErrUnavailable.
