@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 const (
@@ -66,12 +67,39 @@ func (t *transport) close() { t.http.CloseIdleConnections() }
 
 // RoundTrip implements http.RoundTripper.
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
+	if storecall.NeedsNewConnection(req.Context()) {
+		t.http.CloseIdleConnections()
+	}
 	sent := time.Now()
 	res, err := t.send(req)
-	if err == nil {
-		t.time.Saw(res.Header, sent, time.Now())
+	if err != nil {
+		return nil, err
 	}
-	return res, err
+	t.time.Saw(res.Header, sent, time.Now())
+	res.Body = reportingProgress(req.Context(), res.Body)
+	return res, nil
+}
+
+// reportingProgress returns a body that reports what is read from it: see [storecall.WithProgress].
+func reportingProgress(ctx context.Context, body io.ReadCloser) io.ReadCloser {
+	moved := storecall.ProgressOf(ctx)
+	if moved == nil || body == http.NoBody {
+		return body
+	}
+	return &progressBody{body, moved}
+}
+
+type progressBody struct {
+	io.ReadCloser
+	moved func(bytes int)
+}
+
+func (b *progressBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if n > 0 {
+		b.moved(n)
+	}
+	return n, err
 }
 
 // send sends a request and its body. See [bodies].
@@ -80,8 +108,9 @@ func (t *transport) send(req *http.Request) (*http.Response, error) {
 	if !ok || req.Body == nil || req.Body == http.NoBody {
 		return t.http.RoundTrip(req)
 	}
-	req = req.WithContext(req.Context())            // a copy: a RoundTripper changes no request
-	req.Body, req.GetBody = sent.add(req.Body), nil // GetBody would create a body that is not tracked
+	req = req.WithContext(req.Context()) // a copy: a RoundTripper changes no request
+	req.Body = sent.add(reportingProgress(req.Context(), req.Body))
+	req.GetBody = nil // it would create a body that is not tracked
 	return t.http.RoundTrip(req)
 }
 
