@@ -1,5 +1,5 @@
 // Package cloudmodel makes any store behave like a cloud's: slow now and then, throttling, and failing rarely.
-// Tests, the simulator and wpd bench share it.
+// A [Link] adds the way between one node and the store. Tests, the simulator and wpd bench share them.
 //
 // The profiles are models. The typical GET, the rate of a connection, the rates per prefix and the one write a second
 // to a name are published figures. The rest is assumed.

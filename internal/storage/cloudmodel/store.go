@@ -70,7 +70,7 @@ func (s *Store) Create(ctx context.Context, key string, parts [][]byte) error {
 	if !s.beginWrite(key) {
 		return s.refuseOverlap(ctx)
 	}
-	if err := retry.Sleep(ctx, s.transferTime(size)); err != nil {
+	if err := s.receive(ctx, size); err != nil {
 		s.endWrite(key)
 		return err
 	}
@@ -123,7 +123,7 @@ func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64)
 	if err := o.reply(err); err != nil {
 		return nil, 0, err
 	}
-	if err := retry.Sleep(ctx, s.transferTime(len(data))); err != nil {
+	if err := s.send(ctx, len(data)); err != nil {
 		return nil, 0, err
 	}
 	return data, size, nil
