@@ -77,7 +77,8 @@ func Linger(d time.Duration) WriterOption { return func(o *writerOptions) { o.li
 // InFlight bounds the bytes of the writer's entries that have no outcome yet. An entry counts as
 // at least 64 bytes. At the limit, appends wait. An append that is larger than the limit proceeds
 // once nothing else is in flight. The default, also for 0, is 90 MiB. All writers of a client
-// together are limited to 128 MiB, or to the highest InFlight that one of them was opened with.
+// together are limited to 128 MiB, or to the highest InFlight that one of them was opened with. A reserve of
+// 16 MiB beyond that serves logs with little in flight, so that they do not wait for the others.
 //
 // Throughput is at most these bytes divided by the time to an acknowledgement. A writer sends at
 // most 256 batches at once (64 below feature level 7), each of up to 1,000 entries and 4 MiB.

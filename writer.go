@@ -263,7 +263,7 @@ func (w *Writer) checkEntry(headers []Header, data []byte, size int) error {
 func (w *Writer) admit(ctx context.Context, bytes int) error {
 	err := w.budget.Acquire(ctx, w.stopped, bytes)
 	if err == nil {
-		if err = w.client.budget.Acquire(ctx, w.stopped, bytes); err == nil {
+		if err = w.client.budget.Acquire(ctx, w.stopped, uint64(w.log), bytes); err == nil {
 			return nil
 		}
 		w.budget.Free(bytes)
@@ -281,7 +281,7 @@ func (w *Writer) admit(ctx context.Context, bytes int) error {
 }
 
 func (w *Writer) release(bytes int) {
-	w.client.budget.Free(bytes)
+	w.client.budget.Free(uint64(w.log), bytes)
 	w.budget.Free(bytes)
 }
 

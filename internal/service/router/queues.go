@@ -6,15 +6,16 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/inflight"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 const (
 	// queueBytesMax bounds the queued batches of all logs together. Beyond it, put waits.
 	queueBytesMax = 32 << 20
+	// queueReserve is the part of it that is kept for logs with few batches.
+	queueReserve = queueBytesMax / inflight.ReserveShare
 	// queueCost is what a batch counts for at least, so that small ones are
 	// bounded, too: to 8,192, and so are the goroutines.
 	queueCost = 4 << 10
@@ -23,8 +24,8 @@ const (
 // queues hold the batches that wait for a hand-over, for the choice of a writer or for the
 // leader. Each log has its own, so that it delays no other log on the same stream.
 type queues struct {
-	budget *semaphore.Weighted // queueBytesMax
-	count  atomic.Int64        // of logs; 0 spares the others the lock
+	budget *inflight.Shared // queueBytesMax; its holders are logs
+	count  atomic.Int64     // of logs; 0 spares the others the lock
 	wg     sync.WaitGroup
 
 	mu  sync.Mutex
@@ -35,7 +36,8 @@ type queues struct {
 type queue struct{ tasks []func() }
 
 func (l *queues) init() {
-	l.budget, l.all = semaphore.NewWeighted(queueBytesMax), make(map[fragment.LogID]*queue)
+	l.budget = inflight.NewShared(queueBytesMax-queueReserve, queueReserve)
+	l.all = make(map[fragment.LogID]*queue)
 }
 
 // has reports whether a log has queued batches. Later ones must then be queued too.
@@ -51,12 +53,12 @@ func (l *queues) has(log fragment.LogID) bool {
 // put queues the work for a batch behind the others of its log. It waits for
 // the byte budget as long as ctx lasts.
 func (l *queues) put(ctx context.Context, log fragment.LogID, bytes int, do func()) error {
-	cost := int64(min(max(bytes, queueCost), queueBytesMax))
-	if err := l.budget.Acquire(ctx, cost); err != nil {
+	cost := max(bytes, queueCost)
+	if err := l.budget.Acquire(ctx, nil, uint64(log), cost); err != nil {
 		return fmt.Errorf("%w: the queue for logs in handover is full (%d MiB): %w", api.ErrUnavailable, queueBytesMax>>20, err)
 	}
 	task := func() {
-		defer l.budget.Release(cost)
+		defer l.budget.Free(uint64(log), cost)
 		do()
 	}
 	l.mu.Lock()

@@ -43,7 +43,7 @@ func TestQueuesBounded(t *testing.T) {
 	var l queues
 	l.init()
 	stuck := make(chan struct{})
-	for i := range queueBytesMax / queueCost {
+	for i := range queueBytesMax/queueCost - 1 { // a log gets at most half of the free reserve
 		require.NoError(t, l.put(t.Context(), fragment.LogID(i+1), 1, func() { <-stuck }))
 	}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -32,19 +32,21 @@ type Config struct {
 	Cluster     string                  // its id
 	Incarnation func() uint64
 	// StreamBytes bounds the unanswered batches of one stream, and NodeBytes those of all that are not durable yet.
+	// Logs that have few may exceed NodeBytes by an eighth.
 	StreamBytes, NodeBytes int
 }
 
 // Streams opens the streams of one node. Safe for concurrent use.
 type Streams struct {
 	cfg     Config
-	budget  *inflight.Budget // of NodeBytes
+	budget  *inflight.Shared // of NodeBytes; its holders are logs
 	watcher watcher
 }
 
 // New returns Streams that need no closing.
 func New(c Config) *Streams {
-	return &Streams{cfg: c, budget: inflight.NewBudget(c.NodeBytes), watcher: watcher{fences: c.Fences}}
+	budget := inflight.NewShared(c.NodeBytes, c.NodeBytes/inflight.ReserveShare)
+	return &Streams{cfg: c, budget: budget, watcher: watcher{fences: c.Fences}}
 }
 
 // Opened says what is stored when a stream begins.

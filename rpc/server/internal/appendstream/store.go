@@ -118,7 +118,7 @@ func (s *Stream) answerStoredLocked() {
 		s.lastStored = max(s.lastStored, b.last)
 		s.progress = time.Now()
 		s.answers = append(s.answers, Answer{Sequence: b.first, Ack: b.ack, cost: b.cost})
-		s.streams.budget.Free(b.cost)
+		s.streams.budget.Free(uint64(s.session.Log), b.cost)
 		b.span.Answer(b.ack, nil)
 		wake(s.answered)
 		s.stall.Reset(patience)
@@ -134,7 +134,7 @@ func (s *Stream) dropFlight() {
 	defer s.mu.Unlock()
 	s.stall.Stop()
 	for _, b := range s.flight {
-		s.streams.budget.Free(b.cost)
+		s.streams.budget.Free(uint64(s.session.Log), b.cost)
 		if b.err != nil {
 			b.span.End(b.err)
 		} else {

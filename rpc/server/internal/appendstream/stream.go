@@ -252,14 +252,14 @@ func (s *Stream) admit(ctx context.Context, c Client, b *batch) error {
 	if err := s.window.Acquire(ctx, nil, b.cost); err != nil {
 		return err
 	}
-	if err := s.streams.budget.Acquire(ctx, nil, b.cost); err != nil {
+	if err := s.streams.budget.Acquire(ctx, nil, uint64(s.session.Log), b.cost); err != nil {
 		return err
 	}
 	select {
 	case s.incoming <- b:
 		return nil
 	case <-ctx.Done():
-		s.streams.budget.Free(b.cost)
+		s.streams.budget.Free(uint64(s.session.Log), b.cost)
 		return ctx.Err()
 	}
 }

@@ -1,0 +1,184 @@
+package inflight
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// ReserveShare is the usual ratio of a Shared's limit to its reserve.
+const ReserveShare = 8
+
+// holderShare is the ratio of the free reserve to what a holder may have if it is to take from it.
+const holderShare = 8
+
+// Shared is a Budget for several holders, such as logs, that may keep their bytes for long. A fair order of the waiters
+// would not help there: while the bucket is out, no bytes come back.
+//
+// The bytes up to the limit are granted in the order of the calls. Beyond the limit lies a reserve for holders that have
+// little. A holder takes from it while its bytes stay within an eighth of what is free there, or a half for a single
+// grant. So the reserve shrinks with each holder that is stuck, but keeps room for a smaller one. It is safe for
+// concurrent use.
+type Shared struct {
+	mu      sync.Mutex // guards what follows
+	limit   int
+	reserve int
+	used    int // of limit
+	lent    int // of reserve
+	holders map[uint64]*holder
+	spare   *holder // saves an allocation for a holder that comes and goes
+	waiting []*sharedWaiter
+	pass    uint64 // counts the calls of grantLocked
+}
+
+// holder is one that has bytes, or waits for them.
+type holder struct {
+	used, lent int
+	waiters    int
+	skipped    uint64 // the last pass that left one of its waiters waiting
+}
+
+type sharedWaiter struct {
+	waiter
+	holder *holder
+}
+
+// NewShared returns a budget of limit bytes, with a reserve in addition.
+func NewShared(limit, reserve int) *Shared {
+	return &Shared{limit: limit, reserve: reserve, holders: make(map[uint64]*holder)}
+}
+
+// Acquire waits until bytes are available to a holder, and takes them. One holder's calls are served in order. If ctx
+// ends or stopped is closed while it waits, it takes nothing and returns ctx.Err() or api.ErrClosed.
+func (s *Shared) Acquire(ctx context.Context, stopped <-chan struct{}, id uint64, bytes int) error {
+	s.mu.Lock()
+	h := s.holderLocked(id)
+	if h.waiters == 0 && s.takeLocked(h, bytes, len(s.waiting) == 0) {
+		s.mu.Unlock()
+		return nil
+	}
+	w := &sharedWaiter{waiter{bytes: bytes, ready: make(chan struct{})}, h}
+	h.waiters++
+	s.waiting = append(s.waiting, w)
+	s.mu.Unlock()
+	select {
+	case <-w.ready:
+		return nil
+	case <-ctx.Done():
+		s.leave(id, w)
+		return ctx.Err()
+	case <-stopped:
+		s.leave(id, w)
+		return api.ErrClosed
+	}
+}
+
+// Free gives a holder's bytes back.
+func (s *Shared) Free(id uint64, bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.freeLocked(id, bytes)
+}
+
+// Raise makes the limit at least so many bytes.
+func (s *Shared) Raise(limit int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.limit = max(s.limit, limit)
+	s.grantLocked()
+}
+
+// Taken is how many bytes are taken, with those of the reserve.
+func (s *Shared) Taken() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.used + s.lent
+}
+
+func (s *Shared) holderLocked(id uint64) *holder {
+	h := s.holders[id]
+	if h != nil {
+		return h
+	}
+	h = s.spare
+	s.spare = nil
+	if h == nil {
+		h = new(holder)
+	}
+	s.holders[id] = h
+	return h
+}
+
+// takeLocked takes bytes if it can. first says that no earlier call waits. As in a Budget, a request above the limit is
+// granted once nothing else is in use.
+func (s *Shared) takeLocked(h *holder, bytes int, first bool) bool {
+	if first && (s.used == 0 || s.used+bytes <= s.limit) {
+		s.used += bytes
+		h.used += bytes
+		return true
+	}
+	free, held := s.reserve-s.lent, h.used+h.lent
+	allowed := free / holderShare
+	if held == 0 {
+		allowed = free / 2
+	}
+	if held+bytes > allowed {
+		return false
+	}
+	s.lent += bytes
+	h.lent += bytes
+	return true
+}
+
+// freeLocked returns a large holder's bytes to the reserve first. Those of a small one go to the waiters first: it takes
+// from the reserve again, and would otherwise keep its part of the limit for ever.
+func (s *Shared) freeLocked(id uint64, bytes int) {
+	h := s.holderLocked(id)
+	lent := max(0, bytes-h.used)
+	if h.used+h.lent > s.reserve/holderShare {
+		lent = min(bytes, h.lent)
+	}
+	h.lent -= lent
+	s.lent -= lent
+	h.used -= bytes - lent
+	s.used -= bytes - lent
+	s.grantLocked()
+	if h.used == 0 && h.lent == 0 && h.waiters == 0 {
+		delete(s.holders, id)
+		s.spare = h
+	}
+}
+
+func (s *Shared) grantLocked() {
+	s.pass++
+	left := s.waiting[:0]
+	for _, w := range s.waiting {
+		h := w.holder
+		if h.skipped == s.pass || !s.takeLocked(h, w.bytes, len(left) == 0) {
+			h.skipped = s.pass
+			left = append(left, w)
+			continue
+		}
+		h.waiters--
+		w.granted = true
+		close(w.ready)
+	}
+	clear(s.waiting[len(left):])
+	s.waiting = left
+}
+
+// leave removes a waiter that gives up. If it was granted its bytes meanwhile, they are freed.
+func (s *Shared) leave(id uint64, w *sharedWaiter) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if w.granted {
+		s.freeLocked(id, w.bytes)
+		return
+	}
+	i := slices.Index(s.waiting, w)
+	s.waiting = slices.Delete(s.waiting, i, i+1)
+	w.holder.waiters--
+	s.freeLocked(id, 0) // the next one may fit where this one did not
+}
