@@ -15,10 +15,11 @@ import (
 // nowhere else to go.
 const openPauseMax = 250 * time.Millisecond
 
-// appends sends batches to one node, and answers each of them exactly once. It uses one stream at a time, opened when
-// there is something to send and replaced when it breaks. It is safe for concurrent use.
+// appends is one lane to a node. It sends batches, and answers each of them exactly once. It uses one stream at a
+// time, opened when there is something to send and replaced when it breaks. It is safe for concurrent use.
 type appends struct {
 	node *node
+	lane int           // its index in node.lanes
 	wake chan struct{} // there is something in queue
 
 	mu      sync.Mutex // guards what follows
@@ -33,7 +34,7 @@ type appends struct {
 type batch struct {
 	api.AppendRequest
 	done func(api.Ack, error)
-	cost int64
+	cost int
 	span *tracing.Span // nil: it is not traced
 
 	// Its state in the stream. The sending goroutine owns these fields; after it has ended, the answering goroutine
@@ -43,8 +44,8 @@ type batch struct {
 	handed bool // its last byte was passed to gRPC
 }
 
-func newAppends(n *node) *appends {
-	return &appends{node: n, wake: make(chan struct{}, 1)}
+func newAppends(n *node, lane int) *appends {
+	return &appends{node: n, lane: lane, wake: make(chan struct{}, 1)}
 }
 
 // put queues a batch. It returns false if the client is closed.

@@ -24,14 +24,16 @@
 //   - A batch never overtakes an earlier batch of its log. While some are unanswered at
 //     one node, those for another node wait. If an earlier one is returned to the caller
 //     to be sent again, the waiting ones are returned too.
-//   - All batches for a node share one stream, and one message can carry several logs.
+//   - Batches for a node share a stream, and one message can carry several logs. Journal
+//     logs, and quiet logs beside a bulk writer, get further streams.
 //     Every accepted batch gets exactly one result, even if the connection breaks or the
 //     client is closed.
 //   - If batches wait for a silent node for about half a second, or for any node for 2
 //     seconds, the client asks other nodes whether the log has left it. If it has, the client
 //     ends the stream, and the outcome of the unanswered batches is unknown.
 //   - At most 64 MiB and 16,384 batches may be unanswered. Beyond that, Append waits
-//     until its context ends. Config.CallerLimitsBytes raises the bytes.
+//     until its context ends. An eighth more serves logs that have few.
+//     Config.CallerLimitsBytes raises the bytes.
 //
 // # Connections
 //

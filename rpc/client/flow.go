@@ -7,9 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/inflight"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -24,62 +23,63 @@ const (
 )
 
 // routes tracks which node writes each log, and sends batches there. A batch never overtakes an earlier one of its log:
-// while some are unanswered at one node, those for another node wait. It is safe for concurrent use.
+// while some are unanswered in one lane, those for another lane or node wait. It is safe for concurrent use.
 type routes struct {
 	pool   *pool
-	limit  int64               // bytes
-	budget *semaphore.Weighted // of limit
+	limit  int              // bytes
+	budget *inflight.Shared // of limit; its holders are logs
 
 	mu       sync.Mutex // guards what follows
 	known    map[fragment.LogID]route
-	flows    map[fragment.LogID]*flow // of the logs that have batches here
-	watching bool                     // the watch goroutine is running
+	flows    map[fragment.LogID]*flow    // of the logs that have batches here
+	journals map[fragment.LogID]struct{} // the logs that journals acknowledge
+	watching bool                        // the watch goroutine is running
 }
 
 // flow tracks the accepted, unanswered batches of one log.
 type flow struct {
-	at        *node
-	batches   int       // unanswered at that node; 0: the last answer is being delivered
+	at        *appends
+	load      int64     // of the unanswered batches
+	batches   int       // unanswered in that lane; 0: the last answer is being delivered
 	moved     time.Time // when the first batch was sent, or the last answer came
-	held      []*batch  // later batches, waiting to go to another node
-	resendErr error     // a batch at that node failed with this error, and will be sent again
+	held      []*batch  // later batches, waiting to go to another lane
+	resendErr error     // a batch in that lane failed with this error, and will be sent again
 }
 
 func newRoutes(p *pool) *routes {
-	limit := int64(handedBytesMax)
+	limit := handedBytesMax
 	if p.cfg.CallerLimitsBytes {
 		limit = pacedBytesMax
 	}
 	return &routes{
-		pool: p, limit: limit, budget: semaphore.NewWeighted(limit),
+		pool: p, limit: limit, budget: inflight.NewShared(limit, limit/inflight.ReserveShare),
 		known: make(map[fragment.LogID]route), flows: make(map[fragment.LogID]*flow),
+		journals: make(map[fragment.LogID]struct{}),
 	}
 }
 
 // costOf returns what a batch counts against the budget.
-func (r *routes) costOf(b fragment.Batch) int64 { return max(int64(b.Len()), r.limit/handedBatchesMax) }
+func (r *routes) costOf(b fragment.Batch) int { return max(b.Len(), r.limit/handedBatchesMax) }
 
 // take accepts a batch, once the byte budget allows.
 func (r *routes) take(ctx context.Context, b *batch) error {
-	if !r.budget.TryAcquire(b.cost) {
-		if err := r.await(ctx, b.cost); err != nil {
-			return err
-		}
+	if err := r.acquire(ctx, b); err != nil {
+		return err
 	}
 	if r.pool.ctx.Err() != nil { // closing the client may be what freed the budget
-		r.budget.Release(b.cost)
+		r.budget.Free(uint64(b.Log), b.cost)
 		return api.ErrClosed
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	to := r.targetLocked(b.Log)
 	f := r.flows[b.Log]
+	to := r.laneLocked(b.Log, f, b.load())
 	if f != nil && (f.at != to || len(f.held) > 0 || f.batches == 0) {
 		f.held = append(f.held, b)
 		return nil
 	}
-	if !to.appends.put(b) {
-		r.budget.Release(b.cost)
+	if !to.put(b) {
+		r.budget.Free(uint64(b.Log), b.cost)
 		return api.ErrClosed
 	}
 	if f == nil {
@@ -88,15 +88,13 @@ func (r *routes) take(ctx context.Context, b *batch) error {
 		r.watchLocked()
 	}
 	f.batches++
+	f.addLoadLocked(b.load())
 	return nil
 }
 
-// await waits for the byte budget, until ctx ends or the client is closed.
-func (r *routes) await(ctx context.Context, cost int64) error {
-	waiting, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(r.pool.ctx, cancel)()
-	err := r.budget.Acquire(waiting, cost)
+// acquire waits for the byte budget, until ctx ends or the client is closed.
+func (r *routes) acquire(ctx context.Context, b *batch) error {
+	err := r.budget.Acquire(ctx, r.pool.ctx.Done(), uint64(b.Log), b.cost)
 	switch {
 	case err == nil:
 		return nil
@@ -125,7 +123,11 @@ func (r *routes) answered(n *node, b *batch, ack api.Ack, err error) {
 	if willResend(err) {
 		f.resendErr = err
 	}
+	if err == nil {
+		r.noteDurabilityLocked(b.Log, ack.Durability == api.DurabilityJournal)
+	}
 	f.batches--
+	f.addLoadLocked(-b.load())
 	last, behind := f.batches == 0, len(f.held)
 	r.mu.Unlock()
 	r.complete(b, ack, err)
@@ -136,7 +138,7 @@ func (r *routes) answered(n *node, b *batch, ack api.Ack, err error) {
 
 // complete releases a batch's budget and calls its callback. The batch must not be used afterwards.
 func (r *routes) complete(b *batch, ack api.Ack, err error) {
-	r.budget.Release(b.cost)
+	r.budget.Free(uint64(b.Log), b.cost)
 	b.done(ack, err)
 }
 
@@ -161,12 +163,19 @@ func (r *routes) sendHeld(log fragment.LogID, f *flow, behind int) {
 		}
 		r.mu.Lock()
 	}
-	f.at = r.targetLocked(log)
 	f.moved = time.Now()
 	held := f.held
 	f.held = nil
-	for len(held) > 0 && f.at.appends.put(held[0]) {
+	var load int64
+	for _, b := range held {
+		load += b.load()
+	}
+	if len(held) > 0 {
+		f.at = r.laneLocked(log, nil, load)
+	}
+	for len(held) > 0 && f.at.put(held[0]) {
 		f.batches++
+		f.addLoadLocked(held[0].load())
 		held = held[1:]
 	}
 	if f.batches == 0 {

@@ -35,7 +35,8 @@ const (
 type node struct {
 	pool    *pool
 	addr    string
-	appends *appends
+	lanes   [lanesMax]*appends
+	loads   [lanesMax]laneLoad // guarded by routes.mu
 	silence *silenceWatch
 	near    atomic.Bool // it is in the client's zone
 	sick    atomic.Bool // its last answer to Hello said so
@@ -68,7 +69,9 @@ type conn struct {
 
 func newNode(p *pool, addr string) *node {
 	n := &node{pool: p, addr: addr}
-	n.appends = newAppends(n)
+	for i := range n.lanes {
+		n.lanes[i] = newAppends(n, i)
+	}
 	n.silence = newSilenceWatch(n)
 	return n
 }

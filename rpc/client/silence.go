@@ -326,7 +326,7 @@ func (w *silenceWatch) leave(a writerAnswer, overdue bool) bool {
 	p.home.CompareAndSwap(n, a.from)
 	p.lost(n)
 	if moved {
-		n.appends.end(errStuck)
+		n.endAppends(errStuck)
 	}
 	for _, x := range waiters {
 		if x.cancel != nil && (moved || x.log == anyNode) {

@@ -68,23 +68,23 @@ func (r *routes) stuck() (stuck map[*node]fragment.LogID, over bool) {
 	stuck = make(map[*node]fragment.LogID)
 	for log, f := range r.flows {
 		if time.Since(f.moved) >= stuckAfter {
-			stuck[f.at] = log
+			stuck[f.at.node] = log
 		}
 	}
 	return stuck, false
 }
 
-// check asks other nodes who writes a log whose batches n does not answer. If it is another node, n's stream is
-// aborted. Its unanswered batches then get ErrUncertain, and their callers resend them to the new writer.
+// check asks other nodes who writes a log whose batches n does not answer. If it is another node, n's streams are
+// aborted. Their unanswered batches then get ErrUncertain, and their callers resend them to the new writer.
 func (r *routes) check(n *node, log fragment.LogID) {
 	r.ask(n, log)
 	r.mu.Lock()
 	f := r.flows[log]
-	moved := f != nil && f.at == n && time.Since(f.moved) >= stuckAfter && r.targetLocked(log) != n
+	moved := f != nil && f.at.node == n && time.Since(f.moved) >= stuckAfter && r.targetLocked(log) != n
 	r.mu.Unlock()
 	if moved {
 		r.pool.lost(n)
-		n.appends.end(errStuck)
+		n.endAppends(errStuck)
 	}
 }
 
@@ -134,7 +134,7 @@ func (r *routes) anyLogAt(n *node) fragment.LogID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for log, f := range r.flows {
-		if f.at == n {
+		if f.at.node == n {
 			return log
 		}
 	}
