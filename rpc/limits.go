@@ -59,7 +59,7 @@ const (
 	// TrialConnectionsMax bounds the connections beyond ConnectionsMax that have not yet shown whether they come from a
 	// node.
 	TrialConnectionsMax = 1024
-	// StreamsMax bounds the concurrent calls of one connection.
+	// StreamsMax is how many concurrent calls one connection can have at least. It bounds the following reads.
 	StreamsMax = 256
 	// HeaderBytesMax bounds the metadata of a call.
 	HeaderBytesMax = 16 << 10

@@ -35,8 +35,8 @@ func (s *Service) AppendQueued(ctx context.Context, arrived time.Time, r api.App
 }
 
 // AppendNow is Append without waiting for the log to become ready. If the batch would have to wait for a handover, or for
-// the log's writer to be determined, it does nothing and returns false and nil. It does wait for buffer space, which all
-// logs of the chain share.
+// the log's writer to be determined, it does nothing and returns false and nil. It does wait for buffer space, and returns
+// false and nil if ctx ends first. It takes space that is free even if ctx has ended.
 func (s *Service) AppendNow(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
 	w := batchWrite(r, done)
 	err := s.submit(ctx, w, func() error {

@@ -41,6 +41,10 @@ type call struct {
 	unwatch  func() bool // stops abandon from being called
 	keepConn func() bool // stops a sick node from closing the connection for this call; may be nil
 
+	// Set under conn.mu.
+	lasting  bool // counted in conn.lasting
+	released bool // it can no longer be counted there
+
 	answered atomic.Bool // something was sent
 
 	refused error      // why the call must not begin
@@ -123,13 +127,16 @@ func (c *call) take() error {
 		return c.conn.denied
 	case c.m.peers && !c.conn.isPeer():
 		return errNoNode
-	case !c.quota.calls.take(c.conn, &c.own.calls):
+	case !c.quota.calls.take(c.conn, &c.own.calls, c.quota.spare(c.m)):
 		return errTooManyCalls
-	case !c.quota.waiting.take(c.conn, &c.own.waiting):
+	case !c.quota.waiting.take(c.conn, &c.own.waiting, 0):
 		c.quota.calls.give(c.conn, &c.own.calls)
 		return errTooManyWaiting
 	}
 	c.counted = true
+	if c.m.reads {
+		c.quota.reads.Add(1)
+	}
 	c.conn.begins(c)
 	c.waiting.Store(true)
 	c.s.metrics.running.Inc()
@@ -141,6 +148,10 @@ func (c *call) give() {
 	c.arrived()
 	if c.counted {
 		c.counted = false
+		if c.m.reads {
+			c.quota.reads.Add(-1)
+		}
+		c.uncountLasting()
 		c.conn.ends(c)
 		c.quota.backlog.end(c)
 		c.quota.calls.give(c.conn, &c.own.calls)

@@ -140,10 +140,12 @@ type Limits struct {
 	Connections int
 	// PeerConnections bounds those of other nodes, in addition to Connections. Default rpc.PeerConnectionsMax.
 	PeerConnections int
-	// Streams bounds the concurrent calls of one connection. Default rpc.StreamsMax.
+	// Streams bounds the following reads of one connection; a further one is refused. Other calls have a quarter more,
+	// and then wait at their client. Default rpc.StreamsMax.
 	Streams int
 	// Calls bounds the concurrent calls of all connections. The first eight of each connection are always allowed, and
-	// do not count. Each call takes about 12 KiB, plus as much garbage. Default 1,280.
+	// do not count. Each call takes about 12 KiB, plus as much garbage. Calls that are no reads get an eighth more
+	// if reads hold that many. Default 1,280.
 	Calls int
 	// WaitingCalls likewise bounds the calls whose first message has not arrived yet. Default 512.
 	WaitingCalls int

@@ -46,6 +46,7 @@ type conn struct {
 	spoken     bool // the HTTP/2 handshake is complete
 	clients    own  // its share of Server.clients
 	peers      own  // its share of Server.peers
+	lasting    int  // its following reads and append streams
 	resets     int  // weighted count of the cancelled calls in the window that began at since
 	unanswered int  // the part of resets from calls without a response
 	since      time.Time
@@ -215,6 +216,16 @@ type callQuota struct {
 	calls   pool // in progress
 	waiting pool // of these, without their first message
 	backlog *backlog
+	reads   atomic.Int64 // of the calls in progress
+}
+
+// spare returns by how many calls one of m may exceed the limit. Reads can last for ever, so they must not take the last
+// room for the other calls.
+func (q *callQuota) spare(m *method) int {
+	if m.reads {
+		return 0
+	}
+	return min(q.calls.most/spareShare, int(q.reads.Load()))
 }
 
 // pool is a limit shared by all connections. The first ownCalls of each connection do not count against it.
@@ -225,14 +236,17 @@ type pool struct {
 	used int
 }
 
-// take acquires one unit for a connection that holds *own of them. conn.mu guards *own.
-func (p *pool) take(c *conn, own *int) bool {
+// spareShare is the ratio of Limits.Calls to the calls beyond it that are no reads.
+const spareShare = 8
+
+// take acquires one unit for a connection that holds *own of them. conn.mu guards *own. spare raises the limit.
+func (p *pool) take(c *conn, own *int, spare int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if *own >= ownCalls {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.used >= p.most {
+		if p.used >= p.most+spare {
 			return false
 		}
 		p.used++

@@ -114,3 +114,42 @@ func TestIdleFollowers(t *testing.T) {
 		w.engine.faults.Hook(nil)
 	})
 }
+
+// TestFollowersOfOneConnection: a follower beyond the limit is refused, where HTTP/2 would let it wait in silence. Other
+// calls and append streams still have room, and a follower that ends makes room for the next.
+func TestFollowersOfOneConnection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(t, wal.Config{})
+		id, p := w.create("a")
+		conn := w.conn()
+		logs := logv1.NewLogServiceClient(conn)
+		follow := func(ctx context.Context) error {
+			stream, err := logs.Read(ctx, &logv1.ReadRequest{LogId: uint64(id), Follow: true})
+			if err == nil {
+				_, err = stream.Recv()
+			}
+			return err
+		}
+		ctx := within(t, time.Minute)
+		first, leave := context.WithCancel(ctx)
+		defer leave()
+		require.NoError(t, follow(first))
+		for range rpc.StreamsMax - 1 {
+			require.NoError(t, follow(ctx))
+		}
+		for range 100 {
+			busy := requireAs[*api.BusyError](t, remote(follow(ctx)))
+			require.Contains(t, busy.What, "open another connection")
+		}
+
+		_, err := logs.Hello(ctx, &logv1.HelloRequest{})
+		require.NoError(t, err)
+		s := openAppend(t, conn)
+		s.send(part{request: 1, log: id, data: p.batch([]byte("x"))})
+		s.acknowledged(1, 1, 2)
+		require.NoError(t, s.end())
+		leave()
+		synctest.Wait()
+		require.NoError(t, follow(ctx))
+	})
+}

@@ -171,6 +171,9 @@ func (c *call) receive(ctx context.Context, receive func(any) error, v any) erro
 	if err := c.auth.Request(ctx, v); err != nil {
 		return err
 	}
+	if err := c.countIfLasting(v); err != nil {
+		return err
+	}
 	return c.visibleIn(ctx, v)
 }
 

@@ -417,7 +417,7 @@ func TestDeafReaders(t *testing.T) {
 	x.lift()
 }
 
-// TestStreamsOfOneConnection: more than 256 at a time are refused by HTTP/2.
+// TestStreamsOfOneConnection: more than 320 at a time are refused by HTTP/2.
 func TestStreamsOfOneConnection(t *testing.T) {
 	testlevel.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{})
@@ -427,7 +427,7 @@ func TestStreamsOfOneConnection(t *testing.T) {
 	}
 	require.NoError(t, r.flush())
 	eventually(t, "what is too much is refused", func() (is bool) {
-		r.got(func() { is = r.resets[http2.ErrCodeRefusedStream] == 1000-rpc.StreamsMax })
+		r.got(func() { is = r.resets[http2.ErrCodeRefusedStream] == 1000-rpc.StreamsMax*5/4 })
 		return is
 	})
 	x.lift()

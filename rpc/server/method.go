@@ -16,6 +16,7 @@ type method struct {
 	always     bool   // also while the node drains
 	whileSick  bool   // also while the node refuses its clients, because its metadata are stale
 	foreign    bool   // it does not handle Drain itself, so Close cancels its streams
+	reads      bool   // it streams answers to one request, or waits for entries
 	peers      bool   // only other nodes call it
 
 	// invoke runs the wrapped handler without gRPC's transport; nil: it takes a stream of requests.
@@ -54,6 +55,7 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 		m := &wrapped.Streams[i]
 		m.Handler = r.s.streaming(m.Handler)
 		if x := r.method(d.ServiceName, m.StreamName); !m.ClientStreams {
+			x.reads = true
 			x.oneRequest, x.invoke = true, func(s *localStream) error { return m.Handler(impl, s) }
 		}
 	}
@@ -68,6 +70,7 @@ func (r registrar) method(service, name string) *method {
 		always:  r.peers || slices.Contains(always, full),
 		foreign: r.peers || strings.HasPrefix(service, "grpc."),
 		peers:   r.peers,
+		reads:   full == "wpd.log.v1.LogService/GetTail",
 		upload:  slices.Contains(uploads, full),
 	}
 	m.whileSick = m.always || service == "wpd.admin.v1.AdminService" || slices.Contains(whileSick, full)

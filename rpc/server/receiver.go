@@ -5,10 +5,9 @@ import (
 	"io"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/inflight"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -18,13 +17,15 @@ import (
 )
 
 // receiver is the receiving side of an Append stream. It assembles batches from their parts, checks them, and passes
-// them to the service. While the service's buffer is full, it stops receiving.
+// them to the service. It parks those that must wait, and stops receiving while too many do.
 type receiver struct {
-	a     *appending
-	frame rpc.AppendFrame
-	last  uint64    // number of the last batch that was begun
-	batch *incoming // the batch being received; nil: none
-	stall *time.Timer
+	a      *appending
+	id     uint64 // its name as a holder of the receive budgets
+	parked parked
+	frame  rpc.AppendFrame
+	last   uint64    // number of the last batch that was begun
+	batch  *incoming // the batch being received; nil: none
+	stall  *time.Timer
 }
 
 // incoming is a batch that is being received.
@@ -39,13 +40,13 @@ type incoming struct {
 	data      []byte          // nil: it is refused, and its parts are discarded
 	intake    fragment.Intake // verifies data as it arrives
 	due       time.Time       // deadline for its last part
-	budget    *semaphore.Weighted
-	penalized bool           // it holds a unit of Server.penalized
-	trace     *incomingTrace // nil: the server does not trace
+	memory    receiveGrant    // for data; zero once the batch is submitted
+	penalized bool            // it holds a unit of Server.penalized
+	trace     *incomingTrace  // nil: the server does not trace
 }
 
 func newReceiver(a *appending) *receiver {
-	r := &receiver{a: a}
+	r := &receiver{a: a, id: a.s.lastReceiver.Add(1), parked: parked{a: a, freed: make(chan struct{}, 1)}}
 	r.stall = time.AfterFunc(time.Hour, func() {
 		a.end(fmt.Errorf("%w: the next part of a batch did not come in time", api.ErrInvalid), true)
 	})
@@ -62,8 +63,8 @@ func (r *receiver) close() {
 
 // drop forgets the batch that is being received.
 func (r *receiver) drop() {
-	if b := r.batch; b != nil && b.data != nil {
-		r.release(b)
+	if b := r.batch; b != nil && b.memory.budget != nil {
+		b.memory.release()
 	}
 	if b := r.batch; b != nil && b.penalized {
 		r.a.s.penalized.Release(1)
@@ -216,9 +217,9 @@ func (r *receiver) discard(b *incoming, n int) error {
 // batches in many parts.
 func (r *receiver) reserve(b *incoming, whole bool) error {
 	s := r.a.s
-	b.budget = s.receiveParts
+	memory := receiveGrant{s: s, budget: s.receiveParts, holder: r.id, bytes: max(b.bytes, batchCostMin)}
 	if whole {
-		b.budget = s.receiveWhole
+		memory.budget = s.receiveWhole
 	} else if c := r.a.call.conn; c != nil && c.isPenalized() {
 		b.penalized = s.penalized.TryAcquire(1)
 		if !b.penalized {
@@ -226,17 +227,32 @@ func (r *receiver) reserve(b *incoming, whole bool) error {
 			return errEvicted
 		}
 	}
-	if err := b.budget.Acquire(r.a.ctx, int64(b.bytes)); err != nil {
+	if err := memory.budget.Acquire(r.a.ctx, nil, r.id, memory.bytes); err != nil {
 		return err
 	}
-	s.metrics.receiving.Add(float64(b.bytes))
+	s.metrics.receiving.Add(float64(memory.bytes))
+	b.memory = memory
 	b.data = uncleared.Bytes(b.bytes)
 	return nil
 }
 
-func (r *receiver) release(b *incoming) {
-	b.budget.Release(int64(b.bytes))
-	r.a.s.metrics.receiving.Sub(float64(b.bytes))
+// newReceiveBudget returns a budget of so many bytes, whose last part is for streams that hold little.
+func newReceiveBudget(bytes int64) *inflight.Shared {
+	reserve := int(bytes / inflight.ReserveShare)
+	return inflight.NewShared(int(bytes)-reserve, reserve)
+}
+
+// receiveGrant is a batch's part of a receive budget.
+type receiveGrant struct {
+	s      *Server
+	budget *inflight.Shared
+	holder uint64
+	bytes  int
+}
+
+func (g receiveGrant) release() {
+	g.budget.Free(g.holder, g.bytes)
+	g.s.metrics.receiving.Sub(float64(g.bytes))
 }
 
 // complete checks a batch and hands it to the service.
@@ -256,16 +272,18 @@ func (r *receiver) complete(b *incoming) {
 	a.logTaken(id, batch)
 	span := b.trace.start(id.log, batch)
 	over := b.over // a copy, so that the callback does not keep b
-	err = a.s.logs.Append(span.Into(a.ctx), api.AppendRequest{Log: id.log, Batch: batch, IfTail: over.IfTail(b.ifTail), ReadyBytes: b.ready}, func(ack api.Ack, err error) {
-		err = over.Explain(err)
-		span.Answer(ack, err)
-		a.answer(id, ack, err, true)
-	})
-	if err != nil {
-		err = over.Explain(err)
-		span.End(err)
-		a.answer(id, api.Ack{}, err, true)
+	x := submission{
+		ctx:     span.Into(a.ctx),
+		request: api.AppendRequest{Log: id.log, Batch: batch, IfTail: over.IfTail(b.ifTail), ReadyBytes: b.ready},
+		memory:  b.memory,
+		done: func(ack api.Ack, err error) {
+			err = over.Explain(err)
+			span.Answer(ack, err)
+			a.answer(id, ack, err, true)
+		},
 	}
+	b.memory = receiveGrant{}
+	r.parked.submit(x)
 }
 
 // openOfProducer verifies a batch that is no importer's.

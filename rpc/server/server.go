@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/mem"
 
+	"github.com/wpd-io/wpd/internal/admission/inflight"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
@@ -42,8 +43,8 @@ type Server struct {
 	clients callQuota
 	peers   callQuota // for the calls that other nodes make on their own behalf
 
-	receiveWhole   *semaphore.Weighted // bytes of batches that come in one piece
-	receiveParts   *semaphore.Weighted // bytes of the others
+	receiveWhole   *inflight.Shared    // bytes of batches that come in one piece
+	receiveParts   *inflight.Shared    // bytes of the others
 	penalized      *semaphore.Weighted // how many of those come from penalized connections
 	discarding     *semaphore.Weighted // held while discarding a batch that is far too large
 	slow           *semaphore.Weighted // bytes kept for stalled readers
@@ -52,8 +53,9 @@ type Server struct {
 	malformedLimit *rate.Limiter // for calls that sent a malformed message
 	evictLimit     *rate.Limiter // for calls that are evicted from the backlog
 
-	appends, reads atomic.Int64 // streams
-	starting       atomic.Bool  // Config.Starting, until Ready
+	appends, reads atomic.Int64  // streams
+	lastReceiver   atomic.Uint64 // numbers the Append streams
+	starting       atomic.Bool   // Config.Starting, until Ready
 
 	drained, closing context.Context // end when Drain, or Close, is called
 	drain, quit      context.CancelFunc
@@ -89,8 +91,8 @@ func New(c Config) (*Server, error) {
 		conns:          conns{clientsMax: l.Connections, peersMax: l.PeerConnections, trialsMax: cmp.Or(c.TrialConnections, trialsMax), all: make(map[*conn]struct{})},
 		clients:        callQuota{calls: pool{most: l.Calls}, waiting: pool{most: l.WaitingCalls}, backlog: newBacklog(l.ReceiveBytes)},
 		peers:          callQuota{calls: pool{most: l.PeerCalls}, waiting: pool{most: l.PeerCalls}, backlog: newBacklog(l.ReceiveBytes)},
-		receiveWhole:   semaphore.NewWeighted(l.ReceiveBytes / 4),
-		receiveParts:   semaphore.NewWeighted(receivePartsBytes(l)),
+		receiveWhole:   newReceiveBudget(l.ReceiveBytes / 4),
+		receiveParts:   newReceiveBudget(receivePartsBytes(l)),
 		penalized:      semaphore.NewWeighted(penalizedBatches),
 		discarding:     semaphore.NewWeighted(1),
 		pendingLimit:   newCallLimiter(l.CrowdRate),
@@ -110,7 +112,7 @@ func New(c Config) (*Server, error) {
 		grpc.WriteBufferSize(writeBufferBytes),
 		experimental.BufferPool(&frames.Pool{BufferPool: mem.DefaultBufferPool()}),
 		grpc.WaitForHandlers(true),
-		grpc.MaxConcurrentStreams(uint32(l.Streams)),
+		grpc.MaxConcurrentStreams(uint32(l.Streams+spareStreams(l))),
 		grpc.MaxHeaderListSize(rpc.HeaderBytesMax),
 		grpc.MaxRecvMsgSize(rpc.MessageBytesMax),
 		grpc.StaticStreamWindowSize(streamWindowBytes),

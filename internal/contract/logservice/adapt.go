@@ -235,6 +235,11 @@ func (a *adaptedRouter) Limits(log fragment.LogID) (fragment.Limits, error) {
 	return a.limited.Limits(log)
 }
 
+// TryAppend may wait, because another program's service cannot be asked whether it would.
+func (a *adaptedRouter) TryAppend(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
+	return true, a.Append(ctx, r, done)
+}
+
 func (a *adaptedRouter) AppendIfNamed(context.Context, Conditional) (fragment.LogID, api.Ack, error) {
 	return 0, api.Ack{}, missing{a.Service}.invalid("AppendIf")
 }

@@ -33,6 +33,9 @@ type Router interface {
 
 	// AppendIfNamed is AppendIf, and also returns the log that had the name.
 	AppendIfNamed(ctx context.Context, r Conditional) (fragment.LogID, api.Ack, error)
+	// TryAppend is Append, but does nothing and returns false and nil if the batch would have to wait for its log or
+	// for buffer space.
+	TryAppend(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error)
 	// Limits returns the limits of a log's batches.
 	Limits(log fragment.LogID) (fragment.Limits, error)
 	// MayBeImporting reports whether a log is importing, or is not known at this node yet.

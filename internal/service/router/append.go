@@ -108,3 +108,30 @@ func (s *Router) sendTo(ctx context.Context, at api.Service, r api.AppendRequest
 	}
 	return s.unlessDropped(err)
 }
+
+// TryAppend implements logservice.Router.
+func (s *Router) TryAppend(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
+	logs := s.Local()
+	switch {
+	case logs == nil || s.serving.Err() != nil:
+		return false, nil
+	case s.single():
+		return logs.AppendNow(noWait{ctx}, r, done)
+	case s.queues.has(r.Log):
+		return false, nil
+	}
+	return s.appendNow(noWait{ctx}, r, done)
+}
+
+// noWait has the values of a context, but has ended. A call with it takes buffer space that is free, and waits for none.
+type noWait struct{ context.Context }
+
+var closedChannel = func() chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
+
+func (noWait) Done() <-chan struct{} { return closedChannel }
+
+func (noWait) Err() error { return context.Canceled }

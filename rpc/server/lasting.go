@@ -1,0 +1,56 @@
+package server
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// At HTTP/2's limit on a connection's streams, a client's library waits in silence for a call to end. That suits short
+// calls. But following reads and append streams last for ever, so the server refuses those before they reach the limit.
+// Followers get Limits.Streams, and append streams half of the spare streams beyond it.
+
+// spareStreams returns by how much HTTP/2's limit exceeds Limits.Streams.
+func spareStreams(l Limits) int { return max(8, l.Streams/4) }
+
+// countIfLasting counts a call whose first message shows that it lasts, or refuses it.
+func (c *call) countIfLasting(message any) error {
+	if c.conn == nil || c.lasting {
+		return nil
+	}
+	limits := c.s.cfg.Limits
+	most := limits.Streams
+	switch m := message.(type) {
+	case *rpc.AppendFrame, *logv1.AppendStreamRequest:
+		most += spareStreams(limits) / 2
+	case interface{ GetFollow() bool }:
+		if !m.GetFollow() {
+			return nil
+		}
+	default:
+		return nil
+	}
+	c.conn.mu.Lock()
+	defer c.conn.mu.Unlock()
+	if c.conn.lasting >= most || c.released {
+		what := fmt.Sprintf("the connection has %d following reads and append streams, and streams_max is %d; open another connection",
+			c.conn.lasting, limits.Streams)
+		return &api.BusyError{What: what, RetryAfter: time.Second}
+	}
+	c.conn.lasting++
+	c.lasting = true
+	return nil
+}
+
+// uncountLasting undoes countIfLasting. The call's receiving goroutine may still be running.
+func (c *call) uncountLasting() {
+	c.conn.mu.Lock()
+	defer c.conn.mu.Unlock()
+	c.released = true
+	if c.lasting {
+		c.conn.lasting--
+	}
+}

@@ -1,0 +1,158 @@
+package testcluster
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// clientPath is a way from a client to node 0, which writes the logs.
+type clientPath struct {
+	name   string
+	nodes  int
+	client func(*Cluster) *wpd.Client
+}
+
+var clientPaths = []clientPath{
+	{"embedded", 1, func(c *Cluster) *wpd.Client { return c.Node(0).Client() }},
+	{"dialled", 1, func(c *Cluster) *wpd.Client { return c.Dial("client", 0) }},
+	{"dialled in a cluster", 3, func(c *Cluster) *wpd.Client { return c.Dial("client", 0) }},
+	{"forwarded", 3, func(c *Cluster) *wpd.Client { return c.Node(1).Client() }},
+}
+
+// writerAtFirstNode creates a log that node 0 writes, and opens a writer of it.
+func writerAtFirstNode(t *testing.T, c *Cluster, client *wpd.Client, name string, config wpd.LogConfig) *wpd.Writer {
+	t.Helper()
+	log, err := client.Create(t.Context(), name, config)
+	require.NoError(t, err)
+	if len(c.All()) > 1 {
+		_, err = c.Node(0).Node().MoveLog(t.Context(), name, c.Node(0).Name)
+		require.NoError(t, err)
+	}
+	w, err := log.Writer(t.Context())
+	require.NoError(t, err)
+	return w
+}
+
+// fillWriter appends entries of so many bytes until the writer takes no more, and returns their number.
+func fillWriter(t *testing.T, w *wpd.Writer, bytes int) (entries int) {
+	e := wpd.Entry{Data: make([]byte, bytes)}
+	for {
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		w.AppendAsync(ctx, e)
+		full := ctx.Err() != nil
+		cancel()
+		if full {
+			return entries
+		}
+		entries++
+	}
+}
+
+// In an outage of the bucket, the logs that wait for it hold nothing that a journal log of the same client needs.
+func TestJournalAppendsPassFullBuffer(t *testing.T) {
+	const bufferBytes = 16 << 20
+	for _, path := range clientPaths {
+		t.Run(path.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := New(t, path.nodes, WithConfig(func(_ int, conf *node.Config) {
+					conf.Log.BufferBytes = bufferBytes
+					conf.JournalCopies = path.nodes
+				}))
+				client := path.client(c)
+				journaled := wpd.LogConfig{Durability: wpd.DurabilityJournal}
+				used := writerAtFirstNode(t, c, client, "used", journaled)
+				unused := writerAtFirstNode(t, c, client, "unused", journaled)
+				quiet := writerAtFirstNode(t, c, client, "quiet", wpd.LogConfig{})
+				first := writerAtFirstNode(t, c, client, "first", wpd.LogConfig{})
+				second := writerAtFirstNode(t, c, client, "second", wpd.LogConfig{})
+				appendSoon := func(w *wpd.Writer, bytes int) {
+					t.Helper()
+					ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+					defer cancel()
+					ack, err := w.AppendBatch(ctx, []wpd.Entry{{Data: make([]byte, bytes)}})
+					require.NoError(t, err)
+					require.Equal(t, wpd.DurabilityJournal, ack.Durability)
+				}
+				appendSoon(used, 10)
+
+				var faults []*blobtest.Rule
+				for _, i := range c.All() {
+					faults = append(faults, c.Node(i).Faults.Add(blobtest.Fault{Hang: true}))
+				}
+				taken := fillWriter(t, first, 1<<20) + fillWriter(t, second, 1<<20)
+				require.GreaterOrEqual(t, taken, 128, "MiB, which is all that the client's writers share")
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				waiting := quiet.AppendAsync(ctx, wpd.Entry{Data: []byte("waits")})
+				for range 20 {
+					appendSoon(used, 10)
+					appendSoon(unused, 10)
+					time.Sleep(300 * time.Millisecond) // past the time after which the node refuses the waiting batches
+				}
+				appendSoon(used, 1<<20)
+				require.Positive(t, faults[0].Hits())
+
+				for _, f := range faults {
+					f.Remove()
+				}
+				_, err := waiting.Wait(t.Context())
+				require.NoError(t, err)
+				for _, w := range []*wpd.Writer{first, second} {
+					require.ErrorIs(t, w.Flush(t.Context()), context.DeadlineExceeded, "of the entry that found no room")
+				}
+				ends := 0
+				for _, w := range []*wpd.Writer{first, second} {
+					lsn, err := w.Append(t.Context(), nil)
+					require.NoError(t, err)
+					ends += int(lsn) - 1
+				}
+				require.Equal(t, taken, ends)
+			})
+		})
+	}
+}
+
+// Followers fill the node's limit on calls. Their client can still open a writer and append.
+func TestFollowersLeaveRoomForWrites(t *testing.T) {
+	const calls, followers = 64, 100
+	bubble.Test(t, func(t *testing.T) {
+		c := New(t, 1, WithConfig(func(_ int, conf *node.Config) { conf.Limits.Calls = calls }))
+		client := c.Dial("client", 0)
+		followed, err := client.Create(t.Context(), "followed", wpd.LogConfig{})
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer cancel()
+		for range followers {
+			wg.Go(func() {
+				for range followed.Read(ctx, wpd.Earliest, wpd.Follow()) {
+				}
+			})
+		}
+		time.Sleep(5 * time.Second)
+		var refusal error
+		for _, err := range followed.Read(ctx, wpd.Earliest) {
+			refusal = err
+		}
+		require.ErrorContains(t, refusal, "too many calls")
+		for i := range 3 {
+			log, err := client.Create(ctx, fmt.Sprint("written-", i), wpd.LogConfig{})
+			require.NoError(t, err)
+			w, err := log.Writer(ctx)
+			require.NoError(t, err)
+			_, err = w.Append(ctx, []byte("x"))
+			require.NoError(t, err)
+		}
+	})
+}
