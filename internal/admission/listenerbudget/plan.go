@@ -1,5 +1,5 @@
 // Package listenerbudget divides a node's memory and open files among its listeners, and accounts for
-// the bytes that their requests hold.
+// the bytes and slots that their requests hold.
 package listenerbudget
 
 import "slices"

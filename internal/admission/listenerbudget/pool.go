@@ -34,7 +34,7 @@ type Client interface {
 type Policy int
 
 const (
-	// Exact counts every byte, and serves requests in the order of their arrival.
+	// Exact counts every byte, and serves the requests of one rank in the order of their arrival.
 	Exact Policy = iota
 	// InOrder is Exact, except that FreeBytes of each Hold are outside the pool.
 	InOrder
@@ -43,32 +43,43 @@ const (
 	SmallFirst
 )
 
-// Pool is a number of bytes that requests share. When they get short, the requests of stalled
-// clients are ended. Safe for concurrent use.
+// Pool is a number of bytes, or of slots, that requests share. When they get short, the requests of stalled
+// clients are ended. No Owner gets all of them. Safe for concurrent use.
 type Pool struct {
 	policy    Policy
 	size      int
 	free      int // bytes of each Hold that are outside the pool
 	chargeMax int // the most that one Hold takes of the pool
+	reserve   int // see Reserving
 
 	mu      sync.Mutex
 	used    atomic.Int64       // changed under mu
 	holds   map[*Hold]struct{} // those that have a client, and bytes of the pool
-	waiters list.List          // of *waiter, oldest first
-	waited  time.Time          // when the last wait ended
-	checked time.Time          // when abortStalled last looked at the clients
-	aborted time.Time          // when it last aborted one
+	tenants tally[string]
+	flows   tally[Owner]
+	waiters [ranks]list.List // of *waiter, oldest first; a waiter's rank may have changed since it was queued
+	waiting int              // in all of waiters
+	waits   uint64           // numbers the waiters
+	waited  time.Time        // when the last wait ended
+	checked time.Time        // when abortStalled last looked at the clients
+	aborted time.Time        // when it last aborted one
 }
 
 type waiter struct {
 	hold    *Hold
 	bytes   int
 	granted chan struct{}
+	number  uint64
+	rank    rank // under which it is queued
+	queued  *list.Element
 }
 
 // NewPool returns a pool of so many bytes.
 func NewPool(bytes int64, policy Policy) *Pool {
-	p := &Pool{policy: policy, size: int(bytes), chargeMax: int(bytes), holds: make(map[*Hold]struct{})}
+	p := &Pool{
+		policy: policy, size: int(bytes), chargeMax: int(bytes), reserve: int(bytes / 8),
+		holds: make(map[*Hold]struct{}), tenants: make(tally[string]), flows: make(tally[Owner]),
+	}
 	if policy != Exact {
 		p.free = FreeBytes
 	}
@@ -88,7 +99,7 @@ func (p *Pool) Used() int { return int(p.used.Load()) }
 func (p *Pool) Contended(period time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.waiters.Len() > 0 || time.Since(p.waited) < period
+	return p.waiting > 0 || time.Since(p.waited) < period
 }
 
 // Hold is the bytes of one request. Only one goroutine at a time may use it. It must not be copied
@@ -96,6 +107,8 @@ func (p *Pool) Contended(period time.Duration) bool {
 type Hold struct {
 	pool   *Pool
 	client Client
+	owner  Owner
+	owned  bool
 	bytes  int // changed under pool.mu, unless it stays within pool.free
 }
 
@@ -123,16 +136,17 @@ func (p *Pool) small(bytes int) bool { return bytes <= p.size/64 }
 
 // fits reports whether the pool has room for n more bytes of h.
 func (p *Pool) fits(h *Hold, n int) bool {
-	most := p.size
+	leaves := halfReserves[p.rankOf(h, n)] * p.reserve / 2
 	if p.policy == SmallFirst && !p.small(h.bytes+n) {
-		most -= p.size / 8
+		leaves = max(leaves, p.size/8)
 	}
-	return p.Used()+p.growth(h, n) <= most
+	return p.Used()+p.growth(h, n) <= p.size-leaves
 }
 
 // admits reports whether h gets n more bytes without joining the waiters.
 func (p *Pool) admits(h *Hold, n int) bool {
-	first := p.waiters.Len() == 0
+	next, nextRank := p.nextWaiter()
+	first := next == nil || p.rankOf(h, n) < nextRank
 	if p.policy == SmallFirst {
 		return p.fits(h, n) && (first || p.small(h.bytes+n))
 	}
@@ -145,8 +159,13 @@ func (p *Pool) admits(h *Hold, n int) bool {
 }
 
 func (p *Pool) add(h *Hold, n int) {
-	p.used.Add(int64(p.growth(h, n)))
+	growth := p.growth(h, n)
+	p.used.Add(int64(growth))
 	h.bytes += n
+	if h.owned {
+		p.tenants.add(h.owner.Tenant, growth)
+		p.flows.add(h.owner, growth)
+	}
 	if h.client == nil {
 		return
 	}
@@ -200,9 +219,10 @@ func (h *Hold) Take(ctx context.Context, n int) error {
 		return nil
 	}
 	p := h.pool
-	w := &waiter{h, n, make(chan struct{})}
 	p.mu.Lock()
-	queued := p.waiters.PushBack(w)
+	p.waits++
+	w := &waiter{hold: h, bytes: n, granted: make(chan struct{}), number: p.waits}
+	p.enqueue(w, p.rankOf(h, n))
 	p.grant()
 	p.mu.Unlock()
 	tick := time.NewTicker(stallShort / 4)
@@ -225,7 +245,7 @@ func (h *Hold) Take(ctx context.Context, n int) error {
 		return nil
 	default:
 	}
-	p.dequeue(queued)
+	p.dequeue(w)
 	p.grant()
 	return context.Cause(ctx)
 }
@@ -253,27 +273,67 @@ func (h *Hold) Shrink(n int) {
 // Release returns all bytes. The Hold can be used again.
 func (h *Hold) Release() { h.Give(h.bytes) }
 
-// grant serves the waiters in order. While clients are being aborted, the newest comes first:
-// the queue is then likely full of others that will stall too.
+// grant serves waiters until the next one does not fit.
 func (p *Pool) grant() {
-	for p.waiters.Len() > 0 {
-		next := p.waiters.Front()
-		if time.Since(p.aborted) < stallLong {
-			next = p.waiters.Back()
-		}
-		w := next.Value.(*waiter)
-		if !p.fits(w.hold, w.bytes) {
+	for {
+		w, _ := p.nextWaiter()
+		if w == nil || !p.fits(w.hold, w.bytes) {
 			return
 		}
-		p.dequeue(next)
+		p.dequeue(w)
 		p.add(w.hold, w.bytes)
 		close(w.granted)
 	}
 }
 
-// dequeue ends a request's wait.
-func (p *Pool) dequeue(w *list.Element) {
-	p.waiters.Remove(w)
+// nextWaiter returns the oldest waiter of the lowest rank, and that rank; nil if none waits. While clients are being
+// aborted, the newest comes first: the queue is then likely full of others that will stall too.
+func (p *Pool) nextWaiter() (next *waiter, lowest rank) {
+	if p.waiting == 0 {
+		return nil, 0
+	}
+	newestFirst := time.Since(p.aborted) < stallLong
+	lowest = ranks
+	for queue := range ranks {
+		w, r := p.headOf(queue, newestFirst)
+		if w == nil || r > lowest {
+			continue
+		}
+		if r < lowest || (w.number > next.number) == newestFirst {
+			next, lowest = w, r
+		}
+	}
+	return next, lowest
+}
+
+// headOf returns the first waiter of a rank's queue, and its present rank. It moves those whose rank has risen to
+// that rank's queue, so that they block no others.
+func (p *Pool) headOf(queue rank, newestFirst bool) (*waiter, rank) {
+	for waiters := &p.waiters[queue]; waiters.Len() > 0; {
+		head := waiters.Front()
+		if newestFirst {
+			head = waiters.Back()
+		}
+		w := head.Value.(*waiter)
+		present := p.rankOf(w.hold, w.bytes)
+		if present <= queue {
+			return w, present
+		}
+		p.dequeue(w)
+		p.enqueue(w, present)
+	}
+	return nil, 0
+}
+
+func (p *Pool) enqueue(w *waiter, r rank) {
+	w.rank = r
+	w.queued = p.waiters[r].PushBack(w)
+	p.waiting++
+}
+
+func (p *Pool) dequeue(w *waiter) {
+	p.waiters[w.rank].Remove(w.queued)
+	p.waiting--
 	p.waited = time.Now()
 }
 
@@ -282,7 +342,7 @@ func (p *Pool) dequeue(w *list.Element) {
 func (p *Pool) abortStalled() {
 	goal, patience := p.size/2, stallLong
 	switch {
-	case p.waiters.Len() > 0:
+	case p.waiting > 0:
 		goal, patience = 0, stallShort
 	case p.Used() > p.size/4*3:
 		patience = stallShort

@@ -1,0 +1,103 @@
+package listenerbudget
+
+import (
+	"context"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// takeAll takes one slot after another for an owner, as long as that needs no wait.
+func takeAll(p *Pool, o Owner) (holds []*Hold) {
+	for h := p.HoldFor(o, nil); h.TryTake(1); h = p.HoldFor(o, nil) {
+		holds = append(holds, h)
+	}
+	return holds
+}
+
+func TestNoOwnerGetsTheWholePool(t *testing.T) {
+	p := NewPool(128, Exact)
+	require.Len(t, takeAll(p, Owner{"a", "bulk"}), 96)
+	for i := range 100 {
+		takeAll(p, Owner{"a", strconv.Itoa(i)})
+	}
+	require.Equal(t, 120, p.Used())
+	require.Len(t, takeAll(p, Owner{"b", "quiet"}), 8)
+}
+
+func TestLightOwnersPassABacklog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := NewPool(32*mib, InOrder)
+		bulk := Owner{"a", "bulk"}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		// The backlog arrives while its flow has nothing, and the pool is full.
+		all := holding(t, p, 32*mib)
+		for range 100 {
+			taking(ctx, p.HoldFor(bulk, nil), FreeBytes+mib)
+		}
+		quiet := taking(ctx, p.HoldFor(Owner{"a", "quiet"}, nil), FreeBytes+2*mib)
+		all.Release()
+		require.False(t, waits(quiet))
+		require.True(t, p.HoldFor(Owner{"b", "bulk"}, nil).TryTake(4*mib))
+		require.False(t, p.HoldFor(bulk, nil).TryTake(2*FreeBytes))
+	})
+}
+
+func TestHeavyFlowIsServedOnceItIsLight(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := NewPool(16, Exact)
+		heavy := takeAll(p, Owner{"a", "bulk"})
+		older := taking(t.Context(), p.HoldFor(Owner{"a", "bulk"}, nil), 16)
+		newer := taking(t.Context(), p.Hold(nil), 16)
+		for _, h := range heavy {
+			h.Release()
+		}
+		require.False(t, waits(older))
+		require.True(t, waits(newer))
+	})
+}
+
+func TestEveryRequestIsServedAndEverythingComesBack(t *testing.T) {
+	for _, policy := range []Policy{Exact, InOrder, SmallFirst} {
+		bubble.Test(t, func(t *testing.T) {
+			p := NewPool(8*mib, policy)
+			random := rand.New(rand.NewPCG(1, uint64(policy)))
+			var requests sync.WaitGroup
+			for range 300 {
+				h := p.HoldFor(Owner{strconv.Itoa(random.IntN(3)), strconv.Itoa(random.IntN(3))}, nil)
+				bytes := 1 << (10 + random.IntN(15))
+				keeps := time.Duration(random.IntN(50)) * time.Millisecond
+				patient := random.IntN(4) > 0
+				requests.Go(func() {
+					patience := keeps
+					if patient {
+						patience = time.Minute
+					}
+					ctx, cancel := context.WithTimeout(t.Context(), patience)
+					defer cancel()
+					err := h.Take(ctx, bytes)
+					if patient && err != nil || p.Used() > p.Size() {
+						t.Errorf("policy %d: %d bytes are used: %v", policy, p.Used(), err)
+					}
+					time.Sleep(keeps)
+					h.Release()
+				})
+				synctest.Wait()
+				time.Sleep(time.Millisecond)
+			}
+			requests.Wait()
+			require.Zero(t, p.Used())
+			require.Zero(t, p.waiting)
+			require.Empty(t, p.tenants)
+			require.Empty(t, p.flows)
+		})
+	}
+}
