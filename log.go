@@ -129,7 +129,7 @@ func (l *Log) DeleteProducer(ctx context.Context, name string) error {
 
 // Writer opens a writer; Close it when done. Without ProducerID, the writer gets an anonymous
 // producer. A log has a limited number of those (4,096 by default), and one that is never closed
-// counts until it has been idle for 10 minutes. Errors: *LimitError (too many named producers),
+// counts until it has been idle for 10 seconds. Errors: *LimitError (too many named producers),
 // *FencedError (the log is exclusive: see ReleaseExclusive), ErrInvalid (an option), ErrDeleted,
 // ErrUnavailable.
 func (l *Log) Writer(ctx context.Context, opts ...WriterOption) (*Writer, error) {

@@ -143,7 +143,7 @@ func (s *Settings) writeGroup() group {
 		{key: "chains_max", value: count(&w.ChainsMax, 1, 4096), help: "Maximum number of dedicated logs that this node writes at once. A dedicated log (`wpd log create --dedicated`) has its own chain and its own window of fragments in flight. The node refuses any further one."},
 		{key: "chain_idle", value: duration(&w.ChainIdle, time.Second, 365*24*time.Hour), help: "Time without appends after which a dedicated log releases its chain until its next use."},
 		{key: "named_producers_max", value: count(&w.NamedProducersMax, 1, 1<<20), help: "Maximum number of named producers per log. At the limit the log refuses new names. Delete unused ones with wpd log delete-producer, or let them expire with wpd log set --producer-expiry."},
-		{key: "anonymous_producers_max", value: count(&w.AnonymousProducersMax, 1, 1<<20), help: "Maximum number of anonymous producers per log. One counts until its writer closes, or for 10 idle minutes."},
+		{key: "anonymous_producers_max", value: count(&w.AnonymousProducersMax, 1, 1<<20), help: "Maximum number of anonymous producers per log. One counts until its writer closes, or for 10 idle seconds."},
 	}}
 }
 

@@ -3,10 +3,12 @@ package producers
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -39,6 +41,42 @@ func TestFullTableGrowsNoFurther(t *testing.T) {
 	}
 	require.Zero(t, p.Used())
 	require.NoError(t, p.AdmitBytes())
+}
+
+func TestIdleProducersKeepTheirStateButNoPlace(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const most = 4096
+		p := New(fragment.LogState{}, most)
+		var limit *api.LimitError
+		fill := func() (admitted int) {
+			for {
+				b := batchOf(p.NextID(1), 1, 1, 1, "a", 1)
+				if err := p.AdmitBatch(b); err != nil {
+					require.ErrorAs(t, err, &limit)
+					return admitted
+				}
+				p.Remember(b)
+				p.byID[b.Producer()].Time = now()
+				admitted++
+			}
+		}
+		require.Equal(t, most, fill())
+		time.Sleep(9 * time.Second)
+		require.Zero(t, fill())
+		time.Sleep(2 * time.Second)
+		require.Equal(t, most, fill())
+
+		for admitted := most; admitted > 0; admitted = fill() {
+			time.Sleep(11 * time.Second)
+		}
+		require.Contains(t, limit.What, "10 minutes")
+		require.Zero(t, p.Dropped())
+		require.InDelta(t, 0.5, p.Used(), 0.01)
+		require.NoError(t, p.AdmitBytes(), "named producers have the other half")
+
+		time.Sleep(11 * time.Minute)
+		require.Equal(t, most, fill())
+	})
 }
 
 func TestIdleNamed(t *testing.T) {

@@ -19,21 +19,25 @@ import (
 // so the producer must be of this attachment: no other table knows who has it.
 func (p *Table) Close(id fragment.ProducerID, epoch fragment.ProducerEpoch, a fragment.Attachment, durable fragment.LSN) {
 	if len(p.closed) >= p.most {
-		p.expire(now() - idleMax)
+		p.sweep()
 	}
 	s := p.byID[id]
 	if s == nil || s.Name != "" || s.Epoch != epoch || fragment.Attachment(id>>32) != a || infoOf(s).LastLSN >= durable {
 		return
 	}
-	if len(p.closed) < p.most && !slices.Contains(p.closed, id) {
-		p.closed = append(p.closed, id)
+	if slices.Contains(p.closed, id) {
+		return
+	}
+	p.closed = append(p.closed, id)
+	if len(p.closed) > p.most { // the oldest is the first that Reuse must pass over
+		p.closed = p.closed[1:]
 	}
 }
 
 // Reuse returns the producer that was closed last, under a higher epoch, or nil. The
 // caller must not change the result.
 func (p *Table) Reuse() *fragment.ProducerState {
-	if p.inUse() >= p.most {
+	if p.allInUse() {
 		return nil
 	}
 	for i, id := range slices.Backward(p.closed) {

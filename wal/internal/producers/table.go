@@ -15,11 +15,20 @@ import (
 // batch.
 const idleMax = fragment.Micros(10 * time.Minute / time.Microsecond)
 
+// inUseMax is how long after its last batch an anonymous producer counts as in use. Nothing tells a log that a client has
+// crashed or given up, so that client's place must come back by itself. Its state stays for idleMax, to answer retries.
+const inUseMax = fragment.Micros(10 * time.Second / time.Microsecond)
+
+// sweepEvery bounds how often a table at its limit visits all producers.
+const sweepEvery = time.Second
+
 // A log's attach record has its whole table, and must fit into one fragment. So from newBytesMax on the table takes
 // no new producer, and from bytesMax on no producer may have more batches remembered than before.
 const (
 	newBytesMax = 7 << 20
 	bytesMax    = 8 << 20
+	// idleBytesMax leaves room for named producers. From this size on, idle anonymous ones keep their places.
+	idleBytesMax = newBytesMax / 2
 )
 
 // Table is a log's producer table as of its assigned tail. The zero value is an
@@ -30,13 +39,15 @@ type Table struct {
 	dropped fragment.ProducerID   // the highest one forgotten or deleted
 	bytes   int                   // about what the states take when they are stored
 	given   uint64                // ids given out under the present attachment
-	most    int                   // bounds the anonymous ones
+	most    int                   // bounds the anonymous ones that are in use
 	closed  []fragment.ProducerID // anonymous ones that wait for Reuse, oldest first
 	oldest  fragment.Micros       // no named one has an earlier Time
+	idle    int                   // anonymous ones that were neither closed nor in use at swept
+	swept   time.Time
 }
 
 // New returns the table of a log's state, and takes ownership of s.Producers. The
-// table admits up to anonymousMax anonymous producers.
+// table admits up to anonymousMax anonymous producers that are in use.
 func New(s fragment.LogState, anonymousMax int) Table {
 	p := Table{
 		byID:    make(map[fragment.ProducerID]*fragment.ProducerState, len(s.Producers)),
@@ -138,18 +149,42 @@ func (p *Table) IdleNamed(since fragment.Micros) (ids []fragment.ProducerID) {
 	return ids
 }
 
-// expire forgets the anonymous producers that have sent nothing since the given time.
-func (p *Table) expire(since fragment.Micros) {
+// sweep forgets the anonymous producers that have sent nothing for idleMax, and counts the other idle ones.
+func (p *Table) sweep() {
+	if time.Since(p.swept) < sweepEvery {
+		return
+	}
+	p.swept = time.Now()
+	p.idle = 0
+	at := now()
 	for id, s := range p.byID {
-		if s.Name == "" && s.Time < since {
+		switch {
+		case s.Name != "":
+		case s.Time < at-idleMax:
 			p.Delete(id)
+		case s.Time < at-inUseMax:
+			p.idle++
 		}
 	}
 	p.closed = slices.DeleteFunc(p.closed, func(id fragment.ProducerID) bool { return p.byID[id] == nil })
+	for _, id := range p.closed {
+		if p.byID[id].Time < at-inUseMax {
+			p.idle--
+		}
+	}
 }
 
-// inUse counts the anonymous producers that are not closed.
-func (p *Table) inUse() int { return len(p.byID) - len(p.byName) - len(p.closed) }
+// unclosed counts the anonymous producers that are not closed.
+func (p *Table) unclosed() int { return len(p.byID) - len(p.byName) - len(p.closed) }
+
+// allInUse reports whether as many anonymous producers are in use as the table admits.
+func (p *Table) allInUse() bool {
+	if p.unclosed() < p.most {
+		return false
+	}
+	p.sweep()
+	return p.unclosed()-p.idle >= p.most
+}
 
 func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 
@@ -159,11 +194,11 @@ func (p *Table) Admit(id fragment.ProducerID) error {
 	if p.byID[id] != nil {
 		return nil
 	}
-	if p.inUse() >= p.most {
-		p.expire(now() - idleMax)
+	if p.allInUse() {
+		return &api.LimitError{What: "anonymous producers of a log in 10 seconds", Limit: uint64(p.most), Value: uint64(p.most) + 1}
 	}
-	if p.inUse() >= p.most {
-		return &api.LimitError{What: "anonymous producers of a log in 10 minutes", Limit: uint64(p.most), Value: uint64(p.most) + 1}
+	if p.unclosed() >= p.most && p.bytes >= idleBytesMax {
+		return &api.LimitError{What: "anonymous producers of a log in 10 minutes", Limit: uint64(p.unclosed()), Value: uint64(p.unclosed()) + 1}
 	}
 	return p.AdmitBytes()
 }
@@ -187,7 +222,7 @@ func (p *Table) AdmitBatch(b fragment.Batch) error {
 
 func (p *Table) checkBytes(limit int) error {
 	if p.bytes >= limit {
-		p.expire(now() - idleMax)
+		p.sweep()
 	}
 	if p.bytes >= limit {
 		return &api.LimitError{What: "bytes of a log's producers", Limit: uint64(limit), Value: uint64(p.bytes)}

@@ -84,8 +84,8 @@ func TestExpire(t *testing.T) {
 		time.Sleep(6 * time.Minute)
 		p.Put(&fragment.ProducerState{ID: 3, Time: now()})
 		require.NoError(t, p.Admit(3))
-		limit := &api.LimitError{}
-		require.ErrorAs(t, p.Admit(4), &limit)
+		require.NoError(t, p.Admit(4))
+		require.Len(t, p.byID, 3, "an idle one is remembered")
 		time.Sleep(5 * time.Minute)
 		require.NoError(t, p.Admit(4))
 		require.Equal(t, fragment.ProducerID(2), p.dropped)

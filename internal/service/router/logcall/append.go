@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -38,11 +40,15 @@ func Once(ctx context.Context, logs logservice.Logs, r Request) (ack api.Ack, er
 		}
 		meta := fragment.BatchMeta{Producer: o.ID, ProducerEpoch: o.Epoch, Generation: o.Generation, FirstSeq: o.Last + 1, LowestSeq: o.Last + 1}
 		r.Codec = cmp.Or(r.Codec, o.Codec)
-		ack, err = Send(ctx, logs, r, meta, fragment.Limits{EntryBytesMax: int(o.EntryBytesMax)})
-		if o.Closable && !errors.Is(err, api.ErrUncertain) {
-			closing, cancel := context.WithTimeout(ctx, closeTimeout)
-			_ = logs.CloseProducer(closing, r.Log, o.ID, o.Epoch) // if this fails, the producer expires
-			cancel()
+		log := r.Log // giveBack may outlast the call, and must not keep the entries
+		giveBack := func() {
+			if o.Closable {
+				closeProducer(ctx, logs, log, o)
+			}
+		}
+		ack, err = send(ctx, logs, r, meta, fragment.Limits{EntryBytesMax: int(o.EntryBytesMax)}, giveBack)
+		if !errors.Is(err, api.ErrUncertain) {
+			giveBack()
 		}
 		if errors.Is(err, api.ErrUnknownProducer) {
 			return err
@@ -57,10 +63,22 @@ func Once(ctx context.Context, logs logservice.Logs, r Request) (ack api.Ack, er
 	return ack, err
 }
 
+// closeProducer returns a producer, also after its client has gone.
+func closeProducer(ctx context.Context, logs logservice.Logs, log fragment.LogID, o api.Opened) {
+	ctx, cancel := retry.Detach(ctx, closeTimeout)
+	defer cancel()
+	_ = logs.CloseProducer(ctx, log, o.ID, o.Epoch) // if this fails, the producer expires
+}
+
 // Send appends as the given producer, and resends the identical batch until it has an answer.
 // After api.ErrUncertain the entries may be stored, now or later. After any other error except
 // api.ErrStored, this call has stored nothing.
-func Send(ctx context.Context, logs logservice.Logs, r Request, meta fragment.BatchMeta, limits fragment.Limits) (ack api.Ack, err error) {
+func Send(ctx context.Context, logs logservice.Logs, r Request, meta fragment.BatchMeta, limits fragment.Limits) (api.Ack, error) {
+	return send(ctx, logs, r, meta, limits, func() {})
+}
+
+// send is Send. storedLate runs in a goroutine of its own if the batch is acknowledged after ctx has ended.
+func send(ctx context.Context, logs logservice.Logs, r Request, meta fragment.BatchMeta, limits fragment.Limits, storedLate func()) (ack api.Ack, err error) {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
 	meta.Codec = r.Codec
@@ -70,7 +88,7 @@ func Send(ctx context.Context, logs logservice.Logs, r Request, meta fragment.Ba
 		if err != nil {
 			return Final(err)
 		}
-		a, taken, err := attempt(ctx, logs, api.AppendRequest{Log: r.Log, Batch: b, IfTail: over.IfTail(r.IfTail)})
+		a, taken, err := attempt(ctx, logs, api.AppendRequest{Log: r.Log, Batch: b, IfTail: over.IfTail(r.IfTail)}, storedLate)
 		err = over.Explain(err)
 		c := classOf(err)
 		ack, doubt = a, doubt || taken && c&busy == 0 && c&(resend.retry|closed) != 0
@@ -97,19 +115,31 @@ func Send(ctx context.Context, logs logservice.Logs, r Request, meta fragment.Ba
 	return ack, err
 }
 
-func attempt(ctx context.Context, logs logservice.Logs, r api.AppendRequest) (_ api.Ack, taken bool, _ error) {
+func attempt(ctx context.Context, logs logservice.Logs, r api.AppendRequest, storedLate func()) (_ api.Ack, taken bool, _ error) {
 	type answer struct {
 		ack api.Ack
 		err error
 	}
 	done := make(chan answer, 1)
-	if err := logs.Append(ctx, r, func(ack api.Ack, err error) { done <- answer{ack, err} }); err != nil {
+	var decided atomic.Bool // by the answer or by the end of ctx, whichever comes first
+	err := logs.Append(ctx, r, func(ack api.Ack, err error) {
+		if !decided.Swap(true) {
+			done <- answer{ack, err}
+		} else if err == nil {
+			go storedLate()
+		}
+	})
+	if err != nil {
 		return api.Ack{}, false, err
 	}
 	select {
 	case a := <-done:
 		return a.ack, true, a.err
 	case <-ctx.Done():
-		return api.Ack{}, true, fmt.Errorf("%w: %v", api.ErrUncertain, context.Cause(ctx))
 	}
+	if decided.Swap(true) {
+		a := <-done
+		return a.ack, true, a.err
+	}
+	return api.Ack{}, true, fmt.Errorf("%w: %v", api.ErrUncertain, context.Cause(ctx))
 }
