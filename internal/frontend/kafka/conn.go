@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/auth/scram"
@@ -58,6 +59,10 @@ type conn struct {
 	queue   *queue
 	unsent  atomic.Int32 // exchanges that the writer has not finished
 	known   atomic.Bool  // the credentials were accepted
+
+	// withoutAcks says that the last Produce had acks=0. Such a client may close the connection right after it
+	// has sent its batches, and they must still be stored.
+	withoutAcks atomic.Bool
 
 	held       atomic.Int64  // decoded bytes of unanswered requests
 	unbudgeted atomic.Int64  // those that no budget counts
@@ -153,11 +158,15 @@ func (c *conn) report(err error) {
 
 func (c *conn) readAll() error {
 	var last chan struct{} // of the last request, unless the next may overlap with it
+	hangUp := c.newHangUpTimer()
+	defer hangUp.Stop()
 	for {
 		// Reading on during a long request is how the server notices that the client has gone.
+		hangUp.Stop()
 		if err := c.awaitRequest(last); err != nil {
 			return err
 		}
+		hangUp.Reset(hangUpCheckEvery)
 		if last != nil {
 			<-last
 		}
@@ -266,6 +275,9 @@ func (c *conn) read() (_ *exchange, err error) {
 	s.metrics.received.Add(float64(4 + size))
 	// From here on the connection waits for the response when it drains.
 	c.unsent.Add(1)
+	owner := listenerbudget.Owner{Tenant: x.call.Tenant(), Flow: c.peer}
+	x.frame.SetOwner(owner)
+	x.response.SetOwner(owner)
 	if auth.IsOpen(e.action) || denial != nil {
 		x.frame = s.memory.logins.HoldValue()
 		x.decoded = s.memory.logins.HoldValue()

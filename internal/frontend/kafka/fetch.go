@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
 const (
@@ -78,6 +79,7 @@ type fetchPart struct {
 }
 
 func (h *fetchHandler) fetch(ctx context.Context, r *request, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
+	ctx = auth.With(ctx, r.call) // reads from the bucket are shared by token
 	resp := kmsg.NewPtrFetchResponse()
 	session, refused := r.conn.fetches.session(h.sessions, req)
 	if refused != nil {

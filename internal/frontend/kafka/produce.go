@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/largebatch"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
@@ -39,6 +40,8 @@ var (
 
 var errNoAnswer = fmt.Errorf("%w: the batch was not durable within the request's timeout", api.ErrUncertain)
 
+var errOverdue = fmt.Errorf("%w: the node has had no room for a request's batches within its timeout", api.ErrUnavailable)
+
 // produceHandler serves Produce.
 type produceHandler struct {
 	topics       topics.Service
@@ -57,15 +60,18 @@ func (h *produceHandler) apis() []*endpoint {
 
 // production is a Produce request whose batches are with their logs.
 type production struct {
-	r        *request
-	txn      string // the transactional id; empty: none
-	acks     int16
-	deadline time.Time
-	topics   []producedTopic
-	blamed   int // in all outcomes
+	r         *request
+	txn       string // the transactional id; empty: none
+	acks      int16
+	appending context.Context // bounds the waits of its batches, and names their caller
+	timeout   time.Duration
+	deadline  time.Time
+	topics    []producedTopic
+	blamed    int // in all outcomes
 
 	mu   sync.Mutex // also for the outcomes
 	open int        // batches without an outcome, and one more while the request is read
+	busy bool       // a batch was refused for lack of room
 	done chan struct{}
 }
 
@@ -101,14 +107,20 @@ func (h *produceHandler) produce(in *incoming) (answer, error) {
 	if p.acks < -1 || p.acks > 1 {
 		refused = refuse(kerr.InvalidRequiredAcks, "acks is %d; want -1, 0 or 1", p.acks)
 	}
-	timeout := max(time.Duration(in.int32())*time.Millisecond, produceTimeoutMin)
+	p.r.conn.withoutAcks.Store(p.acks == 0)
+	p.appending = p.r.conn.ctx
+	if p.acks == 0 {
+		p.appending = h.closing
+	}
+	p.appending = auth.With(p.appending, p.r.call)
+	p.timeout = max(time.Duration(in.int32())*time.Millisecond, produceTimeoutMin)
 	for n := in.length(4); n > 0 && in.element(); n-- {
 		h.produceTopic(in, p, refused)
 		in.tags()
 	}
 	in.tags()
 	in.skip(in.left)
-	p.deadline = time.Now().Add(timeout)
+	p.deadline = time.Now().Add(p.timeout)
 	p.settle(new(outcome), api.Ack{}, nil)
 	return p.answer, in.err
 }
@@ -127,6 +139,7 @@ func (h *produceHandler) produceTopic(in *incoming, p *production, refused error
 		t, refused = p.writable(out, in.x.version)
 	}
 	if t != nil {
+		in.x.frame.SetOwner(listenerbudget.Owner{Tenant: p.r.call.Tenant(), Flow: t.Name})
 		o = records.OptionsOf(t.Config, o.AsSent)
 		o.InTransaction = p.txn != ""
 		out.appendTime = o.AppendTime
@@ -175,6 +188,9 @@ func (p *production) writable(asked producedTopic, version int16) (t *topics.Top
 // succeed later is never refused here, or the producer's next batch could overtake it.
 func (h *produceHandler) produceBatch(in *incoming, p *production, result *outcome, log fragment.LogID, size int, o records.Options) error {
 	c := in.x.conn
+	if p.isOverdue(in.x.begun) {
+		return errOverdue
+	}
 	if err := p.r.call.PaceFor(c.waiting, size, log); err != nil {
 		return err
 	}
@@ -241,9 +257,16 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 	if d.Transactional {
 		batch.Join = joinWithCodes(h.transactions, kmsg.Produce, p.txn, txn.Producer{ID: d.Producer, Epoch: d.ProducerEpoch}, in.x.version >= implicitProduceSince)
 	}
-	// The batch outlives its connection: with acks=0, a client closes that right after sending.
-	h.topics.Append(h.closing, batch, func(ack api.Ack, err error) { p.settle(result, ack, err) })
+	h.topics.Append(p.appending, batch, func(ack api.Ack, err error) { p.settle(result, ack, err) })
 	return nil
+}
+
+// isOverdue reports whether a request has spent its timeout on a node without room. Each further batch would wait
+// anew, although the client has given up. Its close may not show, because it comes behind the unread bytes.
+func (p *production) isOverdue(begun time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.busy && time.Since(begun) > p.timeout
 }
 
 func producerGivesUp(err error) bool { return !codeOf(kmsg.Produce, err).Retriable }
@@ -264,6 +287,7 @@ func (p *production) settle(o *outcome, ack api.Ack, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	o.ack, o.err = ack, err
+	p.busy = p.busy || errs.Has[*api.BusyError](err)
 	p.open--
 	if p.open == 0 {
 		close(p.done)

@@ -112,6 +112,14 @@ func (c *accepted) Write(b []byte) (int, error) {
 	return c.stream.Write(b)
 }
 
+// SocketOf returns the connection below one from [Listen], and any other connection as it is.
+func SocketOf(c net.Conn) net.Conn {
+	if a, ok := c.(*accepted); ok {
+		return a.Conn
+	}
+	return c
+}
+
 // StateOf returns the TLS state of a connection from [Listen]; nil if it is plain
 // or its handshake is not over.
 func StateOf(c net.Conn) *tls.ConnectionState {

@@ -1,0 +1,29 @@
+package kafka
+
+import (
+	"errors"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/security/certs"
+)
+
+// hangUpCheckEvery is how often a connection whose reader waits looks whether its client has gone.
+const hangUpCheckEvery = time.Second
+
+var errHungUp = errors.New("the client has closed the connection while its request waited")
+
+// newHangUpTimer returns a stopped timer that ends the connection once its client has closed it. The reader runs it
+// while it has a request, because it may then wait for long without reaching the end of the socket's bytes.
+func (c *conn) newHangUpTimer() (timer *time.Timer) {
+	timer = time.AfterFunc(time.Hour, func() {
+		switch {
+		case c.ctx.Err() != nil, c.withoutAcks.Load():
+		case hasHungUp(certs.SocketOf(c.socket)):
+			c.end(errHungUp)
+		default:
+			timer.Reset(hangUpCheckEvery)
+		}
+	})
+	timer.Stop()
+	return timer
+}
