@@ -54,7 +54,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) {
 	config := httpapi.Config{
 		Logs: n.router.Streams(), Ready: n.readyForAPI, TokensRequired: c.tokensRequired(),
 		Requests: n.plan.HTTPRequests, BodyBytes: n.plan.HTTPBodies, ResponseBytes: n.plan.HTTPResponses, FetchBytes: n.plan.HTTPFetches,
-		Console: n.newConsole(), Logger: c.Logger, Withdrawal: n.router.Withdrawal(),
+		SpareConnections: n.plan.HTTPSpare, Console: n.newConsole(), Logger: c.Logger, Withdrawal: n.router.Withdrawal(),
 	}
 	config.Origins, _ = httpapi.ParseOrigins(c.HTTPAPI.CORSOrigins) // validate has looked
 	for _, addr := range []string{c.HTTPListen, c.Cluster.AdvertiseHTTP} {

@@ -123,7 +123,10 @@ func TestHTTPAPILimits(t *testing.T) {
 	for range requests {
 		a.follow("idle")
 	}
-	h, text := a.want(503, "GET", "idle", nil)
+	a.want(204, "POST", "s", strings.NewReader("1"), json...) // followers leave room for other requests
+	a.want(200, "GET", "idle", nil)
+	a.client.CloseIdleConnections()
+	h, text := a.want(503, "GET", "idle?offset=now&live=long-poll", nil)
 	require.Contains(t, text, "http_requests")
 	require.NotEmpty(t, h.Get("Retry-After"))
 	for range 600 { // more than the listener bears

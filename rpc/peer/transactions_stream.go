@@ -59,7 +59,7 @@ func (s *transactionService) TransactStream(stream peerv1.TransactionService_Tra
 			return fmt.Errorf("%w: the stream must begin with an append, or with the stage of one part", api.ErrInvalid)
 		}
 	}
-	entries, release, err := receiver.Receive(ctx, first.GetPiece(), func() (*upload.Piece, error) {
+	entries, release, err := receiver.Receive(ctx, "", first.GetPiece(), func() (*upload.Piece, error) {
 		m, err := stream.Recv()
 		return m.GetPiece(), err
 	})

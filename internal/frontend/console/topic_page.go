@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
@@ -33,12 +31,13 @@ const (
 // recordReader serves the records of a topic's page.
 type recordReader struct {
 	Config
-	scans *semaphore.Weighted // one for each call that reads
+	scans *listenerbudget.Pool // one for each call that reads
 	pages *listenerbudget.Pool
 }
 
 func newRecordReader(c Config) *recordReader {
-	return &recordReader{c, semaphore.NewWeighted(scansAtOnce), listenerbudget.NewPool(pagesBytesMax, listenerbudget.Exact)}
+	scans := listenerbudget.NewPool(scansAtOnce, listenerbudget.Exact).Reserving(1)
+	return &recordReader{c, scans, listenerbudget.NewPool(pagesBytesMax, listenerbudget.Exact)}
 }
 
 type recordsRequest struct {
@@ -71,10 +70,11 @@ func (r *recordReader) read(ctx context.Context, who caller, q recordsRequest) (
 	if q.Incarnation != 0 && q.Incarnation != page.Incarnation {
 		return page, fmt.Errorf("%w: the cluster was recovered meanwhile, and may have given offsets out again; reload the page", api.ErrInvalid)
 	}
-	if err := r.scans.Acquire(ctx, 1); err != nil {
+	scan := r.scans.HoldFor(listenerbudget.Owner{Tenant: who.Tenant(), Flow: q.Topic}, nil)
+	if err := scan.Take(ctx, 1); err != nil {
 		return page, err
 	}
-	defer r.scans.Release(1)
+	defer scan.Release()
 	scanning, cancel := context.WithTimeout(auth.With(ctx, who.Call), scanTimeout)
 	defer cancel()
 	if page.Page, err = browse.Read(scanning, r.Logs, logs, q.Query, scanTime); err != nil {

@@ -342,13 +342,13 @@ func TestTransferQuotaAndMemory(t *testing.T) {
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, time.Since(began), 9*time.Second)
 
-		// The node has memory for four transfers. A fifth ends those that have stalled.
+		// The node has memory for four uploads of a token. A fifth ends those that have stalled.
 		var stalled []sending[valuePart, logv1.AppendValueResponse]
 		for range 4 {
 			stalled = append(stalled, p.beginValue(p.ctx, &valuePart{}))
 		}
 		time.Sleep(2 * time.Second)
-		_, _, err = p.readSnapshot(0, nil)
+		_, err = p.beginValue(p.ctx, &valuePart{}).finish()
 		require.NoError(t, err)
 		ended := 0
 		for _, upload := range stalled {

@@ -22,7 +22,7 @@ var (
 // also after an error.
 func (s *Server) readBody(_ http.ResponseWriter, r *http.Request) (body []byte, release func(), err error) {
 	client := pacerOf(r.Context())
-	hold := s.bodies.Hold(client)
+	hold := holdOf(r.Context(), s.bodies)
 	if err := checkWhole(r); err != nil {
 		return nil, hold.Release, err
 	}
@@ -36,6 +36,12 @@ func (s *Server) readBody(_ http.ResponseWriter, r *http.Request) (body []byte, 
 		most = bodyBytesMax
 	}
 	if err := checkEncoding(r); err != nil {
+		return nil, hold.Release, err
+	}
+	// The quota comes before the memory that all callers share, unless the size is not known.
+	charged := int(max(r.ContentLength, 0))
+	if err := charge(r.Context(), charged); err != nil {
+		discardBody(r)
 		return nil, hold.Release, err
 	}
 	for err == nil {
@@ -52,11 +58,19 @@ func (s *Server) readBody(_ http.ResponseWriter, r *http.Request) (body []byte, 
 	}
 	switch err {
 	case io.EOF:
-		return body, hold.Release, charge(r.Context(), len(body))
+		return body, hold.Release, charge(r.Context(), len(body)-charged)
 	case errAborted:
 		return nil, hold.Release, &api.BusyError{What: err.Error()}
 	}
 	return nil, hold.Release, badRequest("the body is incomplete, and this request stored nothing: %v", err)
+}
+
+// discardBody reads the body of a refused request, because many clients see no response before they have sent theirs.
+func discardBody(r *http.Request) {
+	piece := make([]byte, listenerbudget.FreeBytes)
+	for err := error(nil); err == nil; {
+		_, err = pacerOf(r.Context()).read(r.Body, piece)
+	}
 }
 
 // checkWhole refuses the rest of an interrupted upload, which would be stored as if it were the whole.
@@ -100,7 +114,7 @@ func (s *Server) holdMessages(messages [][]byte) (release func(), err error) {
 
 func charge(ctx context.Context, n int) error {
 	call := auth.From(ctx)
-	if call == nil {
+	if n == 0 || !call.HasQuota() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

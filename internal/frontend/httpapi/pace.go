@@ -29,6 +29,9 @@ type pacer struct {
 	control *http.ResponseController
 	broken  bool // a write was aborted, so nothing may follow it
 
+	slot  *listenerbudget.Hold // among the requests in progress
+	owner listenerbudget.Owner // of the request's memory
+
 	mu      sync.Mutex
 	since   time.Time // zero: no read or write is in progress
 	reading bool
@@ -38,8 +41,8 @@ type pacer struct {
 type pacerKey struct{}
 
 // paced runs a handler with a pacer.
-func paced(next http.Handler, w http.ResponseWriter, r *http.Request) {
-	p := &pacer{ResponseWriter: w, control: http.NewResponseController(w)}
+func paced(next http.Handler, slot *listenerbudget.Hold, w http.ResponseWriter, r *http.Request) {
+	p := &pacer{ResponseWriter: w, control: http.NewResponseController(w), slot: slot}
 	next.ServeHTTP(p, r.WithContext(context.WithValue(r.Context(), pacerKey{}, p)))
 	if !p.broken { // net/http sends the rest now, and the handler may have waited for minutes
 		_ = p.control.SetWriteDeadline(time.Now().Add(stallTimeout))
@@ -56,7 +59,7 @@ func (s *Server) holdResponse(ctx context.Context) *listenerbudget.Hold {
 // limitFetches returns a gate that makes a read wait for memory before a slice is
 // fetched from the bucket. That is held until the next fetch, or until release.
 func (s *Server) limitFetches(ctx context.Context) (_ readmem.Gate, release func()) {
-	hold := s.fetches.Hold(pacerOf(ctx))
+	hold := holdOf(ctx, s.fetches)
 	return func(ctx context.Context, bytes int) error {
 		if hold.Release(); hold.Take(ctx, bytes) != nil {
 			return &api.BusyError{What: "too many reads are waiting for the bucket"}

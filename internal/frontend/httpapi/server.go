@@ -13,8 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/membership/health"
@@ -76,6 +74,9 @@ type Config struct {
 	TokensRequired bool
 	// Requests bounds the requests in progress, event streams included.
 	Requests int
+	// SpareConnections is how many connections the listener keeps beyond Requests. Up to half as many
+	// further requests are served, for the tokens and logs that have few.
+	SpareConnections int
 	// These bound the memory of all requests: their bodies, their responses, and the slices
 	// that they fetch from the bucket.
 	BodyBytes, ResponseBytes, FetchBytes int64
@@ -92,7 +93,7 @@ type Server struct {
 	cfg Config
 	mux *auth.Mux
 
-	requests                   *semaphore.Weighted
+	requests                   *listenerbudget.Pool
 	bodies, responses, fetches *listenerbudget.Pool
 	gaps                       gaps
 
@@ -108,7 +109,7 @@ type Server struct {
 func New(ctx context.Context, mux *auth.Mux, c Config) *Server {
 	c.Withdrawal = cmp.Or(c.Withdrawal, &health.Withdrawal{})
 	s := &Server{
-		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: semaphore.NewWeighted(int64(c.Requests)),
+		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: newRequestSlots(c),
 		bodies:    listenerbudget.NewPool(c.BodyBytes, listenerbudget.SmallFirst),
 		responses: listenerbudget.NewPool(c.ResponseBytes, listenerbudget.SmallFirst),
 		fetches:   listenerbudget.NewPool(c.FetchBytes, listenerbudget.SmallFirst),
@@ -134,7 +135,10 @@ func (s *Server) Wait() {
 // that is not among those honoured is refused.
 func (s *Server) Handle(pattern string, h func(http.ResponseWriter, *http.Request) error, honoured ...Condition) {
 	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		err := checkConditions(r, honoured)
+		err := s.claimSlot(w, r)
+		if err == nil {
+			err = checkConditions(r, honoured)
+		}
 		if err == nil {
 			err = s.cfg.Ready(r.Context())
 		}
@@ -177,6 +181,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else if isEventSource(r) {
 		w = &eventSourceWriter{ResponseWriter: w}
 	}
+	slot := s.requests.Hold(nil)
+	if console {
+		slot.SetOwner(consoleOwner)
+	}
 	switch err := check(w.Header(), r); {
 	case err != nil:
 		s.fail(w, r, err)
@@ -184,15 +192,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		preflight(w)
 	case s.ctx.Err() != nil:
 		s.fail(w, r, errShutdown)
-	case !s.requests.TryAcquire(1):
-		w.Header().Set("Connection", "close")
-		s.fail(w, r, &api.BusyError{What: fmt.Sprintf("this node has %d requests in progress, which is its limit (http_requests, or less to fit its memory and open files)", s.cfg.Requests)})
+	case !slot.TryTake(1):
+		s.fail(w, r, s.refuseAsFull(w))
 	default:
-		defer s.requests.Release(1)
+		defer slot.Release()
 		if console { // it sets its own deadlines
 			next.ServeHTTP(w, r)
 		} else {
-			paced(next, w, r)
+			paced(next, slot, w, r)
 		}
 	}
 }

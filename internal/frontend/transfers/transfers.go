@@ -25,6 +25,9 @@ const (
 	memoryMax = 256 << 20
 	// bufferBytes is about what one transfer holds: a message and a chunk, or a batch and its copy.
 	bufferBytes = 4 << 20
+	// extraBytes comes on top of the buffers' half. With the least memory, one token then has four uploads, and leaves
+	// one transfer to its downloads and one to other tokens.
+	extraBytes = 2 * bufferBytes
 
 	// admitWait bounds the wait for memory. Stalled transfers are ended meanwhile.
 	admitWait = 10 * time.Second
@@ -48,14 +51,14 @@ func New(logs logservice.Router, client *wpd.Client, memoryLimit int64) logservi
 	if memoryLimit > 0 {
 		memory = min(max(memoryLimit/16, memoryMin), memoryMax)
 	}
-	return &service{logs: logs, library: logservice.TransfersOf(client, int(memory/2)), buffers: listenerbudget.NewPool(memory/2, listenerbudget.Exact)}
+	return &service{logs: logs, library: logservice.TransfersOf(client, int(memory/2)), buffers: listenerbudget.NewPool(memory/2+extraBytes, listenerbudget.Exact)}
 }
 
 func (s *service) SaveSnapshot(ctx context.Context, c logservice.Transfer, u logservice.SnapshotUpload) (api.SnapshotInfo, error) {
 	if err := auth.From(ctx).AllowID(ctx, auth.Append, c.Log); err != nil {
 		return api.SnapshotInfo{}, err
 	}
-	hold, err := s.admit(ctx, c, u.Next, bufferBytes)
+	hold, err := s.admit(ctx, c, uploader(ctx), u.Next, bufferBytes)
 	if err != nil {
 		return api.SnapshotInfo{}, err
 	}
@@ -71,7 +74,7 @@ func (s *service) AppendValue(ctx context.Context, c logservice.Transfer, u logs
 		return logservice.Value{}, err
 	}
 	// A value is buffered until it is known to be larger than an entry.
-	hold, err := s.admit(ctx, c, 0, max(bufferBytes, 2*limits.EntryBytesMax))
+	hold, err := s.admit(ctx, c, uploader(ctx), 0, max(bufferBytes, 2*limits.EntryBytesMax))
 	if err != nil {
 		return logservice.Value{}, err
 	}
@@ -82,7 +85,7 @@ func (s *service) AppendValue(ctx context.Context, c logservice.Transfer, u logs
 }
 
 func (s *service) OpenSnapshot(ctx context.Context, c logservice.Transfer, id fragment.LogID) (api.SnapshotInfo, io.ReadCloser, error) {
-	hold, err := s.admit(ctx, c, 0, bufferBytes)
+	hold, err := s.admit(ctx, c, downloader(ctx), 0, bufferBytes)
 	if err != nil {
 		return api.SnapshotInfo{}, nil, err
 	}
@@ -95,7 +98,7 @@ func (s *service) OpenSnapshot(ctx context.Context, c logservice.Transfer, id fr
 }
 
 func (s *service) OpenValue(ctx context.Context, c logservice.Transfer, lsn fragment.LSN) (logservice.Value, io.ReadCloser, error) {
-	hold, err := s.admit(ctx, c, lsn+1, bufferBytes)
+	hold, err := s.admit(ctx, c, downloader(ctx), lsn+1, bufferBytes)
 	if err != nil {
 		return logservice.Value{}, nil, err
 	}
@@ -107,14 +110,28 @@ func (s *service) OpenValue(ctx context.Context, c logservice.Transfer, lsn frag
 	return value, &download{ctx: ctx, data: data, hold: hold}, nil
 }
 
+// uploader returns the owner of an upload. A quota can make that last for any time, and its buffer stays in use
+// meanwhile. So all tokens with a quota share the part of one.
+func uploader(ctx context.Context) listenerbudget.Owner {
+	caller := auth.From(ctx)
+	if caller.HasQuota() {
+		return listenerbudget.Owner{Tenant: "?quota", Flow: caller.Tenant()}
+	}
+	return listenerbudget.Owner{Tenant: caller.Tenant(), Flow: "uploads"}
+}
+
+func downloader(ctx context.Context) listenerbudget.Owner {
+	return listenerbudget.Owner{Tenant: auth.From(ctx).Tenant(), Flow: "downloads"}
+}
+
 // admit takes the memory of a transfer that relies on the entries before next.
-func (s *service) admit(ctx context.Context, c logservice.Transfer, next fragment.LSN, bytes int) (*listenerbudget.Hold, error) {
+func (s *service) admit(ctx context.Context, c logservice.Transfer, owner listenerbudget.Owner, next fragment.LSN, bytes int) (*listenerbudget.Hold, error) {
 	if _, err := logcall.Resolve(ctx, s.logs, logcall.Target{ID: c.Log, Incarnation: c.Incarnation, Next: next}); err != nil {
 		return nil, forClient(err)
 	}
 	waiting, cancel := context.WithTimeoutCause(ctx, admitWait, errFull)
 	defer cancel()
-	hold := s.buffers.Hold(c.Client)
+	hold := s.buffers.HoldFor(owner, c.Client)
 	return hold, hold.Take(waiting, bytes)
 }
 

@@ -84,7 +84,7 @@ var _ logservice.Router = (*Router)(nil)
 func New(c Config) *Router {
 	s := &Router{cfg: c, started: make(chan struct{})}
 	s.serving, s.refuse = context.WithCancelCause(context.Background())
-	s.streams = &Streams{router: s, calls: make(chan struct{}, forwardedCallsMax), waits: make(chan struct{}, forwardedWaitsMax)}
+	s.streams = &Streams{router: s, calls: newForwardedCalls(), waits: make(chan struct{}, forwardedWaitsMax)}
 	s.topics = &Topics{router: s}
 	s.topics.queues.init()
 	s.topics.joining.init()

@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -24,15 +27,26 @@ import (
 // The calls that a node has open at other nodes for the HTTP API. They share those nodes' limit
 // of peer calls with leases and feeds.
 const (
-	forwardedCallsMax = 192
-	forwardedWaitsMax = 128
+	forwardedCallsMax     = 192
+	forwardedWaitsMax     = 128
+	forwardedCallsReserve = 8
 )
+
+// abandonedCallGrace is how long a forwarded call outlasts its client. The other node closes a connection on which
+// 1,000 unanswered calls are cancelled in ten seconds, and clients may leave at any time. With this delay,
+// forwardedCallsMax keeps the number below that.
+const abandonedCallGrace = 5 * time.Second
+
+func newForwardedCalls() *listenerbudget.Pool {
+	return listenerbudget.NewPool(forwardedCallsMax, listenerbudget.Exact).Reserving(forwardedCallsReserve)
+}
 
 // Streams implements httpapi.Logs. It passes each request to the log's writer.
 type Streams struct {
-	router       *Router
-	calls, waits chan struct{}
-	ids          postIDs
+	router *Router
+	calls  *listenerbudget.Pool
+	waits  chan struct{}
+	ids    postIDs
 }
 
 // Read implements httpapi.Logs.
@@ -194,17 +208,16 @@ func (s *Streams) try(ctx, routing context.Context, r streams.Request, first boo
 		}
 	}
 	if r.Wait == 0 {
-		select {
-		case s.calls <- struct{}{}:
-			defer func() { <-s.calls }()
-		case <-routing.Done():
+		call := s.calls.HoldFor(listenerbudget.Owner{Tenant: auth.From(ctx).Tenant(), Flow: strconv.FormatUint(uint64(r.Log), 10)}, nil)
+		if call.Take(routing, 1) != nil {
 			return result, &api.BusyError{What: "too many requests wait for other nodes"}
 		}
+		defer call.Release()
 	}
 	if deadline, ok := ctx.Deadline(); ok && r.Wait == 0 {
-		// The other node closes a connection on which many calls are cancelled, and clients may leave at any time.
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline)
+		longer, cancel := retry.Outlast(ctx, abandonedCallGrace)
+		defer cancel()
+		ctx, cancel = context.WithDeadline(longer, deadline)
 		defer cancel()
 	}
 	// A paused writer would hold the call for long after its takeover.

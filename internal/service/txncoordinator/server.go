@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/contract/txn/upload"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -31,13 +31,13 @@ const appendingBytesMax = 8 << 20
 type Server struct {
 	logv1.UnimplementedTransactionServiceServer
 	s         *Service
-	appending *semaphore.Weighted
+	appending *listenerbudget.Pool
 	uploads   *upload.Receiver
 }
 
 // Server returns the calls of gRPC clients.
 func (s *Service) Server() *Server {
-	return &Server{s: s, appending: semaphore.NewWeighted(appendingBytesMax), uploads: upload.NewReceiver(time.Second)}
+	return &Server{s: s, appending: upload.NewPool(appendingBytesMax), uploads: upload.NewReceiver(time.Second)}
 }
 
 // AppendAtomic implements logv1.TransactionServiceServer.
@@ -60,10 +60,11 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 	if err := allowAgain(ctx, changed, r); err != nil {
 		return nil, err
 	}
-	if !v.appending.TryAcquire(int64(size)) {
+	hold := v.appending.HoldFor(upload.OwnerOf(auth.From(ctx).Tenant(), q), nil)
+	if !hold.TryTake(size) {
 		return nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
 	}
-	defer v.appending.Release(int64(size))
+	defer hold.Release()
 	acks, err := v.appendWhileAllowed(ctx, changed, r)
 	return rpc.AtomicAcksTo(acks), err
 }
@@ -92,7 +93,7 @@ func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomic
 	if err := chargeWhileAllowed(ctx, changed, authorized, size.Bytes()); err != nil {
 		return err
 	}
-	q, release, err := v.uploads.Receive(ctx, first, func() (*upload.Piece, error) {
+	q, release, err := v.uploads.Receive(ctx, auth.From(ctx).Tenant(), first, func() (*upload.Piece, error) {
 		if err := allowAgain(ctx, changed, authorized); err != nil {
 			return nil, err
 		}

@@ -9,10 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/rpc"
@@ -29,6 +29,8 @@ const (
 	memoryMax = 16 << 20
 	// itemMemory is what a decoded entry or header counts besides its content.
 	itemMemory = 64
+	// reserveBytes is what a token's waiting requests leave to the small ones of others.
+	reserveBytes = 512 << 10
 )
 
 // Split returns the messages of a request that has passed txn.CheckAtomic. They share its bytes.
@@ -101,18 +103,32 @@ func Announced(first *Piece) (txn.Size, error) {
 
 // Receiver assembles requests, and bounds their memory. Safe for concurrent use.
 type Receiver struct {
-	memory   *semaphore.Weighted
+	memory   *listenerbudget.Pool
 	patience time.Duration
 }
 
 // NewReceiver returns a Receiver whose requests wait so long for memory.
 func NewReceiver(patience time.Duration) *Receiver {
-	return &Receiver{memory: semaphore.NewWeighted(memoryMax), patience: patience}
+	return &Receiver{memory: NewPool(memoryMax), patience: patience}
 }
 
-// Receive reads a stream to its end. The caller must call release when it no longer needs the request.
+// NewPool returns a pool for the memory of atomic appends.
+func NewPool(bytes int64) *listenerbudget.Pool {
+	return listenerbudget.NewPool(bytes, listenerbudget.Exact).Reserving(reserveBytes)
+}
+
+// OwnerOf returns whose memory a tenant's request takes. Its first log stands for all.
+func OwnerOf(tenant string, q *logv1.AppendAtomicRequest) listenerbudget.Owner {
+	owner := listenerbudget.Owner{Tenant: tenant}
+	if parts := q.GetParts(); len(parts) > 0 {
+		owner.Flow = parts[0].GetLog() + "#" + strconv.FormatUint(parts[0].GetLogId(), 10)
+	}
+	return owner
+}
+
+// Receive reads a tenant's stream to its end. The caller must call release when it no longer needs the request.
 // Errors: those of Announced and of next; *api.BusyError.
-func (r *Receiver) Receive(ctx context.Context, first *Piece, next func() (*Piece, error)) (_ *logv1.AppendAtomicRequest, release func(), _ error) {
+func (r *Receiver) Receive(ctx context.Context, tenant string, first *Piece, next func() (*Piece, error)) (_ *logv1.AppendAtomicRequest, release func(), _ error) {
 	size, err := Announced(first)
 	if err != nil {
 		return nil, nil, err
@@ -123,16 +139,16 @@ func (r *Receiver) Receive(ctx context.Context, first *Piece, next func() (*Piec
 	if err := memlimit.Admit("large atomic append", memory); err != nil {
 		return nil, nil, err
 	}
-	if r.memory.Acquire(ctx, memory) != nil {
+	q := first.GetHead().GetRequest()
+	hold := r.memory.HoldFor(OwnerOf(tenant, q), nil)
+	if hold.Take(ctx, int(memory)) != nil {
 		return nil, nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
 	}
-	release = func() { r.memory.Release(memory) }
-	q := first.GetHead().GetRequest()
 	if err := fill(q.GetParts(), size, next); err != nil {
-		release()
+		hold.Release()
 		return nil, nil, err
 	}
-	return q, release, nil
+	return q, hold.Release, nil
 }
 
 // fill adds the entries of a stream to their parts.

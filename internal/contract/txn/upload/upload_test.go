@@ -19,7 +19,7 @@ import (
 // receive passes copies of the pieces to r, as a connection would.
 func receive(t *testing.T, r *Receiver, pieces []*Piece) (*logv1.AppendAtomicRequest, func(), error) {
 	rest := pieces[1:]
-	return r.Receive(t.Context(), proto.CloneOf(pieces[0]), func() (*Piece, error) {
+	return r.Receive(t.Context(), "", proto.CloneOf(pieces[0]), func() (*Piece, error) {
 		if len(rest) == 0 {
 			return nil, io.EOF
 		}
@@ -70,14 +70,14 @@ func TestMalformedStreamIsRefused(t *testing.T) {
 		require.ErrorIs(t, err, api.ErrInvalid, says)
 		require.ErrorContains(t, err, says)
 	}
-	require.True(t, r.memory.TryAcquire(memoryMax), "refused streams hold no memory")
+	require.True(t, r.memory.Hold(nil).TryTake(memoryMax), "refused streams hold no memory")
 }
 
 func TestMemoryIsBounded(t *testing.T) {
 	r := NewReceiver(time.Minute)
 	largest := &logv1.AtomicHead{Items: txn.AtomicItemsMax, ContentBytes: uint32(txn.AtomicBytesMax - txn.Size{Items: txn.AtomicItemsMax}.Bytes())}
 	var second error
-	_, _, err := r.Receive(t.Context(), &Piece{Head: largest}, func() (*Piece, error) {
+	_, _, err := r.Receive(t.Context(), "", &Piece{Head: largest}, func() (*Piece, error) {
 		r.patience = time.Millisecond
 		_, _, second = receive(t, r, []*Piece{{Head: largest}})
 		return nil, io.ErrUnexpectedEOF
@@ -86,7 +86,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	require.ErrorAs(t, second, new(*api.BusyError))
 
 	largest.ContentBytes++
-	_, _, err = r.Receive(t.Context(), &Piece{Head: largest}, nil)
+	_, _, err = r.Receive(t.Context(), "", &Piece{Head: largest}, nil)
 	require.ErrorAs(t, err, new(*api.LimitError), "it is refused before its entries come")
 }
 
