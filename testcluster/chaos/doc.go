@@ -8,7 +8,8 @@
 //   - TestOutage makes object stores slow or unreachable (outage_*).
 //   - The tests in disk_faults and partitions need root and the flag -machines, as TestOutage does.
 //   - The benchmarks (bench_*) time the appends beside silent and sick nodes, and count what a cluster
-//     without faults does. Each round starts a new cluster, so give them -benchtime Nx.
+//     without faults does. Those named BenchmarkLink put a relay with a rate and a queue in front of
+//     the store. Each round starts a new cluster, so give them -benchtime Nx.
 //
 // The nodes run the binary that "go build ./cmd/wpd" makes, or the one that WPD_TEST_BINARY
 // names. The tests depend on real time, so they need WPD_TEST_FULL=1 or -machines.
