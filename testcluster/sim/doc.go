@@ -10,6 +10,7 @@
 //     live nodes refuse connections, so that they are taken for crashed.
 //   - The store refuses, throttles, hangs, loses responses, and applies requests long after they
 //     were abandoned. Nodes hedge their requests. One seed in three has a cloud's store besides: see cloud.go.
+//   - A node's link to the store crawls, loses large uploads or a share of all requests, or forgets idle connections.
 //   - Disks fill up, clocks jump, and leadership moves to slow nodes.
 //   - A node is starved, its disk hangs, or its store is slow. The leader gives verdicts without a cause.
 //

@@ -73,6 +73,12 @@ func draw(rnd *rand.Rand, nodes int) (all []event) {
 			}
 		}
 	}
+	for storm := range storms {
+		start := time.Duration(storm) * (stormSpan + calmSpan)
+		if e := d.event(start, d.linkFault()); !slices.ContainsFunc(all, e.collides) {
+			all = append(all, e)
+		}
+	}
 	slices.SortFunc(all, func(a, b event) int { return cmp.Compare(a.at, b.at) })
 	return all
 }

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
@@ -80,20 +82,21 @@ type world struct {
 	// losesObjects says that the store loses objects, so that reports of damage have a cause.
 	losesObjects atomic.Bool
 
-	caller    *caller
-	kafka     *kafkaload.Running
-	retention *retention
-	forks     *forks
-	purges    purges
-	consumer  *consumer
-	table     *table
-	relay     *relay
-	copier    *copier
-	bucket    *blobtest.Mem
-	seals     *recoveries.Store
-	cloud     *cloudmodel.Store // nil unless the seed runs on the cloud profile
-	ruined    sync.Map          // by epoch, the node's directory in which a fault has damaged the chain's journal
-	hungDisks sync.Map          // by node's number, a *hangingDisk
+	caller     *caller
+	kafka      *kafkaload.Running
+	retention  *retention
+	forks      *forks
+	purges     purges
+	consumer   *consumer
+	table      *table
+	relay      *relay
+	copier     *copier
+	bucket     *blobtest.Mem
+	seals      *recoveries.Store
+	cloud      *cloudmodel.Store // nil unless the seed runs on the cloud profile
+	ruined     sync.Map          // by epoch, the node's directory in which a fault has damaged the chain's journal
+	hungDisks  sync.Map          // by node's number, a *hangingDisk
+	storeLinks sync.Map          // by node's number, a *storeLink
 
 	closing sync.WaitGroup // of writers
 
@@ -128,7 +131,7 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	nodes := []int{3, 3, 3, 3, 3, 3, 4, 5}[rnd.IntN(8)]
 	w := newWorld(t, seed, result)
-	w.startCluster(nodes, w.configure, w.cloudOptions()...)
+	w.startCluster(nodes, w.configure, append(w.cloudOptions(), testcluster.WithNodeStore(w.addLink))...)
 	w.copier = newCopier(w, 3)
 	defer func() {
 		result.Acked, result.Events = w.ledger.Entries(testcluster.Acknowledged)-result.Space[kafkaload.Produced], w.told()
@@ -247,18 +250,25 @@ func (w *world) configure(i int, c *node.Config) {
 		return write(f)
 	}
 	c.SnapshotEntries = w.seed % 2 * 4
+	c.Registerer = w.newRegistry()
+}
+
+// newRegistry returns a registry whose metrics count finds.
+func (w *world) newRegistry() prometheus.Registerer {
 	metrics := prometheus.NewRegistry()
-	c.Registerer = counters{metrics}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.metrics = append(w.metrics, metrics)
+	return counters{metrics}
 }
 
 // rareCycles reports whether cuts pile up between cycles, so that writers merge them.
 func (w *world) rareCycles() bool { return w.seed/2%4 == 1 && !w.stateless }
 
-// count sums a counter over all lives of all nodes.
-func (w *world) count(name string) (n int) {
+// count sums a counter or a gauge over all lives of all nodes. With values, it takes only the series that have a label
+// with one of them.
+func (w *world) count(name string, values ...string) (n int) {
+	hasValue := func(label *dto.LabelPair) bool { return slices.Contains(values, label.GetValue()) }
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, metrics := range w.metrics {
@@ -267,8 +277,13 @@ func (w *world) count(name string) (n int) {
 			w.Errorf("gather metrics: %v", err)
 		}
 		for _, f := range all {
-			if f.GetName() == name {
-				n += int(f.GetMetric()[0].GetCounter().GetValue())
+			if f.GetName() != name {
+				continue
+			}
+			for _, m := range f.GetMetric() {
+				if len(values) == 0 || slices.ContainsFunc(m.GetLabel(), hasValue) {
+					n += int(m.GetCounter().GetValue() + m.GetGauge().GetValue())
+				}
 			}
 		}
 	}
