@@ -7,6 +7,7 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 )
 
 // Bucket adds retries, limits and known outcomes to an object store; see package blobstore. Its methods may be called
@@ -24,6 +25,9 @@ type Bucket struct {
 	// Stores throttle writes and reads by different rules.
 	writes, reads *limiter
 	hedges        *hedges // nil: none
+
+	link       link.Link
+	wholeSizes *wholeSizes
 }
 
 // New makes a bucket over any store. The bucket owns raw from then on: Close
@@ -41,6 +45,10 @@ func New(raw Raw, opts Options) *Bucket {
 	b.contact = new(contact)
 	b.condition = new(conditionWatch)
 	b.hedges = newHedges(opts.HedgePercent)
+	b.wholeSizes = new(wholeSizes)
+	if !opts.local {
+		b.link = link.Link{Up: m.linkLimit("up"), Down: m.linkLimit("down")}
+	}
 	return b
 }
 
@@ -66,16 +74,18 @@ func NewAt(raw Raw, at Place, opts Options) *Bucket {
 
 // Background returns a view of the bucket for work that no client waits for. It has its own limits of requests in
 // flight, so that a request of b never queues behind a background request. Whenever the store throttles b, those limits
-// drop to one request. The view does not hedge. It shares the store and the metrics with b, and is closed with b.
+// drop to one request. On a full link it gets a sixteenth. The view does not hedge. It shares the store and the metrics with b, and is closed with b.
 func (b *Bucket) Background() *Bucket {
-	if b.writes.background == nil {
-		return b // it is such a view
+	if b.isBackground() {
+		return b
 	}
 	view := *b
 	view.writes, view.reads = b.writes.background, b.reads.background
 	view.hedges = nil
 	return &view
 }
+
+func (b *Bucket) isBackground() bool { return b.writes.background == nil }
 
 // Through returns a view of the bucket that sends each attempt to wrap(b.Raw()). It shares the limits and the metrics
 // with b, and is closed with b.
@@ -109,8 +119,8 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 		return err
 	}
 	var writes keyWrites
-	err := b.bounded(ctx, opDelete, key, func(ctx context.Context) error {
-		return writes.send(func() error { return b.raw.Delete(ctx, key) })
+	err := b.bounded(ctx, opDelete, key, 0, func(ctx context.Context, _ *link.Transfer) (int64, error) {
+		return 0, writes.send(func() error { return b.raw.Delete(ctx, key) })
 	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

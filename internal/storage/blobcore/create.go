@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 )
 
 // Create stores the concatenation of parts under key, if nothing is there.
@@ -86,12 +87,15 @@ var errMayHaveReplaced = errors.New("the store accepted the create, which may ha
 func (b *Bucket) create(ctx context.Context, a *attempts, key string, parts [][]byte) error {
 	var last error
 	var writes keyWrites
+	size := Size(parts)
 	absent := 0 // attempts that the store has refused although it has no such object
 	for {
 		if err := b.condition.failure(); err != nil && a.made > 0 { // another attempt could replace an object
 			return &UnknownError{Key: key, Attempts: a.made, Last: last, Cause: err}
 		}
-		err := a.try(ctx, func(ctx context.Context) error { return b.createOnce(ctx, &writes, key, parts) })
+		err := a.try(ctx, size, func(ctx context.Context, t *link.Transfer) (int64, error) {
+			return size, b.createOnce(ctx, t, &writes, key, parts)
+		})
 		switch {
 		case err == nil:
 			b.created(a, key, parts)
@@ -181,9 +185,9 @@ func (b *Bucket) settle(ctx context.Context, a *attempts, key string, parts [][]
 func (b *Bucket) readExisting(ctx context.Context, create *attempts, key string, offset, length int64) (data []byte, size int64, err error) {
 	a := attempts{b: b, op: opRead}
 	for {
-		err = a.try(ctx, func(ctx context.Context) (err error) {
-			data, size, err = b.readChecked(ctx, key, offset, length)
-			return err
+		err = a.try(ctx, length, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
+			data, size, err = b.readChecked(ctx, t, key, offset, length)
+			return int64(len(data)), err
 		})
 		if err == nil || notSent(err) || !temporary(err) {
 			return data, size, err

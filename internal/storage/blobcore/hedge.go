@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
@@ -23,8 +24,8 @@ func (r reply) definite() bool { return r.err == nil || final(r.err) }
 
 // createOnce is one attempt of a create. Hedged requests carry the same bytes, so it does not matter which is stored:
 // the others find an identical object.
-func (b *Bucket) createOnce(ctx context.Context, writes *keyWrites, key string, parts [][]byte) error {
-	return b.hedged(ctx, opCreate, Size(parts), func(ctx context.Context) reply {
+func (b *Bucket) createOnce(ctx context.Context, t *link.Transfer, writes *keyWrites, key string, parts [][]byte) error {
+	return b.hedged(ctx, t, opCreate, Size(parts), func(ctx context.Context) reply {
 		return reply{err: writes.send(func() error { return b.raw.Create(ctx, key, parts) })}
 	}).err
 }
@@ -34,19 +35,19 @@ func (b *Bucket) createOnce(ctx context.Context, writes *keyWrites, key string, 
 // have ended when hedged returns.
 //
 // The first request runs on the caller's goroutine, so an attempt that is not slow costs only its timers.
-func (b *Bucket) hedged(ctx context.Context, o op, bytes int64, send func(context.Context) reply) reply {
+func (b *Bucket) hedged(ctx context.Context, t *link.Transfer, o op, bytes int64, send func(context.Context) reply) reply {
 	policy := b.hedges.of(o, bytes)
 	if policy == nil {
 		return send(ctx)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	h := &hedgedAttempt{b: b, op: o, policy: policy, send: send, cancel: cancel, pending: 1}
+	h := &hedgedAttempt{b: b, op: o, transfer: t, policy: policy, send: send, cancel: cancel, pending: 1}
 	start := time.Now()
 	slow, stuck := policy.begin()
 	var stops []func()
 	if slow > 0 {
-		stops = append(stops, h.after(slow, func() { h.hedgeSlow(ctx) }))
+		stops = append(stops, h.after(slow, func() { h.hedgeSlow(ctx, slow) }))
 	}
 	stops = append(stops, h.after(stuck, func() { h.hedgeWhileStuck(ctx, stuck) }))
 
@@ -68,12 +69,13 @@ func (b *Bucket) hedged(ctx context.Context, o op, bytes int64, send func(contex
 
 // hedgedAttempt is the state that the requests of one attempt share.
 type hedgedAttempt struct {
-	b       *Bucket
-	op      op
-	policy  *hedgePolicy
-	send    func(context.Context) reply
-	cancel  context.CancelFunc // ends the attempt
-	running sync.WaitGroup     // timers and hedges
+	b        *Bucket
+	op       op
+	transfer *link.Transfer
+	policy   *hedgePolicy
+	send     func(context.Context) reply
+	cancel   context.CancelFunc // ends the attempt
+	running  sync.WaitGroup     // timers and hedges
 
 	mu      sync.Mutex
 	pending int    // requests without a reply
@@ -97,46 +99,67 @@ func (h *hedgedAttempt) after(d time.Duration, f func()) (stop func()) {
 	}
 }
 
+// awaitLink waits while the first request merely queues on the link. delay is the time after which it was to be hedged.
+func (h *hedgedAttempt) awaitLink(ctx context.Context, delay time.Duration) {
+	for ctx.Err() == nil && h.transfer.Queued(delay/2) {
+		_ = retry.Sleep(ctx, delay/4) // the loop checks ctx
+	}
+}
+
 // hedgeSlow sends a hedge, unless the store throttles: more requests would then make it slower.
-func (h *hedgedAttempt) hedgeSlow(ctx context.Context) {
+func (h *hedgedAttempt) hedgeSlow(ctx context.Context, slow time.Duration) {
+	h.awaitLink(ctx, slow)
 	if throttling := h.b.limiter(h.op).on.Load(); throttling {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.hedgeLocked(ctx, hedgeReserve)
+	if !h.stuck {
+		h.hedgeLocked(ctx, hedgeReserve)
+	}
 }
 
 // hedgeWhileStuck sends a hedge at intervals, until the attempt ends. It does so even while the store throttles,
-// because a stuck request may hold the only free slot.
+// because a stuck request may hold the only free slot. The hedge takes a new connection, since the idle ones may be
+// as dead as the first request's.
 func (h *hedgedAttempt) hedgeWhileStuck(ctx context.Context, every time.Duration) {
+	ctx = storecall.WithNewConnection(ctx)
 	for ctx.Err() == nil {
+		h.awaitLink(ctx, every)
 		h.mu.Lock()
 		h.stuck = true
 		if failed := h.result.err != nil; failed {
 			h.cancel()
 		}
-		h.hedgeLocked(ctx, 0)
+		pause := every
+		if !h.hedgeLocked(ctx, 0) {
+			pause /= 4 // another attempt may give its hedge back
+		}
 		h.mu.Unlock()
-		_ = retry.Sleep(ctx, every) // the loop checks ctx
+		_ = retry.Sleep(ctx, pause) // the loop checks ctx
 	}
 }
 
-// hedgeLocked starts another request, if the attempt goes on and that leaves keep in the budget.
-func (h *hedgedAttempt) hedgeLocked(ctx context.Context, keep float64) {
+// hedgeLocked starts another request, if the attempt goes on and that leaves keep in the budget. It reports whether it did.
+func (h *hedgedAttempt) hedgeLocked(ctx context.Context, keep float64) bool {
 	if ctx.Err() != nil || !h.policy.spend(keep) {
-		return
+		return false
 	}
 	h.hedged = true
 	h.pending++
+	stuck := h.stuck
 	h.running.Go(func() {
 		s := h.b.limiter(h.op).force()
 		start := time.Now()
 		r := h.send(storecall.WithoutArrival(ctx))
 		s.release(verdictOf(r.err, false))
 		h.b.metrics.done(h.op, r.err, time.Since(start))
+		if stuck && r.err == nil {
+			h.policy.refund() // it has taken the place of a retry
+		}
 		h.finish(r, "second")
 	})
+	return true
 }
 
 // finish records a request's reply, and ends the attempt unless another request is still worth waiting for.

@@ -106,6 +106,13 @@ func (p *hedgePolicy) spend(keep float64) bool {
 	return true
 }
 
+// refund gives a hedge back to the budget.
+func (p *hedgePolicy) refund() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.saved = min(p.saved+1, hedgeSaved)
+}
+
 // record adds the latency of an attempt that succeeded.
 func (p *hedgePolicy) record(took time.Duration) {
 	p.mu.Lock()

@@ -71,7 +71,7 @@ func (l *limiter) acquire(ctx context.Context) (slot, error) {
 		return l.slot(w.inFlight), nil
 	case <-ctx.Done():
 		l.leave(w)
-		return slot{}, &notSentError{context.Cause(ctx)}
+		return slot{}, &notSentError{"the store takes no more requests at once", context.Cause(ctx)}
 	}
 }
 

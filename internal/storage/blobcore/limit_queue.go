@@ -53,10 +53,13 @@ func (l *limiter) nextLocked() {
 
 // notSentError is returned for a request whose turn did not come before its
 // context ended.
-type notSentError struct{ cause error }
+type notSentError struct {
+	why   string
+	cause error
+}
 
 func (e *notSentError) Error() string {
-	return fmt.Sprintf("nothing was sent, the store takes no more requests at once: %v", e.cause)
+	return fmt.Sprintf("nothing was sent, %s: %v", e.why, e.cause)
 }
 
 func (e *notSentError) Unwrap() error { return e.cause }

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"gocloud.dev/gcerrors"
 
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
 
@@ -37,6 +38,10 @@ type metrics struct {
 	limit      *prometheus.GaugeVec   // by kind
 	waits      *prometheus.CounterVec // by kind
 	waited     *prometheus.CounterVec // by kind
+
+	// By direction:
+	linkBytes, linkRate  *prometheus.GaugeVec
+	linkFull, linkWaited *prometheus.CounterVec
 
 	// attempts are those of this bucket alone. The counters above may be shared with others.
 	attempts map[op]*atomic.Uint64
@@ -67,7 +72,20 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		limit:      s.GaugeVec("in_flight_limit_requests", "Adaptive limit on concurrent requests to the store, by kind (writes, reads, background_writes, background_reads); 0: no limit, because the store has not throttled recently. A low value means that the store throttles or is slow. It changes only while there are requests.", "kind"),
 		waits:      s.CounterVec("limit_waits_total", "Requests that waited for the concurrency limit, by kind. A rise means that the load exceeds what the store accepts.", "kind"),
 		waited:     s.CounterVec("limit_wait_seconds_total", "Time that requests waited for the concurrency limit, by kind.", "kind"),
+
+		linkBytes:  s.GaugeVec("link_limit_bytes", "Adaptive limit on the bytes in flight to (up) or from (down) the store. It follows the delivered rate, and changes only while there are large requests.", "direction"),
+		linkRate:   s.GaugeVec("link_bytes_per_second", "Rate that the link to the store delivered the last time it had large requests, by direction. While the link is full, this is its capacity.", "direction"),
+		linkFull:   s.CounterVec("link_full_seconds_total", "Time during which the link to the store was the limit, by direction: more bytes in flight would only have taken longer. A rate near 1 means that the node needs a faster link, or fewer bulk clients.", "direction"),
+		linkWaited: s.CounterVec("link_wait_seconds_total", "Time that requests waited for the limit on bytes in flight, by direction.", "direction"),
 	}
+}
+
+// linkLimit makes the limit of one direction, which reports to these metrics.
+func (m *metrics) linkLimit(direction string) *link.Limit {
+	return link.NewLimit(link.Metrics{
+		Limit: m.linkBytes.WithLabelValues(direction), Rate: m.linkRate.WithLabelValues(direction),
+		FullSeconds: m.linkFull.WithLabelValues(direction), WaitSeconds: m.linkWaited.WithLabelValues(direction),
+	})
 }
 
 // limiter makes a limiter that reports to these metrics.

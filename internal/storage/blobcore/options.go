@@ -10,9 +10,9 @@ import (
 
 // Options configures a [Bucket]. The zero value is ready to use.
 type Options struct {
-	// RequestTimeout is the deadline of one attempt, and of one step of a listing. Zero means 15 s. After each timeout
-	// the next attempt gets this much more, up to four times the value, so that 8 MiB can get through on a slow link. A
-	// caller's earlier deadline takes precedence.
+	// RequestTimeout is how long one attempt, or one step of a listing, may make no progress. Zero means 15 s. After each
+	// timeout the next attempt gets this much more, up to four times the value, because a driver or a connection's
+	// buffers may hide the progress on a slow link. A caller's earlier deadline takes precedence.
 	RequestTimeout time.Duration
 
 	// RetryFor is how long a read, a delete or a step of a listing is retried while the store throttles, fails with a
@@ -33,7 +33,7 @@ type Options struct {
 	// HedgePercent is the percentage of creates and of reads, 1 to 100, that may be sent again because the first
 	// request is slow. Slow means slower than 95 % of the recent requests of similar size, or 99 to 96 % for the
 	// values 1 to 4. Hedging shortens the rare long waits of a store that is usually fast, and adds at most that share
-	// of requests. Zero means 15, and none for a directory or mem://. A negative value turns it off.
+	// of requests, apart from those that replace a request that hangs. Zero means 15, and none for a directory or mem://. A negative value turns it off.
 	//
 	// The request that loses is cancelled, but a store may still carry it out. So an object that is deleted right
 	// after its creation can come back, as after any retry.

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/race"
 )
 
@@ -128,8 +129,8 @@ func (p *probe) stays(ctx context.Context, key string, first, second []byte) err
 
 // createBounded is a create that is given up as a read is.
 func (p *probe) createBounded(ctx context.Context, key string, body []byte) error {
-	return p.bounded(ctx, opCreate, key, func(ctx context.Context) error {
-		return p.raw.Create(ctx, key, [][]byte{body})
+	return p.bounded(ctx, opCreate, key, 0, func(ctx context.Context, _ *link.Transfer) (int64, error) {
+		return 0, p.raw.Create(ctx, key, [][]byte{body})
 	})
 }
 

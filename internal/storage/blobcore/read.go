@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/internal/base/eof"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
@@ -29,19 +30,32 @@ func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64
 	if offset < 0 || length < 0 {
 		return nil, 0, fmt.Errorf("read %s: negative range: offset %d, length %d", key, offset, length)
 	}
-	err = b.bounded(ctx, opRead, key, func(ctx context.Context) (err error) {
-		data, size, err = b.readChecked(ctx, key, offset, length)
-		return err
+	piece, err := b.awaitPieceBytes(ctx, length)
+	if err != nil {
+		return nil, 0, withKey(opRead, key, err)
+	}
+	if piece > 0 {
+		return b.readPieces(ctx, key, offset, length, piece)
+	}
+	return b.readWhole(ctx, key, offset, length)
+}
+
+// readWhole reads a range in one request, which it retries.
+func (b *Bucket) readWhole(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
+	err = b.bounded(ctx, opRead, key, b.wholeSizes.expect(length), func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
+		data, size, err = b.readChecked(ctx, t, key, offset, length)
+		return int64(len(data)), err
 	})
 	if err != nil {
 		return nil, 0, err
 	}
+	b.wholeSizes.record(length, int64(len(data)))
 	return data, size, nil
 }
 
 // ReadArriving is ReadRange, and calls seen with all data received so far whenever more arrives. The caller can then
 // check it while it is in the CPU's caches. seen runs on the caller's goroutine. A retried request starts over in a new
-// buffer. Some stores never call seen, and a hedged request does not either, so data may be a buffer that seen never got.
+// buffer. Some stores never call seen, nor does a hedged request or a read in pieces, so data may be a buffer that seen never got.
 func (b *Bucket) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) (data []byte, size int64, err error) {
 	return b.ReadRange(storecall.WithArrival(ctx, seen), key, offset, length)
 }
@@ -49,16 +63,16 @@ func (b *Bucket) ReadArriving(ctx context.Context, key string, offset, length in
 // readOnce is one attempt, for reading back.
 func (b *Bucket) readOnce(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
 	a := attempts{b: b, op: opRead}
-	err = a.try(ctx, func(ctx context.Context) (err error) {
-		data, size, err = b.readChecked(ctx, key, offset, length)
-		return err
+	err = a.try(ctx, length, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
+		data, size, err = b.readChecked(ctx, t, key, offset, length)
+		return int64(len(data)), err
 	})
 	return data, size, err
 }
 
 // readChecked is one attempt of a read. It checks that nothing is missing.
-func (b *Bucket) readChecked(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	r := b.hedged(ctx, opRead, length, func(ctx context.Context) reply {
+func (b *Bucket) readChecked(ctx context.Context, t *link.Transfer, key string, offset, length int64) ([]byte, int64, error) {
+	r := b.hedged(ctx, t, opRead, length, func(ctx context.Context) reply {
 		data, size, err := b.raw.ReadRange(ctx, key, offset, length)
 		if err != nil {
 			return reply{err: err}
@@ -115,7 +129,7 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[strin
 func (b *Bucket) listOnce(ctx context.Context, a *attempts, prefix, after string, yield func(string, error) bool) (last string, stopped bool, err error) {
 	a.begin()
 	limit := b.opts.RequestTimeout
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(b.contact.connection(ctx))
 	defer cancel(nil)
 	timer := time.AfterFunc(limit, func() { cancel(&timeoutError{limit}) })
 	defer timer.Stop()

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
 	"github.com/wpd-io/wpd/internal/base/eof"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 )
 
 const (
@@ -37,26 +38,38 @@ type attempts struct {
 	failing  bool      // counted in the metric of failing creates
 }
 
-// try waits for the concurrency limit, makes one attempt under its own deadline, and counts it. A [notSentError] does
-// not count as an attempt.
-func (a *attempts) try(ctx context.Context, do func(ctx context.Context) error) error {
+// attempt sends the requests of one attempt, and returns the bytes that it has delivered if it succeeds.
+type attempt func(context.Context, *link.Transfer) (delivered int64, err error)
+
+// try waits for the concurrency limit and for the link, makes one attempt of about so many bytes under its own
+// timeout, and counts it. A [notSentError] does not count as an attempt.
+func (a *attempts) try(ctx context.Context, bytes int64, do attempt) error {
 	s, err := a.b.limiter(a.op).acquire(ctx)
 	if err != nil {
 		return err
 	}
+	transfer, err := a.b.direction(a.op).Begin(ctx, bytes, a.b.isBackground())
+	if err != nil {
+		s.release(verdictNone)
+		return &notSentError{linkFull, err}
+	}
 	a.begin()
 	limit := a.b.opts.RequestTimeout * time.Duration(1+a.timeouts)
-	tctx, cancel := context.WithTimeoutCause(ctx, limit, &timeoutError{limit})
+	tctx, cancel := withSilenceTimeout(a.b.contact.connection(ctx), limit, transfer)
 	defer cancel()
 	start := time.Now()
-	err = do(tctx)
-	a.b.metrics.done(a.op, err, time.Since(start))
-	a.b.contact.saw(err)
+	delivered, err := do(tctx, transfer)
+	if err != nil {
+		delivered = 0
+	}
+	transfer.End(delivered)
 	late := tctx.Err() != nil && ctx.Err() == nil && err != nil
 	if late {
 		a.timeouts = min(a.timeouts+1, timeoutsMax-1)
 		err = withTimeoutCause(tctx, err)
 	}
+	a.b.metrics.done(a.op, err, time.Since(start))
+	a.b.contact.saw(err)
 	s.release(verdictOf(err, late))
 	return err
 }
@@ -142,7 +155,7 @@ func (a *attempts) wait(ctx context.Context, key string, last error) error {
 }
 
 // bounded retries an idempotent operation until it succeeds, fails definitely, or [attempts.spent] gives it up.
-func (b *Bucket) bounded(ctx context.Context, op op, key string, do func(ctx context.Context) error) (failure error) {
+func (b *Bucket) bounded(ctx context.Context, op op, key string, bytes int64, do attempt) (failure error) {
 	defer func() { failure = eof.Hide(failure) }()
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s %s: %w", op, key, context.Cause(ctx))
@@ -150,7 +163,7 @@ func (b *Bucket) bounded(ctx context.Context, op op, key string, do func(ctx con
 	a := attempts{b: b, op: op}
 	var last error // of the last attempt that was sent
 	for {
-		err := a.try(ctx, do)
+		err := a.try(ctx, bytes, do)
 		switch {
 		case err == nil:
 			return nil

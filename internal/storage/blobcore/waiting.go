@@ -5,6 +5,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 const (
@@ -18,6 +21,7 @@ const (
 type contact struct {
 	answered      atomic.Bool // the store has answered at least once
 	deleteMarkers atomic.Bool // Probe has seen that deletions leave delete markers
+	timedOut      atomic.Bool // a request has timed out, and the idle connections have not been closed since
 
 	mu         sync.Mutex
 	reportedAt time.Time
@@ -25,6 +29,9 @@ type contact struct {
 
 // saw records the result of a request.
 func (c *contact) saw(err error) {
+	if errs.Has[*timeoutError](err) {
+		c.timedOut.Store(true)
+	}
 	if c.answered.Load() {
 		return
 	}
@@ -32,6 +39,14 @@ func (c *contact) saw(err error) {
 	if err == nil || hasAnswer || final(err) || throttled(err) {
 		c.answered.Store(true)
 	}
+}
+
+// connection returns the context for the next request. After a timeout it takes a new connection.
+func (c *contact) connection(ctx context.Context) context.Context {
+	if c.timedOut.Load() && c.timedOut.Swap(false) {
+		return storecall.WithNewConnection(ctx)
+	}
+	return ctx
 }
 
 // mayReport reports whether a long wait may be logged now.

@@ -1,0 +1,242 @@
+package link
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// limitInitial takes 0.6 s on a link of 20 MB/s, and grows to a node's whole buffer in two rounds on a fast one.
+	limitInitial = 12 << 20
+	limitMin     = 384 << 10
+	limitMax     = 4 << 30
+	// pieces is how many transfers of the suitable size fill the limit. It must be well above gain: the unloaded
+	// latency grows with that size, and the limit with the unloaded latency.
+	pieces = 6
+
+	// gain is the target latency as a multiple of the unloaded one. The rate can therefore double in each round.
+	gain = 2
+	// targetInitial holds until a probe has measured the unloaded latency. A link that is not full stays well below
+	// it with transfers of any size, and is never probed.
+	targetInitial = 300 * time.Millisecond
+	// targetMin keeps the limit above what a busy processor or a late timer needs.
+	targetMin = 100 * time.Millisecond
+
+	// A full link is probed again after probeEvery, or after probeEveryTargets times the target if that is longer.
+	probeEvery        = 10 * time.Second
+	probeEveryTargets = 25
+	// roundSamplesMax bounds the latencies that a round keeps.
+	roundSamplesMax = 256
+)
+
+// estimate sets the limit to the delivered rate times a target latency, as TCP's BBR does. On a full link the rate is
+// the link's, so transfers take the target. On any other they take less, and the limit grows.
+//
+// Slow transfers alone do not show a full link, because the store may be slow. So before the limit falls far, a probe
+// lets the link drain and times a transfer that has it alone. The target is a multiple of that unloaded latency.
+// The limit does not fall while it is unused, so a burst after a pause starts at full speed.
+//
+// It is not safe for concurrent use.
+type estimate struct {
+	limit     int64
+	target    time.Duration
+	rate      float64 // bytes a second, in the last round
+	size      int64   // the mean of that round's transfers
+	inFlight  int64
+	transfers int       // in flight
+	changed   time.Time // when inFlight last changed
+
+	round  round
+	last   round  // the one before; zero after a probe
+	probe  *probe // nil unless one runs
+	probes int    // begun so far
+
+	unloaded   time.Duration // as the last probe found it; 0: none has ended
+	probedSize int64         // the size of transfer that unloaded holds for
+	probedAt   time.Time
+
+	fullAt   time.Time     // the end of the last round in which the link was full
+	fullTime time.Duration // of all such rounds
+}
+
+// round is the time in which the link delivers as many bytes as it had in flight.
+type round struct {
+	busy      time.Duration // with anything in flight
+	delivered int64
+	peak      int64 // in flight
+
+	// Of the transfers that are not small:
+	latencies []time.Duration
+	bytes     int64
+	count     int64
+}
+
+// probe measures the unloaded latency. Meanwhile the limit is one piece.
+type probe struct {
+	size     int64 // of the transfers that it is for
+	deadline time.Time
+	first    time.Duration // the latency of its first transfer; 0: that has not ended
+}
+
+// sample is what the estimate remembers of a transfer in flight.
+type sample struct {
+	began    time.Time
+	expected int64
+	probe    *probe // set if it has the link to itself
+}
+
+func newEstimate() estimate { return estimate{limit: limitInitial, target: targetInitial} }
+
+func (e *estimate) piece() int64 {
+	if e.probe != nil {
+		return e.probe.size
+	}
+	return e.limit / pieces
+}
+
+// allowed returns the bytes that may be in flight now.
+func (e *estimate) allowed() int64 {
+	if e.probe != nil {
+		return e.probe.size
+	}
+	return e.limit
+}
+
+func (e *estimate) begin(now time.Time, expected int64) sample {
+	e.advance(now)
+	s := sample{began: now, expected: expected}
+	if e.probe != nil && e.inFlight <= e.probe.size/2+SmallBytes {
+		s.probe = e.probe
+	}
+	e.inFlight += expected
+	e.transfers++
+	e.round.peak = max(e.round.peak, e.inFlight)
+	return s
+}
+
+func (e *estimate) end(now time.Time, s sample, delivered int64) {
+	e.advance(now)
+	e.inFlight -= s.expected
+	e.transfers--
+	took := now.Sub(s.began)
+	if e.probe != nil {
+		if s.probe == e.probe && delivered >= e.probe.size/2 {
+			e.measured(now, took, delivered)
+		}
+		return
+	}
+	r := &e.round
+	r.delivered += delivered
+	r.peak = max(r.peak, delivered) // it may have been larger than expected
+	if delivered > SmallBytes {
+		r.bytes += delivered
+		r.count++
+		if len(r.latencies) < roundSamplesMax {
+			r.latencies = append(r.latencies, took)
+		}
+	}
+	complete := r.delivered >= r.peak || e.transfers == 0
+	beyondTail := r.count >= 2 || took > 3*e.target // one slow transfer may be the store's tail
+	switch {
+	case r.count == 0 && e.transfers == 0: // small transfers say nothing about the rate
+		e.beginRound()
+	case r.count > 0 && complete && beyondTail:
+		e.endRound(now)
+	}
+}
+
+// advance adds the time since the last change, and gives up a probe that finds no transfer to time.
+func (e *estimate) advance(now time.Time) {
+	if e.transfers > 0 {
+		e.round.busy += now.Sub(e.changed)
+	}
+	e.changed = now
+	if e.probe != nil && now.After(e.probe.deadline) {
+		e.probe = nil
+		e.beginRound()
+	}
+}
+
+func (e *estimate) beginRound() {
+	e.round = round{peak: e.inFlight, latencies: e.round.latencies[:0]}
+}
+
+func (e *estimate) endRound(now time.Time) {
+	r := e.round
+	slices.Sort(r.latencies)
+	latency := r.latencies[(len(r.latencies)-1)/2]
+	size := r.bytes / r.count
+	e.rate = rateOf(r.delivered, r.busy)
+	if e.unloaded > 0 { // rounds are short then, and a transfer more or less changes much
+		e.rate = rateOf(r.delivered+e.last.delivered, r.busy+e.last.busy)
+	}
+	e.last = round{busy: r.busy, delivered: r.delivered}
+	e.size = size
+	e.beginRound()
+
+	loaded := r.peak >= min(e.limit, limitInitial)/2
+	slow := loaded && latency > e.target*3/4
+	switch {
+	case !slow:
+		e.limit = max(e.limit, e.fitting())
+	case e.outdated(now, latency, size):
+		e.beginProbe(now, latency)
+	default:
+		e.limit = e.fitting()
+		e.fullAt = now
+		e.fullTime += r.busy
+	}
+}
+
+func rateOf(bytes int64, d time.Duration) float64 {
+	return float64(bytes) / max(d, time.Microsecond).Seconds()
+}
+
+func (e *estimate) beginProbe(now time.Time, latency time.Duration) {
+	size := min(e.size, e.piece())
+	if e.surprising(latency) { // the limit may be far too high, and its pieces too
+		size = min(size, max(int64(e.rate*targetMin.Seconds()), limitMin/pieces))
+	}
+	e.probes++
+	e.probe = &probe{size: size, deadline: now.Add(time.Second + 4*latency)}
+	e.last = round{}
+}
+
+// surprising reports whether the link or the store must have changed for transfers to take so long.
+func (e *estimate) surprising(latency time.Duration) bool { return latency > e.target*3/2 }
+
+// outdated reports whether the unloaded latency must be measured before it can explain transfers of a size and latency.
+func (e *estimate) outdated(now time.Time, latency time.Duration, size int64) bool {
+	old := now.Sub(e.probedAt) > max(probeEvery, probeEveryTargets*e.target)
+	otherSize := size > e.probedSize*3/2 || size < e.probedSize/2
+	return e.unloaded == 0 || old || otherSize || e.surprising(latency)
+}
+
+// measured takes the latency of a transfer that had the link to itself. If the link's rate does not explain most of
+// it, it may be the store's tail, so the shorter of two counts.
+func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
+	p := e.probe
+	took = max(took, 1)
+	switch {
+	case p.first > 0:
+		took = min(took, p.first)
+	case rateOf(size, took) < e.rate/2:
+		p.first = took
+		return
+	}
+	e.unloaded = took
+	e.probedSize = max(size, p.size)
+	e.probedAt = now
+	e.size = size
+	e.target = max(gain*took, targetMin)
+	e.limit = e.fitting()
+	e.probe = nil
+	e.beginRound()
+}
+
+// fitting returns the limit at which transfers take the target, if the rate stays as it is.
+func (e *estimate) fitting() int64 {
+	// Two transfers always fit, or the link would be idle while the store works, and the rate would never rise.
+	least := max(limitMin, e.size*9/4)
+	return max(int64(min(e.rate*e.target.Seconds(), limitMax)), least)
+}

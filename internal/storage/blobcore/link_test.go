@@ -1,0 +1,302 @@
+package blobcore_test
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+const mb = 1_000_000
+
+var filler = make([]byte, 8<<20)
+
+// sink is a store that keeps nothing, and in which every key has 8 MiB.
+type sink struct{ blobcore.Raw }
+
+func (sink) Create(context.Context, string, [][]byte) error { return nil }
+func (sink) Close() error                                   { return nil }
+
+func (sink) ReadRange(_ context.Context, _ string, offset, length int64) ([]byte, int64, error) {
+	return filler[offset:][:min(length, int64(len(filler))-offset)], int64(len(filler)), nil
+}
+
+// linked is a bucket behind a link with a queue of 1.2 s.
+type linked struct {
+	*blobcore.Bucket
+	t    *testing.T
+	link *cloudmodel.Link
+	keys atomic.Int64
+}
+
+func newLinked(t *testing.T, raw blobcore.Raw, profile cloudmodel.Profile, rate int64, seed uint64) *linked {
+	l := &linked{t: t, link: cloudmodel.NewLink(cloudmodel.New(raw, profile, seed), cloudmodel.LinkShape{}, seed)}
+	l.setRate(rate)
+	l.Bucket = blobcore.New(l.link, blobcore.Options{})
+	t.Cleanup(func() { require.NoError(t, l.Close()) })
+	return l
+}
+
+// steadyS3 is the model of S3 without its failures, which a sink cannot settle.
+func steadyS3() cloudmodel.Profile {
+	s3 := cloudmodel.S3()
+	return cloudmodel.Profile{Create: s3.Create, Read: s3.Read, BytesPerSecond: s3.BytesPerSecond}
+}
+
+func (l *linked) setRate(rate int64) {
+	l.link.SetShape(cloudmodel.LinkShape{Up: rate, Down: rate, Queue: 1200 * time.Millisecond})
+}
+
+func (l *linked) create(b *blobcore.Bucket, bytes int64) int64 {
+	require.NoError(l.t, b.Create(l.t.Context(), fmt.Sprint(l.keys.Add(1)), filler[:bytes]))
+	return bytes
+}
+
+// upload creates an object of the size that a chain would choose.
+func (l *linked) upload() int64 {
+	return l.create(l.Bucket, min(blobcore.LinkOf(l).Up.PieceBytes(), int64(len(filler))))
+}
+
+func (l *linked) download() int64 { return l.read(blobcore.ObjectBytesMax) }
+
+func (l *linked) read(bytes int64) int64 {
+	data, _, err := l.ReadRange(l.t.Context(), "key", 0, bytes)
+	require.NoError(l.t, err)
+	return int64(len(data))
+}
+
+// keepBusy repeats a transfer in so many goroutines for a while, and returns the bytes a second.
+func keepBusy(goroutines int, d time.Duration, transfer func() int64) float64 {
+	var bytes atomic.Int64
+	var wg sync.WaitGroup
+	start := time.Now()
+	for range goroutines {
+		wg.Go(func() {
+			for time.Since(start) < d {
+				bytes.Add(transfer())
+			}
+		})
+	}
+	wg.Wait()
+	return float64(bytes.Load()) / time.Since(start).Seconds()
+}
+
+// beside runs a load, and returns the median time of a small transfer meanwhile.
+func beside(load func(), small func()) time.Duration {
+	var done atomic.Bool
+	var took []time.Duration
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for !done.Load() {
+			start := time.Now()
+			small()
+			took = append(took, time.Since(start))
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+	load()
+	done.Store(true)
+	wg.Wait()
+	slices.Sort(took)
+	return took[len(took)/2]
+}
+
+func TestFullLinkKeepsItsQueueShort(t *testing.T) {
+	for _, rate := range []int64{5 * mb, 20 * mb, 50 * mb} {
+		for name, c := range map[string]struct {
+			goroutines int
+			bulk       func(*linked) int64
+			small      func(*linked) int64
+		}{
+			"pieces":  {12, (*linked).upload, func(l *linked) int64 { return l.create(l.Bucket, 1000) }},
+			"batches": {48, func(l *linked) int64 { return l.create(l.Bucket, mb) }, func(l *linked) int64 { return l.create(l.Bucket, 1000) }},
+			"reads":   {3, (*linked).download, func(l *linked) int64 { return l.read(64 << 10) }},
+		} {
+			t.Run(fmt.Sprintf("%s at %d MBps", name, rate/mb), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					l := newLinked(t, sink{}, steadyS3(), rate, 1)
+					c.bulk(l) // a reader begins with one slice
+					var got float64
+					load := func() { got = keepBusy(c.goroutines, 20*time.Second, func() int64 { return c.bulk(l) }) }
+					small := beside(load, func() { c.small(l) })
+					require.Greater(t, got, 0.85*float64(rate))
+					require.Less(t, small, 300*time.Millisecond+time.Duration(mb*time.Second)/time.Duration(rate))
+					directions := blobcore.LinkOf(l)
+					require.Equal(t, name == "reads", directions.Down.State().Full)
+					require.Equal(t, name != "reads", directions.Up.State().Full)
+					time.Sleep(time.Minute)
+					require.False(t, directions.Down.State().Full || directions.Up.State().Full)
+				})
+			})
+		}
+	}
+}
+
+// Each store delivers more if more is in flight, although its transfers are slow.
+func TestSlowStoreIsNoFullLink(t *testing.T) {
+	far := steadyS3()
+	far.Create = cloudmodel.Latency{P50: time.Second, P95: 1200 * time.Millisecond, P99: 1500 * time.Millisecond, P999: 2 * time.Second}
+	narrow := steadyS3()
+	narrow.BytesPerSecond = 10 * mb
+	for name, profile := range map[string]cloudmodel.Profile{"S3": steadyS3(), "far away": far, "slow connections": narrow} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				l := newLinked(t, sink{}, profile, 0, 1)
+				each := profile.Create.P50.Seconds() + float64(len(filler))/float64(profile.BytesPerSecond)
+				unlimited := 12 * float64(len(filler)) / each
+				keepBusy(12, 15*time.Second, l.upload)
+				require.Greater(t, keepBusy(12, 30*time.Second, l.upload), 0.9*unlimited)
+				require.False(t, blobcore.LinkOf(l).Up.State().Full)
+
+				for range 100 {
+					l.create(l.Bucket, 100_000)
+					time.Sleep(time.Minute)
+				}
+				require.GreaterOrEqual(t, blobcore.LinkOf(l).Up.Bytes(), 12*int64(len(filler)), "a burst after a pause starts at full speed")
+			})
+		})
+	}
+}
+
+func TestLimitFollowsTheLink(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := newLinked(t, sink{}, steadyS3(), 0, 1)
+		for _, rate := range []int64{200 * mb, 10 * mb, 100 * mb, 2 * mb, 20 * mb} {
+			l.setRate(rate)
+			keepBusy(12, 20*time.Second, l.upload)
+			var got float64
+			small := beside(func() { got = keepBusy(12, 20*time.Second, l.upload) }, func() { l.create(l.Bucket, 1000) })
+			require.Greater(t, got, 0.85*float64(rate), rate)
+			require.Less(t, small, 400*time.Millisecond, rate)
+		}
+	})
+}
+
+func TestBackgroundYieldsAndKeepsAFloor(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const rate = 20 * mb
+		l := newLinked(t, sink{}, steadyS3(), rate, 1)
+		var background float64
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			background = keepBusy(2, time.Minute, func() int64 { return l.create(l.Background(), 8<<20) })
+		})
+		clients := keepBusy(12, time.Minute, l.upload)
+		wg.Wait()
+		require.Greater(t, clients, 0.8*rate)
+		require.Greater(t, background, 0.04*rate)
+	})
+}
+
+func TestReadsInPiecesGetTheSameBytes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		rnd := rand.New(rand.NewPCG(1, 2))
+		object := make([]byte, 3<<20)
+		for i := range object {
+			object[i] = byte(rnd.Uint32())
+		}
+		mem := blobtest.NewMem()
+		require.NoError(t, mem.Create(t.Context(), "key", [][]byte{object}))
+		profile := steadyS3()
+		profile.Failed = 0.02
+		l := newLinked(t, mem, profile, 2*mb, 1)
+		keepBusy(3, 10*time.Second, l.download)
+
+		const reads = 40
+		before := l.Requests().Read
+		size := int64(len(object))
+		for range reads {
+			offset := []int64{0, rnd.Int64N(size), size - 1, size, size + 1}[rnd.IntN(5)]
+			length := []int64{rnd.Int64N(size), size, blobcore.ObjectBytesMax, math.MaxInt64}[rnd.IntN(4)]
+			data, got, err := l.ReadRange(t.Context(), "key", offset, length)
+			require.NoError(t, err)
+			require.Equal(t, size, got)
+			want := object[min(offset, size):]
+			require.True(t, slices.Equal(want[:min(length, int64(len(want)))], data), "%d bytes at %d", length, offset)
+		}
+		require.Greater(t, l.Requests().Read-before, uint64(3*reads))
+
+		replacement := make([]byte, 1<<20)
+		time.AfterFunc(500*time.Millisecond, func() {
+			require.NoError(t, mem.Delete(t.Context(), "key"))
+			require.NoError(t, mem.Create(t.Context(), "key", [][]byte{replacement}))
+		})
+		data, _, err := l.ReadRange(t.Context(), "key", 0, size)
+		require.NoError(t, err)
+		require.True(t, slices.Equal(replacement, data), "bytes of two objects must not be joined")
+
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		_, _, err = l.ReadRange(ctx, "key", 0, size)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+	})
+}
+
+func TestTransferThatMakesProgressIsNotRepeated(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := newLinked(t, sink{}, cloudmodel.Profile{}, 0, 1)
+		l.link.SetShape(cloudmodel.LinkShape{Up: 50_000, Down: 50_000, Queue: 300 * time.Millisecond})
+		start := time.Now()
+		l.create(l.Bucket, 8<<20)
+		l.download()
+		require.Greater(t, time.Since(start), 5*time.Minute)
+		require.Equal(t, blobcore.Requests{Create: 1, Read: 1}, l.Requests())
+	})
+}
+
+func TestForgottenConnections(t *testing.T) {
+	for name, c := range map[string]struct {
+		requests   int
+		background bool
+		pause      time.Duration
+	}{
+		"one request":     {1, false, 1500 * time.Millisecond},
+		"a whole window":  {12, false, 3 * time.Second},
+		"without a hedge": {1, true, 16 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				l := newLinked(t, blobtest.NewMem(), steadyS3(), 0, 1)
+				b := l.Bucket
+				if c.background {
+					b = l.Background()
+				}
+				l.link.ForgetConnections(40)
+				start := time.Now()
+				keepBusy(c.requests, time.Nanosecond, func() int64 { return l.create(b, 1000) })
+				require.Less(t, time.Since(start), c.pause)
+				require.Equal(t, c.requests, l.link.Counts().Forgotten)
+			})
+		})
+	}
+}
+
+func TestHungTransferDoesNotKeepTheLink(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := newLinked(t, sink{}, steadyS3(), 0, 1)
+		l.link.SetShape(cloudmodel.LinkShape{UploadBytesMax: 6 << 20})
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		wg.Go(func() { require.ErrorIs(t, l.Background().Create(ctx, "hangs", filler), blobcore.ErrUnknown) })
+		time.Sleep(time.Millisecond)
+		start := time.Now()
+		l.create(l.Bucket, 6<<20)
+		require.InDelta(t, 2.2, time.Since(start).Seconds(), 0.3)
+		require.Equal(t, 1, l.link.Counts().Hung)
+		cancel()
+		wg.Wait()
+		require.Zero(t, blobcore.LinkOf(l).Up.State().InFlight)
+	})
+}
