@@ -29,9 +29,10 @@ type filling struct {
 	logs     map[fragment.LogID]*touched
 	waiters  []Waiter
 	reserved int64
-	overhead int // the part of reserved that is not batches
-	extra    int // estimated bytes of everything other than batches
-	latest   int // bytes of the batch that came last
+	backlog  int64 // what it counts in Options.Backlog; always guarded by Writer.mu
+	overhead int   // the part of reserved that is not batches
+	extra    int   // estimated bytes of everything other than batches
+	latest   int   // bytes of the batch that came last
 
 	lastRecord uint64 // number of its last journal record
 

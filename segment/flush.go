@@ -35,7 +35,7 @@ func (w *Writer) flushLocked() {
 			return // finished calls this again, or Wake does
 		}
 		if len(w.closed) == 0 {
-			w.closeLocked(w.open.full(w.opts.FragmentBytes))
+			w.closeLocked(w.open.full(w.pieceBytesLocked()))
 		}
 		f := w.closed[0]
 		if !w.mayUploadLocked(f) {
@@ -63,6 +63,8 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 		return false, 0
 	case f.full(w.opts.FragmentBytes) || f.n <= w.flush:
 		return true, 0
+	case f.full(w.pieceBytesLocked()) && w.paceLocked() <= 0:
+		return true, 0
 	case w.opts.PartialMax > 0 && w.partial >= w.opts.PartialMax:
 		return false, 0
 	}
@@ -71,6 +73,23 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 		wait = w.opts.Budget.Wait(&w.turn)
 	}
 	return wait <= 0, wait
+}
+
+// pieceBytesLocked returns the size at which the link to the store would have a fragment end.
+func (w *Writer) pieceBytesLocked() int {
+	return int(min(w.uploads.PieceBytes(), int64(w.opts.FragmentBytes)))
+}
+
+// paceLocked returns how long the flush interval and the budget keep open a fragment that is below FragmentBytes.
+// They take precedence over the link, except that the uploads of a journal chain must not hold up a full link.
+func (w *Writer) paceLocked() time.Duration {
+	if every := w.opts.FlushInterval; every > 0 {
+		wait := every - time.Since(w.sent)
+		if wait > 0 && (w.journal == nil || !w.uploads.State().Full) {
+			return wait
+		}
+	}
+	return w.opts.Budget.Wait(&w.turn)
 }
 
 // fillTimeLocked returns how long the open fragment may still fill, the budget aside.
@@ -171,6 +190,7 @@ func (w *Writer) checkExisting(key string, f *filling) (err error, known bool) {
 func (w *Writer) finished(f *filling, took time.Duration, err error) {
 	w.mu.Lock()
 	w.inFlight--
+	w.leaveBacklogLocked(f)
 	if w.latency == 0 {
 		w.latency = took
 	}
@@ -252,6 +272,9 @@ func (w *Writer) stopLocked(err error) {
 	w.err = err
 	w.end()
 	w.timer.Stop()
+	for _, f := range w.unsettled { // the next chain must not wait for creates that hang
+		w.leaveBacklogLocked(f)
+	}
 	w.opts.Budget.Cancel(&w.turn)
 	if over := w.opts.Over; over != nil && !errors.Is(err, ErrClosed) && w.ctx.Err() == nil {
 		w.wg.Go(func() { over(err) })

@@ -3,11 +3,13 @@ package segment
 import (
 	"context"
 	"log/slog"
+	"math"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 )
 
@@ -52,6 +54,10 @@ type Options struct {
 	// Room bounds the bytes that are not durable yet, over all writers that share it. It must be large enough for any
 	// batch. If it is nil, this writer gets its own, of (Window + 4) × FragmentBytes and at least 24 MiB.
 	Room *semaphore.Weighted
+	// Backlog admits batches before they get Room, and may be shared likewise. It counts those that are reserved, and
+	// those of closed fragments whose creates have not ended. A limit near what the link carries therefore keeps a
+	// bulk writer's backlog out of the chain, where other logs would wait behind it. nil: no limit.
+	Backlog *fairqueue.Queue
 	// Lease reports whether this writer may start a fragment. While it returns false, new batches wait and creates in
 	// flight continue. When it becomes true again, the owner must call Wake. It must not block or call the Writer. nil
 	// means always true.
@@ -118,6 +124,9 @@ func (o Options) withDefaults(c Chain) Options {
 	o.MergeBytes = int(def(int64(o.MergeBytes), mergeBytesDefault))
 	if o.Room == nil {
 		o.Room = semaphore.NewWeighted(max(int64(c.Window+4)*int64(o.FragmentBytes), 3*fragment.FragmentBytes))
+	}
+	if o.Backlog == nil {
+		o.Backlog = fairqueue.New(math.MaxInt64)
 	}
 	if o.Lease == nil {
 		o.Lease = func() bool { return true }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	bucketlink "github.com/wpd-io/wpd/internal/storage/blobcore/link"
 )
 
 // Writer writes one chain. It is safe for concurrent use, but the caller must submit each log's batches and notes in
@@ -19,6 +21,7 @@ type Writer struct {
 	store   Store
 	opts    Options
 	room    *semaphore.Weighted // bytes that are not durable yet
+	uploads *bucketlink.Limit   // may be nil
 	segment openSegment
 	merging sync.Mutex   // held while cuts are merged
 	senders chan sending // unbuffered; idle senders receive from it
@@ -75,6 +78,7 @@ func Create(ctx context.Context, store Store, c Chain, opts Options) (*Writer, e
 	w := &Writer{
 		chain: c, store: store, opts: opts,
 		room:    opts.Room,
+		uploads: blobcore.LinkOf(store).Up,
 		open:    newFilling(1),
 		senders: make(chan sending),
 	}
@@ -102,52 +106,6 @@ func (w *Writer) Err() error {
 	return w.err
 }
 
-// Reserve waits for buffer space for a batch of n bytes. Every Append needs a Reserve or TryReserve first. If no Append
-// follows, call Unreserve. Errors: the context's; those of Append if the chain ends during the wait.
-func (w *Writer) Reserve(ctx context.Context, n int) error {
-	if w.TryReserve(n) {
-		return nil
-	}
-	n += w.overhead
-	if err := w.acquire(ctx, n); err != nil {
-		return err
-	}
-	w.opts.Metrics.buffered.Add(float64(n))
-	return nil
-}
-
-// TryReserve is Reserve without waiting. It reports whether there was space.
-func (w *Writer) TryReserve(n int) bool {
-	if n += w.overhead; !w.room.TryAcquire(int64(n)) {
-		return false
-	}
-	w.opts.Metrics.buffered.Add(float64(n))
-	return true
-}
-
-// acquire waits for buffer space. It also returns when the chain ends, because an ended chain frees no space while its
-// store hangs.
-func (w *Writer) acquire(ctx context.Context, n int) error {
-	waiting, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(w.live, cancel)()
-	err := w.room.Acquire(waiting, int64(n))
-	if err != nil && ctx.Err() == nil {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		return w.err
-	}
-	return err
-}
-
-// Unreserve gives back what Reserve got.
-func (w *Writer) Unreserve(n int) { w.release(int64(n + w.overhead)) }
-
-func (w *Writer) release(n int64) {
-	w.room.Release(n)
-	w.opts.Metrics.buffered.Sub(float64(n))
-}
-
 // Append takes a stamped batch, for which space was reserved. The writer owns its bytes from now on. It never blocks on
 // the store. ready is roughly how many bytes the client has ready to append, including these; 0 means unknown. It
 // returns the number of the batch's fragment; see After. With a Journal, waiter is settled when the batch is committed.
@@ -173,7 +131,7 @@ func (w *Writer) append(s fragment.LogState, batches []fragment.Batch, bound fra
 	if ready > 0 {
 		w.linger.expect(at, ready)
 	}
-	if w.open.hasOtherAttachment(s.Log, s.Attachment) || !w.open.empty() && w.open.size()+size > w.opts.FragmentBytes {
+	if w.open.hasOtherAttachment(s.Log, s.Attachment) || !w.fitsLocked(size) {
 		w.closeLocked(true)
 	}
 	w.makeSpaceLocked(size)
@@ -194,7 +152,20 @@ func (w *Writer) append(s fragment.LogState, batches []fragment.Batch, bound fra
 		j.waiters = append(j.waiters, commitWaiter{j.last, waiter})
 	}
 	w.flushLocked()
+	w.opts.Backlog.Release(int64(size + w.overhead)) // they count again once their fragment is closed
 	return f.n, nil
+}
+
+// fitsLocked reports whether the open fragment takes a batch of so many bytes.
+func (w *Writer) fitsLocked(size int) bool {
+	total := w.open.size() + size
+	switch {
+	case w.open.empty():
+		return true
+	case total > w.opts.FragmentBytes:
+		return false
+	}
+	return total <= w.pieceBytesLocked() || w.paceLocked() > 0
 }
 
 // Note adds a state without a batch to the next fragment: a log's attach record, which must come before anything else
@@ -271,6 +242,8 @@ func (w *Writer) closeLocked(full bool) {
 		w.partial++
 	}
 	w.opts.Budget.Spend(&w.turn)
+	w.open.backlog = w.open.reserved
+	w.opts.Backlog.Take(w.open.backlog)
 	w.closed, w.inherited = append(w.closed, w.open), w.inherited.next(w.open)
 	w.open = newFilling(w.open.n + 1)
 	w.unsettled[w.open.n] = w.open

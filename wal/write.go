@@ -107,7 +107,7 @@ func (s *Service) offer(ctx context.Context, w *write) error {
 		if err := s.checkDepth(w); err != nil {
 			return err
 		}
-		if err := s.chains.Reserve(ctx, c, w.storedBytes()); err != nil {
+		if err := s.chains.Reserve(ctx, c, l.id, w.storedBytes()); err != nil {
 			if !c.Alive() && ctx.Err() == nil {
 				continue
 			}
@@ -163,7 +163,7 @@ func (s *Service) offerNow(ctx context.Context, id fragment.LogID, w *write) (er
 	if s.checkDepth(w) != nil {
 		return errWouldWait // leave the refusal to Append
 	}
-	if err := s.chains.Reserve(ctx, c, w.storedBytes()); errs.Has[*api.BusyError](err) {
+	if err := s.chains.Reserve(ctx, c, id, w.storedBytes()); errs.Has[*api.BusyError](err) {
 		return err
 	} else if err != nil {
 		return errWouldWait

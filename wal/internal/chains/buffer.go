@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -22,12 +24,18 @@ const (
 
 var errStalled = errors.New("nothing becomes durable")
 
-// Reserve waits for buffer space for a batch of n bytes on a chain, as long as fragments keep becoming durable. Errors:
-// those of segment.Writer.Reserve; *api.BusyError.
-func (s *Set) Reserve(ctx context.Context, c *Chain, n int) error {
+// followLink admits as many bytes to the bucket chains as the link may have in flight.
+func (s *Set) followLink() {
+	s.cfg.Backlog.SetLimit(min(s.uploads.Bytes(), max(s.cfg.BufferBytes, BufferBytesMin)))
+}
+
+// Reserve waits for buffer space for a log's batch of n bytes on a chain, as long as fragments keep becoming durable.
+// Tokens take turns, and so do the logs of a token. Errors: those of segment.Writer.Reserve; *api.BusyError.
+func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) error {
 	if c.Writer.TryReserve(n) {
 		return nil
 	}
+	s.followLink()
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var look *time.Timer
@@ -42,10 +50,10 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, n int) error {
 	})
 	look.Reset(stallMax)
 	defer look.Stop()
-	err := c.Writer.Reserve(waiting, n)
+	err := c.Writer.ReserveFor(waiting, fairqueue.Flow{Tenant: auth.From(ctx).Tenant(), ID: uint64(log)}, n)
 	if err != nil && ctx.Err() == nil && context.Cause(waiting) == errStalled {
 		return &api.BusyError{RetryAfter: storeRetry, What: fmt.Sprintf(
-			"the buffer is full: %d MiB are not durable yet, and the store has accepted nothing for %v; the node's log says why", s.cfg.BufferBytes>>20, stallMax)}
+			"the buffer is full of entries that are not durable yet, and the store has accepted nothing for %v; the node's log says why", stallMax)}
 	}
 	return err
 }

@@ -20,9 +20,9 @@ func TestReserveGivesUpWhenNothingBecomesDurable(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		n := w.start("n1")
 		own := n.newLog("own", dedicated)
-		require.NoError(t, n.Reserve(t.Context(), n.Shared(), chains.BufferBytesMin))
+		require.NoError(t, n.Reserve(t.Context(), n.Shared(), 1, chains.BufferBytesMin))
 		began := time.Now()
-		require.ErrorAs(t, n.Reserve(t.Context(), own.Chain, 1), new(*api.BusyError), "the chains share one buffer")
+		require.ErrorAs(t, n.Reserve(t.Context(), own.Chain, 1, 1), new(*api.BusyError), "the chains share one buffer")
 		require.Equal(t, 5*time.Second, time.Since(began))
 	})
 }
@@ -31,9 +31,9 @@ func TestReserveWaitsWhileFragmentsBecomeDurable(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		n := w.start("n1")
 		x := n.newLog("a", fsm.LogConfig{})
-		require.NoError(t, n.Reserve(t.Context(), x.Chain, chains.BufferBytesMin))
+		require.NoError(t, n.Reserve(t.Context(), x.Chain, 1, chains.BufferBytesMin))
 		reserved := make(outcome, 1)
-		go func() { reserved <- n.Reserve(t.Context(), x.Chain, 1) }()
+		go func() { reserved <- n.Reserve(t.Context(), x.Chain, 1, 1) }()
 		for range 4 {
 			time.Sleep(3 * time.Second)
 			_, err := x.Writer.Note(nil, fragment.LogState{Log: x.log, Attachment: x.attachment, End: 1}) // needs no buffer space

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/membership/health"
@@ -51,7 +52,8 @@ type journals struct {
 	// room is separate from the buffer of bucket chains. Otherwise their waiting batches would stop journal logs during
 	// an outage of the bucket.
 	room     *semaphore.Weighted
-	inUse    func() // reports room to Config.OnJournalBuffer
+	backlog  *fairqueue.Queue // as large as room, since entries are acknowledged before their upload
+	inUse    func()           // reports room to Config.OnJournalBuffer
 	failures members.Failures
 
 	mu       sync.Mutex
@@ -63,6 +65,7 @@ type journals struct {
 func (j *journals) init(c *Config) {
 	bytes := min(max(c.JournalBufferBytes, BufferBytesMin), journalRoomMax)
 	j.room = semaphore.NewWeighted(bytes)
+	j.backlog = fairqueue.New(bytes)
 	j.inUse = sync.OnceFunc(func() {
 		if c.OnJournalBuffer != nil {
 			c.OnJournalBuffer(bytes)
@@ -176,6 +179,7 @@ func (s *Set) withJournal(c *Chain, o segment.Options) segment.Options {
 	}
 	s.journals.inUse()
 	o.FlushInterval, o.Room = s.cfg.UploadInterval, s.journals.room
+	o.Backlog = s.journals.backlog
 	s.meta.View(func(st *fsm.State) {
 		if st.Require(fsm.LevelJournalCount) == nil {
 			o.JournalCopies = len(c.journal.members)

@@ -209,6 +209,7 @@ func (s *Set) segmentOptions(c *Chain) segment.Options {
 		// batch in flight, and gets a buffer of its own.
 		if l, ok := m.Log(c.Log); ok && fsm.IsBase(l.Name) {
 			o.Room = nil
+			o.Backlog = nil
 		}
 	})
 	return o

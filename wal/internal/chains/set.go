@@ -22,8 +22,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -58,6 +61,7 @@ type Set struct {
 	granting  atomic.Int64  // chains that are being opened
 	fragments atomic.Uint64 // number of fragments that have become durable
 	level     atomic.Uint64 // of the cluster, for callers that hold a lock and cannot view the metadata
+	uploads   *link.Limit   // may be nil
 	journals  journals
 	pauser    Pauser
 	failure   chan struct{} // closed when failed is set
@@ -81,8 +85,12 @@ func New(meta *metadata.Client, cfg Config) *Set {
 		sealing: make(map[fragment.Epoch]bool), awaited: make(map[fragment.Epoch]*awaitedSeal),
 	}
 	s.cfg.Room = semaphore.NewWeighted(max(cfg.BufferBytes, BufferBytesMin))
+	s.cfg.Backlog = fairqueue.New(0)
+	s.uploads = blobcore.LinkOf(meta.Store).Up
+	s.followLink()
 	s.cfg.Durable = func(f *fragment.Frozen) {
 		s.fragments.Add(1)
+		s.followLink()
 		cfg.Durable(f)
 	}
 	s.journals.init(&cfg)

@@ -44,6 +44,7 @@ type prefetcher struct {
 	l      *Log
 	sweep  *sweep
 	memory *readmem.Options // of the read
+	flow   uint64           // its requests share the link as one
 	wake   chan struct{}    // signals that the sweep has started to load the first slice of queue
 
 	tailing bool // the reader has reached the end of its log or chain, and has stayed near it
@@ -106,7 +107,7 @@ type fetch struct {
 }
 
 func newPrefetcher(s *Service, l *Log, memory *readmem.Options) *prefetcher {
-	return &prefetcher{s: s, l: l, sweep: s.sweep, memory: memory, wake: make(chan struct{}, 1)}
+	return &prefetcher{s: s, l: l, sweep: s.sweep, memory: memory, flow: s.sweep.link.NewFlow(), wake: make(chan struct{}, 1)}
 }
 
 func (p *prefetcher) close() {

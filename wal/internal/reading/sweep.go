@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
 )
@@ -32,8 +33,9 @@ const (
 type sweep struct {
 	reader   *segment.Reader
 	tasks    *tasks.Group
-	aheadMax int64 // of all readers
-	eachMax  int64 // of one
+	link     *link.Limit // of downloads; may be nil
+	aheadMax int64       // of all readers
+	eachMax  int64       // of one
 
 	cacheBytes int64
 
@@ -42,6 +44,7 @@ type sweep struct {
 	readers map[*prefetcher]struct{} // those that have announced slices
 	ahead   int64                    // bytes of slices that no reader needs yet, in memory or in flight
 	inUse   int64                    // bytes of the other slices
+	loading int64                    // bytes of the requests that have not ended
 
 	blocked []*want // in the order of their arrival; some may be blocked no longer
 	polling bool
@@ -336,6 +339,8 @@ func (sw *sweep) startAhead(w *want) bool {
 func (sw *sweep) prefetch(w *want) bool {
 	o := w.object
 	switch {
+	case sw.loading > 2*sw.link.Bytes()+fragment.FragmentBytes:
+		return false // the link has enough to do, and a request cannot be taken back if its reader leaves
 	case o == nil:
 		return sw.startAhead(w)
 	case o.blocked > 0 || sw.gathering(w.p):
@@ -389,8 +394,9 @@ func (sw *sweep) start(w *want, r request) {
 	at, alone := w.at, w.object == nil
 	exclusive := sw.isPrivate(r)
 	loads[0].exclusive = exclusive
+	sw.loading += r.bytes
 	go func() {
-		ctx := sw.tasks.Context()
+		ctx := link.WithFlow(sw.tasks.Context(), w.p.flow)
 		switch x := reads[0]; {
 		case alone:
 			x.Slice, x.Err = sw.reader.SliceIn(ctx, at.view.View, x.Stay, x.Row)
@@ -401,6 +407,7 @@ func (sw *sweep) start(w *want, r request) {
 		}
 		sw.mu.Lock()
 		defer sw.mu.Unlock()
+		sw.loading -= r.bytes
 		for _, l := range loads {
 			if l.Err != nil && ctx.Err() != nil {
 				l.Err = segment.ErrClosed
