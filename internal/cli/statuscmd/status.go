@@ -62,6 +62,7 @@ type nodeStatus struct {
 	LogsAhead     []logAheadJSON  `json:"logs_ahead,omitempty"`
 	Totals        statusTotals    `json:"since_start"`
 	Rates         nodestats.Rates `json:"now"`
+	FullLink      *fullLink       `json:"full_link,omitempty"`
 	Cost          *requestCost    `json:"cost,omitempty"`
 
 	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
@@ -107,6 +108,7 @@ func NewCommand() *cobra.Command {
 		Long: `Show a node's identity, state, storage locations and current activity. Rates are
 measured over half a second. The cost is that of this node's requests to the bucket for
 a month at that rate, at list prices; wpd du has the whole cluster's, with storage.
+While the node's link to the bucket is the limit, the command says so, with its rate.
 
 The command also lists the objects that the node's scrub found damaged, missing or not
 written by wpd, each with the entries lost with it. It says why the node's last cycle
@@ -165,6 +167,7 @@ func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus
 	}
 	n := statusOf(s, nodestats.Between(first, last))
 	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()), requestbudget.ModeOf(n.Stateless, n.ReadOnly != nil))
+	n.FullLink = fullLinkOf(last)
 	n.GC = readGCProblems(ctx, a, n.Node)
 	return n, nil
 }
@@ -288,6 +291,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	}
 	line("now", "%s entries/s, %s MB/s, %s creates/s%s; %s in flight", output.Count(int64(r.EntriesPerS+0.5)), output.Digits(r.MBPerS), output.Digits(r.CreatesPerS), ack, output.Size(int64(r.InFlight)))
 	line("", "%s of writers, %s of readers, read %s MB/s", output.Plural(int(r.Appenders), "stream"), output.Plural(int(r.Readers), "stream"), output.Digits(r.ReadMBPerS))
+	if s.FullLink != nil {
+		line("link", "%s", s.FullLink.text())
+	}
 	title := "journal"
 	for _, l := range s.Journal.lines(ink) {
 		line(title, "%s", l)

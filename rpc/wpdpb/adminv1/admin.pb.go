@@ -1250,9 +1250,13 @@ type Stats struct {
 	// Most memory that the process ever had resident.
 	RssPeakBytes uint64 `protobuf:"varint,20,opt,name=rss_peak_bytes,json=rssPeakBytes,proto3" json:"rss_peak_bytes,omitempty"`
 	// Requests to the bucket. Not set by nodes that do not count them.
-	Requests      *RequestCounts `protobuf:"bytes,21,opt,name=requests,proto3" json:"requests,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Requests *RequestCounts `protobuf:"bytes,21,opt,name=requests,proto3" json:"requests,omitempty"`
+	// Bytes a second that the link to the bucket carries in each direction,
+	// while it is the limit. 0: it is not.
+	FullUplinkBytesPerSecond   uint64 `protobuf:"varint,22,opt,name=full_uplink_bytes_per_second,json=fullUplinkBytesPerSecond,proto3" json:"full_uplink_bytes_per_second,omitempty"`
+	FullDownlinkBytesPerSecond uint64 `protobuf:"varint,23,opt,name=full_downlink_bytes_per_second,json=fullDownlinkBytesPerSecond,proto3" json:"full_downlink_bytes_per_second,omitempty"`
+	unknownFields              protoimpl.UnknownFields
+	sizeCache                  protoimpl.SizeCache
 }
 
 func (x *Stats) Reset() {
@@ -1430,6 +1434,20 @@ func (x *Stats) GetRequests() *RequestCounts {
 		return x.Requests
 	}
 	return nil
+}
+
+func (x *Stats) GetFullUplinkBytesPerSecond() uint64 {
+	if x != nil {
+		return x.FullUplinkBytesPerSecond
+	}
+	return 0
+}
+
+func (x *Stats) GetFullDownlinkBytesPerSecond() uint64 {
+	if x != nil {
+		return x.FullDownlinkBytesPerSecond
+	}
+	return 0
 }
 
 // RequestCounts are attempts at the bucket, by kind. A listing counts once,
@@ -2349,7 +2367,7 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12(\n" +
 	"\x0fadvertised_addr\x18\xc8\x01 \x01(\tR\x0eadvertisedAddr\x12\x19\n" +
-	"\aproblem\x18\xc9\x01 \x01(\tR\aproblem\"\x86\x06\n" +
+	"\aproblem\x18\xc9\x01 \x01(\tR\aproblem\"\x8a\a\n" +
 	"\x05Stats\x12\x1d\n" +
 	"\n" +
 	"now_micros\x18\x01 \x01(\x03R\tnowMicros\x12)\n" +
@@ -2377,7 +2395,9 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x0eack_p99_micros\x18\x12 \x01(\x04R\fackP99Micros\x12$\n" +
 	"\x0eack_max_micros\x18\x13 \x01(\x04R\fackMaxMicros\x12$\n" +
 	"\x0erss_peak_bytes\x18\x14 \x01(\x04R\frssPeakBytes\x127\n" +
-	"\brequests\x18\x15 \x01(\v2\x1b.wpd.admin.v1.RequestCountsR\brequests\"g\n" +
+	"\brequests\x18\x15 \x01(\v2\x1b.wpd.admin.v1.RequestCountsR\brequests\x12>\n" +
+	"\x1cfull_uplink_bytes_per_second\x18\x16 \x01(\x04R\x18fullUplinkBytesPerSecond\x12B\n" +
+	"\x1efull_downlink_bytes_per_second\x18\x17 \x01(\x04R\x1afullDownlinkBytesPerSecond\"g\n" +
 	"\rRequestCounts\x12\x16\n" +
 	"\x06create\x18\x01 \x01(\x04R\x06create\x12\x12\n" +
 	"\x04read\x18\x02 \x01(\x04R\x04read\x12\x12\n" +

@@ -25,6 +25,8 @@ const (
 	// A full link is probed again after probeEvery, or after probeEveryTargets times the target if that is longer.
 	probeEvery        = 10 * time.Second
 	probeEveryTargets = 25
+	// A link counts as full for so many times the target after a full round. That spans a probe, and a few quick rounds.
+	fullForTargets = 15
 	// roundSamplesMax bounds the latencies that a round keeps.
 	roundSamplesMax = 256
 )
@@ -56,7 +58,7 @@ type estimate struct {
 	probedAt   time.Time
 
 	fullAt   time.Time     // the end of the last round in which the link was full
-	fullTime time.Duration // of all such rounds
+	fullTime time.Duration // between such rounds that were close together
 }
 
 // round is the time in which the link delivers as many bytes as it had in flight.
@@ -183,10 +185,14 @@ func (e *estimate) endRound(now time.Time) {
 		e.beginProbe(now, latency)
 	default:
 		e.limit = e.fitting()
+		if e.full(now) {
+			e.fullTime += now.Sub(e.fullAt)
+		}
 		e.fullAt = now
-		e.fullTime += r.busy
 	}
 }
+
+func (e *estimate) full(now time.Time) bool { return now.Sub(e.fullAt) < fullForTargets*e.target }
 
 func rateOf(bytes int64, d time.Duration) float64 {
 	return float64(bytes) / max(d, time.Microsecond).Seconds()

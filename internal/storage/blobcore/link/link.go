@@ -23,8 +23,6 @@ const (
 	// overdueMin is the least time after which a transfer that is not queued no longer counts against the limit. It
 	// may hang, and must not keep others from the link.
 	overdueMin = 2 * time.Second
-	// fullFor is how long a link counts as full after its last full round.
-	fullFor = 5 * time.Second
 )
 
 // Link has the limits of both directions. They are nil for a store that is on this machine.
@@ -85,6 +83,14 @@ type State struct {
 	Full              bool    // more bytes in flight would only take longer
 }
 
+// FullRate returns the bytes a second of a full link, and 0 for any other.
+func (s State) FullRate() uint64 {
+	if !s.Full {
+		return 0
+	}
+	return uint64(s.Rate)
+}
+
 // State returns the zero value for a nil Limit.
 func (l *Limit) State() State {
 	if l == nil {
@@ -97,7 +103,7 @@ func (l *Limit) State() State {
 	return State{
 		InFlight: e.inFlight, Waiting: waiting, Moved: l.moved.Load(), Rate: e.rate,
 		Measured: e.probes > 0,
-		Full:     !e.fullAt.IsZero() && time.Since(e.fullAt) < fullFor+e.target,
+		Full:     e.full(time.Now()),
 	}
 }
 
