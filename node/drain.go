@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
@@ -65,9 +66,13 @@ func (n *Node) DrainNode(ctx context.Context, name string, progress func(left ui
 }
 
 // checkTakers refuses to drain a node whose logs could go to one that cannot use the bucket. They would stall there.
+// A sick node gets logs only if no well one is left.
 func checkTakers(nodes []*adminv1.Node, drained string) error {
-	for _, x := range nodes {
-		if x.GetNodeId() != drained && x.GetBucketFails() && x.GetSick() == nil && !x.GetDraining() {
+	others := slices.DeleteFunc(slices.Clone(nodes), func(x *adminv1.Node) bool { return x.GetNodeId() == drained || x.GetDraining() })
+	wellLeft := slices.ContainsFunc(others, func(x *adminv1.Node) bool { return x.GetLeaseHeld() && x.GetSick() == nil })
+	for _, x := range others {
+		unjudged := x.GetBucketFails() && x.GetSick() == nil
+		if unjudged || voters.LacksBucket(x) && !wellLeft {
 			return fmt.Errorf("%w: node %s could get the logs of %s, but cannot use the bucket; drain %[3]s once it can",
 				api.ErrUnavailable, x.GetNodeId(), drained)
 		}
@@ -122,8 +127,7 @@ func (n *Node) giveUpVote(ctx context.Context) error {
 // hasMajorityWithout says whether the other nodes go on without a node, counting those that
 // renewed their leases within a time. The only node of a cluster has no others to stop.
 func hasMajorityWithout(nodes []*adminv1.Node, name string, within time.Duration) bool {
-	voters, others := voters.Count(nodes, within, name)
-	return len(nodes) == 1 || others > voters/2
+	return len(nodes) == 1 || voters.MajorityWithout(nodes, within, name)
 }
 
 // drainLogs takes all logs off this node, and keeps new ones away from it.

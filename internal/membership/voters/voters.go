@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -18,9 +19,17 @@ func Votes(n *adminv1.Node) bool { return n.GetRole() == "leader" || n.GetRole()
 // Problem says why a node cannot be counted on; it is empty for a healthy node. A lease
 // outlives its node by seconds, so the node must have renewed it within the given time.
 func Problem(n *adminv1.Node, within time.Duration) string {
-	switch {
-	case n.GetSick() != nil:
+	if n.GetSick() != nil {
 		return "is sick: " + n.GetSick().GetSymptom()
+	}
+	return problemBesideVerdict(n, within)
+}
+
+// LacksBucket reports whether a node is sick because it cannot use the bucket.
+func LacksBucket(n *adminv1.Node) bool { return n.GetSick().GetCause() == health.Bucket.String() }
+
+func problemBesideVerdict(n *adminv1.Node, within time.Duration) string {
+	switch {
 	case n.GetWrongAddress():
 		return "is not reached at " + n.GetGrpcAddr() + ": another node answers there"
 	case !n.GetLeaseHeld():
@@ -46,4 +55,21 @@ func Count(nodes []*adminv1.Node, within time.Duration, except string) (voters, 
 		}
 	}
 	return voters, healthy
+}
+
+// MajorityWithout reports whether Raft keeps its majority when the node named except stops. Unlike Count, it counts on a
+// voter that lacks only the bucket, which Raft does not need.
+func MajorityWithout(nodes []*adminv1.Node, within time.Duration, except string) bool {
+	voters, voting := 0, 0
+	for _, n := range nodes {
+		if !Votes(n) {
+			continue
+		}
+		voters++
+		canVote := n.GetSick() == nil || LacksBucket(n)
+		if n.GetNodeId() != except && canVote && problemBesideVerdict(n, within) == "" {
+			voting++
+		}
+	}
+	return voting > voters/2
 }
