@@ -105,7 +105,7 @@
 //
 // A lease can end early. The leader gives a verdict about a node that a majority of
 // the voters finds silent, or whose process, bucket or disks are far slower than
-// theirs. It has that node's chains sealed, and gives it no work until it has passed
+// other nodes'. It has that node's chains sealed, and gives it no work until it has passed
 // its checks for a while. Followers replace a silent leader in the same way. Verdicts
 // travel with the renewals, so that the next leader knows them. Package
 // internal/membership/health has the limits.

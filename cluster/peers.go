@@ -65,7 +65,7 @@ type Report struct {
 	Unready bool
 	// Suspicion is the cause for which the leader should check it, or 0.
 	Suspicion health.Cause
-	// BucketFails says that the bucket has kept it waiting for so long that this counts as an outage.
+	// BucketFails says that the bucket has answered none of its creates, or reads, for so long that this counts as an outage.
 	BucketFails bool
 }
 

@@ -175,10 +175,13 @@ func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeL
 	return nodes, faults
 }
 
-// preferReadyLocked makes the unready nodes ineligible, unless no other node is eligible. Appends to
-// a log would wait until its node is ready.
+// preferReadyLocked makes the nodes that are unready or cannot use the bucket ineligible, unless no other
+// node is eligible. They look idle, but appends to a log would wait there.
 func (t *leaseTable) preferReadyLocked(nodes []nodeLoad) {
-	ready := func(n nodeLoad) bool { return n.eligible && !t.nodes[n.identity].report.Unready }
+	ready := func(n nodeLoad) bool {
+		report := t.nodes[n.identity].report
+		return n.eligible && !report.Unready && !report.BucketFails
+	}
 	if !slices.ContainsFunc(nodes, ready) {
 		return
 	}

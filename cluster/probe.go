@@ -115,17 +115,26 @@ func (p *prober) ask(ctx context.Context, identity string, r health.ProbeRequest
 // satisfy agrees. It returns nil unless those are a majority of all voters. With early, it
 // returns as soon as it has a majority.
 func (p *prober) poll(ctx context.Context, r health.ProbeRequest, agrees func(health.Finding) bool, early bool) map[string]health.Finding {
+	voters := p.m.group.voters()
+	majority := len(voters)/2 + 1
+	var others []string
+	for _, s := range withoutServer(voters, r.Identity) {
+		others = append(others, string(s.ID))
+	}
+	return p.gather(ctx, others, r, agrees, majority, early)
+}
+
+// gather sends a request to some nodes, and returns the findings that satisfy agrees. It returns nil
+// if those are fewer than needed. With early, it returns as soon as it has enough.
+func (p *prober) gather(ctx context.Context, identities []string, r health.ProbeRequest, agrees func(health.Finding) bool,
+	needed int, early bool,
+) map[string]health.Finding {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	voters := p.m.group.voters()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	found := make(map[string]health.Finding)
-	for _, s := range voters {
-		identity := string(s.ID)
-		if identity == r.Identity {
-			continue
-		}
+	for _, identity := range identities {
 		wg.Go(func() {
 			f, ok := p.ask(ctx, identity, r)
 			mu.Lock()
@@ -133,13 +142,13 @@ func (p *prober) poll(ctx context.Context, r health.ProbeRequest, agrees func(he
 			if ok && agrees(f) {
 				found[identity] = f
 			}
-			if early && len(found) > len(voters)/2 {
+			if early && len(found) >= needed {
 				cancel()
 			}
 		})
 	}
 	wg.Wait()
-	if len(found) <= len(voters)/2 {
+	if len(found) < needed {
 		return nil
 	}
 	return found

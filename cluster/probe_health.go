@@ -1,7 +1,10 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -12,16 +15,25 @@ import (
 )
 
 // A node reports with its renewals when something keeps it waiting. That alone proves nothing: the
-// store may be slow for all, or the node may just be busy. So the leader has the voters and then
-// the suspects make the same small check. A suspect is sick if it fails two such rounds in a row in
-// which a majority of the voters is quick. A cluster without a suspect makes no check.
+// store may be slow for all, or the node may just be busy. So the leader has a few other nodes, the
+// witnesses, and then the suspects make the same check. A suspect is sick if it fails two such rounds
+// in a row in which the witnesses are quick. A cluster without a suspect makes no check.
+
+const (
+	// witnessesNeeded is how many nodes must be quick, unless fewer others run. They need no vote,
+	// because the seal makes a wrong takeover safe.
+	witnessesNeeded = 2
+	// witnessesAsked allows for one that is not. With more, a store that fails at random would too
+	// often leave enough of them quick.
+	witnessesAsked = 3
+)
 
 // healthWatch is the state of watchHealth within one term.
 type healthWatch struct {
 	*prober
 	term   uint64
-	next   time.Time       // no round begins before
-	failed map[string]bool // the suspects that failed the last round
+	next   time.Time               // no round begins before
+	failed map[string]health.Cause // the suspects that failed the last round
 }
 
 // subject is a node that a round checks.
@@ -77,7 +89,7 @@ func (w *healthWatch) review() (subjects []*subject) {
 		return nil
 	})
 	for _, identity := range lifted {
-		m.logger.Warn("a sick node gets logs again, because no other node can take them", "node", identity)
+		m.logger.Warn("a sick node gets logs again, because too few other nodes can take them", "node", identity)
 	}
 	return subjects
 }
@@ -98,8 +110,10 @@ func (w *healthWatch) subjectsLocked() (subjects []*subject) {
 		status := t.nodes[identity]
 		// A node whose state machine hangs cannot even renew its lease.
 		overdue := now-status.answered >= w.limits.Stall
-		if status.report.Suspicion != 0 || overdue {
-			subjects = append(subjects, &subject{node: n, bucket: status.report.Suspicion == health.Bucket})
+		// A node that loses only some requests does not report a delay with every renewal.
+		suspicion := cmp.Or(status.report.Suspicion, w.failed[identity])
+		if suspicion != 0 || overdue {
+			subjects = append(subjects, &subject{node: n, bucket: suspicion == health.Bucket})
 		}
 	}
 	return subjects
@@ -108,17 +122,20 @@ func (w *healthWatch) subjectsLocked() (subjects []*subject) {
 // round checks the subjects, and records the results.
 func (w *healthWatch) round(subjects []*subject) {
 	began := time.Now()
-	var voters []health.Check
+	var witnesses map[string]health.Check
 	bucket := slices.ContainsFunc(subjects, func(s *subject) bool { return s.bucket })
 	if bucket || slices.ContainsFunc(subjects, func(s *subject) bool { return !s.sick }) {
-		voters = w.quickVoters(bucket)
+		witnesses = w.witnesses(subjects, bucket)
 	}
-	if voters == nil {
+	if witnesses == nil {
 		subjects = slices.DeleteFunc(subjects, func(s *subject) bool { return !s.sick })
 	}
+	limit := w.limits.BucketLimit(slices.Collect(maps.Values(witnesses)))
 	var wg sync.WaitGroup
 	for _, s := range subjects {
-		wg.Go(func() { w.check(s, w.limits.BucketLimit(voters)) })
+		if s.check, s.answered = witnesses[s.node.Identity]; !s.answered {
+			wg.Go(func() { w.check(s, limit) })
+		}
 	}
 	wg.Wait()
 
@@ -126,10 +143,10 @@ func (w *healthWatch) round(subjects []*subject) {
 	if began.Sub(w.next) > w.limits.Stall {
 		failedBefore = nil // the rounds are not in a row
 	}
-	w.failed = make(map[string]bool)
+	w.failed = make(map[string]health.Cause)
 	_ = w.m.leaseTable.inTerm(w.term, func() error { // the next leader checks for itself
 		for _, s := range subjects {
-			w.recordLocked(s, failedBefore[s.node.Identity])
+			w.recordLocked(s, failedBefore[s.node.Identity] != 0)
 		}
 		return nil
 	})
@@ -145,27 +162,61 @@ func (w *healthWatch) scheduleAfter(began time.Time) {
 	}
 }
 
-// quickVoters returns the checks of a majority of the voters if they are quick, else nil.
-func (w *healthWatch) quickVoters(bucket bool) (checks []health.Check) {
+// witnesses returns the checks of enough quick nodes by identity, or nil if there are too few.
+func (w *healthWatch) witnesses(subjects []*subject, bucket bool) map[string]health.Check {
 	r := health.ProbeRequest{Check: true}
 	if bucket {
 		r.BucketLimit = w.limits.Bucket
 	}
+	live := w.liveNodes(subjects)
+	needed := max(min(witnessesNeeded, len(live)-1), 1)
 	ctx, cancel := context.WithTimeout(w.m.life, r.BucketLimit+w.limits.Bucket)
 	defer cancel()
-	for _, f := range w.poll(ctx, r, func(f health.Finding) bool { return f.Check.Quick }, true) {
-		checks = append(checks, f.Check)
+	quick := func(f health.Finding) bool { return w.limits.Witnesses(f.Check) }
+	found := w.gather(ctx, live[:min(witnessesAsked, len(live))], r, quick, needed, true)
+	if found == nil {
+		return nil
+	}
+	checks := make(map[string]health.Check, len(found))
+	for identity, f := range found {
+		checks[identity] = f.Check
 	}
 	return checks
+}
+
+// liveNodes returns the identities of the live nodes, the likeliest witnesses first. The order of equal ones varies, so
+// an idle node that does not know of its own fault cannot spoil every round.
+func (w *healthWatch) liveNodes(subjects []*subject) (live []string) {
+	t := w.m.leaseTable
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for identity := range t.nodes {
+		if t.aliveLocked(identity, t.clock.now().mono) {
+			live = append(live, identity)
+		}
+	}
+	doubt := make(map[string]int, len(subjects))
+	for _, s := range subjects {
+		identity := s.node.Identity
+		doubt[identity] = 1
+		if w.failed[identity] != 0 || t.verdicts.Failing(identity) {
+			doubt[identity] = 2
+		}
+	}
+	rand.Shuffle(len(live), func(i, j int) { live[i], live[j] = live[j], live[i] })
+	slices.SortStableFunc(live, func(a, b string) int { return cmp.Compare(doubt[a], doubt[b]) })
+	return live
 }
 
 // check has a subject check itself.
 func (w *healthWatch) check(s *subject, bucketLimit time.Duration) {
 	r := health.ProbeRequest{Check: true}
+	timeout := w.limits.Bucket
 	if s.bucket {
 		r.BucketLimit = bucketLimit
+		timeout += w.limits.BucketLimitMax()
 	}
-	ctx, cancel := context.WithTimeout(w.m.life, r.BucketLimit+w.limits.Bucket)
+	ctx, cancel := context.WithTimeout(w.m.life, timeout)
 	defer cancel()
 	f, answered := w.ask(ctx, s.node.Identity, r)
 	s.check = f.Check
@@ -185,6 +236,7 @@ func (w *healthWatch) recordLocked(s *subject, failedBefore bool) {
 		w.markSickLocked(s.node, cause)
 	case cause != 0 && !s.answered: // the earlier cause may be over
 		w.markSickLocked(s.node, health.Silent)
+	case cause == health.Bucket && !s.check.Quick: // only writes that were stored show that the fault is over
 	case cause != 0:
 		if t.verdicts.Pass(identity, time.Now()) {
 			w.m.logger.Info("a node is well again, and gets logs", "node", identity)
@@ -192,7 +244,7 @@ func (w *healthWatch) recordLocked(s *subject, failedBefore bool) {
 		}
 	case s.check.Fault == 0:
 	case !failedBefore:
-		w.failed[identity] = true
+		w.failed[identity] = s.check.Fault
 	case t.canSpareLocked(identity):
 		w.markSickLocked(s.node, s.check.Fault)
 	}

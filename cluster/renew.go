@@ -210,7 +210,7 @@ func (r *renewer) renewal(sent instant) Renewal {
 	if m.prober != nil {
 		delays := m.prober.sensors.Delays()
 		x.Report.Suspicion = delays.Suspicion(m.prober.limits)
-		x.Report.BucketFails = delays.Bucket >= health.OutageAfter
+		x.Report.BucketFails = delays.BucketStalled >= health.OutageAfter
 	}
 	if skew, ok := m.ClockSkew(); !ok {
 		x.Report.ClockSkew = skew

@@ -33,13 +33,29 @@ func (s *sensors) Delays() (d health.Delays) {
 	return d
 }
 
-// TryBucket implements health.Sensors. A node that is still starting reads its cluster's object.
-func (s *sensors) TryBucket(ctx context.Context) error {
+// Traffic implements health.Sensors.
+func (s *sensors) Traffic() health.Traffic {
 	if node := s.node.Load(); node != nil {
-		return (*node).TryBucket(ctx)
+		return (*node).Traffic()
+	}
+	return health.Traffic{}
+}
+
+// TryWrite implements health.Sensors. A node that is still starting only reads.
+func (s *sensors) TryWrite(ctx context.Context) error {
+	if node := s.node.Load(); node != nil {
+		return (*node).TryWrite(ctx)
 	}
 	_, _, err := s.group.config.Bucket.ReadRange(ctx, fragment.ClusterKey, 0, 1)
 	return err
+}
+
+// TryRead implements health.Sensors.
+func (s *sensors) TryRead(ctx context.Context) error {
+	if node := s.node.Load(); node != nil {
+		return (*node).TryRead(ctx)
+	}
+	return nil
 }
 
 // stalledFor returns the age of the current write of the Raft log or of the current apply,

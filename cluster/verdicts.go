@@ -138,9 +138,8 @@ func (t *leaseTable) canSpareLocked(identity string) bool {
 	return taker && failing <= live/2
 }
 
-// reviewVerdictsLocked forgets outdated verdicts. If no node is left to take logs, it lifts those of
-// the nodes that could, because a slow node is better than none. It prefers nodes that pass their
-// checks, and returns the identities.
+// reviewVerdictsLocked forgets outdated verdicts, and lifts those that the cluster cannot afford. It returns the
+// identities of the latter.
 func (t *leaseTable) reviewVerdictsLocked(nodes map[string]*fsm.Node) (lifted []string) {
 	t.verdicts.Prune(func(identity string, boot uint64) bool {
 		n := nodes[identity]
@@ -150,20 +149,40 @@ func (t *leaseTable) reviewVerdictsLocked(nodes map[string]*fsm.Node) (lifted []
 	if now-t.since < t.ttl/3 {
 		return nil // the well nodes may not have renewed in this term yet
 	}
-	for identity, n := range t.nodes {
-		switch {
-		case !t.aliveLocked(identity, now):
-		case t.takesLocked(identity, n):
-			return nil
-		case now-n.answered < t.ttl/3 && !n.report.Draining && !n.skewed:
-			lifted = append(lifted, identity)
-		}
-	}
-	if passing := slices.DeleteFunc(slices.Clone(lifted), t.verdicts.Failing); len(passing) > 0 {
-		lifted = passing
-	}
+	lifted = t.neededLocked(now)
 	for _, identity := range lifted {
 		t.verdicts.Lift(identity, time.Now())
 	}
 	return lifted
+}
+
+// neededLocked returns the sick nodes that must take logs again. Probations end early while most live nodes are sick.
+// If there are none to end, and no node is left to take logs, a slow node is better than none.
+func (t *leaseTable) neededLocked(now time.Duration) []string {
+	live, sick := 0, 0
+	taker := false
+	var able []string // sick, and otherwise fit for logs
+	for identity, n := range t.nodes {
+		if !t.aliveLocked(identity, now) {
+			continue
+		}
+		live++
+		taker = taker || t.takesLocked(identity, n)
+		if t.wellLocked(identity, now) {
+			continue
+		}
+		sick++
+		if now-n.answered < t.ttl/3 && !n.report.Draining && !n.skewed {
+			able = append(able, identity)
+		}
+	}
+	passing := slices.DeleteFunc(t.verdicts.OnProbation(), func(identity string) bool { return !slices.Contains(able, identity) })
+	switch {
+	case taker:
+		excess := max(sick-live/2, 0)
+		return passing[:min(excess, len(passing))]
+	case len(passing) > 0:
+		return passing
+	}
+	return able
 }

@@ -45,7 +45,11 @@ func (s *fakeSensors) Delays() health.Delays {
 	return s.delays
 }
 
-func (s *fakeSensors) TryBucket(ctx context.Context) error {
+func (s *fakeSensors) Traffic() health.Traffic { return health.Traffic{} }
+
+func (s *fakeSensors) TryRead(context.Context) error { return nil }
+
+func (s *fakeSensors) TryWrite(ctx context.Context) error {
 	s.mu.Lock()
 	s.tries++
 	s.mu.Unlock()
@@ -304,14 +308,15 @@ func TestHungDataDisk(t *testing.T) {
 	}
 }
 
-func TestNothingMovesIfMostAreSlow(t *testing.T) {
+func TestAtMostHalfBecomeSick(t *testing.T) {
 	for name, c := range map[string]struct {
 		size int
 		slow []int
 		sick int
 	}{
 		"all":                  {size: 3, slow: []int{0, 1, 2}},
-		"most voters":          {size: 5, slow: []int{1, 2}},
+		"most nodes":           {size: 3, slow: []int{1, 2}},
+		"most voters":          {size: 5, slow: []int{1, 2}, sick: 2},
 		"most nodes, no voter": {size: 7, slow: []int{3, 4, 5, 6}, sick: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -358,7 +363,7 @@ func TestSickNodeIsBetterThanNone(t *testing.T) {
 	})
 }
 
-func TestStartingNodeGetsLogsLast(t *testing.T) {
+func TestUnreadyNodeGetsLogsLast(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newLapseWorld(t, "n1", "n2")
 		renew := func(identity string, r Report) {
@@ -375,5 +380,11 @@ func TestStartingNodeGetsLogsLast(t *testing.T) {
 		require.Equal(t, "n1", place("a"))
 		renew("n1", Report{Logs: 100, Draining: true})
 		require.Equal(t, "n2", place("b"))
+
+		renew("n1", Report{Logs: 100})
+		renew("n2", Report{BucketFails: true})
+		require.Equal(t, "n1", place("c"))
+		renew("n1", Report{Logs: 100, BucketFails: true})
+		require.Equal(t, "n2", place("d"))
 	})
 }

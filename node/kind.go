@@ -112,7 +112,8 @@ func (k raftKind) prepareLogs(logs *wal.Config) (err error) {
 		return err
 	}
 	if n.peers != nil {
-		watched := n.sensors.attach(n.member, n.store, &n.outages, logs.Journals.Store)
+		watched := n.sensors.attach(n.member, n.store, &n.outages, logs.Journals.Store, n.cfg.Logger)
+		n.closers = append(n.closers, n.sensors.close)
 		logs.Store = withdrawingBucket{watched, n.router.Withdrawal()}
 	}
 	return nil

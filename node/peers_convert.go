@@ -61,6 +61,7 @@ func renewedTo(r cluster.Renewed) *peerv1.RenewResponse {
 	for _, x := range r.Sick {
 		a.Sick = append(a.Sick, &peerv1.SickNode{
 			Identity: x.Identity, Boot: x.Boot, Cause: uint32(x.Cause), SinceMicros: x.Since.UnixMicro(), Relapses: x.Relapses,
+			Probation: x.Probation,
 		})
 	}
 	return a
@@ -76,7 +77,7 @@ func renewedFrom(a *peerv1.RenewResponse) cluster.Renewed {
 		r.Nodes = append(r.Nodes, cluster.NodeAge{Identity: n.GetIdentity(), Age: micros(age), Takes: n.GetTakes()})
 	}
 	for _, x := range a.GetSick() {
-		verdict := health.Verdict{Cause: health.Cause(x.GetCause()), Since: time.UnixMicro(x.GetSinceMicros())}
+		verdict := health.Verdict{Cause: health.Cause(x.GetCause()), Since: time.UnixMicro(x.GetSinceMicros()), Probation: x.GetProbation()}
 		r.Sick = append(r.Sick, health.Sick{Verdict: verdict, Identity: x.GetIdentity(), Boot: x.GetBoot(), Relapses: x.GetRelapses()})
 	}
 	return r

@@ -55,7 +55,7 @@ func TestPeerMessages(t *testing.T) {
 	renewed := cluster.Renewed{
 		Epochs: []fragment.Epoch{5, 7}, Clock: now, Lease: 3 * time.Second, Nodes: []cluster.NodeAge{{Identity: "n2-00", Age: time.Second, Takes: true}, {Identity: "n3-00"}},
 		Applied: 8, CutOff: true,
-		Sick: []health.Sick{{Verdict: health.Verdict{Cause: health.Paused, Since: now}, Identity: "n3-00", Boot: 9, Relapses: 10}},
+		Sick: []health.Sick{{Verdict: health.Verdict{Cause: health.Paused, Since: now, Probation: true}, Identity: "n3-00", Boot: 9, Relapses: 10}},
 	}
 	filled(t, renewed)
 	require.Equal(t, renewed, renewedFrom(renewedTo(renewed)))

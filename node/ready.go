@@ -22,7 +22,7 @@ const confirmPatience = 2 * time.Second
 // Ready returns nil if the node can append and read now. Otherwise it returns one error for each reason, joined. It
 // may send a request to the store, at most once every few seconds. While the cluster writes logs to journals, an
 // outage of the bucket does not make the node unready; Status reports the outage. A node that the cluster has found
-// sick is not ready. A read-only instance is ready while it can follow the bucket.
+// sick is not ready until it passes its checks. A read-only instance is ready while it can follow the bucket.
 func (n *Node) Ready(ctx context.Context) error {
 	if n.isDraining() {
 		return fmt.Errorf("draining: the node is about to stop: %w", api.ErrClosed)
@@ -40,7 +40,7 @@ func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 	// off from the journal logs, which every node can still serve or forward.
 	needsBucket := !n.servesJournalLogs()
 	var errs []error
-	if v, sick := cluster.Verdicts(n.member)[n.member.Identity()]; sick {
+	if v, sick := cluster.Verdicts(n.member)[n.member.Identity()]; sick && !v.Probation {
 		errs = append(errs, fmt.Errorf("%w: the cluster gives this node no logs: %w", api.ErrUnavailable, &health.SickError{Verdict: v}))
 	}
 	if err := logs.Ready(); err != nil && (needsBucket || !n.waitsForBucket(err)) {

@@ -2,10 +2,10 @@ package node
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/diskcache"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -21,24 +21,40 @@ type sensors struct {
 	cache    *diskcache.Cache // nil: there is none
 }
 
-// attach gives the sensors to the member. It returns the view of the bucket that the logs must use.
-func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *health.Outage, journals *journal.Store) *storesensor.Watched {
+// attach gives the sensors to the member. It returns the view of the bucket that the logs must use. The caller must call close.
+func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *health.Outage, journals *journal.Store, logger *slog.Logger) *storesensor.Watched {
 	s.bucket = storesensor.Watch(b)
-	s.trial = storesensor.NewTrial(b, fragment.BootKey(m.Identity(), m.Boot()))
+	s.trial = storesensor.NewTrial(b, m.Identity(), m.Boot(), logger)
 	s.outages = outages
 	s.journals = journals
 	cluster.SetSensors(m, s)
 	return s.bucket
 }
 
+func (s *sensors) close(ctx context.Context) error {
+	s.trial.Close(ctx)
+	return nil
+}
+
 // Delays implements health.Sensors.
 func (s *sensors) Delays() health.Delays {
-	d := health.Delays{Bucket: max(s.bucket.Delay(), s.outages.ReadsFailFor()), JournalDisk: s.journals.Delay()}
+	readsFail := s.outages.ReadsFailFor()
+	d := health.Delays{
+		Bucket:        max(s.bucket.Delay(), readsFail),
+		BucketStalled: max(s.bucket.Stalled(), readsFail),
+		JournalDisk:   s.journals.Delay(),
+	}
 	if s.cache != nil {
 		d.CacheDisk = s.cache.Delay()
 	}
 	return d
 }
 
-// TryBucket implements health.Sensors.
-func (s *sensors) TryBucket(ctx context.Context) error { return s.trial.Run(ctx) }
+// Traffic implements health.Sensors.
+func (s *sensors) Traffic() health.Traffic { return s.bucket.Traffic() }
+
+// TryWrite implements health.Sensors.
+func (s *sensors) TryWrite(ctx context.Context) error { return s.trial.Write(ctx) }
+
+// TryRead implements health.Sensors.
+func (s *sensors) TryRead(ctx context.Context) error { return s.trial.Read(ctx) }

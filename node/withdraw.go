@@ -20,7 +20,11 @@ const withdrawEvery = 250 * time.Millisecond
 func withdrawWhileSick(ctx context.Context, m *cluster.Member, signals *health.Withdrawal) {
 	for retry.Sleep(ctx, withdrawEvery) == nil {
 		verdict := cluster.Verdicts(m)[m.Identity()]
-		signals.Update(verdict.Cause, cluster.Stalled(m))
+		stalled := cluster.Stalled(m)
+		if verdict.Probation && stalled == nil {
+			verdict.Cause = 0
+		}
+		signals.Update(verdict.Cause, stalled)
 	}
 }
 

@@ -1,9 +1,8 @@
 package health
 
 import (
+	"cmp"
 	"context"
-	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +13,8 @@ type Delays struct {
 	// Bucket is the duration of a current or recent request. Large or throttled requests are slow
 	// on a node that is well, so this only starts a check.
 	Bucket time.Duration
+	// BucketStalled is how long creates, or reads, have been waiting without one of them getting an answer.
+	BucketStalled time.Duration
 	// These are the ages of the oldest unfinished operation on each disk.
 	DataDisk, JournalDisk, CacheDisk time.Duration
 }
@@ -39,9 +40,12 @@ type Sensors interface {
 	// Delays returns the delays of the bucket, the journal disk and the cache disk. It makes no
 	// request, and does not block.
 	Delays() Delays
-	// TryBucket makes one small write request, without retries, hedging or the wait for the node's
-	// limit of requests. It returns nil if the store handled or throttled it.
-	TryBucket(ctx context.Context) error
+	// Traffic makes no request, and does not block.
+	Traffic() Traffic
+	// TryWrite stores [TrialBytes], and TryRead reads a byte. Each makes one request, without retries, hedging or a wait
+	// for the node's limits, and returns when ctx ends. TryWrite may return [ErrDeclined].
+	TryWrite(ctx context.Context) error
+	TryRead(ctx context.Context) error
 }
 
 // Suspicion returns the cause for which the node should be checked, or 0.
@@ -60,61 +64,40 @@ type Check struct {
 	Fault Cause // 0 if it passed
 	// Quick says that the node is so far from a fault that others can be compared with it.
 	Quick bool
-	// Bucket is the duration of its slowest request to the bucket; 0 if it made none.
+	// Bucket is the duration of its slowest write to the bucket; 0 if it made none.
 	Bucket time.Duration
 }
 
-const (
-	// bucketTries is how many requests a check makes. A node is slow if all of them fail, and is
-	// compared with voters at which all succeed. So a store that fails at random for all nodes
-	// hardly ever singles one out.
-	bucketTries = 3
-	// slowerBy is how many times slower than the voters a sick node is.
-	slowerBy = 4
-)
+// slowerBy is how many times slower than the witnesses a sick node is.
+const slowerBy = 4
 
-// Run checks this node. If bucketLimit is positive, it also tries the bucket for that long.
-func Run(ctx context.Context, s Sensors, l Limits, bucketLimit time.Duration) (c Check) {
-	failures := 0
+// Run checks this node. If bucketLimit is positive, it also tries the bucket for that long, or for up to
+// [Limits.BucketLimitMax] while the node's own transfers keep its link busy.
+func Run(ctx context.Context, s Sensors, l Limits, bucketLimit time.Duration) Check {
+	c := Check{Quick: true}
 	if bucketLimit > 0 {
-		began := time.Now()
-		failures = tryBucket(ctx, s, bucketLimit)
-		c.Bucket = time.Since(began)
+		c = checkBucket(ctx, s, l, bucketLimit)
 	}
 	delays := s.Delays()
-	c.Fault = delays.stalled(l.Stall)
-	if c.Fault == 0 && failures == bucketTries {
-		c.Fault = Bucket
-	}
-	c.Quick = failures == 0 && delays.stalled(l.Stall/slowerBy) == 0
+	c.Fault = cmp.Or(delays.stalled(l.Stall), c.Fault)
+	c.Quick = c.Quick && delays.stalled(l.Stall/slowerBy) == 0
 	return c
 }
 
-// tryBucket makes a check's requests in parallel.
-func tryBucket(ctx context.Context, s Sensors, limit time.Duration) (failures int) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	var failed atomic.Int32
-	var wg sync.WaitGroup
-	for range bucketTries {
-		wg.Go(func() {
-			if s.TryBucket(ctx) != nil {
-				failed.Add(1)
-			}
-		})
-	}
-	wg.Wait()
-	return int(failed.Load())
-}
+// Witnesses reports whether a check shows that the node's resources work, so that suspects can be compared with it.
+func (l Limits) Witnesses(c Check) bool { return c.Quick && c.Bucket <= l.Bucket }
 
-// BucketLimit returns the time that a suspect gets for its requests, given the checks of quick
-// voters. Without any, the store may be slow for all, and it gets the longest.
-func (l Limits) BucketLimit(voters []Check) time.Duration {
-	if len(voters) == 0 {
-		return slowerBy * l.Bucket
+// BucketLimitMax is the longest time that a check waits for the bucket.
+func (l Limits) BucketLimitMax() time.Duration { return slowerBy * l.Bucket }
+
+// BucketLimit returns the time that a suspect gets for its requests, given the checks of the
+// witnesses. Without any, the store may be slow for all, and it gets the longest.
+func (l Limits) BucketLimit(witnesses []Check) time.Duration {
+	if len(witnesses) == 0 {
+		return l.BucketLimitMax()
 	}
 	limit := l.Bucket
-	for _, c := range voters {
+	for _, c := range witnesses {
 		limit = max(limit, slowerBy*min(c.Bucket, l.Bucket))
 	}
 	return limit

@@ -59,6 +59,8 @@ func (c Cause) Symptom() string {
 type Verdict struct {
 	Cause Cause     // the latest one that the leader found
 	Since time.Time // by the leader's wall clock
+	// Probation says that the node passes its checks. It still gets no logs, but serves its clients.
+	Probation bool
 }
 
 // SickError is why a node takes no logs although it renews its lease.

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -34,30 +36,42 @@ func TestEveryCauseHasTexts(t *testing.T) {
 	require.Contains(t, Cause(99).Symptom(), "99")
 }
 
-// fakeSensors has a bucket at which the first requests fail, and the others take a time.
+// fakeSensors has a bucket at which the first writes fail, the first reads hang, and other writes take a time.
 type fakeSensors struct {
 	delays   Delays
 	takes    time.Duration
 	failures int32
-	tries    atomic.Int32
+	failure  error // nil: any error
+	hung     int32
+	rates    Traffic // in a second
+
+	tries, reads atomic.Int32
 }
 
 func (s *fakeSensors) Delays() Delays { return s.delays }
 
-func (s *fakeSensors) TryBucket(ctx context.Context) error {
+func (s *fakeSensors) Traffic() Traffic {
+	millis := time.Now().UnixMilli() % 1e6
+	return Traffic{Moved: s.rates.Moved * millis / 1000, Stored: s.rates.Stored * millis / 1000}
+}
+
+func (s *fakeSensors) TryWrite(ctx context.Context) error {
 	if s.tries.Add(1) <= s.failures {
-		return errors.New("refused")
+		return cmp.Or(s.failure, errors.New("refused"))
 	}
-	select {
-	case <-time.After(s.takes):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	return retry.Sleep(ctx, s.takes)
+}
+
+func (s *fakeSensors) TryRead(ctx context.Context) error {
+	if s.reads.Add(1) <= s.hung {
+		<-ctx.Done()
 	}
+	return ctx.Err()
 }
 
 func TestRun(t *testing.T) {
 	const ms = time.Millisecond
+	uploads, replay, crawl := Traffic{Moved: 5e6, Stored: 5e6}, Traffic{Moved: 5e6}, Traffic{Moved: 1e5, Stored: 1e5}
 	for name, c := range map[string]struct {
 		sensors *fakeSensors
 		limit   time.Duration
@@ -69,6 +83,14 @@ func TestRun(t *testing.T) {
 		"some requests fail":    {&fakeSensors{takes: 40 * ms, failures: 2}, time.Second, Check{Bucket: 40 * ms}},
 		"all requests fail":     {&fakeSensors{failures: 3}, time.Second, Check{Fault: Bucket}},
 		"large upload":          {&fakeSensors{delays: Delays{Bucket: time.Minute}, takes: 40 * ms}, time.Second, Check{Quick: true, Bucket: 40 * ms}},
+		"writes are declined":   {&fakeSensors{failures: 3, failure: ErrDeclined}, time.Second, Check{}},
+		"one read hangs":        {&fakeSensors{hung: 1}, time.Second, Check{Quick: true}},
+		"a few reads hang":      {&fakeSensors{hung: 5}, time.Second, Check{}},
+		"many reads hang":       {&fakeSensors{hung: 6}, time.Second, Check{Fault: Bucket}},
+		"behind a replay":       {&fakeSensors{takes: 2000 * ms, rates: replay}, time.Second, Check{Quick: true, Bucket: 2000 * ms}},
+		"hung beside a replay":  {&fakeSensors{takes: time.Hour, rates: replay}, time.Second, Check{Fault: Bucket, Bucket: 4000 * ms}},
+		"far behind uploads":    {&fakeSensors{takes: time.Hour, rates: uploads}, time.Second, Check{Bucket: 4000 * ms}},
+		"link crawls":           {&fakeSensors{takes: 2000 * ms, rates: crawl}, time.Second, Check{Fault: Bucket, Bucket: time.Second}},
 		"busy disk":             {&fakeSensors{delays: Delays{JournalDisk: 500 * ms}}, 0, Check{}},
 		"hung disk":             {&fakeSensors{delays: Delays{CacheDisk: 1500 * ms}}, 0, Check{Fault: CacheDisk}},
 		"pause ages the disks":  {&fakeSensors{delays: Delays{Paused: 2000 * ms, DataDisk: 2000 * ms}}, 0, Check{Fault: Paused}},
@@ -144,6 +166,8 @@ func TestFailureRestartsProbation(t *testing.T) {
 	require.True(t, table.Failing("a"))
 	require.False(t, table.Pass("a", began))
 	require.False(t, table.Failing("a"))
+	require.True(t, table.All()[0].Probation)
+	require.Equal(t, []string{"a"}, table.OnProbation())
 
 	now := began.Add(4 * time.Second)
 	require.False(t, table.Fail("a", 1, Paused, now))

@@ -72,6 +72,7 @@ func (t *Table) Fail(identity string, boot uint64, cause Cause, now time.Time) (
 	before := t.records[identity]
 	if t.Cause(identity, boot) != 0 {
 		before.Cause = cause
+		before.Probation = false
 		before.passing = time.Time{}
 		return false
 	}
@@ -93,6 +94,7 @@ func (t *Table) Pass(identity string, now time.Time) (lifted bool) {
 		return false
 	}
 	if r.passing.IsZero() {
+		r.Probation = true
 		r.passing = now
 	}
 	if now.Sub(r.passing) < probation.Delay(int(r.Relapses)) {
@@ -100,6 +102,19 @@ func (t *Table) Pass(identity string, now time.Time) (lifted bool) {
 	}
 	r.lifted = now
 	return true
+}
+
+// OnProbation returns the nodes that pass their checks, beginning with the one that has done so for longest.
+func (t *Table) OnProbation() (identities []string) {
+	for identity, r := range t.records {
+		if r.lifted.IsZero() && !r.passing.IsZero() {
+			identities = append(identities, identity)
+		}
+	}
+	slices.SortFunc(identities, func(a, b string) int {
+		return cmp.Or(t.records[a].passing.Compare(t.records[b].passing), cmp.Compare(a, b))
+	})
+	return identities
 }
 
 // Lift ends a node's verdict before its probation has ended.

@@ -1,13 +1,18 @@
 // Package storesensor finds out whether a node is slow to reach its bucket. [Watched] times the
-// requests that the node makes anyway, and [Trial] makes one when a check asks for it.
+// requests that the node makes anyway, and [Trial] makes those of a check.
 package storesensor
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/waits"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
@@ -19,13 +24,23 @@ const remembered = time.Second
 // Safe for concurrent use.
 type Watched struct {
 	*blobcore.Bucket
-	running waits.Tracker
+	creates, reads calls
+	stored, read   atomic.Int64 // the bytes of the calls that have succeeded
 
 	mu sync.Mutex
 	// ended has the calls that no later one has outlasted, so the first is the oldest and the longest.
 	// They all ended within remembered of the last.
 	ended []call
 }
+
+// calls are the creates, or the reads.
+type calls struct {
+	running  waits.Tracker
+	answered time.Time // when the store last answered one; guarded by Watched.mu
+}
+
+// stalledLocked returns how long calls have been waiting without any of them getting an answer.
+func (c *calls) stalledLocked() time.Duration { return min(c.running.Oldest(), time.Since(c.answered)) }
 
 type call struct {
 	ended time.Time
@@ -37,27 +52,41 @@ func Watch(b *blobcore.Bucket) *Watched { return &Watched{Bucket: b} }
 
 // Create is [blobcore.Bucket.Create].
 func (w *Watched) Create(ctx context.Context, key string, parts ...[]byte) error {
-	defer w.end(w.running.Begin())
-	return w.Bucket.Create(ctx, key, parts...)
+	op := w.creates.running.Begin()
+	err := w.Bucket.Create(ctx, key, parts...)
+	w.end(&w.creates, op, err)
+	if err == nil {
+		w.stored.Add(blobcore.Size(parts))
+	}
+	return err
 }
 
 // ReadRange is [blobcore.Bucket.ReadRange].
 func (w *Watched) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	defer w.end(w.running.Begin())
-	return w.Bucket.ReadRange(ctx, key, offset, length)
+	op := w.reads.running.Begin()
+	data, size, err := w.Bucket.ReadRange(ctx, key, offset, length)
+	w.end(&w.reads, op, err)
+	w.read.Add(int64(len(data)))
+	return data, size, err
 }
 
 // ReadArriving is [blobcore.Bucket.ReadArriving].
 func (w *Watched) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) ([]byte, int64, error) {
-	defer w.end(w.running.Begin())
-	return w.Bucket.ReadArriving(ctx, key, offset, length, seen)
+	op := w.reads.running.Begin()
+	data, size, err := w.Bucket.ReadArriving(ctx, key, offset, length, seen)
+	w.end(&w.reads, op, err)
+	w.read.Add(int64(len(data)))
+	return data, size, err
 }
 
-func (w *Watched) end(op waits.Operation) {
+func (w *Watched) end(c *calls, op waits.Operation, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	took := op.End()
 	now := time.Now()
+	if err == nil || errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist) {
+		c.answered = now
+	}
 	w.forgetLocked(now)
 	keep := len(w.ended)
 	for keep > 0 && w.ended[keep-1].took <= took {
@@ -78,9 +107,26 @@ func (w *Watched) Delay() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.forgetLocked(time.Now())
-	delay := w.running.Oldest()
+	delay := max(w.creates.running.Oldest(), w.reads.running.Oldest())
 	if len(w.ended) > 0 {
 		delay = max(delay, w.ended[0].took)
 	}
 	return delay
+}
+
+// Stalled returns how long creates, or reads, have been waiting without one of them getting an answer. Unlike Delay,
+// it stays short while calls queue for a full link.
+func (w *Watched) Stalled() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return max(w.creates.stalledLocked(), w.reads.stalledLocked())
+}
+
+// Traffic returns the bytes of the node's work so far. Moved includes the other views of the bucket, such as that of
+// compaction. If the driver reports no progress, it has only the calls of this view that have ended.
+func (w *Watched) Traffic() health.Traffic {
+	link := blobcore.LinkOf(w.Bucket)
+	reported := link.Up.State().Moved + link.Down.State().Moved
+	stored := w.stored.Load()
+	return health.Traffic{Moved: cmp.Or(reported, stored+w.read.Load()), Stored: stored}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -13,11 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-const bootKey = "nodes/a/1"
+var bootKey = fragment.BootKey("a", 1)
 
 // newBucket returns a bucket with one object, whose requests call before first.
 func newBucket(before func() error) (*blobcore.Bucket, *blobtest.Faults, *blobtest.Mem) {
@@ -78,32 +81,93 @@ func TestDelayIncludesRetries(t *testing.T) {
 	})
 }
 
-func TestTrial(t *testing.T) {
-	var answer error
-	b, faults, mem := newBucket(func() error { return answer })
-	trial := NewTrial(b, bootKey)
-	require.NoError(t, trial.Run(t.Context()))
-	answer = &blobcore.ThrottledError{Err: errors.New("slow down")}
-	require.NoError(t, trial.Run(t.Context()))
-	answer = fs.ErrPermission
-	require.ErrorIs(t, trial.Run(t.Context()), fs.ErrPermission)
+func TestStalledEndsWithAnyAnswerOfTheSameKind(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b, faults, _ := newBucket(func() error { return nil })
+		w := Watch(b)
+		rule := faults.Add(blobtest.Fault{Hang: true, Match: func(op blobtest.Op) bool { return op.Key == "waits" }})
+		result := make(chan error)
+		go func() { result <- w.Create(t.Context(), "waits", []byte("x")) }()
+		time.Sleep(3 * time.Second)
+		_, _, err := w.ReadRange(t.Context(), bootKey, 0, 1)
+		require.NoError(t, err)
+		require.Equal(t, 3*time.Second, w.Stalled())
 
-	require.Equal(t, 1, faults.Count(blobtest.Read))
-	require.Equal(t, 3, faults.Count(blobtest.Create))
-	require.Zero(t, b.Requests(), "the metrics count none of them")
-	require.Equal(t, []string{bootKey}, mem.Keys(""))
+		require.NoError(t, w.Create(t.Context(), "passes", []byte("xy")))
+		time.Sleep(time.Second)
+		require.Equal(t, time.Second, w.Stalled())
+		require.EqualValues(t, 2, w.Traffic().Stored)
 
-	answer = nil
-	require.NoError(t, NewTrial(b, "missing").Run(t.Context()))
-	require.Equal(t, []string{bootKey}, mem.Keys(""))
+		rule.Remove()
+		rule.Release()
+		require.NoError(t, <-result)
+		require.Zero(t, w.Stalled())
+	})
 }
 
-func TestTrialFailsIfTheStoreAcceptsTheCreate(t *testing.T) {
-	b, _, mem := newBucket(func() error { return nil })
-	trial := NewTrial(b, bootKey)
-	require.NoError(t, trial.Run(t.Context()))
-	require.True(t, mem.Lose(bootKey))
-	require.ErrorIs(t, trial.Run(t.Context()), errAccepted)
+func newTrial(t *testing.T, b *blobcore.Bucket) *Trial {
+	trial := NewTrial(b, "a", 1, slog.New(slog.DiscardHandler))
+	t.Cleanup(func() { trial.Close(context.Background()) })
+	return trial
+}
+
+func TestTrial(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var answer error
+		b, faults, mem := newBucket(func() error { return answer })
+		trial := newTrial(t, b)
+		require.NoError(t, trial.Read(t.Context()))
+		require.NoError(t, trial.Write(t.Context()))
+		synctest.Wait()
+		require.Equal(t, []string{bootKey}, mem.Keys(""))
+
+		answer = &blobcore.ThrottledError{Err: errors.New("slow down")}
+		require.ErrorIs(t, trial.Write(t.Context()), health.ErrDeclined)
+		for _, answer = range []error{fs.ErrPermission, fs.ErrExist} {
+			require.Equal(t, answer, trial.Write(t.Context()))
+		}
+		require.Equal(t, 1, faults.Count(blobtest.Read))
+		require.Equal(t, 4, faults.Count(blobtest.Create))
+		require.Zero(t, b.Requests(), "the metrics count none of them")
+	})
+}
+
+func TestTrialLeavesNothing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b, faults, mem := newBucket(func() error { return nil })
+		trial := newTrial(t, b)
+		const foreign = "probe/ab-check-1"
+		mem.Put(foreign, nil)
+		kept := []string{bootKey, foreign}
+		writeWithoutDelete := func() *blobtest.Rule {
+			rule := faults.Add(blobtest.Fault{Before: blobtest.ErrFault, Match: func(op blobtest.Op) bool { return op.Kind == blobtest.Delete }})
+			require.NoError(t, trial.Write(t.Context()))
+			synctest.Wait()
+			require.Len(t, mem.Keys(trial.prefix), 1)
+			return rule
+		}
+
+		rule := writeWithoutDelete()
+		time.Sleep(time.Hour)
+		rule.Remove()
+		time.Sleep(2 * sweepEvery)
+		require.Equal(t, kept, mem.Keys(""), "after deletes have failed for long")
+
+		require.NoError(t, trial.Write(t.Context()))
+		time.Sleep(lateMax - time.Second)
+		mem.Put(trial.prefix+"late", nil)
+		time.Sleep(2 * sweepEvery)
+		require.Equal(t, kept, mem.Keys(""), "after a write that arrived late")
+
+		lists := faults.Count(blobtest.List)
+		time.Sleep(time.Hour)
+		require.Equal(t, lists, faults.Count(blobtest.List), "the sweeps have ended")
+
+		writeWithoutDelete().Remove()
+		trial.Close(t.Context())
+		require.Equal(t, kept, mem.Keys(""), "after Close")
+		require.ErrorIs(t, trial.Write(t.Context()), health.ErrDeclined)
+	})
 }
 
 func TestTrialTellsAProxyFromAStoreThatThrottles(t *testing.T) {
@@ -112,13 +176,14 @@ func TestTrialTellsAProxyFromAStoreThatThrottles(t *testing.T) {
 		answer := blobcore.Answer{Status: http.StatusServiceUnavailable, Code: code}
 		return &blobcore.ThrottledError{Err: &blobcore.AnswerError{Answer: answer}}
 	})
-	trial := NewTrial(b, bootKey)
+	trial := newTrial(t, b)
 	for _, code = range []string{"SlowDown", "ServerBusy"} {
-		require.NoError(t, trial.Run(t.Context()))
+		require.ErrorIs(t, trial.Write(t.Context()), health.ErrDeclined)
 	}
 	for _, code = range []string{"", "ServiceUnavailable"} {
-		require.ErrorContains(t, trial.Run(t.Context()), "503")
-		require.ErrorContains(t, trial.Run(t.Context()), "or a proxy in front of it, is unavailable")
+		require.NotErrorIs(t, trial.Write(t.Context()), health.ErrDeclined)
+		require.ErrorContains(t, trial.Write(t.Context()), "503")
+		require.ErrorContains(t, trial.Write(t.Context()), "or a proxy in front of it, is unavailable")
 	}
 }
 
@@ -129,17 +194,17 @@ func TestTrialOnAStoreThatCannotBeInterrupted(t *testing.T) {
 		b, _, _ := newBucket(func() error {
 			started.Add(1)
 			<-release
-			return fs.ErrExist
+			return nil
 		})
-		trial := NewTrial(b, bootKey)
+		trial := newTrial(t, b)
 		for range 2 * trialsMax {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			require.ErrorIs(t, trial.Run(ctx), context.DeadlineExceeded)
+			require.ErrorIs(t, trial.Write(ctx), context.DeadlineExceeded)
 			cancel()
 		}
 		require.EqualValues(t, trialsMax, started.Load())
 		close(release)
 		synctest.Wait()
-		require.NoError(t, trial.Run(t.Context()))
+		require.NoError(t, trial.Write(t.Context()))
 	})
 }

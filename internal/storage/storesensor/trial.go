@@ -1,97 +1,209 @@
 package storesensor
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net/http"
-	"sync/atomic"
+	"sync"
 	"syscall"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
-// trialsMax bounds the requests in flight. They pile up only if they cannot be interrupted, as on a
-// file:// bucket whose file system hangs.
-const trialsMax = 32
+const (
+	// trialsMax bounds the requests in flight. They pile up only if they cannot be interrupted, as on a
+	// file:// bucket whose file system hangs.
+	trialsMax = 128
+	// deleteTimeout bounds the delete that follows a write.
+	deleteTimeout = 5 * time.Second
+	// deletePause separates its attempts. GCS and R2 allow one write a second to a key.
+	deletePause = time.Second
+	// sweepEvery is the time between the listings that find what those deletes have missed, and the time limit of one.
+	sweepEvery = 30 * time.Second
+	// lateMax is how long after its start a store may still carry out a write that was given up.
+	lateMax = 2 * time.Minute
+	// closeGrace is how long Close tries to remove objects.
+	closeGrace = time.Second
+)
 
-// Trial tests the way to the store with a write that changes nothing: it creates an object that
-// exists already. It sends the object's own bytes, so a store that ignores the condition does no harm.
-// The requests bypass the bucket's retries, hedges, limits and metrics. Safe for concurrent use.
+// payload is random, so that no proxy or tunnel can compress it.
+var payload = sync.OnceValue(func() []byte {
+	data := make([]byte, health.TrialBytes)
+	_, _ = rand.Read(data) // it never fails
+	return data
+})
+
+// Trial makes the requests of a node's checks. They bypass the bucket's retries, hedges, limits and metrics.
+//
+// A write creates an object under a new key, and deletes it. A refused create of an existing key would prove less,
+// because a store may refuse before it reads the body. Safe for concurrent use.
 type Trial struct {
 	raw      blobcore.Raw
-	key      string
-	content  atomic.Pointer[[]byte] // nil until it was read
+	prefix   string // of the objects that this node writes, in any of its boots
+	bootKey  string
+	logger   *slog.Logger
 	inFlight chan struct{}
+
+	life context.Context // ends with Close
+	end  context.CancelFunc
+
+	mu        sync.Mutex
+	lastWrite time.Time // when it began; zero while no object can be left, and no sweeper runs
 }
 
-// NewTrial makes no request. key must name a small object that is never deleted.
-func NewTrial(b *blobcore.Bucket, key string) *Trial {
-	return &Trial{raw: b.Raw(), key: key, inFlight: make(chan struct{}, trialsMax)}
+// NewTrial makes no request. The caller must call Close.
+func NewTrial(b *blobcore.Bucket, identity string, boot uint64, logger *slog.Logger) *Trial {
+	t := &Trial{
+		raw: b.Raw(), prefix: "probe/" + identity + "-check-", bootKey: fragment.BootKey(identity, boot),
+		logger: logger, inFlight: make(chan struct{}, trialsMax),
+	}
+	t.life, t.end = context.WithCancel(context.Background())
+	return t
 }
 
-// Run makes one write request, and returns nil if the store refused or throttled it. The first
-// time it reads the object before. It returns when ctx ends, even if the request does not.
-func (t *Trial) Run(ctx context.Context) error {
+// Read reads a byte of the node's boot object.
+func (t *Trial) Read(ctx context.Context) error {
+	return t.run(ctx, func(answer chan<- error) {
+		_, _, err := t.raw.ReadRange(ctx, t.bootKey, 0, 1)
+		answer <- err
+	})
+}
+
+// Write stores an object, which it deletes in the background. It may return [health.ErrDeclined].
+func (t *Trial) Write(ctx context.Context) error {
+	if err := t.beginWrite(); err != nil {
+		return err
+	}
+	key := t.prefix + rand.Text()
+	err := t.run(ctx, func(answer chan<- error) {
+		err := t.raw.Create(ctx, key, [][]byte{payload()})
+		answer <- err
+		if err == nil {
+			t.deleteSoon(key)
+		}
+	})
+	if declined(err) {
+		return fmt.Errorf("%w: %w", health.ErrDeclined, err)
+	}
+	return err
+}
+
+// deleteSoon leaves the object to a sweep if it cannot delete it in time.
+func (t *Trial) deleteSoon(key string) {
+	ctx, cancel := context.WithTimeout(t.life, deleteTimeout)
+	defer cancel()
+	for t.delete(ctx, key) != nil && retry.Sleep(ctx, deletePause) == nil {
+	}
+}
+
+func (t *Trial) delete(ctx context.Context, key string) error {
+	if err := t.raw.Delete(ctx, key); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// run returns the request's answer. It returns when ctx ends, even if the request does not.
+func (t *Trial) run(ctx context.Context, request func(answer chan<- error)) error {
 	select {
 	case t.inFlight <- struct{}{}:
 	case <-ctx.Done():
-		return t.unanswered(ctx)
+		return context.Cause(ctx)
 	}
-	result := make(chan error, 1)
+	answer := make(chan error, 1)
 	go func() {
 		defer func() { <-t.inFlight }()
-		result <- t.request(ctx)
+		request(answer)
 	}()
 	select {
-	case err := <-result:
-		if handled(err) {
-			return nil
-		}
-		return fmt.Errorf("try the bucket with %s: %w", t.key, err)
-	case <-ctx.Done():
-		return t.unanswered(ctx)
-	}
-}
-
-func (t *Trial) unanswered(ctx context.Context) error {
-	return fmt.Errorf("try the bucket with %s: no answer: %w", t.key, context.Cause(ctx))
-}
-
-func (t *Trial) request(ctx context.Context) error {
-	if t.content.Load() == nil {
-		data, size, err := t.raw.ReadRange(ctx, t.key, 0, fragment.OwnBytesMax)
-		if err != nil {
-			return err
-		}
-		if int64(len(data)) != size {
-			return fmt.Errorf("%w: %d bytes of %d", blobcore.ErrShort, len(data), size)
-		}
-		t.content.Store(&data)
-	}
-	if err := t.raw.Create(ctx, t.key, [][]byte{*t.content.Load()}); err != nil {
+	case err := <-answer:
 		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
-	return errAccepted
 }
 
-var errAccepted = errors.New("the store accepted a create of an existing object: it ignores the condition, or had lost the object")
+// beginWrite makes sure that a sweep follows a write.
+func (t *Trial) beginWrite() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.life.Err() != nil {
+		return fmt.Errorf("%w: the node is closing", health.ErrDeclined)
+	}
+	if t.lastWrite.IsZero() {
+		go t.sweepUntilClean()
+	}
+	t.lastWrite = time.Now()
+	return nil
+}
 
-// handled reports whether the result of a request shows that the way to the store works. Throttling
-// follows the load, and a quota is the bucket's, so both would meet any node that took this one's logs.
-func handled(err error) bool {
+// sweepUntilClean sweeps until that has succeeded at a time when no write could still arrive.
+func (t *Trial) sweepUntilClean() {
+	for retry.Sleep(t.life, sweepEvery) == nil {
+		began := time.Now()
+		if t.sweep(t.life, sweepEvery) == nil && t.markClean(began) {
+			return
+		}
+	}
+}
+
+func (t *Trial) markClean(swept time.Time) (clean bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if swept.Sub(t.lastWrite) < lateMax {
+		return false
+	}
+	t.lastWrite = time.Time{}
+	return true
+}
+
+// sweep deletes all objects of this node's checks.
+func (t *Trial) sweep(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return t.run(ctx, func(answer chan<- error) { answer <- t.deleteAll(ctx) })
+}
+
+func (t *Trial) deleteAll(ctx context.Context) (failure error) {
+	for key, err := range t.raw.List(ctx, t.prefix, "") {
+		if err == nil && key != "" {
+			err = t.delete(ctx, key)
+		}
+		failure = cmp.Or(failure, err)
+	}
+	return failure
+}
+
+// Close ends the background work, and briefly tries to delete what is left.
+func (t *Trial) Close(ctx context.Context) {
+	t.end()
+	t.mu.Lock()
+	clean := t.lastWrite.IsZero()
+	t.mu.Unlock()
+	if clean {
+		return
+	}
+	if err := t.sweep(ctx, closeGrace); err != nil {
+		t.logger.Info("objects of a check of the bucket may be left; the node's next check deletes them", "prefix", t.prefix, "err", err)
+	}
+}
+
+// declined reports whether the store itself has turned a write down. Throttling follows the load, and a quota is the
+// bucket's, so both would meet any node that took this one's logs.
+func declined(err error) bool {
 	status, code, _ := blobcore.Told(err)
 	switch {
-	case errors.Is(err, fs.ErrExist):
-		return true
-	case errors.Is(err, fs.ErrNotExist): // the store itself says so, and there is nothing to write
-		return true
 	case status != 0 && errors.Is(err, syscall.EDQUOT):
-		return true
-	case status == http.StatusConflict: // with another trial
 		return true
 	case status == http.StatusServiceUnavailable:
 		// A proxy that cannot reach the store answers 503 too, but without these codes of S3 and Azure.

@@ -763,7 +763,9 @@ type SickNode struct {
 	// By the leader's wall clock.
 	SinceMicros int64 `protobuf:"varint,4,opt,name=since_micros,json=sinceMicros,proto3" json:"since_micros,omitempty"`
 	// How often it became sick again soon after it was well.
-	Relapses      uint32 `protobuf:"varint,5,opt,name=relapses,proto3" json:"relapses,omitempty"`
+	Relapses uint32 `protobuf:"varint,5,opt,name=relapses,proto3" json:"relapses,omitempty"`
+	// It passes its checks. It still gets no logs, but serves its clients.
+	Probation     bool `protobuf:"varint,6,opt,name=probation,proto3" json:"probation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -831,6 +833,13 @@ func (x *SickNode) GetRelapses() uint32 {
 		return x.Relapses
 	}
 	return 0
+}
+
+func (x *SickNode) GetProbation() bool {
+	if x != nil {
+		return x.Probation
+	}
+	return false
 }
 
 // NodeAge says how long ago the leader answered a node's last renewal.
@@ -1514,13 +1523,14 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\flease_micros\x18\x04 \x01(\x03R\vleaseMicros\x12\x18\n" +
 	"\aapplied\x18\x05 \x01(\x04R\aapplied\x12\x17\n" +
 	"\acut_off\x18\x06 \x01(\bR\x06cutOff\x12)\n" +
-	"\x04sick\x18\a \x03(\v2\x15.wpd.peer.v1.SickNodeR\x04sick\"\x8f\x01\n" +
+	"\x04sick\x18\a \x03(\v2\x15.wpd.peer.v1.SickNodeR\x04sick\"\xad\x01\n" +
 	"\bSickNode\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x14\n" +
 	"\x05cause\x18\x03 \x01(\rR\x05cause\x12!\n" +
 	"\fsince_micros\x18\x04 \x01(\x03R\vsinceMicros\x12\x1a\n" +
-	"\brelapses\x18\x05 \x01(\rR\brelapses\"Z\n" +
+	"\brelapses\x18\x05 \x01(\rR\brelapses\x12\x1c\n" +
+	"\tprobation\x18\x06 \x01(\bR\tprobation\"Z\n" +
 	"\aNodeAge\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x1d\n" +
 	"\n" +

@@ -126,7 +126,7 @@ type ProbeResponse struct {
 	Fault uint32 `protobuf:"varint,6,opt,name=fault,proto3" json:"fault,omitempty"`
 	// It is so far from a fault that others can be compared with it.
 	Quick bool `protobuf:"varint,7,opt,name=quick,proto3" json:"quick,omitempty"`
-	// The duration of the check's slowest request to the bucket.
+	// The duration of the check's slowest write to the bucket.
 	BucketMicros  int64 `protobuf:"varint,8,opt,name=bucket_micros,json=bucketMicros,proto3" json:"bucket_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
