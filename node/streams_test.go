@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/idletest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
@@ -222,6 +224,44 @@ func TestStreamPlainAppendIsNeverRepeated(t *testing.T) {
 			} else {
 				require.Equal(t, [2]int{204, 1}, [2]int{code, times}, "the status of post %d, and how often it is stored", i)
 			}
+		}
+	})
+}
+
+func TestStreamForwardedBacklogLocksNoLogOut(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 3)
+		writer, other := c.create("bulk", wpd.DurabilityBucket)
+		c.create("quiet", wpd.DurabilityJournal)
+		_, err := c.Node(writer).Node().MoveLog(t.Context(), "quiet", c.Node(writer).Name)
+		require.NoError(t, err)
+		c.want(204, other, "POST", "quiet", "1")
+
+		var outages []*blobtest.Rule
+		for _, i := range c.All() {
+			outages = append(outages, c.Node(i).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true}))
+		}
+		waiting, leave := context.WithCancel(t.Context())
+		var backlog sync.WaitGroup
+		for range 250 {
+			backlog.Go(func() {
+				r := httptest.NewRequestWithContext(waiting, "POST", "http://localhost/v1/stream/bulk", strings.NewReader("1"))
+				r.Header.Set("Content-Type", "application/json")
+				c.handler(other).ServeHTTP(httptest.NewRecorder(), r)
+			})
+		}
+		time.Sleep(time.Second)
+		require.Positive(t, outages[writer].Hits())
+
+		began := time.Now()
+		c.want(204, other, "POST", "quiet", "2")
+		require.Less(t, time.Since(began), 100*time.Millisecond)
+		leave()
+		backlog.Wait()
+		require.Less(t, time.Since(began), 6*time.Second, "the requests of clients that have gone")
+		for _, outage := range outages {
+			outage.Release()
+			outage.Remove()
 		}
 	})
 }
