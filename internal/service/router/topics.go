@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
@@ -38,8 +39,9 @@ type Topics struct {
 	queues  queues
 	joining queues // see queueOf
 	refused refusedBatches
-	atLevel atomic.Bool // the feature level never falls
-	asSent  atomic.Bool // likewise
+	atLevel atomic.Bool   // the feature level never falls
+	asSent  atomic.Bool   // likewise
+	stalls  atomic.Uint64 // counts the queued batches that got no buffer space
 
 	mu             sync.Mutex
 	address, named string // guarded by mu; empty until Advertise
@@ -283,7 +285,12 @@ func (t *Topics) append(ctx context.Context, b topics.Batch, resumes func() bool
 		}
 	}
 	deadline := time.Now().Add(queuedTimeout)
+	stalls := t.stalls.Load()
 	return queues.put(ctx, key, size, func() {
+		// A busy log's queue may never empty, and then moves at the pace of the link. The deadline is not for that wait.
+		if t.stalls.Load() == stalls && t.appendIfReady(ctx, l, b, resumes, done) {
+			return
+		}
 		ctx, cancel := context.WithDeadline(ctx, deadline)
 		defer cancel()
 		err := t.place(ctx, l, b.Log)
@@ -294,6 +301,18 @@ func (t *Topics) append(ctx context.Context, b topics.Batch, resumes func() bool
 			done(api.Ack{}, notStored(err))
 		}
 	})
+}
+
+// appendIfReady appends or refuses a queued batch, unless it must wait for more than buffer space.
+func (t *Topics) appendIfReady(ctx context.Context, l topics.Local, b topics.Batch, resumes func() bool, done func(api.Ack, error)) bool {
+	tried, err := l.AppendNow(ctx, b, resumes, done)
+	if errs.Has[*api.BusyError](err) {
+		t.stalls.Add(1) // or each batch behind it would wait as long
+	}
+	if tried && err != nil {
+		done(api.Ack{}, notStored(err))
+	}
+	return tried
 }
 
 // notStored returns the error for a batch that no chain has taken.

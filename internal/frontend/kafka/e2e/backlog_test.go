@@ -13,14 +13,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster"
 )
 
 func TestBacklogLocksNoClientOut(t *testing.T) {
-	const clients, partitions = 8, 40
+	const partitions = 40
 	registry := prometheus.NewRegistry()
 	change := func(c *node.Config) {
 		c.Registerer = registry
@@ -38,25 +42,27 @@ func TestBacklogLocksNoClientOut(t *testing.T) {
 		kafkatest.Ask[*kmsg.ProduceResponse](conn, kafkatest.ProduceRequest("t", 0, slices.Repeat([][]byte{batchOf("attaches")}, partitions)...))
 
 		outage := c.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true})
-		request := kafkatest.ProduceRequest("t", 0, slices.Repeat([][]byte{batchOf(strings.Repeat("x", 1_000_000))}, partitions)...)
-		request.TimeoutMillis = 10_000
-		frame := kafkatest.Frame(request, 0)
 		var bulk []*kafkatest.Conn
 		var sending sync.WaitGroup
-		for range clients {
-			client := c.Conn(0)
-			bulk = append(bulk, client)
-			sending.Go(func() { _, _ = client.Write(frame) }) // the close below ends it
+		send := func(clients, batchBytes int) {
+			request := kafkatest.ProduceRequest("t", 0, slices.Repeat([][]byte{batchOf(strings.Repeat("x", batchBytes))}, partitions)...)
+			request.TimeoutMillis = 10_000
+			frame := kafkatest.Frame(request, 0)
+			for range clients {
+				client := c.Conn(0)
+				bulk = append(bulk, client)
+				sending.Go(func() { _, _ = client.Write(frame) }) // the close below ends it
+			}
+			time.Sleep(time.Second)
 		}
-		time.Sleep(time.Second)
+		send(8, 1_000_000)
+		send(60, 6000) // the close comes behind all batches of these requests
 		require.Positive(t, outage.Hits())
 		require.Greater(t, metric(t, registry, "wpd_kafka_buffer_bytes", ""), 2.5e6, "the backlog waits in the front end")
 
 		began := time.Now()
 		toJournal()
-		if took := time.Since(began); took > 100*time.Millisecond {
-			t.Errorf("another topic's batch took %v", took)
-		}
+		require.Less(t, time.Since(began), 100*time.Millisecond)
 
 		for _, client := range bulk {
 			require.NoError(t, client.Close())
@@ -68,6 +74,54 @@ func TestBacklogLocksNoClientOut(t *testing.T) {
 		outage.Release()
 		outage.Remove()
 	})
+}
+
+// The first batch of a partition waits in the router's queue. If the link is full by then, the later ones pile up behind it.
+func TestBacklogOnASlowLinkIsStored(t *testing.T) {
+	const clients, requests, rate = 9, 15, 3_000_000
+	slowLink := testcluster.WithNodeStore(func(_ int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw {
+		*o = blobstore.Options{}
+		return cloudmodel.NewLink(raw, cloudmodel.LinkShape{Up: rate, Queue: 100 * time.Millisecond}, 1)
+	})
+	onOneNode(t, 1, func(c *node.Config) { c.MemoryLimit = 256 << 20 }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+		c.CreateTopic("bulk", 2)
+		quiet := batchOf(strings.Repeat("x", 20_000))
+		produce(t, conn, 0, quiet)
+
+		batch := batchOf(strings.Repeat("x", 400_000))
+		began := time.Now()
+		var producers errgroup.Group
+		for i := range clients {
+			request := kafkatest.ProduceRequest("bulk", int32(min(i/3, 1)), batch)
+			request.TimeoutMillis = 60_000
+			client := c.Conn(0)
+			time.Sleep(200 * time.Millisecond)
+			producers.Go(func() error {
+				for range requests {
+					if err := client.Send(request); err != nil {
+						return err
+					}
+				}
+				for range requests {
+					response, err := client.Receive()
+					if err != nil {
+						return err
+					}
+					out := response.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+					if out.ErrorCode != 0 {
+						return kafkatest.ErrorOf(out.ErrorCode, out.ErrorMessage)
+					}
+				}
+				return nil
+			})
+		}
+		time.Sleep(11 * time.Second) // until the node knows the rate
+		sent := time.Now()
+		produce(t, conn, 0, quiet)
+		require.Less(t, time.Since(sent), time.Second)
+		require.NoError(t, producers.Wait())
+		require.Greater(t, time.Since(began), 15*time.Second, "the link has held them back")
+	}, slowLink)
 }
 
 func TestCloseIsNoticedBehindUnreadRequests(t *testing.T) {
