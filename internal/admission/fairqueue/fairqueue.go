@@ -3,6 +3,9 @@
 //
 // Both levels use self-clocked fair queueing (Golestani, 1994). Each request gets a tag, which is the amount that its
 // flow will have been granted with it, and the smallest tag goes first. Nothing is kept for a flow that does not wait.
+//
+// Equal flows have equal tags, so by that rule alone a small request would wait for a whole round of them. Each grant
+// therefore leaves a credit of one flow's share of its amount, with which smaller requests go before the clock.
 package fairqueue
 
 import (
@@ -29,7 +32,7 @@ type Queue struct {
 	used    int64
 	waiting int64     // the sum of the waiters' amounts
 	tenants []*tenant // those with waiters, in the order of their arrival
-	clock   int64     // the tenant's tag of the last grant
+	clock   clock     // of the tenants' tags
 	calls   uint64    // numbers the waiters
 }
 
@@ -37,9 +40,33 @@ type tenant struct {
 	name    string
 	yield   int64
 	start   int64 // on the queue's clock; its tag is start plus the cost of its first waiter
-	clock   int64 // the flow's tag of its last grant
+	clock   clock // of its flows' tags
 	waiters waiters
 	flows   map[uint64]*flow // those with waiters
+}
+
+// clock is the virtual time of one level.
+type clock struct {
+	now    int64 // the highest tag that was granted
+	credit int64
+}
+
+// start returns the time from which a newcomer's request counts.
+func (c *clock) start(cost int64) int64 {
+	if cost >= c.credit {
+		return c.now
+	}
+	start := c.now - c.credit
+	c.credit -= cost
+	return start
+}
+
+// advance records a grant to one of so many that wait.
+func (c *clock) advance(tag, cost int64, waiting int) {
+	if tag >= c.now {
+		c.now = tag
+		c.credit = cost / int64(waiting+1)
+	}
 }
 
 type flow struct {
@@ -135,10 +162,10 @@ func (q *Queue) Usage() (used, waiting int64) {
 func (q *Queue) fitsLocked(amount int64) bool { return q.used == 0 || q.used+amount <= q.limit }
 
 func (q *Queue) enqueueLocked(f Flow, amount int64) *waiter {
-	t := q.tenantLocked(f)
+	t := q.tenantLocked(f, amount)
 	own := t.flows[f.ID]
 	if own == nil {
-		own = &flow{lastTag: t.clock}
+		own = &flow{lastTag: t.clock.start(amount)}
 		t.flows[f.ID] = own
 	}
 	own.lastTag += amount
@@ -150,13 +177,14 @@ func (q *Queue) enqueueLocked(f Flow, amount int64) *waiter {
 	return w
 }
 
-func (q *Queue) tenantLocked(f Flow) *tenant {
+func (q *Queue) tenantLocked(f Flow, amount int64) *tenant {
 	for _, t := range q.tenants {
 		if t.name == f.Tenant {
 			return t
 		}
 	}
-	t := &tenant{name: f.Tenant, yield: max(f.Yield, 1), start: q.clock, flows: make(map[uint64]*flow)}
+	t := &tenant{name: f.Tenant, yield: max(f.Yield, 1), flows: make(map[uint64]*flow)}
+	t.start = q.clock.start(amount * t.yield)
 	q.tenants = append(q.tenants, t)
 	return t
 }
@@ -184,8 +212,8 @@ func (q *Queue) grantLocked() {
 			return
 		}
 		t.start = t.tag()
-		t.clock = w.tag
-		q.clock = max(q.clock, t.start)
+		t.clock.advance(w.tag, w.amount, len(t.flows))
+		q.clock.advance(t.start, w.amount*t.yield, len(q.tenants))
 		q.removeLocked(w)
 		q.used += w.amount
 		close(w.granted)

@@ -138,3 +138,43 @@ func TestEverythingComesBack(t *testing.T) {
 		require.Empty(t, q.tenants)
 	})
 }
+
+// However many equal flows wait, a small request waits only for the one that is being served.
+func TestSmallRequestPassesEqualFlows(t *testing.T) {
+	const large = 1000
+	for name, flowOf := range map[string]func(i int) Flow{
+		"flows":   func(i int) Flow { return Flow{ID: uint64(i)} },
+		"tenants": func(i int) Flow { return Flow{Tenant: string(rune('a' + i))} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				q := New(1)
+				use := func(ctx context.Context, f Flow, amount int64) error {
+					err := q.Acquire(ctx, f, amount)
+					if err == nil {
+						time.Sleep(time.Duration(amount) * time.Millisecond)
+						q.Release(amount)
+					}
+					return err
+				}
+				ctx, cancel := context.WithCancel(t.Context())
+				var wg sync.WaitGroup
+				defer wg.Wait()
+				defer cancel()
+				for i := range 16 {
+					wg.Go(func() {
+						for ctx.Err() == nil {
+							_ = use(ctx, flowOf(i+1), large) // fails only when ctx ends
+						}
+					})
+				}
+				for range 50 {
+					time.Sleep(700 * time.Millisecond)
+					start := time.Now()
+					require.NoError(t, use(ctx, flowOf(0), 1))
+					require.LessOrEqual(t, time.Since(start), (large+1)*time.Millisecond)
+				}
+			})
+		})
+	}
+}
