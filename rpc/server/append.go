@@ -66,6 +66,10 @@ func (a *appending) run() error {
 		a.s.appends.Add(-1)
 		a.s.metrics.appends.Dec()
 	}()
+	if c := a.call.conn; c != nil {
+		c.appendStreams.Add(1)
+		defer c.appendStreams.Add(-1)
+	}
 	// When the token ends, accepted batches are still answered, so the client knows that the others were not accepted.
 	defer a.call.auth.Watch(func(err error) { a.end(err, false) })()
 	a.s.receivers.Go(a.receive)

@@ -66,7 +66,7 @@ func (b *backlog) add(c *call, n int) (w readPause, late []*call) {
 	p := b.accountLocked(c)
 	if c.buffered.at != nil {
 		p.calls.MoveToBack(c.buffered.at)
-		w = c.buffered.readPause(b.fullLocked())
+		w = c.buffered.readPause(c.conn.pressure(b.fullLocked()))
 	}
 	return w, b.excessLocked(p)
 }

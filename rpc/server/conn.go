@@ -54,6 +54,8 @@ type conn struct {
 
 	crossZone atomic.Pointer[traffic] // nil: the other end has named no other zone
 
+	appendStreams atomic.Int64 // of LogService.Append
+
 	delay atomic.Int64 // delay before the next read, in ns
 
 	frames framing          // owned by the reading goroutine, as is held

@@ -43,3 +43,16 @@ func (p *callBacklog) take() {
 		p.taken = nil
 	}
 }
+
+// pressure returns how full the backlog counts for a connection, which may be nil. A client opens a few more Append
+// streams so that its quiet logs pass its bulk writers, and a pause would stop them all. So such a connection is paused
+// only when calls are about to be evicted.
+func (c *conn) pressure(full float64) float64 {
+	if c == nil {
+		return full
+	}
+	if n := c.appendStreams.Load(); n < 2 || n > ownCalls {
+		return full
+	}
+	return max(0, 2*full-1)
+}
