@@ -119,7 +119,7 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 		return err
 	}
 	var writes keyWrites
-	err := b.bounded(ctx, opDelete, key, 0, func(ctx context.Context, _ *link.Transfer) (int64, error) {
+	err := b.bounded(ctx, opDelete, key, link.Request{}, func(ctx context.Context, _ *link.Transfer) (int64, error) {
 		return 0, writes.send(func() error { return b.raw.Delete(ctx, key) })
 	})
 	if errors.Is(err, fs.ErrNotExist) {

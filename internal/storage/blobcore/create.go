@@ -93,7 +93,7 @@ func (b *Bucket) create(ctx context.Context, a *attempts, key string, parts [][]
 		if err := b.condition.failure(); err != nil && a.made > 0 { // another attempt could replace an object
 			return &UnknownError{Key: key, Attempts: a.made, Last: last, Cause: err}
 		}
-		err := a.try(ctx, size, func(ctx context.Context, t *link.Transfer) (int64, error) {
+		err := a.try(ctx, link.Request{Bytes: size}, func(ctx context.Context, t *link.Transfer) (int64, error) {
 			return size, b.createOnce(ctx, t, &writes, key, parts)
 		})
 		switch {
@@ -185,7 +185,7 @@ func (b *Bucket) settle(ctx context.Context, a *attempts, key string, parts [][]
 func (b *Bucket) readExisting(ctx context.Context, create *attempts, key string, offset, length int64) (data []byte, size int64, err error) {
 	a := attempts{b: b, op: opRead}
 	for {
-		err = a.try(ctx, length, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
+		err = a.try(ctx, link.Request{Bytes: length}, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
 			data, size, err = b.readChecked(ctx, t, key, offset, length)
 			return int64(len(data)), err
 		})

@@ -30,19 +30,13 @@ func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64
 	if offset < 0 || length < 0 {
 		return nil, 0, fmt.Errorf("read %s: negative range: offset %d, length %d", key, offset, length)
 	}
-	piece, err := b.awaitPieceBytes(ctx, length)
-	if err != nil {
-		return nil, 0, withKey(opRead, key, err)
-	}
-	if piece > 0 {
-		return b.readPieces(ctx, key, offset, length, piece)
-	}
-	return b.readWhole(ctx, key, offset, length)
+	return b.read(ctx, key, offset, length)
 }
 
 // readWhole reads a range in one request, which it retries.
-func (b *Bucket) readWhole(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
-	err = b.bounded(ctx, opRead, key, b.wholeSizes.expect(length), func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
+func (b *Bucket) readWhole(ctx context.Context, key string, offset, length int64, divisible bool) (data []byte, size int64, err error) {
+	r := link.Request{Bytes: b.wholeSizes.expect(length), Divisible: divisible}
+	err = b.bounded(ctx, opRead, key, r, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
 		data, size, err = b.readChecked(ctx, t, key, offset, length)
 		return int64(len(data)), err
 	})
@@ -63,7 +57,7 @@ func (b *Bucket) ReadArriving(ctx context.Context, key string, offset, length in
 // readOnce is one attempt, for reading back.
 func (b *Bucket) readOnce(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
 	a := attempts{b: b, op: opRead}
-	err = a.try(ctx, length, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
+	err = a.try(ctx, link.Request{Bytes: length}, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
 		data, size, err = b.readChecked(ctx, t, key, offset, length)
 		return int64(len(data)), err
 	})

@@ -12,39 +12,24 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
-const (
-	// piecesAtOnce bounds the requests of one read that wait or run. It is more than the link admits.
-	piecesAtOnce = 12
-	// undividedBytes is the size below which a read does not wait to learn the size of pieces.
-	undividedBytes = 1 << 20
-)
+// piecesAtOnce bounds the requests of one read that wait or run. It is more than the link admits.
+const piecesAtOnce = 12
 
-// pieceBytes returns the size of the ranges in which to read so many bytes, or 0 to read them in one request. One large
-// response would fill a slow link's queue, and a small read would wait for all of it.
-func (b *Bucket) pieceBytes(length int64) int64 {
-	piece := b.link.Down.PieceBytes()
-	if min(length, ObjectBytesMax) <= 2*piece || !b.link.Down.State().Measured {
-		return 0
+// read reads a range in one request, or in several if the link is too slow for that.
+func (b *Bucket) read(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+	if !b.link.Down.Divides(min(length, ObjectBytesMax)) {
+		data, size, err := b.readWhole(ctx, key, offset, length, true)
+		if !errors.Is(err, link.ErrDivide) {
+			return data, size, err
+		}
 	}
-	return piece
-}
-
-// awaitPieceBytes is pieceBytes at the time when one request for the whole range could start. The link may turn out to
-// be slow while that waits.
-func (b *Bucket) awaitPieceBytes(ctx context.Context, length int64) (int64, error) {
-	if piece := b.pieceBytes(length); piece > 0 || length < undividedBytes {
-		return piece, nil
-	}
-	if err := b.link.Down.Await(ctx, b.wholeSizes.expect(length), b.isBackground()); err != nil {
-		return 0, &notSentError{linkFull, err}
-	}
-	return b.pieceBytes(length), nil
+	return b.readPieces(ctx, key, offset, length)
 }
 
 // readPieces reads a range in several requests. The first of them tells the object's size.
-func (b *Bucket) readPieces(ctx context.Context, key string, offset, length, piece int64) ([]byte, int64, error) {
+func (b *Bucket) readPieces(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	ctx = link.WithFlow(storecall.WithoutArrival(ctx), b.link.Down.NewFlow())
-	first, size, err := b.readWhole(ctx, key, offset, piece)
+	first, size, err := b.read(ctx, key, offset, min(length, b.link.Down.PieceBytes()))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -53,7 +38,7 @@ func (b *Bucket) readPieces(ctx context.Context, key string, offset, length, pie
 		return first, size, nil
 	}
 	if total > largeBytesMax { // the size may be wrong, so let the driver allocate only what arrives
-		return b.readWhole(ctx, key, offset, length)
+		return b.readWhole(ctx, key, offset, length, false)
 	}
 	data := make([]byte, total)
 	g, reading := errgroup.WithContext(ctx)
@@ -63,7 +48,7 @@ func (b *Bucket) readPieces(ctx context.Context, key string, offset, length, pie
 		into := data[done:min(int64(done)+b.link.Down.PieceBytes(), total)]
 		done += len(into)
 		g.Go(func() error {
-			got, now, err := b.readWhole(reading, key, at, int64(len(into)))
+			got, now, err := b.read(reading, key, at, int64(len(into)))
 			if err == nil && now != size {
 				return errReplaced
 			}
@@ -73,7 +58,7 @@ func (b *Bucket) readPieces(ctx context.Context, key string, offset, length, pie
 	}
 	switch err := g.Wait(); {
 	case errors.Is(err, errReplaced):
-		return b.readWhole(ctx, key, offset, length)
+		return b.readWhole(ctx, key, offset, length, false)
 	case err != nil:
 		return nil, 0, err
 	case ctx.Err() != nil: // the loop may have ended early

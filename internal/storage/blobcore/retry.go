@@ -41,17 +41,19 @@ type attempts struct {
 // attempt sends the requests of one attempt, and returns the bytes that it has delivered if it succeeds.
 type attempt func(context.Context, *link.Transfer) (delivered int64, err error)
 
-// try waits for the concurrency limit and for the link, makes one attempt of about so many bytes under its own
+// try waits for the concurrency limit and for the link, makes one attempt under its own
 // timeout, and counts it. A [notSentError] does not count as an attempt.
-func (a *attempts) try(ctx context.Context, bytes int64, do attempt) error {
+func (a *attempts) try(ctx context.Context, r link.Request, do attempt) error {
 	s, err := a.b.limiter(a.op).acquire(ctx)
 	if err != nil {
 		return err
 	}
-	transfer, err := a.b.direction(a.op).Begin(ctx, bytes, a.b.isBackground())
+	r.Repeat = a.made > 0
+	r.Background = a.b.isBackground()
+	transfer, err := a.b.direction(a.op).Begin(ctx, r)
 	if err != nil {
 		s.release(verdictNone)
-		return &notSentError{linkFull, err}
+		return &notSentError{"the link to the store is full", err}
 	}
 	a.begin()
 	limit := a.b.opts.RequestTimeout * time.Duration(1+a.timeouts)
@@ -155,7 +157,7 @@ func (a *attempts) wait(ctx context.Context, key string, last error) error {
 }
 
 // bounded retries an idempotent operation until it succeeds, fails definitely, or [attempts.spent] gives it up.
-func (b *Bucket) bounded(ctx context.Context, op op, key string, bytes int64, do attempt) (failure error) {
+func (b *Bucket) bounded(ctx context.Context, op op, key string, r link.Request, do attempt) (failure error) {
 	defer func() { failure = eof.Hide(failure) }()
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s %s: %w", op, key, context.Cause(ctx))
@@ -163,10 +165,12 @@ func (b *Bucket) bounded(ctx context.Context, op op, key string, bytes int64, do
 	a := attempts{b: b, op: op}
 	var last error // of the last attempt that was sent
 	for {
-		err := a.try(ctx, bytes, do)
+		err := a.try(ctx, r, do)
 		switch {
 		case err == nil:
 			return nil
+		case errors.Is(err, link.ErrDivide):
+			return err
 		case notSent(err) && last != nil:
 			return fmt.Errorf("%s %s: %w; last error: %w", op, key, context.Cause(ctx), last)
 		case notSent(err), final(err):

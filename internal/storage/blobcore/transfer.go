@@ -30,9 +30,6 @@ func (b *Bucket) direction(o op) *link.Limit {
 	return nil
 }
 
-// linkFull is the reason of a [notSentError].
-const linkFull = "the link to the store is full"
-
 // progressStep is how many bytes a request must move to count as making progress.
 const progressStep = 16 << 10
 

@@ -15,9 +15,11 @@ import (
 )
 
 const (
-	// stallMax is how long an append waits for buffer space while nothing becomes durable. Then it is refused, and its
+	// stallMax is how long an append waits for buffer space while the uploads make no progress. Then it is refused, and its
 	// caller decides whether to retry.
 	stallMax = 5 * time.Second
+	// slowLinkBytes is how much must be uploaded to count as progress. A stalled node's small writes stay below it.
+	slowLinkBytes = 256 << 10
 	// storeRetry is the suggested retry delay after a failure of the object store. The store gives no better estimate.
 	storeRetry = time.Second
 )
@@ -29,7 +31,12 @@ func (s *Set) followLink() {
 	s.cfg.Backlog.SetLimit(min(s.uploads.Bytes(), max(s.cfg.BufferBytes, BufferBytesMin)))
 }
 
-// Reserve waits for buffer space for a log's batch of n bytes on a chain, as long as fragments keep becoming durable.
+// progress changes whenever a fragment becomes durable, and while one is on its way over a slow link.
+func (s *Set) progress() uint64 {
+	return s.fragments.Load() + uint64(s.uploads.State().Advanced/slowLinkBytes)
+}
+
+// Reserve waits for buffer space for a log's batch of n bytes on a chain, as long as the uploads make progress.
 // Tokens take turns, and so do the logs of a token. Errors: those of segment.Writer.Reserve; *api.BusyError.
 func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) error {
 	if c.Writer.TryReserve(n) {
@@ -39,9 +46,9 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) 
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var look *time.Timer
-	seen := s.fragments.Load()
+	seen := s.progress()
 	look = time.AfterFunc(time.Hour, func() {
-		if now := s.fragments.Load(); now != seen {
+		if now := s.progress(); now != seen {
 			seen = now
 			look.Reset(stallMax)
 			return

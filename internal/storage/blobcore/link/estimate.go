@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// limitInitial takes 0.6 s on a link of 20 MB/s, and grows to a node's whole buffer in two rounds on a fast one.
-	limitInitial = 12 << 20
+	// limitInitial takes 0.4 s on a link of 20 MB/s, and grows to a node's whole buffer in two rounds on a fast one.
+	limitInitial = 8 << 20
 	limitMin     = 384 << 10
 	limitMax     = 4 << 30
 	// pieces is how many transfers of the suitable size fill the limit. It must be well above gain: the unloaded
@@ -44,16 +44,17 @@ type estimate struct {
 	target    time.Duration
 	rate      float64 // bytes a second, in the last round
 	size      int64   // the mean of that round's transfers
+	backedUp  bool    // that round used the limit, and its transfers queued
 	inFlight  int64
 	transfers int       // in flight
 	changed   time.Time // when inFlight last changed
 
-	round  round
-	last   round  // the one before; zero after a probe
-	probe  *probe // nil unless one runs
-	probes int    // begun so far
+	round round
+	last  round  // the one before; zero after a probe
+	probe *probe // nil unless one runs
 
 	unloaded   time.Duration // as the last probe found it; 0: none has ended
+	confirmed  bool          // the probe before it found about the same
 	probedSize int64         // the size of transfer that unloaded holds for
 	probedAt   time.Time
 
@@ -75,7 +76,8 @@ type round struct {
 
 // probe measures the unloaded latency. Meanwhile the limit is one piece.
 type probe struct {
-	size     int64 // of the transfers that it is for
+	size     int64         // of the transfers that it is for
+	loaded   time.Duration // the latency of the round before it
 	deadline time.Time
 	first    time.Duration // the latency of its first transfer; 0: that has not ended
 }
@@ -84,7 +86,8 @@ type probe struct {
 type sample struct {
 	began    time.Time
 	expected int64
-	probe    *probe // set if it has the link to itself
+	carried  time.Time // when a link that is backed up will have carried it; zero: not known
+	probe    *probe    // set if it has the link to itself
 }
 
 func newEstimate() estimate { return estimate{limit: limitInitial, target: targetInitial} }
@@ -112,6 +115,9 @@ func (e *estimate) begin(now time.Time, expected int64) sample {
 	}
 	e.inFlight += expected
 	e.transfers++
+	if e.backedUp {
+		s.carried = now.Add(time.Duration(float64(e.inFlight) / e.rate * float64(time.Second)))
+	}
 	e.round.peak = max(e.round.peak, e.inFlight)
 	return s
 }
@@ -137,7 +143,8 @@ func (e *estimate) end(now time.Time, s sample, delivered int64) {
 			r.latencies = append(r.latencies, took)
 		}
 	}
-	complete := r.delivered >= r.peak || e.transfers == 0
+	overloaded := e.surprising(took) && r.delivered >= r.peak/2 // there is no need to wait for the rest
+	complete := r.delivered >= r.peak || e.transfers == 0 || overloaded
 	beyondTail := r.count >= 2 || took > 3*e.target // one slow transfer may be the store's tail
 	switch {
 	case r.count == 0 && e.transfers == 0: // small transfers say nothing about the rate
@@ -177,9 +184,9 @@ func (e *estimate) endRound(now time.Time) {
 	e.beginRound()
 
 	loaded := r.peak >= min(e.limit, limitInitial)/2
-	slow := loaded && latency > e.target*3/4
+	e.backedUp = loaded && e.queued(latency)
 	switch {
-	case !slow:
+	case !e.backedUp:
 		e.limit = max(e.limit, e.fitting())
 	case e.outdated(now, latency, size):
 		e.beginProbe(now, latency)
@@ -200,13 +207,15 @@ func rateOf(bytes int64, d time.Duration) float64 {
 
 func (e *estimate) beginProbe(now time.Time, latency time.Duration) {
 	size := min(e.size, e.piece())
-	if e.surprising(latency) { // the limit may be far too high, and its pieces too
+	if e.unloaded == 0 || e.surprising(latency) { // the limit may be far too high, and its pieces too
 		size = min(size, max(int64(e.rate*targetMin.Seconds()), limitMin/pieces))
 	}
-	e.probes++
-	e.probe = &probe{size: size, deadline: now.Add(time.Second + 4*latency)}
+	e.probe = &probe{size: size, loaded: latency, deadline: now.Add(time.Second + 4*latency)}
 	e.last = round{}
 }
+
+// queued reports whether transfers of that latency have spent much of it behind others.
+func (e *estimate) queued(latency time.Duration) bool { return latency > e.target*3/4 }
 
 // surprising reports whether the link or the store must have changed for transfers to take so long.
 func (e *estimate) surprising(latency time.Duration) bool { return latency > e.target*3/2 }
@@ -214,8 +223,8 @@ func (e *estimate) surprising(latency time.Duration) bool { return latency > e.t
 // outdated reports whether the unloaded latency must be measured before it can explain transfers of a size and latency.
 func (e *estimate) outdated(now time.Time, latency time.Duration, size int64) bool {
 	old := now.Sub(e.probedAt) > max(probeEvery, probeEveryTargets*e.target)
-	otherSize := size > e.probedSize*3/2 || size < e.probedSize/2
-	return e.unloaded == 0 || old || otherSize || e.surprising(latency)
+	otherSize := size > e.probedSize*3/2 || size < e.probedSize*2/3
+	return !e.confirmed || old || otherSize || e.surprising(latency)
 }
 
 // measured takes the latency of a transfer that had the link to itself. If the link's rate does not explain most of
@@ -230,12 +239,15 @@ func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
 		p.first = took
 		return
 	}
+	e.confirmed = took > e.unloaded*3/4 && took < e.unloaded*4/3
 	e.unloaded = took
 	e.probedSize = max(size, p.size)
 	e.probedAt = now
 	e.size = size
 	e.target = max(gain*took, targetMin)
-	e.limit = e.fitting()
+	if e.queued(p.loaded) || e.fitting() > e.limit { // otherwise the store is slow, and the limit was not too high
+		e.limit = e.fitting()
+	}
 	e.probe = nil
 	e.beginRound()
 }

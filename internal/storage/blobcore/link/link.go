@@ -6,6 +6,7 @@ package link
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,10 +42,12 @@ type Limit struct {
 	created time.Time
 	flows   atomic.Uint64
 
-	bytes   atomic.Int64 // a copy of the queue's limit
-	piece   atomic.Int64
-	moved   atomic.Int64
-	movedAt atomic.Int64 // since created; only transfers that are not small count
+	bytes    atomic.Int64 // a copy of the queue's limit
+	piece    atomic.Int64
+	measured atomic.Bool // a probe has begun
+	moved    atomic.Int64
+	advanced atomic.Int64
+	movedAt  atomic.Int64 // since created; only transfers that are not small count
 
 	mu       sync.Mutex
 	estimate estimate
@@ -78,8 +81,8 @@ func (l *Limit) PieceBytes() int64 {
 type State struct {
 	InFlight, Waiting int64   // bytes
 	Moved             int64   // bytes so far, as drivers have reported them: see storecall.WithProgress
+	Advanced          int64   // the part of Moved that was not sent before
 	Rate              float64 // bytes a second that were delivered in the last round of transfers; 0: there was none
-	Measured          bool    // transfers have been slow enough for the limit to be measured
 	Full              bool    // more bytes in flight would only take longer
 }
 
@@ -101,9 +104,8 @@ func (l *Limit) State() State {
 	defer l.mu.Unlock()
 	e := &l.estimate
 	return State{
-		InFlight: e.inFlight, Waiting: waiting, Moved: l.moved.Load(), Rate: e.rate,
-		Measured: e.probes > 0,
-		Full:     e.full(time.Now()),
+		InFlight: e.inFlight, Waiting: waiting, Moved: l.moved.Load(), Advanced: l.advanced.Load(), Rate: e.rate,
+		Full: e.full(time.Now()),
 	}
 }
 
@@ -141,6 +143,7 @@ func (l *Limit) flowOf(ctx context.Context, background bool) fairqueue.Flow {
 type Transfer struct {
 	l      *Limit
 	sample sample
+	repeat bool
 	ahead  int64 // Limit.ended once the transfers that were in flight before this one have ended
 	moved  atomic.Int64
 
@@ -149,20 +152,38 @@ type Transfer struct {
 	overdue *time.Timer // nil for a small transfer
 }
 
-// Begin waits until a transfer of about so many bytes may start. End must follow, unless it returns ctx's cause.
-func (l *Limit) Begin(ctx context.Context, bytes int64, background bool) (*Transfer, error) {
+// Request describes a transfer that is to begin.
+type Request struct {
+	Bytes      int64 // about so many
+	Background bool  // no client waits for it
+	Repeat     bool  // an earlier attempt has failed
+	Divisible  bool  // its caller can make smaller transfers instead
+}
+
+// ErrDivide is returned for a divisible transfer if the link has turned out to be too slow for it while it waited.
+var ErrDivide = errors.New("the transfer is too large for the link")
+
+// Divides reports whether so many bytes should go in several transfers. One would fill a slow link's queue, and a
+// small transfer would wait for all of it.
+func (l *Limit) Divides(bytes int64) bool {
+	return l != nil && l.measured.Load() && bytes > 2*l.piece.Load()
+}
+
+// Begin waits until a transfer may start. End must follow, unless it returns ctx's cause or [ErrDivide].
+func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 	if l == nil {
 		return nil, nil
 	}
+	bytes := r.Bytes
 	small := bytes <= SmallBytes
 	if !small {
-		if err := l.admit(ctx, bytes, background); err != nil {
+		if err := l.admit(ctx, r); err != nil {
 			return nil, err
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := &Transfer{l: l, sample: l.estimate.begin(time.Now(), bytes)}
+	t := &Transfer{l: l, repeat: r.Repeat, sample: l.estimate.begin(time.Now(), bytes)}
 	t.ahead = l.ended + l.estimate.inFlight - bytes
 	if !small {
 		t.held = bytes
@@ -172,26 +193,17 @@ func (l *Limit) Begin(ctx context.Context, bytes int64, background bool) (*Trans
 	return t, nil
 }
 
-// Await waits until a transfer of so many bytes could start, for a caller that then chooses the size of its transfers.
-// Its error is ctx's cause.
-func (l *Limit) Await(ctx context.Context, bytes int64, background bool) error {
-	if l == nil || bytes <= SmallBytes {
-		return nil
-	}
-	if err := l.admit(ctx, bytes, background); err != nil {
-		return err
-	}
-	l.queue.Release(bytes)
-	return nil
-}
-
-func (l *Limit) admit(ctx context.Context, bytes int64, background bool) error {
-	if l.queue.TryAcquire(bytes) {
+func (l *Limit) admit(ctx context.Context, r Request) error {
+	if l.queue.TryAcquire(r.Bytes) {
 		return nil
 	}
 	start := time.Now()
-	err := l.queue.Acquire(ctx, l.flowOf(ctx, background), bytes)
+	err := l.queue.Acquire(ctx, l.flowOf(ctx, r.Background), r.Bytes)
 	l.metrics.WaitSeconds.Add(time.Since(start).Seconds())
+	if err == nil && r.Divisible && l.Divides(r.Bytes) {
+		l.queue.Release(r.Bytes)
+		return ErrDivide
+	}
 	return err
 }
 
@@ -201,18 +213,26 @@ func (t *Transfer) Moved(bytes int) {
 		return
 	}
 	t.l.moved.Add(int64(bytes))
-	if t.moved.Add(int64(bytes)) > SmallBytes {
+	moved := t.moved.Add(int64(bytes))
+	if moved > SmallBytes {
 		t.l.noteMovement()
+	}
+	if !t.repeat && moved <= t.sample.expected { // bytes beyond that are a hedge's
+		t.l.advanced.Add(int64(bytes))
 	}
 }
 
 func (l *Limit) noteMovement() { l.movedAt.Store(int64(time.Since(l.created))) }
 
-// Queued reports whether the link explains why the transfer has not ended: the link has moved bytes within the given
-// time, and has not yet carried this transfer's share of them. A second request would then only add to the queue.
+// Queued reports whether the link explains why the transfer has not ended, so that a second request would only add
+// to the queue. Either the link's rate is known to need longer, or the link has moved bytes within the given time
+// and has not yet carried this transfer's share of them.
 func (t *Transfer) Queued(within time.Duration) bool {
 	if t == nil {
 		return false
+	}
+	if time.Now().Before(t.sample.carried) {
+		return true
 	}
 	l := t.l
 	movedAt := time.Duration(l.movedAt.Load())
@@ -267,6 +287,9 @@ func (t *Transfer) End(delivered int64) {
 func (l *Limit) publishLocked() {
 	e := &l.estimate
 	l.piece.Store(e.piece())
+	if e.probe != nil {
+		l.measured.Store(true)
+	}
 	l.metrics.Rate.Set(e.rate)
 	allowed := e.allowed()
 	if l.bytes.Swap(allowed) != allowed {
