@@ -35,7 +35,7 @@ func (w *Writer) flushLocked() {
 			return // finished calls this again, or Wake does
 		}
 		if len(w.closed) == 0 {
-			w.closeLocked(w.open.full(w.pieceBytesLocked()))
+			w.closeLocked(w.open.full(w.opts.FragmentBytes) || w.fillsPieceLocked())
 		}
 		f := w.closed[0]
 		if !w.mayUploadLocked(f) {
@@ -63,7 +63,7 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 		return false, 0
 	case f.full(w.opts.FragmentBytes) || f.n <= w.flush:
 		return true, 0
-	case f.full(w.pieceBytesLocked()) && w.paceLocked() <= 0:
+	case w.fillsPieceLocked() && w.paceLocked() <= 0:
 		return true, 0
 	case w.opts.PartialMax > 0 && w.partial >= w.opts.PartialMax:
 		return false, 0
@@ -75,10 +75,9 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 	return wait <= 0, wait
 }
 
-// pieceBytesLocked returns the size at which the link to the store would have a fragment end.
-func (w *Writer) pieceBytesLocked() int {
-	return int(min(w.uploads.PieceBytes(), int64(w.opts.FragmentBytes)))
-}
+// fillsPieceLocked reports whether the open fragment has the size that suits the link to the store. It rounds up to
+// whole batches, because a window of smaller fragments could not keep the link busy behind one slow create.
+func (w *Writer) fillsPieceLocked() bool { return int64(w.open.size()) >= w.uploads.PieceBytes() }
 
 // paceLocked returns how long the flush interval and the budget keep open a fragment that is below FragmentBytes.
 // They take precedence over the link, except that the uploads of a journal chain must not hold up a full link.

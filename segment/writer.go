@@ -158,14 +158,13 @@ func (w *Writer) append(s fragment.LogState, batches []fragment.Batch, bound fra
 
 // fitsLocked reports whether the open fragment takes a batch of so many bytes.
 func (w *Writer) fitsLocked(size int) bool {
-	total := w.open.size() + size
 	switch {
 	case w.open.empty():
 		return true
-	case total > w.opts.FragmentBytes:
+	case w.open.size()+size > w.opts.FragmentBytes:
 		return false
 	}
-	return total <= w.pieceBytesLocked() || w.paceLocked() > 0
+	return !w.fillsPieceLocked() || w.paceLocked() > 0
 }
 
 // Note adds a state without a batch to the next fragment: a log's attach record, which must come before anything else
