@@ -22,6 +22,7 @@ const (
 type batcher struct {
 	limits   fragment.Limits
 	inFlight int    // the writer's limit, in bytes
+	deep     bool   // the log allows a deep pipeline
 	open     *batch // nil, or with at least one entry
 	queue    []*batch
 	due      bool // the open batch has waited long enough
@@ -60,11 +61,16 @@ func (c *batcher) fits(b *batch, size int) bool {
 	return after <= fragment.BatchBytesTarget || after <= c.target(size)
 }
 
-// target returns the size at which a batch of such entries is closed. A log may allow only fragment.InFlightMax
-// batches in flight, so their size decides how much of its limit a writer can use. The target is the smallest that lets
-// it use three quarters. It is a power of two, so that whole batches fill a fragment.
+// target returns the size at which a batch of such entries is closed. A log allows only so many batches in flight,
+// so their size decides how much of its limit a writer can use. The target is the smallest that lets it use three
+// quarters, because on a slow link other logs wait for whole batches. It is a power of two, so that whole batches
+// fill a fragment.
 func (c *batcher) target(size int) int {
-	needed := c.inFlight / fragment.InFlightMax / 4 * 3
+	depth := fragment.InFlightMax
+	if c.deep {
+		depth = fragment.InFlightDeepMax
+	}
+	needed := c.inFlight / depth / 4 * 3
 	target := fragment.BatchBytesTarget
 	for target < batchTargetMax && filledBytes(target, size) < needed {
 		target *= 2

@@ -16,8 +16,8 @@ import (
 const (
 	// snapshotInFlight is a little less than a Writer's default. The rest of a node's buffer is left to the log's own appends.
 	snapshotInFlight = 84 << 20
-	// snapshotChunkBytes makes the Writer send batches of three chunks, which fill 2 MiB. With smaller chunks it
-	// would send batches of 1 MiB, and its 64 batches in flight could not use snapshotInFlight.
+	// snapshotChunkBytes lets a Writer use snapshotInFlight even if it may have only 64 batches in flight. It then
+	// sends batches of three chunks, which fill 2 MiB. With smaller chunks it would send batches of 1 MiB.
 	snapshotChunkBytes = 680 << 10
 	// abortWait bounds the deletion of a snapshot that has failed. If it passes, the snapshot expires.
 	abortWait = 5 * time.Second

@@ -109,7 +109,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		wake: make(chan struct{}, 1), cancel: cancel, ended: make(chan struct{}), closed: make(chan struct{}),
 		budget:  inflight.NewBudget(o.inFlight),
 		stopped: make(chan struct{}),
-		batcher: batcher{limits: limits, inFlight: o.inFlight},
+		batcher: batcher{limits: limits, inFlight: o.inFlight, deep: opened.DeepPipeline},
 		pipeline: pipeline{
 			id: opened.ID, name: o.name, epoch: opened.Epoch, generation: opened.Generation,
 			codec: cmp.Or(o.codec, opened.Codec), seq: opened.Last + 1, deep: opened.DeepPipeline,
