@@ -35,6 +35,9 @@
 // A run with lulls restarts all nodes several times, with minutes between the faults in which nothing is appended.
 // Its followers and Writers stay open throughout, and must get no error: see lulls.go.
 //
+// A run with contention has a quiet tenant beside busy neighbours, on links with a rate and a queue, and then adds one
+// fault. The tenant's calls must be answered within a bound, and every slot must come back: see contention.go.
+//
 // A stateless run has the instances of one stateless node in place of a cluster, on a cloud's store, with
 // the same clients and store faults. Its instances start while others are dead, paused, busy, closing or
 // starting: see stateless_takeovers.go. Each runs clients of its own, and read-only instances follow.
