@@ -141,17 +141,18 @@ func TestFollowersLeaveRoomForWrites(t *testing.T) {
 			})
 		}
 		time.Sleep(5 * time.Second)
-		var refusal error
-		for _, err := range followed.Read(ctx, wpd.Earliest) {
-			refusal = err
-		}
-		require.ErrorContains(t, refusal, "too many calls")
+		briefly, stop := context.WithTimeout(ctx, 5*time.Second)
+		defer stop()
+		_, err = followed.Reader(briefly, wpd.Earliest, wpd.Follow())
+		require.ErrorContains(t, err, "too many calls")
 		for i := range 3 {
 			log, err := client.Create(ctx, fmt.Sprint("written-", i), wpd.LogConfig{})
 			require.NoError(t, err)
 			w, err := log.Writer(ctx)
 			require.NoError(t, err)
-			_, err = w.Append(ctx, []byte("x"))
+			lsn, err := w.Append(ctx, []byte("x"))
+			require.NoError(t, err)
+			_, err = log.Get(ctx, lsn)
 			require.NoError(t, err)
 		}
 	})

@@ -43,6 +43,7 @@ type call struct {
 
 	// Set under conn.mu.
 	lasting  bool // counted in conn.lasting
+	follows  bool // counted in quota.followers
 	released bool // it can no longer be counted there
 
 	answered atomic.Bool // something was sent

@@ -145,7 +145,7 @@ type Limits struct {
 	Streams int
 	// Calls bounds the concurrent calls of all connections. The first eight of each connection are always allowed, and
 	// do not count. Each call takes about 12 KiB, plus as much garbage. Calls that are no reads get an eighth more
-	// if reads hold that many. Default 1,280.
+	// if reads hold that many. Reads that do not follow get half of that if followers do. Default 1,280.
 	Calls int
 	// WaitingCalls likewise bounds the calls whose first message has not arrived yet. Default 512.
 	WaitingCalls int

@@ -215,17 +215,18 @@ func (c *conn) pause(now time.Time) time.Duration {
 
 // callQuota limits the calls of one kind: those of clients, or those of other nodes.
 type callQuota struct {
-	calls   pool // in progress
-	waiting pool // of these, without their first message
-	backlog *backlog
-	reads   atomic.Int64 // of the calls in progress
+	calls     pool // in progress
+	waiting   pool // of these, without their first message
+	backlog   *backlog
+	reads     atomic.Int64 // of the calls in progress
+	followers atomic.Int64 // of the reads
 }
 
 // spare returns by how many calls one of m may exceed the limit. Reads can last for ever, so they must not take the last
-// room for the other calls.
+// room for the other calls. Nor may followers take that of the reads that end: countIfLasting refuses one that has.
 func (q *callQuota) spare(m *method) int {
 	if m.reads {
-		return 0
+		return min(q.calls.most/spareShare/2, int(q.followers.Load()))
 	}
 	return min(q.calls.most/spareShare, int(q.reads.Load()))
 }
@@ -255,6 +256,13 @@ func (p *pool) take(c *conn, own *int, spare int) bool {
 	}
 	*own++
 	return true
+}
+
+// overdrawn reports whether the last unit of a connection that holds own of them is beyond the limit.
+func (p *pool) overdrawn(own int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return own > ownCalls && p.used > p.most
 }
 
 func (p *pool) give(c *conn, own *int) {

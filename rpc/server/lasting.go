@@ -23,11 +23,13 @@ func (c *call) countIfLasting(message any) error {
 	}
 	limits := c.s.cfg.Limits
 	most := limits.Streams
+	follows := false
 	switch m := message.(type) {
 	case *rpc.AppendFrame, *logv1.AppendStreamRequest:
 		most += spareStreams(limits) / 2
 	case interface{ GetFollow() bool }:
-		if !m.GetFollow() {
+		follows = m.GetFollow()
+		if !follows {
 			return nil
 		}
 	default:
@@ -39,6 +41,13 @@ func (c *call) countIfLasting(message any) error {
 		what := fmt.Sprintf("the connection has %d following reads and append streams, and streams_max is %d; open another connection",
 			c.conn.lasting, limits.Streams)
 		return &api.BusyError{What: what, RetryAfter: time.Second}
+	}
+	if follows {
+		if c.quota.calls.overdrawn(c.own.calls) {
+			return errTooManyCalls
+		}
+		c.quota.followers.Add(1)
+		c.follows = true
 	}
 	c.conn.lasting++
 	c.lasting = true
@@ -52,5 +61,8 @@ func (c *call) uncountLasting() {
 	c.released = true
 	if c.lasting {
 		c.conn.lasting--
+	}
+	if c.follows {
+		c.quota.followers.Add(-1)
 	}
 }
