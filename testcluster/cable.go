@@ -345,6 +345,14 @@ func (e *end) Close() error {
 
 func (e *end) overLocked() bool { return e.closed || e.broken != nil }
 
+// HungUp reports whether the other end has closed the connection, even if bytes remain to be read. For a real socket,
+// Linux tells that with POLLRDHUP.
+func (e *end) HungUp() bool {
+	e.cable.mu.Lock()
+	defer e.cable.mu.Unlock()
+	return e.broken != nil || e.finishedLocked()
+}
+
 // LocalAddr implements net.Conn.
 func (e *end) LocalAddr() net.Addr { return e.local }
 

@@ -18,7 +18,7 @@ func (c *conn) newHangUpTimer() (timer *time.Timer) {
 	timer = time.AfterFunc(time.Hour, func() {
 		switch {
 		case c.ctx.Err() != nil, c.withoutAcks.Load():
-		case hasHungUp(certs.SocketOf(c.socket)):
+		case c.clientHasGone():
 			c.end(errHungUp)
 		default:
 			timer.Reset(hangUpCheckEvery)
@@ -26,4 +26,13 @@ func (c *conn) newHangUpTimer() (timer *time.Timer) {
 	})
 	timer.Stop()
 	return timer
+}
+
+// clientHasGone reports whether the client has closed its end. A socket that is not the kernel's may tell that itself.
+func (c *conn) clientHasGone() bool {
+	socket := certs.SocketOf(c.socket)
+	if simulated, ok := socket.(interface{ HungUp() bool }); ok {
+		return simulated.HungUp()
+	}
+	return hasHungUp(socket)
 }
