@@ -19,6 +19,8 @@ const (
 	// targetInitial holds until a probe has measured the unloaded latency. A link that is not full stays well below
 	// it with transfers of any size, and is never probed.
 	targetInitial = 300 * time.Millisecond
+	// boostMax bounds how much faster the limit grows until then, and so the queue of a link that proves full.
+	boostMax = 3
 	// targetMin keeps the limit above what a busy processor or a late timer needs.
 	targetMin = 100 * time.Millisecond
 
@@ -62,7 +64,7 @@ type estimate struct {
 	fullTime time.Duration // between such rounds that were close together
 }
 
-// round is the time in which the link delivers as many bytes as it had in flight.
+// round is the time in which the link delivers most of the bytes that it had in flight. The rest may be the store's tail.
 type round struct {
 	busy      time.Duration // with anything in flight
 	delivered int64
@@ -144,7 +146,7 @@ func (e *estimate) end(now time.Time, s sample, delivered int64) {
 		}
 	}
 	overloaded := e.surprising(took) && r.delivered >= r.peak/2 // there is no need to wait for the rest
-	complete := r.delivered >= r.peak || e.transfers == 0 || overloaded
+	complete := r.delivered >= r.peak*3/4 || e.transfers == 0 || overloaded
 	beyondTail := r.count >= 2 || took > 3*e.target // one slow transfer may be the store's tail
 	switch {
 	case r.count == 0 && e.transfers == 0: // small transfers say nothing about the rate
@@ -186,6 +188,10 @@ func (e *estimate) endRound(now time.Time) {
 	loaded := r.peak >= min(e.limit, limitInitial)/2
 	e.backedUp = loaded && e.queued(latency)
 	switch {
+	case !e.backedUp && loaded && e.unloaded == 0:
+		// The shorter the round was, the less its rate says about the link's.
+		boost := min(max(e.target.Seconds()/max(r.busy, 1).Seconds(), 1), boostMax)
+		e.limit = max(e.limit, min(int64(boost*float64(e.fitting())), limitMax))
 	case !e.backedUp:
 		e.limit = max(e.limit, e.fitting())
 	case e.outdated(now, latency, size):
