@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/internal/service/router"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/node/process"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -105,7 +105,7 @@ func (n *Node) counters() *adminv1.Stats {
 		w = logs.Stats()
 	}
 	r := n.store.Requests()
-	link := blobcore.LinkOf(n.store)
+	directions := link.Of(n.store)
 	return &adminv1.Stats{
 		NowMicros:       time.Now().UnixMicro(),
 		AppendedBatches: w.AppendedBatches, AppendedEntries: w.AppendedEntries, AppendedBytes: w.AppendedBytes,
@@ -117,8 +117,8 @@ func (n *Node) counters() *adminv1.Stats {
 		AckMaxMicros: uint64(w.AckMax.Microseconds()),
 		Requests:     &adminv1.RequestCounts{Create: r.Create, Read: r.Read, List: r.List, Delete: r.Delete},
 
-		FullUplinkBytesPerSecond:   link.Up.State().FullRate(),
-		FullDownlinkBytesPerSecond: link.Down.State().FullRate(),
+		FullUplinkBytesPerSecond:   directions.Up.State().FullRate(),
+		FullDownlinkBytesPerSecond: directions.Down.State().FullRate(),
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	bucketlink "github.com/wpd-io/wpd/internal/storage/blobcore/link"
 )
 
@@ -78,7 +77,7 @@ func Create(ctx context.Context, store Store, c Chain, opts Options) (*Writer, e
 	w := &Writer{
 		chain: c, store: store, opts: opts,
 		room:    opts.Room,
-		uploads: blobcore.LinkOf(store).Up,
+		uploads: bucketlink.Of(store).Up,
 		open:    newFilling(1),
 		senders: make(chan sending),
 	}

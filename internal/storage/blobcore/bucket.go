@@ -26,7 +26,7 @@ type Bucket struct {
 	writes, reads *limiter
 	hedges        *hedges // nil: none
 
-	link       link.Link
+	linkHolder
 	wholeSizes *wholeSizes
 }
 
@@ -47,7 +47,7 @@ func New(raw Raw, opts Options) *Bucket {
 	b.hedges = newHedges(opts.HedgePercent)
 	b.wholeSizes = new(wholeSizes)
 	if !opts.local {
-		b.link = link.Link{Up: m.linkLimit("up"), Down: m.linkLimit("down")}
+		b.linkHolder = link.Hold(link.Link{Up: m.linkLimit("up"), Down: m.linkLimit("down")})
 	}
 	return b
 }

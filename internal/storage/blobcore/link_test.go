@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -66,7 +67,7 @@ func (l *linked) create(b *blobcore.Bucket, bytes int64) int64 {
 
 // upload creates an object of the size that a chain would choose.
 func (l *linked) upload() int64 {
-	return l.create(l.Bucket, min(blobcore.LinkOf(l).Up.PieceBytes(), int64(len(filler))))
+	return l.create(l.Bucket, min(link.Of(l).Up.PieceBytes(), int64(len(filler))))
 }
 
 func (l *linked) download() int64 { return l.read(blobcore.ObjectBytesMax) }
@@ -133,7 +134,7 @@ func TestFullLinkKeepsItsQueueShort(t *testing.T) {
 					small := beside(load, func() { c.small(l) })
 					require.Greater(t, got, 0.8*float64(rate))
 					require.Less(t, small, 300*time.Millisecond+time.Duration(mb*time.Second)/time.Duration(rate))
-					directions := blobcore.LinkOf(l)
+					directions := link.Of(l)
 					require.Equal(t, name == "reads", directions.Down.State().Full)
 					require.Equal(t, name != "reads", directions.Up.State().Full)
 					time.Sleep(time.Minute)
@@ -158,13 +159,13 @@ func TestSlowStoreIsNoFullLink(t *testing.T) {
 				unlimited := 12 * float64(len(filler)) / each
 				keepBusy(12, 15*time.Second, l.upload)
 				require.Greater(t, keepBusy(12, 30*time.Second, l.upload), 0.9*unlimited)
-				require.False(t, blobcore.LinkOf(l).Up.State().Full)
+				require.False(t, link.Of(l).Up.State().Full)
 
 				for range 100 {
 					l.create(l.Bucket, 100_000)
 					time.Sleep(time.Minute)
 				}
-				require.GreaterOrEqual(t, blobcore.LinkOf(l).Up.Bytes(), 12*int64(len(filler)), "a burst after a pause starts at full speed")
+				require.GreaterOrEqual(t, link.Of(l).Up.Bytes(), 12*int64(len(filler)), "a burst after a pause starts at full speed")
 			})
 		})
 	}
@@ -175,11 +176,15 @@ func TestLimitFollowsTheLink(t *testing.T) {
 		l := newLinked(t, sink{}, steadyS3(), 0, 1)
 		for _, rate := range []int64{200 * mb, 10 * mb, 100 * mb, 5 * mb, 20 * mb} {
 			l.setRate(rate)
-			backlog := time.Duration(12*blobcore.LinkOf(l).Up.PieceBytes()/rate) * time.Second // sized for the last rate
-			keepBusy(12, 20*time.Second+4*backlog, l.upload)
 			var got float64
-			small := beside(func() { got = keepBusy(12, 20*time.Second, l.upload) }, func() { l.create(l.Bucket, 1000) })
-			require.Greater(t, got, 0.8*float64(rate), rate)
+			var small time.Duration
+			for range 8 { // the first windows have the uploads that were sized for the last rate
+				small = beside(func() { got = keepBusy(12, 20*time.Second, l.upload) }, func() { l.create(l.Bucket, 1000) })
+				if got > 0.85*float64(rate) && small < 400*time.Millisecond {
+					break
+				}
+			}
+			require.Greater(t, got, 0.85*float64(rate), rate)
 			require.Less(t, small, 400*time.Millisecond, rate)
 		}
 	})
@@ -298,6 +303,41 @@ func TestHungTransferDoesNotKeepTheLink(t *testing.T) {
 		require.Equal(t, 1, l.link.Counts().Hung)
 		cancel()
 		wg.Wait()
-		require.Zero(t, blobcore.LinkOf(l).Up.State().InFlight)
+		require.Zero(t, link.Of(l).Up.State().InFlight)
 	})
+}
+
+func TestSlowMomentOfTheStoreIsNoFullLink(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		store := &pausing{}
+		l := newLinked(t, store, steadyS3(), 0, 1)
+		steady := func() int64 { return l.create(l.Bucket, 2*mb) }
+		store.pause.Store(int64(time.Second))
+		keepBusy(4, time.Second, steady)
+		store.pause.Store(0)
+		keepBusy(4, 10*time.Second, steady)
+		require.Less(t, link.Of(l).Up.Bytes(), int64(24*mb), "the slow moment has caused a probe")
+
+		var seconds, full int
+		for ; seconds < 100; seconds++ {
+			keepBusy(4, time.Second, steady)
+			if link.Of(l).Up.State().Full {
+				full++
+			}
+		}
+		require.Less(t, full, seconds/10)
+		keepBusy(12, 3*time.Second, l.upload)
+		require.Greater(t, keepBusy(12, 3*time.Second, l.upload), 500.0*mb)
+	})
+}
+
+// pausing is a sink whose creates take a time that can be changed.
+type pausing struct {
+	sink
+	pause atomic.Int64
+}
+
+func (p *pausing) Create(context.Context, string, [][]byte) error {
+	time.Sleep(time.Duration(p.pause.Load()))
+	return nil
 }

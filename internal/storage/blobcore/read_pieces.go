@@ -17,7 +17,7 @@ const piecesAtOnce = 12
 
 // read reads a range in one request, or in several if the link is too slow for that.
 func (b *Bucket) read(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	if !b.link.Down.Divides(min(length, ObjectBytesMax)) {
+	if !b.direction(opRead).Divides(min(length, ObjectBytesMax)) {
 		data, size, err := b.readWhole(ctx, key, offset, length, true)
 		if !errors.Is(err, link.ErrDivide) {
 			return data, size, err
@@ -28,8 +28,8 @@ func (b *Bucket) read(ctx context.Context, key string, offset, length int64) ([]
 
 // readPieces reads a range in several requests. The first of them tells the object's size.
 func (b *Bucket) readPieces(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	ctx = link.WithFlow(storecall.WithoutArrival(ctx), b.link.Down.NewFlow())
-	first, size, err := b.read(ctx, key, offset, min(length, b.link.Down.PieceBytes()))
+	ctx = link.WithFlow(storecall.WithoutArrival(ctx), b.direction(opRead).NewFlow())
+	first, size, err := b.read(ctx, key, offset, min(length, b.direction(opRead).PieceBytes()))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -45,7 +45,7 @@ func (b *Bucket) readPieces(ctx context.Context, key string, offset, length int6
 	g.SetLimit(piecesAtOnce)
 	for done := copy(data, first); done < len(data) && reading.Err() == nil; {
 		at := offset + int64(done)
-		into := data[done:min(int64(done)+b.link.Down.PieceBytes(), total)]
+		into := data[done:min(int64(done)+b.direction(opRead).PieceBytes(), total)]
 		done += len(into)
 		g.Go(func() error {
 			got, now, err := b.read(reading, key, at, int64(len(into)))

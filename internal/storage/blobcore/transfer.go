@@ -9,23 +9,16 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
-// LinkOf returns the limits on the bytes in flight of a [Bucket], or of a type that embeds one. Any other store has none.
-func LinkOf(store any) link.Link {
-	if b, ok := store.(interface{ sharedLink() link.Link }); ok {
-		return b.sharedLink()
-	}
-	return link.Link{}
-}
-
-func (b *Bucket) sharedLink() link.Link { return b.link }
+// linkHolder lets [link.Of] find a bucket's link, without an exported field.
+type linkHolder = link.Holder
 
 // direction returns the limit that an operation's bytes count against; nil if it has none.
 func (b *Bucket) direction(o op) *link.Limit {
 	switch o {
 	case opCreate:
-		return b.link.Up
+		return link.Of(b).Up
 	case opRead:
-		return b.link.Down
+		return link.Of(b).Down
 	}
 	return nil
 }

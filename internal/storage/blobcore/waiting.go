@@ -2,11 +2,11 @@ package blobcore
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
@@ -29,7 +29,7 @@ type contact struct {
 
 // saw records the result of a request.
 func (c *contact) saw(err error) {
-	if errs.Has[*timeoutError](err) {
+	if _, late := errors.AsType[*timeoutError](err); late {
 		c.timedOut.Store(true)
 	}
 	if c.answered.Load() {

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/waits"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 )
 
 // remembered is how long a call counts after it has ended. It spans several renewals of a lease.
@@ -125,8 +126,8 @@ func (w *Watched) Stalled() time.Duration {
 // Traffic returns the bytes of the node's work so far. Moved includes the other views of the bucket, such as that of
 // compaction. If the driver reports no progress, it has only the calls of this view that have ended.
 func (w *Watched) Traffic() health.Traffic {
-	link := blobcore.LinkOf(w.Bucket)
-	reported := link.Up.State().Moved + link.Down.State().Moved
+	directions := link.Of(w.Bucket)
+	reported := directions.Up.State().Moved + directions.Down.State().Moved
 	stored := w.stored.Load()
 	return health.Traffic{Moved: cmp.Or(reported, stored+w.read.Load()), Stored: stored}
 }

@@ -25,7 +25,6 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
@@ -86,7 +85,7 @@ func New(meta *metadata.Client, cfg Config) *Set {
 	}
 	s.cfg.Room = semaphore.NewWeighted(max(cfg.BufferBytes, BufferBytesMin))
 	s.cfg.Backlog = fairqueue.New(0)
-	s.uploads = blobcore.LinkOf(meta.Store).Up
+	s.uploads = link.Of(meta.Store).Up
 	s.followLink()
 	s.cfg.Durable = func(f *fragment.Frozen) {
 		s.fragments.Add(1)

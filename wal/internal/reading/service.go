@@ -20,7 +20,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -70,7 +70,7 @@ func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
 		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader, subscriber: subscriber,
 		sweep: &sweep{
 			reader: reader, tasks: meta.Tasks, aheadMax: cfg.PrefetchNodeBytes, eachMax: cfg.PrefetchBytes, cacheBytes: cfg.CacheBytes,
-			link:    blobcore.LinkOf(meta.Store).Down,
+			link:    link.Of(meta.Store).Down,
 			objects: make(map[objectKey]*object), readers: make(map[*prefetcher]struct{}), counts: make(map[cohort]peerCount),
 		},
 	}

@@ -21,14 +21,18 @@ const (
 	targetInitial = 300 * time.Millisecond
 	// boostMax bounds how much faster the limit grows until then, and so the queue of a link that proves full.
 	boostMax = 3
-	// targetMin keeps the limit above what a busy processor or a late timer needs.
-	targetMin = 100 * time.Millisecond
+	// targetMin keeps the link busy through a store's usual delays, and through those of a busy processor.
+	targetMin = 120 * time.Millisecond
 
 	// A full link is probed again after probeEvery, or after probeEveryTargets times the target if that is longer.
 	probeEvery        = 10 * time.Second
-	probeEveryTargets = 25
+	probeEveryTargets = 8
+	// probePatience is the least time that a probe waits for a transfer of its size.
+	probePatience = time.Second
+	// A link is full if the share of rounds that are backed up is pressureFull, in a moving average of this weight.
+	pressureFull, pressureWeight = 0.45, 0.1
 	// A link counts as full for so many times the target after a full round. That spans a probe, and a few quick rounds.
-	fullForTargets = 15
+	fullForTargets = 25
 	// roundSamplesMax bounds the latencies that a round keeps.
 	roundSamplesMax = 256
 )
@@ -55,11 +59,13 @@ type estimate struct {
 	last  round  // the one before; zero after a probe
 	probe *probe // nil unless one runs
 
-	unloaded   time.Duration // as the last probe found it; 0: none has ended
-	confirmed  bool          // the probe before it found about the same
-	probedSize int64         // the size of transfer that unloaded holds for
-	probedAt   time.Time
+	unloaded    time.Duration // as the last probe found it; 0: none has ended
+	confirmed   bool          // the probe before it found about the same
+	probedSize  int64         // the size of transfer that unloaded holds for
+	abandonedAt time.Time     // when a probe was last given up
+	probedAt    time.Time
 
+	pressure float64       // a moving average of backedUp
 	fullAt   time.Time     // the end of the last round in which the link was full
 	fullTime time.Duration // between such rounds that were close together
 }
@@ -78,6 +84,7 @@ type round struct {
 
 // probe measures the unloaded latency. Meanwhile the limit is one piece.
 type probe struct {
+	began    time.Time
 	size     int64         // of the transfers that it is for
 	loaded   time.Duration // the latency of the round before it
 	deadline time.Time
@@ -125,10 +132,13 @@ func (e *estimate) begin(now time.Time, expected int64) sample {
 }
 
 func (e *estimate) end(now time.Time, s sample, delivered int64) {
+	took := now.Sub(s.began)
+	if p := e.probe; p != nil && delivered >= p.size/2 && (s.probe == p || !s.began.After(p.began)) {
+		p.deadline = now.Add(probePatience + took) // the link drains, or the probe has what it needs
+	}
 	e.advance(now)
 	e.inFlight -= s.expected
 	e.transfers--
-	took := now.Sub(s.began)
 	if e.probe != nil {
 		if s.probe == e.probe && delivered >= e.probe.size/2 {
 			e.measured(now, took, delivered)
@@ -164,6 +174,7 @@ func (e *estimate) advance(now time.Time) {
 	e.changed = now
 	if e.probe != nil && now.After(e.probe.deadline) {
 		e.probe = nil
+		e.abandonedAt = now
 		e.beginRound()
 	}
 }
@@ -177,6 +188,8 @@ func (e *estimate) endRound(now time.Time) {
 	slices.Sort(r.latencies)
 	latency := r.latencies[(len(r.latencies)-1)/2]
 	size := r.bytes / r.count
+	// Transfers may end in a bunch. By Little's law, the rate is at most the bytes in flight divided by their latency.
+	r.busy = max(r.busy, time.Duration(float64(latency)*min(float64(r.delivered)/float64(r.peak), 1)))
 	e.rate = rateOf(r.delivered, r.busy)
 	if e.unloaded > 0 { // rounds are short then, and a transfer more or less changes much
 		e.rate = rateOf(r.delivered+e.last.delivered, r.busy+e.last.busy)
@@ -194,15 +207,28 @@ func (e *estimate) endRound(now time.Time) {
 		e.limit = max(e.limit, min(int64(boost*float64(e.fitting())), limitMax))
 	case !e.backedUp:
 		e.limit = max(e.limit, e.fitting())
-	case e.outdated(now, latency, size):
-		e.beginProbe(now, latency)
-	default:
+	case !e.outdated(now, latency, size):
 		e.limit = e.fitting()
-		if e.full(now) {
-			e.fullTime += now.Sub(e.fullAt)
-		}
-		e.fullAt = now
+	case now.Sub(e.abandonedAt) > probeEvery:
+		e.beginProbe(now, latency)
 	}
+	e.notePressure(now)
+}
+
+// notePressure counts the link as full while many rounds are backed up. On any link, one may be by chance.
+func (e *estimate) notePressure(now time.Time) {
+	e.pressure *= 1 - pressureWeight
+	if !e.backedUp {
+		return
+	}
+	e.pressure += pressureWeight
+	if e.pressure < pressureFull {
+		return
+	}
+	if e.full(now) {
+		e.fullTime += now.Sub(e.fullAt)
+	}
+	e.fullAt = now
 }
 
 func (e *estimate) full(now time.Time) bool { return now.Sub(e.fullAt) < fullForTargets*e.target }
@@ -216,7 +242,7 @@ func (e *estimate) beginProbe(now time.Time, latency time.Duration) {
 	if e.unloaded == 0 || e.surprising(latency) { // the limit may be far too high, and its pieces too
 		size = min(size, max(int64(e.rate*targetMin.Seconds()), limitMin/pieces))
 	}
-	e.probe = &probe{size: size, loaded: latency, deadline: now.Add(time.Second + 4*latency)}
+	e.probe = &probe{began: now, size: size, loaded: latency, deadline: now.Add(probePatience + 4*latency)}
 	e.last = round{}
 }
 

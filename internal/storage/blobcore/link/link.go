@@ -29,6 +29,22 @@ const (
 // Link has the limits of both directions. They are nil for a store that is on this machine.
 type Link struct{ Up, Down *Limit }
 
+// Holder is embedded by a store that has a link. It adds no exported method.
+type Holder struct{ link Link }
+
+// Hold returns a holder of l.
+func Hold(l Link) Holder { return Holder{l} }
+
+func (h Holder) heldLink() Link { return h.link }
+
+// Of returns the link of a bucket, or of a type that embeds one. Any other store has none.
+func Of(store any) Link {
+	if h, ok := store.(interface{ heldLink() Link }); ok {
+		return h.heldLink()
+	}
+	return Link{}
+}
+
 // Metrics are those of one direction.
 type Metrics struct {
 	Limit, Rate              prometheus.Gauge
