@@ -136,11 +136,11 @@ func (c *contention) startNodes() {
 
 // contend runs the probes beside the neighbours, first on a well cluster and then with the trouble.
 func (c *contention) contend(probes []probe) {
+	c.shapeLinks(c.link) // before any bulk write, or a node would take its link for a fast one
 	var loads []load
 	for _, n := range c.neighbours {
 		loads = append(loads, n.prepare(c))
 	}
-	c.shapeLinks(c.link)
 	c.logf("%v on links of %+v; the entry is %s", c.contentionPlan, c.link, name(c.entry))
 	c.loadAt = time.Now()
 	c.troubleAt = c.loadAt.Add(loadSpan)

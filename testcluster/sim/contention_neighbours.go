@@ -21,7 +21,7 @@ import (
 // neighbour is a well-behaved client that wants more of something than there is.
 type neighbour struct {
 	name    string
-	prepare func(*contention) load // runs before the links have a limit
+	prepare func(*contention) load
 }
 
 // load runs until ctx ends, and returns how many of its calls had their effect. A load may be slowed down or refused,
