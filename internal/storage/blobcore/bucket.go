@@ -47,7 +47,7 @@ func New(raw Raw, opts Options) *Bucket {
 	b.hedges = newHedges(opts.HedgePercent)
 	b.wholeSizes = new(wholeSizes)
 	if !opts.local {
-		b.linkHolder = link.Hold(link.Link{Up: m.linkLimit("up"), Down: m.linkLimit("down")})
+		b.linkHolder = link.Hold(link.New(m.link("up"), m.link("down")))
 	}
 	return b
 }

@@ -145,6 +145,27 @@ func TestFullLinkKeepsItsQueueShort(t *testing.T) {
 	}
 }
 
+// A request and its response cross both directions, so each sees the other's queue.
+func TestBothDirectionsFull(t *testing.T) {
+	for _, rate := range []int64{5 * mb, 20 * mb} {
+		bubble.Test(t, func(t *testing.T) {
+			l := newLinked(t, sink{}, steadyS3(), rate, 1)
+			var up, down float64
+			both := func() {
+				var wg sync.WaitGroup
+				wg.Go(func() { up = keepBusy(12, 30*time.Second, func() int64 { return l.create(l.Bucket, mb) }) })
+				wg.Go(func() { down = keepBusy(3, 30*time.Second, l.download) })
+				wg.Wait()
+			}
+			both()
+			small := beside(both, func() { l.create(l.Bucket, 1000) })
+			require.Greater(t, up, 0.45*float64(rate))
+			require.Greater(t, down, 0.45*float64(rate))
+			require.Less(t, small, 300*time.Millisecond+3*time.Duration(mb*time.Second)/time.Duration(rate))
+		})
+	}
+}
+
 // Each store delivers more if more is in flight, although its transfers are slow.
 func TestSlowStoreIsNoFullLink(t *testing.T) {
 	far := steadyS3()

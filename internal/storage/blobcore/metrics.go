@@ -80,12 +80,12 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	}
 }
 
-// linkLimit makes the limit of one direction, which reports to these metrics.
-func (m *metrics) linkLimit(direction string) *link.Limit {
-	return link.NewLimit(link.Metrics{
+// link returns the metrics of one direction.
+func (m *metrics) link(direction string) link.Metrics {
+	return link.Metrics{
 		Limit: m.linkBytes.WithLabelValues(direction), Rate: m.linkRate.WithLabelValues(direction),
 		FullSeconds: m.linkFull.WithLabelValues(direction), WaitSeconds: m.linkWaited.WithLabelValues(direction),
-	})
+	}
 }
 
 // limiter makes a limiter that reports to these metrics.

@@ -55,14 +55,17 @@ type estimate struct {
 	transfers int       // in flight
 	changed   time.Time // when inFlight last changed
 
+	other *estimate // of the opposite direction
+
 	round round
 	last  round  // the one before; zero after a probe
 	probe *probe // nil unless one runs
 
 	unloaded    time.Duration // as the last probe found it; 0: none has ended
-	confirmed   bool          // the probe before it found about the same
+	confirmed   bool          // the probe before it gave about the same target
 	probedSize  int64         // the size of transfer that unloaded holds for
 	abandonedAt time.Time     // when a probe was last given up
+	loadedAt    time.Time     // the end of the last round that used the limit
 	probedAt    time.Time
 
 	pressure float64       // a moving average of backedUp
@@ -82,7 +85,8 @@ type round struct {
 	count     int64
 }
 
-// probe measures the unloaded latency. Meanwhile the limit is one piece.
+// probe measures the unloaded latency. Meanwhile the limit of each direction is one piece. A request and its response
+// cross both, so each direction would otherwise take the other's queue for the store's latency, and outgrow it.
 type probe struct {
 	began    time.Time
 	size     int64         // of the transfers that it is for
@@ -110,16 +114,19 @@ func (e *estimate) piece() int64 {
 
 // allowed returns the bytes that may be in flight now.
 func (e *estimate) allowed() int64 {
-	if e.probe != nil {
-		return e.probe.size
+	if e.probe != nil || e.other.probe != nil {
+		return e.piece()
 	}
 	return e.limit
 }
 
+// drained reports whether about one transfer is in flight, or none.
+func (e *estimate) drained() bool { return e.inFlight <= max(e.piece(), e.size)*3/2+SmallBytes }
+
 func (e *estimate) begin(now time.Time, expected int64) sample {
 	e.advance(now)
 	s := sample{began: now, expected: expected}
-	if e.probe != nil && e.inFlight <= e.probe.size/2+SmallBytes {
+	if e.probe != nil && e.inFlight <= e.probe.size/2+SmallBytes && e.other.drained() {
 		s.probe = e.probe
 	}
 	e.inFlight += expected
@@ -136,9 +143,16 @@ func (e *estimate) end(now time.Time, s sample, delivered int64) {
 	if p := e.probe; p != nil && delivered >= p.size/2 && (s.probe == p || !s.began.After(p.began)) {
 		p.deadline = now.Add(probePatience + took) // the link drains, or the probe has what it needs
 	}
+	if p := e.other.probe; p != nil && delivered > SmallBytes && s.began.Before(p.began) {
+		p.deadline = now.Add(probePatience + took)
+	}
 	e.advance(now)
 	e.inFlight -= s.expected
 	e.transfers--
+	if e.other.probe != nil && e.probe == nil {
+		e.beginRound() // its rate is held back
+		return
+	}
 	if e.probe != nil {
 		if s.probe == e.probe && delivered >= e.probe.size/2 {
 			e.measured(now, took, delivered)
@@ -172,9 +186,15 @@ func (e *estimate) advance(now time.Time) {
 		e.round.busy += now.Sub(e.changed)
 	}
 	e.changed = now
+	e.abandonOverdueProbe(now)
+	e.other.abandonOverdueProbe(now)
+}
+
+func (e *estimate) abandonOverdueProbe(now time.Time) {
 	if e.probe != nil && now.After(e.probe.deadline) {
 		e.probe = nil
 		e.abandonedAt = now
+		e.changed = now
 		e.beginRound()
 	}
 }
@@ -199,6 +219,10 @@ func (e *estimate) endRound(now time.Time) {
 	e.beginRound()
 
 	loaded := r.peak >= min(e.limit, limitInitial)/2
+	e.setTarget(now)
+	if loaded {
+		e.loadedAt = now
+	}
 	e.backedUp = loaded && e.queued(latency)
 	switch {
 	case !e.backedUp && loaded && e.unloaded == 0:
@@ -246,6 +270,19 @@ func (e *estimate) beginProbe(now time.Time, latency time.Duration) {
 	e.last = round{}
 }
 
+// setTarget takes the longer target of the two directions while both are loaded. Their transfers wait in the same
+// queues, so the direction with the shorter one would give way until it has almost nothing in flight.
+func (e *estimate) setTarget(now time.Time) {
+	if e.unloaded == 0 {
+		return
+	}
+	unloaded := e.unloaded
+	if now.Sub(e.other.loadedAt) < probeEvery {
+		unloaded = max(unloaded, e.other.unloaded)
+	}
+	e.target = max(gain*unloaded, targetMin)
+}
+
 // queued reports whether transfers of that latency have spent much of it behind others.
 func (e *estimate) queued(latency time.Duration) bool { return latency > e.target*3/4 }
 
@@ -271,12 +308,14 @@ func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
 		p.first = took
 		return
 	}
-	e.confirmed = took > e.unloaded*3/4 && took < e.unloaded*4/3
+	before := e.target
+	first := e.unloaded == 0
 	e.unloaded = took
 	e.probedSize = max(size, p.size)
 	e.probedAt = now
 	e.size = size
-	e.target = max(gain*took, targetMin)
+	e.setTarget(now)
+	e.confirmed = !first && e.target > before*3/4 && e.target < before*4/3
 	if e.queued(p.loaded) || e.fitting() > e.limit { // otherwise the store is slow, and the limit was not too high
 		e.limit = e.fitting()
 	}

@@ -65,16 +65,29 @@ type Limit struct {
 	advanced atomic.Int64
 	movedAt  atomic.Int64 // since created; only transfers that are not small count
 
-	mu       sync.Mutex
+	other *Limit // the opposite direction
+
+	mu       *sync.Mutex // shared with other
 	estimate estimate
 	ended    int64 // the expected bytes of all transfers that have ended
 }
 
-// NewLimit returns the limit of a link about which nothing is known.
-func NewLimit(m Metrics) *Limit {
-	l := &Limit{queue: fairqueue.New(0), metrics: m, created: time.Now(), estimate: newEstimate()}
-	l.publishLocked()
+// New returns a link about which nothing is known.
+func New(up, down Metrics) Link {
+	mu := new(sync.Mutex)
+	newLimit := func(m Metrics) *Limit {
+		return &Limit{queue: fairqueue.New(0), metrics: m, created: time.Now(), mu: mu, estimate: newEstimate()}
+	}
+	l := Link{Up: newLimit(up), Down: newLimit(down)}
+	l.Up.pair(l.Down)
+	l.Down.pair(l.Up)
+	l.Up.publishLocked()
 	return l
+}
+
+func (l *Limit) pair(other *Limit) {
+	l.other = other
+	l.estimate.other = &other.estimate
 }
 
 // Bytes returns how many bytes may be in flight.
@@ -300,7 +313,13 @@ func (t *Transfer) End(delivered int64) {
 	t.releaseLocked()
 }
 
+// publishLocked updates both directions, because a probe of one holds back the other.
 func (l *Limit) publishLocked() {
+	l.publishOwnLocked()
+	l.other.publishOwnLocked()
+}
+
+func (l *Limit) publishOwnLocked() {
 	e := &l.estimate
 	l.piece.Store(e.piece())
 	if e.probe != nil {
@@ -310,6 +329,6 @@ func (l *Limit) publishLocked() {
 	allowed := e.allowed()
 	if l.bytes.Swap(allowed) != allowed {
 		l.queue.SetLimit(allowed)
-		l.metrics.Limit.Set(float64(e.limit))
 	}
+	l.metrics.Limit.Set(float64(e.limit))
 }
