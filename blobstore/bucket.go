@@ -12,11 +12,12 @@ import (
 // Its definition:
 //
 //	type Bucket struct {
+//		linkHolder
 //	}
 //
 //	// Background returns a view of the bucket for work that no client waits for. It has its own limits of requests in
 //	// flight, so that a request of b never queues behind a background request. Whenever the store throttles b, those limits
-//	// drop to one request. The view does not hedge. It shares the store and the metrics with b, and is closed with b.
+//	// drop to one request. On a full link it gets a sixteenth. The view does not hedge. It shares the store and the metrics with b, and is closed with b.
 //	func (b *Bucket) Background() *Bucket
 //
 //	// Through returns a view of the bucket that sends each attempt to wrap(b.Raw()). It shares the limits and the metrics
@@ -105,7 +106,7 @@ import (
 //
 //	// ReadArriving is ReadRange, and calls seen with all data received so far whenever more arrives. The caller can then
 //	// check it while it is in the CPU's caches. seen runs on the caller's goroutine. A retried request starts over in a new
-//	// buffer. Some stores never call seen, and a hedged request does not either, so data may be a buffer that seen never got.
+//	// buffer. Some stores never call seen, nor does a hedged request or a read in pieces, so data may be a buffer that seen never got.
 //	func (b *Bucket) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) (data []byte, size int64, err error)
 //
 //	// List yields all keys that start with prefix and are greater than after, in byte order. It reads at most a page ahead
@@ -133,9 +134,9 @@ func New(raw Raw, opts Options) *Bucket { return blobcore.New(raw, opts) }
 // Its definition:
 //
 //	type Options struct {
-//		// RequestTimeout is the deadline of one attempt, and of one step of a listing. Zero means 15 s. After each timeout
-//		// the next attempt gets this much more, up to four times the value, so that 8 MiB can get through on a slow link. A
-//		// caller's earlier deadline takes precedence.
+//		// RequestTimeout is how long one attempt, or one step of a listing, may make no progress. Zero means 15 s. After each
+//		// timeout the next attempt gets this much more, up to four times the value, because a driver or a connection's
+//		// buffers may hide the progress on a slow link. A caller's earlier deadline takes precedence.
 //		RequestTimeout time.Duration
 //
 //		// RetryFor is how long a read, a delete or a step of a listing is retried while the store throttles, fails with a
@@ -156,7 +157,7 @@ func New(raw Raw, opts Options) *Bucket { return blobcore.New(raw, opts) }
 //		// HedgePercent is the percentage of creates and of reads, 1 to 100, that may be sent again because the first
 //		// request is slow. Slow means slower than 95 % of the recent requests of similar size, or 99 to 96 % for the
 //		// values 1 to 4. Hedging shortens the rare long waits of a store that is usually fast, and adds at most that share
-//		// of requests. Zero means 15, and none for a directory or mem://. A negative value turns it off.
+//		// of requests, apart from those that replace a request that hangs. Zero means 15, and none for a directory or mem://. A negative value turns it off.
 //		//
 //		// The request that loses is cancelled, but a store may still carry it out. So an object that is deleted right
 //		// after its creation can come back, as after any retry.

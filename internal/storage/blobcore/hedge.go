@@ -101,9 +101,16 @@ func (h *hedgedAttempt) after(d time.Duration, f func()) (stop func()) {
 
 // awaitLink waits while the first request merely queues on the link. delay is the time after which it was to be hedged.
 func (h *hedgedAttempt) awaitLink(ctx context.Context, delay time.Duration) {
-	for ctx.Err() == nil && h.transfer.Queued(delay/2) {
+	for ctx.Err() == nil && h.transfer.Queued(delay/2) && !h.crawlsUnhedged() {
 		_ = retry.Sleep(ctx, delay/4) // the loop checks ctx
 	}
+}
+
+// crawlsUnhedged allows one hedge for a transfer that crawls. If that crawls too, the link is the cause.
+func (h *hedgedAttempt) crawlsUnhedged() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return !h.hedged && h.transfer.Crawls()
 }
 
 // hedgeSlow sends a hedge, unless the store throttles: more requests would then make it slower.

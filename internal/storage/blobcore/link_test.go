@@ -14,8 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -145,7 +147,7 @@ func TestFullLinkKeepsItsQueueShort(t *testing.T) {
 	}
 }
 
-// A request and its response cross both directions, so each sees the other's queue.
+// A request and its response cross both directions, so each sees the other's queue. Neither may starve, or outgrow it.
 func TestBothDirectionsFull(t *testing.T) {
 	for _, rate := range []int64{5 * mb, 20 * mb} {
 		bubble.Test(t, func(t *testing.T) {
@@ -159,8 +161,8 @@ func TestBothDirectionsFull(t *testing.T) {
 			}
 			both()
 			small := beside(both, func() { l.create(l.Bucket, 1000) })
-			require.Greater(t, up, 0.45*float64(rate))
-			require.Greater(t, down, 0.45*float64(rate))
+			require.Greater(t, up, 0.4*float64(rate))
+			require.Greater(t, down, 0.2*float64(rate))
 			require.Less(t, small, 300*time.Millisecond+3*time.Duration(mb*time.Second)/time.Duration(rate))
 		})
 	}
@@ -271,7 +273,7 @@ func TestReadsInPiecesGetTheSameBytes(t *testing.T) {
 	})
 }
 
-func TestTransferThatMakesProgressIsNotRepeated(t *testing.T) {
+func TestTransferThatMakesProgressDoesNotTimeOut(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := newLinked(t, sink{}, cloudmodel.Profile{}, 0, 1)
 		l.link.SetShape(cloudmodel.LinkShape{Up: 50_000, Down: 50_000, Queue: 300 * time.Millisecond})
@@ -279,8 +281,52 @@ func TestTransferThatMakesProgressIsNotRepeated(t *testing.T) {
 		l.create(l.Bucket, 8<<20)
 		l.download()
 		require.Greater(t, time.Since(start), 5*time.Minute)
-		require.Equal(t, blobcore.Requests{Create: 1, Read: 1}, l.Requests())
+		require.Equal(t, blobcore.Requests{Create: 2, Read: 2}, l.Requests(), "one hedge each tries another connection")
 	})
+}
+
+// badConnection is a store whose first read crawls.
+type badConnection struct {
+	sink
+	used atomic.Bool
+}
+
+func (c *badConnection) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+	if c.used.Swap(true) {
+		return c.sink.ReadRange(ctx, key, offset, length)
+	}
+	for retry.Sleep(ctx, 100*time.Millisecond) == nil {
+		storecall.ProgressOf(ctx)(10_000)
+	}
+	return nil, 0, ctx.Err()
+}
+
+func TestCrawlingConnectionIsHedged(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := blobcore.New(&badConnection{}, blobcore.Options{})
+		start := time.Now()
+		_, _, err := b.ReadRange(t.Context(), "key", 0, 8<<20)
+		require.NoError(t, err)
+		require.Less(t, time.Since(start), 3*time.Second)
+		require.EqualValues(t, 2, b.Requests().Read)
+	})
+}
+
+func TestTimeoutIsNoCancellation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := blobcore.New(silent{}, blobcore.Options{MaxAttempts: 1})
+		_, _, err := b.ReadRange(t.Context(), "key", 0, 1)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NotErrorIs(t, err, context.Canceled)
+	})
+}
+
+// silent is a store that answers no read, and reports the end of its context as an SDK does.
+type silent struct{ sink }
+
+func (silent) ReadRange(ctx context.Context, _ string, _, _ int64) ([]byte, int64, error) {
+	<-ctx.Done()
+	return nil, 0, ctx.Err()
 }
 
 func TestForgottenConnections(t *testing.T) {

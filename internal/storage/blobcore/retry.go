@@ -44,16 +44,9 @@ type attempt func(context.Context, *link.Transfer) (delivered int64, err error)
 // try waits for the concurrency limit and for the link, makes one attempt under its own
 // timeout, and counts it. A [notSentError] does not count as an attempt.
 func (a *attempts) try(ctx context.Context, r link.Request, do attempt) error {
-	s, err := a.b.limiter(a.op).acquire(ctx)
+	s, transfer, err := a.admit(ctx, r)
 	if err != nil {
 		return err
-	}
-	r.Repeat = a.made > 0
-	r.Background = a.b.isBackground()
-	transfer, err := a.b.direction(a.op).Begin(ctx, r)
-	if err != nil {
-		s.release(verdictNone)
-		return &notSentError{"the link to the store is full", err}
 	}
 	a.begin()
 	limit := a.b.opts.RequestTimeout * time.Duration(1+a.timeouts)
@@ -74,6 +67,33 @@ func (a *attempts) try(ctx context.Context, r link.Request, do attempt) error {
 	a.b.contact.saw(err)
 	s.release(verdictOf(err, late))
 	return err
+}
+
+// admit waits for the link and for the concurrency limit. Neither wait may hold what a small request or a client's
+// needs. So a client's request waits for the link first, and background work for its own concurrency limit.
+func (a *attempts) admit(ctx context.Context, r link.Request) (s slot, t *link.Transfer, err error) {
+	r.Repeat = a.made > 0
+	r.Background = a.b.isBackground()
+	limiter := a.b.limiter(a.op)
+	if r.Background {
+		if s, err = limiter.acquire(ctx); err != nil {
+			return slot{}, nil, err
+		}
+	}
+	if t, err = a.b.direction(a.op).Begin(ctx, r); err != nil {
+		if r.Background {
+			s.release(verdictNone)
+		}
+		return slot{}, nil, &notSentError{"the link to the store is full", err}
+	}
+	if !r.Background {
+		if s, err = limiter.acquire(ctx); err != nil {
+			t.End(0)
+			return slot{}, nil, err
+		}
+		t.Sent()
+	}
+	return s, t, nil
 }
 
 // begin counts an attempt that is about to be sent.
@@ -138,7 +158,11 @@ func (e *timeoutError) Timeout() bool { return true }
 // withTimeoutCause adds an attempt's expired deadline to its error. SDKs report only that the request was cancelled.
 func withTimeoutCause(ctx context.Context, err error) error {
 	late, ok := errors.AsType[*timeoutError](context.Cause(ctx))
-	if _, said := errors.AsType[*timeoutError](err); !ok || said {
+	_, said := errors.AsType[*timeoutError](err)
+	switch {
+	case ok && errors.Is(err, context.Canceled): // callers must not take it for their own cancellation
+		return fmt.Errorf("%w: %v", late, err)
+	case !ok || said:
 		return err
 	}
 	return fmt.Errorf("%w: %w", late, err)

@@ -10,12 +10,10 @@ const (
 	limitInitial = 8 << 20
 	limitMin     = 384 << 10
 	limitMax     = 4 << 30
-	// pieces is how many transfers of the suitable size fill the limit. It must be well above gain: the unloaded
-	// latency grows with that size, and the limit with the unloaded latency.
+	// pieces is how many transfers of the suitable size fill the limit. It must be well above 2: the unloaded
+	// latency grows with that size, and the limit with twice the unloaded latency.
 	pieces = 6
 
-	// gain is the target latency as a multiple of the unloaded one. The rate can therefore double in each round.
-	gain = 2
 	// targetInitial holds until a probe has measured the unloaded latency. A link that is not full stays well below
 	// it with transfers of any size, and is never probed.
 	targetInitial = 300 * time.Millisecond
@@ -41,7 +39,7 @@ const (
 // the link's, so transfers take the target. On any other they take less, and the limit grows.
 //
 // Slow transfers alone do not show a full link, because the store may be slow. So before the limit falls far, a probe
-// lets the link drain and times a transfer that has it alone. The target is a multiple of that unloaded latency.
+// lets the link drain and times a transfer that has it alone. The target is twice that unloaded latency.
 // The limit does not fall while it is unused, so a burst after a pause starts at full speed.
 //
 // It is not safe for concurrent use.
@@ -270,18 +268,21 @@ func (e *estimate) beginProbe(now time.Time, latency time.Duration) {
 	e.last = round{}
 }
 
-// setTarget takes the longer target of the two directions while both are loaded. Their transfers wait in the same
-// queues, so the direction with the shorter one would give way until it has almost nothing in flight.
+// setTarget allows a transfer to queue for as long as it takes alone, so that the rate can double in each round. While
+// both directions are loaded, their transfers wait in the same queues. They then allow the same time, or one would
+// give way until it has almost nothing in flight.
 func (e *estimate) setTarget(now time.Time) {
 	if e.unloaded == 0 {
 		return
 	}
-	unloaded := e.unloaded
-	if now.Sub(e.other.loadedAt) < probeEvery {
-		unloaded = max(unloaded, e.other.unloaded)
+	queueing := e.queueing()
+	if e.other.unloaded > 0 && now.Sub(e.other.loadedAt) < probeEvery {
+		queueing = max(queueing, e.other.queueing())
 	}
-	e.target = max(gain*unloaded, targetMin)
+	e.target = e.unloaded + queueing
 }
+
+func (e *estimate) queueing() time.Duration { return max(e.unloaded, targetMin-e.unloaded) }
 
 // queued reports whether transfers of that latency have spent much of it behind others.
 func (e *estimate) queued(latency time.Duration) bool { return latency > e.target*3/4 }

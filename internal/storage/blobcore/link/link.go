@@ -170,11 +170,13 @@ func (l *Limit) flowOf(ctx context.Context, background bool) fairqueue.Flow {
 
 // Transfer is one attempt of a create or a read. A nil Transfer belongs to a nil Limit.
 type Transfer struct {
-	l      *Limit
-	sample sample
-	repeat bool
-	ahead  int64 // Limit.ended once the transfers that were in flight before this one have ended
-	moved  atomic.Int64
+	l           *Limit
+	sample      sample
+	repeat      bool
+	ahead       int64 // Limit.ended once the transfers that were in flight before this one have ended
+	moved       atomic.Int64
+	movedBefore int64         // Limit.moved at its start
+	patience    time.Duration // after which it is overdue
 
 	// Guarded by Limit.mu:
 	held    int64       // its bytes that count against the limit
@@ -214,9 +216,11 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 	defer l.mu.Unlock()
 	t := &Transfer{l: l, repeat: r.Repeat, sample: l.estimate.begin(time.Now(), bytes)}
 	t.ahead = l.ended + l.estimate.inFlight - bytes
+	t.movedBefore = l.moved.Load()
+	t.patience = max(overdueMin, 4*l.estimate.target)
 	if !small {
 		t.held = bytes
-		t.overdue = time.AfterFunc(max(overdueMin, 4*l.estimate.target), t.releaseUnlessQueued)
+		t.overdue = time.AfterFunc(t.patience, t.releaseUnlessQueued)
 	}
 	l.publishLocked()
 	return t, nil
@@ -273,11 +277,30 @@ func (t *Transfer) Queued(within time.Duration) bool {
 	return l.ended < t.ahead+max(t.sample.expected, t.moved.Load())
 }
 
+// Crawls reports whether the transfer has had the link almost to itself, and has taken far longer than the limit
+// expects. Either the link has become slow or its connection is bad, and only another request can tell.
+func (t *Transfer) Crawls() bool {
+	if t == nil || time.Since(t.sample.began) < t.patience {
+		return false
+	}
+	all := t.l.moved.Load() - t.movedBefore
+	return t.moved.Load() >= all*3/4
+}
+
+// Sent records that the transfer's request is sent only now, after a wait for something else.
+func (t *Transfer) Sent() {
+	if t != nil {
+		t.l.mu.Lock()
+		defer t.l.mu.Unlock()
+		t.sample.began = time.Now()
+	}
+}
+
 func (t *Transfer) releaseUnlessQueued() {
 	queued := t.Queued(overdueMin)
 	t.l.mu.Lock()
 	defer t.l.mu.Unlock()
-	if queued && t.held > 0 {
+	if queued && !t.Crawls() && t.held > 0 {
 		t.overdue.Reset(overdueMin)
 		return
 	}
