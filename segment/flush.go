@@ -77,14 +77,16 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 
 // fillsPieceLocked reports whether the open fragment has the size that suits the link to the store. It rounds up to
 // whole batches, because a window of smaller fragments could not keep the link busy behind one slow create.
-func (w *Writer) fillsPieceLocked() bool { return int64(w.open.size()) >= w.uploads.PieceBytes() }
+//
+// No client waits for a journal chain's uploads. They give up their large size only while they hold up a full link.
+func (w *Writer) fillsPieceLocked() bool {
+	return int64(w.open.size()) >= w.uploads.PieceBytes() && (w.journal == nil || w.uploads.State().Full)
+}
 
-// paceLocked returns how long the flush interval and the budget keep open a fragment that is below FragmentBytes.
-// They take precedence over the link, except that the uploads of a journal chain must not hold up a full link.
+// paceLocked returns how long the flush interval and the budget keep open a fragment that fills a piece.
 func (w *Writer) paceLocked() time.Duration {
-	if every := w.opts.FlushInterval; every > 0 {
-		wait := every - time.Since(w.sent)
-		if wait > 0 && (w.journal == nil || !w.uploads.State().Full) {
+	if every := w.opts.FlushInterval; every > 0 && w.journal == nil {
+		if wait := every - time.Since(w.sent); wait > 0 {
 			return wait
 		}
 	}
