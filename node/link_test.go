@@ -1,0 +1,52 @@
+package node_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+func TestQuietLogBesideFullLink(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const rate = 20e6
+		n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{})
+		defer n.close()
+		n.setRate(rate)
+		r := n.appendBeside(10*rate, 2, 64<<10)
+		require.Greater(t, r.rate, 0.8*rate)
+		require.Less(t, r.percentile(50), 400*time.Millisecond)
+		require.InEpsilon(t, rate, n.Stats().GetFullUplinkBytesPerSecond(), 0.5)
+		require.Zero(t, n.Stats().GetFullDownlinkBytesPerSecond())
+		time.Sleep(time.Minute)
+		require.Zero(t, n.Stats().GetFullUplinkBytesPerSecond())
+	})
+}
+
+func TestSmallReadBesideReplayOnFullLink(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const rate = 5e6
+		n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{})
+		defer n.close()
+		r := n.replayBeside(96<<20, rate)
+		require.Greater(t, r.rate, 0.8*rate)
+		require.Less(t, r.percentile(50), 500*time.Millisecond)
+	})
+}
+
+// The link would have fragments of 1 MiB, and twenty of them a second.
+func TestRequestBudgetRulesOnFullLink(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const rate, seconds = 20e6, 10
+		n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{RequestBudget: 60})
+		defer n.close()
+		n.setRate(rate)
+		r := n.appendBeside(seconds*rate, 1, 64<<10)
+		require.Greater(t, r.rate, 0.75*rate)
+		require.Less(t, n.Stats().GetCreates(), uint64(6*seconds))
+	})
+}
