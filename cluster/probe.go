@@ -19,6 +19,7 @@ type prober struct {
 	client  health.ProbeClient
 	limits  health.Limits
 	sensors *sensors
+	passes  health.Pace // of the checks of the bucket that this member has passed in a row
 
 	mu sync.Mutex
 	// suspects has the nodes that are being probed for a crash. The value is true if another
@@ -59,7 +60,7 @@ func (p *prober) try(ctx context.Context, r health.ProbeRequest) (f health.Findi
 	m := p.m
 	switch n := m.group.roster.node(r.Identity); {
 	case r.Check:
-		f.Check = health.Run(ctx, p.sensors, p.limits, r.BucketLimit)
+		f.Check = p.checkSelf(ctx, r.BucketLimit)
 	case n == nil || n.Removed || n.Boot != r.Boot:
 	case n.Identity == m.me.Identity:
 		f.Reached = true

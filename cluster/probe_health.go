@@ -34,6 +34,14 @@ type healthWatch struct {
 	term   uint64
 	next   time.Time               // no round begins before
 	failed map[string]health.Cause // the suspects that failed the last round
+
+	pace  health.Pace          // of the rounds that check the bucket
+	paced map[string]pacedNode // the subjects of those rounds, by identity
+}
+
+type pacedNode struct {
+	sick bool
+	seen time.Time // when it was last a subject
 }
 
 // subject is a node that a round checks.
@@ -44,6 +52,27 @@ type subject struct {
 
 	answered bool
 	check    health.Check
+}
+
+// suspicion returns the cause for which this member asks for a check, or 0. A delay that load explains is checked ever
+// more rarely. If the link then hangs or crawls, load explains it no longer.
+func (p *prober) suspicion(d health.Delays) health.Cause {
+	if p.passes.Due(time.Now()) {
+		d.Bucket = max(d.Bucket, d.BucketLoaded)
+	}
+	return d.Suspicion(p.limits)
+}
+
+// checkSelf makes a check that the leader has asked for.
+func (p *prober) checkSelf(ctx context.Context, bucketLimit time.Duration) health.Check {
+	c := health.Run(ctx, p.sensors, p.limits, bucketLimit)
+	switch {
+	case c.Fault == health.Bucket:
+		p.passes.Reset()
+	case bucketLimit > 0 && ctx.Err() == nil:
+		p.passes.Checked(time.Now())
+	}
+	return c
 }
 
 // watchHealth checks suspects and sick nodes whenever this member leads. It runs until the member
@@ -62,10 +91,10 @@ func (p *prober) watchHealth() {
 			continue // the next tick tries again
 		}
 		if term != w.term {
-			w = healthWatch{prober: p, term: term}
+			w = healthWatch{prober: p, term: term, paced: make(map[string]pacedNode)}
 		}
 		w.stepAsideIfSick()
-		if subjects := w.review(); len(subjects) > 0 && !time.Now().Before(w.next) {
+		if subjects := w.due(w.review()); len(subjects) > 0 && !time.Now().Before(w.next) {
 			w.round(subjects)
 		}
 	}
@@ -119,6 +148,30 @@ func (w *healthWatch) subjectsLocked() (subjects []*subject) {
 	return subjects
 }
 
+// due leaves out the subjects whose bucket is in question, while the same ones have long been checked without news.
+func (w *healthWatch) due(subjects []*subject) []*subject {
+	now := time.Now()
+	for _, s := range subjects {
+		if !s.bucket {
+			continue
+		}
+		if before, known := w.paced[s.node.Identity]; !known || before.sick != s.sick {
+			w.pace.Reset()
+		}
+		w.paced[s.node.Identity] = pacedNode{sick: s.sick, seen: now}
+	}
+	for identity, n := range w.paced {
+		if now.Sub(n.seen) > w.limits.BucketLimitMax() { // the store may work again
+			delete(w.paced, identity)
+			w.pace.Reset()
+		}
+	}
+	if len(w.failed) > 0 || w.pace.Due(now) {
+		return subjects
+	}
+	return slices.DeleteFunc(subjects, func(s *subject) bool { return s.bucket })
+}
+
 // round checks the subjects, and records the results.
 func (w *healthWatch) round(subjects []*subject) {
 	began := time.Now()
@@ -138,6 +191,11 @@ func (w *healthWatch) round(subjects []*subject) {
 		}
 	}
 	wg.Wait()
+	if slices.ContainsFunc(subjects, func(s *subject) bool { return s.bucket && !s.sick && s.check.Fault == 0 }) {
+		w.pace.Reset() // only the suspect can tell when it gets worse, so it sets its own pace
+	} else if bucket {
+		w.pace.Checked(time.Now())
+	}
 
 	failedBefore := w.failed
 	if began.Sub(w.next) > w.limits.Stall {
@@ -237,6 +295,7 @@ func (w *healthWatch) recordLocked(s *subject, failedBefore bool) {
 	case cause != 0 && !s.answered: // the earlier cause may be over
 		w.markSickLocked(s.node, health.Silent)
 	case cause == health.Bucket && !s.check.Quick: // only writes that were stored show that the fault is over
+		t.verdicts.Doubt(identity)
 	case cause != 0:
 		if t.verdicts.Pass(identity, time.Now()) {
 			w.m.logger.Info("a node is well again, and gets logs", "node", identity)

@@ -209,7 +209,7 @@ func (r *renewer) renewal(sent instant) Renewal {
 	x.Report.Unready = report == nil || sick
 	if m.prober != nil {
 		delays := m.prober.sensors.Delays()
-		x.Report.Suspicion = delays.Suspicion(m.prober.limits)
+		x.Report.Suspicion = m.prober.suspicion(delays)
 		x.Report.BucketFails = delays.BucketStalled >= health.OutageAfter
 	}
 	if skew, ok := m.ClockSkew(); !ok {

@@ -25,6 +25,8 @@ type fakeSensors struct {
 	mu     sync.Mutex
 	delays health.Delays
 	tries  int
+
+	declines atomic.Bool // the store throttles writes
 }
 
 func (s *fakeSensors) set(d health.Delays) {
@@ -53,6 +55,9 @@ func (s *fakeSensors) TryWrite(ctx context.Context) error {
 	s.mu.Lock()
 	s.tries++
 	s.mu.Unlock()
+	if s.declines.Load() {
+		return health.ErrDeclined
+	}
 	select {
 	case <-time.After(s.Delays().Bucket):
 		return nil
@@ -260,6 +265,56 @@ func TestSlowNodeLosesItsChain(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestChecksWithoutNewsBecomeRare(t *testing.T) {
+	slow := health.Delays{Bucket: time.Minute}
+	for name, before := range map[string][3]health.Delays{
+		"full link":          {1: {BucketLoaded: time.Minute}},
+		"sick node":          {1: slow},
+		"store slow for all": {slow, slow, slow},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				w := newProbedTown(t, 3)
+				lead, subject := w.all[0], w.all[1]
+				for i, n := range w.all {
+					w.sensors[n].set(before[i])
+				}
+				time.Sleep(100 * time.Second)
+				writes := w.sensors[lead].requests() // a witness makes one check in each round
+				time.Sleep(30 * time.Second)
+				checks := (w.sensors[lead].requests() - writes) / 3
+				require.Positive(t, checks)
+				require.LessOrEqual(t, checks, 4)
+
+				w.sensors[lead].set(health.Delays{})
+				w.sensors[w.all[2]].set(health.Delays{})
+				w.sensors[subject].set(slow)
+				w.within(8*time.Second, func() bool { return w.cause(subject, lead) == health.Bucket })
+				w.sensors[subject].set(health.Delays{})
+				w.within(35*time.Second, func() bool { return w.cause(subject, lead) == 0 })
+			})
+		})
+	}
+}
+
+func TestUnclearChecksDoNotCountForProbation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newProbedTown(t, 3)
+		lead, slow := w.all[0], w.all[1]
+		onProbation := func() bool { return Verdicts(lead.m())[slow.m().Identity()].Probation }
+		w.sensors[slow].set(health.Delays{Bucket: 2 * time.Second})
+		w.within(4*time.Second, func() bool { return w.cause(slow, lead) == health.Bucket })
+		w.sensors[slow].set(health.Delays{})
+		w.within(4*time.Second, onProbation)
+		w.sensors[slow].declines.Store(true)
+		time.Sleep(8 * time.Second)
+		require.True(t, onProbation(), "it still serves its clients")
+		w.sensors[slow].declines.Store(false)
+		took := w.within(12*time.Second, func() bool { return w.cause(slow, lead) == 0 })
+		require.GreaterOrEqual(t, took, 5*time.Second)
+	})
 }
 
 func TestSlowNodeFallsSilent(t *testing.T) {

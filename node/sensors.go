@@ -40,7 +40,8 @@ func (s *sensors) close(ctx context.Context) error {
 func (s *sensors) Delays() health.Delays {
 	readsFail := s.outages.ReadsFailFor()
 	d := health.Delays{
-		Bucket:        max(s.bucket.Delay(), readsFail),
+		Bucket:        max(s.bucket.DelayWithoutLoad(), readsFail),
+		BucketLoaded:  s.bucket.Delay(),
 		BucketStalled: max(s.bucket.Stalled(), readsFail),
 		JournalDisk:   s.journals.Delay(),
 	}

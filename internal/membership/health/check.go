@@ -13,6 +13,8 @@ type Delays struct {
 	// Bucket is the duration of a current or recent request. Large or throttled requests are slow
 	// on a node that is well, so this only starts a check.
 	Bucket time.Duration
+	// BucketLoaded is the same for the requests that wait behind the node's own transfers, which Bucket leaves out.
+	BucketLoaded time.Duration
 	// BucketStalled is how long creates, or reads, have been waiting without one of them getting an answer.
 	BucketStalled time.Duration
 	// These are the ages of the oldest unfinished operation on each disk.
@@ -43,7 +45,7 @@ type Sensors interface {
 	// Traffic makes no request, and does not block.
 	Traffic() Traffic
 	// TryWrite stores [TrialBytes], and TryRead reads a byte. Each makes one request, without retries, hedging or a wait
-	// for the node's limits, and returns when ctx ends. TryWrite may return [ErrDeclined].
+	// for the node's limits, and returns when ctx ends. Both may return [ErrDeclined].
 	TryWrite(ctx context.Context) error
 	TryRead(ctx context.Context) error
 }
@@ -77,6 +79,9 @@ func Run(ctx context.Context, s Sensors, l Limits, bucketLimit time.Duration) Ch
 	c := Check{Quick: true}
 	if bucketLimit > 0 {
 		c = checkBucket(ctx, s, l, bucketLimit)
+	}
+	if ctx.Err() != nil {
+		c.Fault = 0 // the requests did not get their time: a leader of an earlier version waits less long
 	}
 	delays := s.Delays()
 	c.Fault = cmp.Or(delays.stalled(l.Stall), c.Fault)

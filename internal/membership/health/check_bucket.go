@@ -17,18 +17,21 @@ const (
 	TrialBytes = 128 << 10
 
 	trialWrites = 3
-	checkBytes  = trialWrites * TrialBytes
+	// CheckBytes is what a check uploads.
+	CheckBytes = trialWrites * TrialBytes
 
 	trialReads = 32
 	// A node at which 30 % of the requests hang reaches hungFault in 19 checks of 20.
 	hungFault = 6
 	// hungQuick allows for the tail of a store's latency.
 	hungQuick = 1
+	// refusedQuick is generous, because a real read that fails at once is repeated at once. Only the failure of all is a fault.
+	refusedQuick = trialReads / 4
 )
 
-// ErrDeclined is the result of a write that the store has throttled, or refused because of a quota. It proves nothing:
+// ErrDeclined is the result of a request that the store has throttled, or refused because of a quota. It proves nothing:
 // any node would get that answer, and the store may have given it before it read the body.
-var ErrDeclined = errors.New("the store declined the write")
+var ErrDeclined = errors.New("the store declined the request")
 
 // Traffic counts the bytes of a node's own work, without those of checks.
 type Traffic struct {
@@ -45,6 +48,7 @@ type trials struct {
 	failed  int           // writes
 	slowest time.Duration // of the writes
 	hung    int           // reads
+	refused int           // reads that failed in time
 }
 
 func (t *trials) write(ctx context.Context, s Sensors) {
@@ -61,14 +65,17 @@ func (t *trials) write(ctx context.Context, s Sensors) {
 	}
 }
 
-// read ignores an error that arrives in time, because a real read would be repeated at once.
 func (t *trials) read(ctx context.Context, s Sensors) {
-	if s.TryRead(ctx) == nil || ctx.Err() == nil {
-		return
-	}
+	err := s.TryRead(ctx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.hung++
+	switch {
+	case err == nil || errors.Is(err, ErrDeclined):
+	case ctx.Err() != nil:
+		t.hung++
+	default:
+		t.refused++
+	}
 }
 
 // checkBucket makes a check's requests in parallel.
@@ -93,9 +100,9 @@ func checkBucket(ctx context.Context, s Sensors, l Limits, limit time.Duration) 
 	requests.Wait()
 
 	// On a full link, the node's own creates may have done what the check's writes could not.
-	working := busy && s.Traffic().Stored-before.Stored >= checkBytes
-	c := Check{Bucket: t.slowest, Quick: t.stored == trialWrites && t.hung <= hungQuick}
-	if t.failed == trialWrites && !working || t.hung >= hungFault {
+	working := busy && s.Traffic().Stored-before.Stored >= CheckBytes
+	c := Check{Bucket: t.slowest, Quick: t.stored == trialWrites && t.hung <= hungQuick && t.refused <= refusedQuick}
+	if t.failed == trialWrites && !working || t.hung >= hungFault || t.hung+t.refused == trialReads {
 		c.Fault = Bucket
 	}
 	return c
@@ -109,7 +116,7 @@ func awaitLimit(ctx context.Context, s Sensors, l Limits, limit time.Duration) (
 	before := s.Traffic().Moved
 	for pause := limit; retry.Sleep(ctx, pause) == nil; pause = l.Bucket / slowerBy {
 		elapsed := time.Since(began)
-		needed := int64(checkBytes * elapsed.Seconds() / l.Bucket.Seconds())
+		needed := int64(CheckBytes * elapsed.Seconds() / l.Bucket.Seconds())
 		if s.Traffic().Moved-before < needed {
 			return false
 		}

@@ -43,6 +43,7 @@ type fakeSensors struct {
 	failures int32
 	failure  error // nil: any error
 	hung     int32
+	refused  int32   // reads, with failure
 	rates    Traffic // in a second
 
 	tries, reads atomic.Int32
@@ -63,7 +64,11 @@ func (s *fakeSensors) TryWrite(ctx context.Context) error {
 }
 
 func (s *fakeSensors) TryRead(ctx context.Context) error {
-	if s.reads.Add(1) <= s.hung {
+	n := s.reads.Add(1)
+	if n <= s.refused {
+		return cmp.Or(s.failure, errors.New("refused"))
+	}
+	if n <= s.hung {
 		<-ctx.Done()
 	}
 	return ctx.Err()
@@ -87,6 +92,10 @@ func TestRun(t *testing.T) {
 		"one read hangs":        {&fakeSensors{hung: 1}, time.Second, Check{Quick: true}},
 		"a few reads hang":      {&fakeSensors{hung: 5}, time.Second, Check{}},
 		"many reads hang":       {&fakeSensors{hung: 6}, time.Second, Check{Fault: Bucket}},
+		"a few reads fail":      {&fakeSensors{refused: 8}, time.Second, Check{Quick: true}},
+		"most reads fail":       {&fakeSensors{refused: 31}, time.Second, Check{}},
+		"all reads fail":        {&fakeSensors{refused: 32}, time.Second, Check{Fault: Bucket}},
+		"reads are declined":    {&fakeSensors{refused: 32, failure: ErrDeclined}, time.Second, Check{Quick: true}},
 		"behind a replay":       {&fakeSensors{takes: 2000 * ms, rates: replay}, time.Second, Check{Quick: true, Bucket: 2000 * ms}},
 		"hung beside a replay":  {&fakeSensors{takes: time.Hour, rates: replay}, time.Second, Check{Fault: Bucket, Bucket: 4000 * ms}},
 		"far behind uploads":    {&fakeSensors{takes: time.Hour, rates: uploads}, time.Second, Check{Bucket: 4000 * ms}},
@@ -102,6 +111,37 @@ func TestRun(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCheckThatIsCutShortFindsNoFault(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		busy := &fakeSensors{takes: 3 * time.Second, rates: Traffic{Moved: 5e6}}
+		require.Equal(t, Check{Bucket: 2 * time.Second}, Run(ctx, busy, defaults, time.Second))
+	})
+}
+
+func TestPace(t *testing.T) {
+	var p Pace
+	now := time.Now()
+	checksIn := func(span time.Duration) (checks int) {
+		for end := now.Add(span); now.Before(end); now = now.Add(2 * time.Second) {
+			if p.Due(now) {
+				p.Checked(now)
+				checks++
+			}
+		}
+		return checks
+	}
+	require.Equal(t, 10, checksIn(20*time.Second))
+	require.Less(t, checksIn(10*time.Minute), 40)
+	require.Equal(t, 60, checksIn(time.Hour))
+	now = now.Add(3 * time.Minute)
+	require.Equal(t, 10, checksIn(20*time.Second), "after a long time without checks")
+	checksIn(time.Hour)
+	p.Reset()
+	require.Equal(t, 10, checksIn(20*time.Second))
 }
 
 func TestPauses(t *testing.T) {

@@ -104,6 +104,14 @@ func (t *Table) Pass(identity string, now time.Time) (lifted bool) {
 	return true
 }
 
+// Doubt records a check that a node has neither passed nor failed. The time of its probation starts again with the
+// next one that it passes, but it keeps serving its clients.
+func (t *Table) Doubt(identity string) {
+	if r := t.sick(identity); r != nil {
+		r.passing = time.Time{}
+	}
+}
+
 // OnProbation returns the nodes that pass their checks, beginning with the one that has done so for longest.
 func (t *Table) OnProbation() (identities []string) {
 	for identity, r := range t.records {

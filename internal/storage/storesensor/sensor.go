@@ -20,6 +20,13 @@ import (
 // remembered is how long a call counts after it has ended. It spans several renewals of a lease.
 const remembered = time.Second
 
+const (
+	// loadRate is the bytes a second from which load explains a delay. A check demands no more of a link.
+	loadRate = health.CheckBytes
+	// loadLasts is how long a load counts after its bytes have stopped. It spans the upload of a large entry at loadRate.
+	loadLasts = 3 * time.Second
+)
+
 // Watched is a bucket that times its creates and reads, with their retries and their waits for the
 // limit of requests. Reads count because a node must read before it can attach a log or seal a chain.
 // Safe for concurrent use.
@@ -28,16 +35,33 @@ type Watched struct {
 	creates, reads calls
 	stored, read   atomic.Int64 // the bytes of the calls that have succeeded
 
-	mu sync.Mutex
-	// ended has the calls that no later one has outlasted, so the first is the oldest and the longest.
-	// They all ended within remembered of the last.
-	ended []call
+	mu sync.Mutex // guards creates and reads, except for their trackers
 }
 
 // calls are the creates, or the reads.
 type calls struct {
 	running  waits.Tracker
-	answered time.Time // when the store last answered one; guarded by Watched.mu
+	answered time.Time // when the store last answered one
+	// ended has the calls that no later one has outlasted, so the first is the oldest and the longest.
+	// They all ended within remembered of the last.
+	ended []call
+	load  load
+}
+
+// load follows a count of bytes, and tells whether it grows at loadRate.
+type load struct {
+	bytes int64
+	seen  time.Time
+	until time.Time // when a link of loadRate would have carried the bytes
+}
+
+func (l *load) observe(bytes int64, now time.Time) (loaded bool) {
+	takes := time.Duration(float64(bytes-l.bytes) / loadRate * float64(time.Second))
+	left := max(l.until.Sub(l.seen), 0) + takes
+	l.until = now.Add(min(left-now.Sub(l.seen), loadLasts))
+	l.bytes = bytes
+	l.seen = now
+	return l.until.After(now)
 }
 
 // stalledLocked returns how long calls have been waiting without any of them getting an answer.
@@ -88,18 +112,26 @@ func (w *Watched) end(c *calls, op waits.Operation, err error) {
 	if err == nil || errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist) {
 		c.answered = now
 	}
-	w.forgetLocked(now)
-	keep := len(w.ended)
-	for keep > 0 && w.ended[keep-1].took <= took {
+	c.forgetLocked(now)
+	keep := len(c.ended)
+	for keep > 0 && c.ended[keep-1].took <= took {
 		keep--
 	}
-	w.ended = append(w.ended[:keep], call{ended: now, took: took})
+	c.ended = append(c.ended[:keep], call{ended: now, took: took})
 }
 
-func (w *Watched) forgetLocked(now time.Time) {
-	for len(w.ended) > 0 && now.Sub(w.ended[0].ended) > remembered {
-		w.ended = w.ended[1:]
+func (c *calls) forgetLocked(now time.Time) {
+	for len(c.ended) > 0 && now.Sub(c.ended[0].ended) > remembered {
+		c.ended = c.ended[1:]
 	}
+}
+
+func (c *calls) delayLocked() time.Duration {
+	c.forgetLocked(time.Now())
+	if len(c.ended) == 0 {
+		return c.running.Oldest()
+	}
+	return max(c.running.Oldest(), c.ended[0].took)
 }
 
 // Delay returns the age of the oldest call that has not returned, or the duration of one that
@@ -107,10 +139,21 @@ func (w *Watched) forgetLocked(now time.Time) {
 func (w *Watched) Delay() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.forgetLocked(time.Now())
-	delay := max(w.creates.running.Oldest(), w.reads.running.Oldest())
-	if len(w.ended) > 0 {
-		delay = max(delay, w.ended[0].took)
+	return max(w.creates.delayLocked(), w.reads.delayLocked())
+}
+
+// DelayWithoutLoad is Delay without the creates while they store loadRate, and without the reads while that much arrives.
+// Bytes that were only sent do not count, because uploads that hang send some too. It measures the rates between its calls.
+func (w *Watched) DelayWithoutLoad() (delay time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := time.Now()
+	if !w.creates.load.observe(w.stored.Load(), now) {
+		delay = w.creates.delayLocked()
+	}
+	arrived := cmp.Or(link.Of(w.Bucket).Down.State().Moved, w.read.Load())
+	if !w.reads.load.observe(arrived, now) {
+		delay = max(delay, w.reads.delayLocked())
 	}
 	return delay
 }

@@ -2,6 +2,7 @@ package storesensor
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -103,6 +104,46 @@ func TestStalledEndsWithAnyAnswerOfTheSameKind(t *testing.T) {
 		require.NoError(t, <-result)
 		require.Zero(t, w.Stalled())
 	})
+}
+
+func TestLoadExplainsDelaysInItsDirection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b, faults, mem := newBucket(func() error { return nil })
+		w := Watch(b)
+		mem.Put("cold", make([]byte, loadRate))
+		rule := faults.Add(blobtest.Fault{Hang: true, Match: func(op blobtest.Op) bool { return op.Key == "waits" }})
+		result := make(chan error)
+		go func() { result <- w.Create(t.Context(), "waits", []byte("x")) }()
+		// run moves so many bytes twice a second, for longer than a load lasts.
+		run := func(up, down int64) (delay time.Duration) {
+			for range 10 {
+				time.Sleep(time.Second / 2)
+				require.NoError(t, w.Create(t.Context(), rand.Text(), make([]byte, up)))
+				_, _, err := w.ReadRange(t.Context(), "cold", 0, down)
+				require.NoError(t, err)
+				delay = w.DelayWithoutLoad()
+			}
+			return delay
+		}
+		require.Zero(t, run(loadRate, 1))
+		require.Equal(t, 10*time.Second, run(loadRate/8, 1), "uploads crawl")
+		require.Equal(t, 15*time.Second, run(1, loadRate), "uploads hang beside a replay")
+		rule.Remove()
+		rule.Release()
+		require.NoError(t, <-result)
+	})
+}
+
+func TestTrialRead(t *testing.T) {
+	var answer error
+	b, _, _ := newBucket(func() error { return answer })
+	trial := newTrial(t, b)
+	answer = fs.ErrNotExist
+	require.NoError(t, trial.Read(t.Context()))
+	answer = fs.ErrPermission
+	require.Equal(t, answer, trial.Read(t.Context()))
+	answer = &blobcore.ThrottledError{Err: errors.New("slow down")}
+	require.ErrorIs(t, trial.Read(t.Context()), health.ErrDeclined)
 }
 
 func newTrial(t *testing.T, b *blobcore.Bucket) *Trial {

@@ -71,12 +71,16 @@ func NewTrial(b *blobcore.Bucket, identity string, boot uint64, logger *slog.Log
 	return t
 }
 
-// Read reads a byte of the node's boot object.
+// Read reads a byte of the node's boot object, which need not exist. It may return [health.ErrDeclined].
 func (t *Trial) Read(ctx context.Context) error {
-	return t.run(ctx, func(answer chan<- error) {
+	err := t.run(ctx, func(answer chan<- error) {
 		_, _, err := t.raw.ReadRange(ctx, t.bootKey, 0, 1)
 		answer <- err
 	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return markDeclined(err)
 }
 
 // Write stores an object, which it deletes in the background. It may return [health.ErrDeclined].
@@ -92,6 +96,10 @@ func (t *Trial) Write(ctx context.Context) error {
 			t.deleteSoon(key)
 		}
 	})
+	return markDeclined(err)
+}
+
+func markDeclined(err error) error {
 	if declined(err) {
 		return fmt.Errorf("%w: %w", health.ErrDeclined, err)
 	}
@@ -198,7 +206,7 @@ func (t *Trial) Close(ctx context.Context) {
 	}
 }
 
-// declined reports whether the store itself has turned a write down. Throttling follows the load, and a quota is the
+// declined reports whether the store itself has turned a request down. Throttling follows the load, and a quota is the
 // bucket's, so both would meet any node that took this one's logs.
 func declined(err error) bool {
 	status, code, _ := blobcore.Told(err)
