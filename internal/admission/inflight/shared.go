@@ -1,8 +1,9 @@
 package inflight
 
 import (
+	"container/list"
 	"context"
-	"slices"
+	"math"
 	"sync"
 
 	"github.com/wpd-io/wpd/wal/api"
@@ -28,21 +29,30 @@ type Shared struct {
 	used    int // of limit
 	lent    int // of reserve
 	holders map[uint64]*holder
-	spare   *holder // saves an allocation for a holder that comes and goes
-	waiting []*sharedWaiter
-	pass    uint64 // counts the calls of grantLocked
+	spare   *holder   // saves an allocation for a holder that comes and goes
+	waiting list.List // of *sharedWaiter, oldest first
+	needMin int64     // no holder's first waiter needs less of a free reserve; it spares grantLocked most of the waiters
 }
 
 // holder is one that has bytes, or waits for them.
 type holder struct {
 	used, lent int
-	waiters    int
-	skipped    uint64 // the last pass that left one of its waiters waiting
+	waiters    list.List // its part of Shared.waiting
+}
+
+// need returns how much of the reserve must be free for h to take bytes from it.
+func (h *holder) need(bytes int) int64 {
+	held := int64(h.used + h.lent)
+	if held == 0 {
+		return 2 * int64(bytes)
+	}
+	return holderShare * (held + int64(bytes))
 }
 
 type sharedWaiter struct {
 	waiter
-	holder *holder
+	holder             *holder
+	inShared, inHolder *list.Element
 }
 
 // NewShared returns a budget of limit bytes, with a reserve in addition.
@@ -55,13 +65,14 @@ func NewShared(limit, reserve int) *Shared {
 func (s *Shared) Acquire(ctx context.Context, stopped <-chan struct{}, id uint64, bytes int) error {
 	s.mu.Lock()
 	h := s.holderLocked(id)
-	if h.waiters == 0 && s.takeLocked(h, bytes, len(s.waiting) == 0) {
+	if h.waiters.Len() == 0 && s.takeLocked(h, bytes, s.waiting.Len() == 0) {
 		s.mu.Unlock()
 		return nil
 	}
-	w := &sharedWaiter{waiter{bytes: bytes, ready: make(chan struct{})}, h}
-	h.waiters++
-	s.waiting = append(s.waiting, w)
+	w := &sharedWaiter{waiter: waiter{bytes: bytes, ready: make(chan struct{})}, holder: h}
+	w.inShared = s.waiting.PushBack(w)
+	w.inHolder = h.waiters.PushBack(w)
+	s.noteNeedLocked(h)
 	s.mu.Unlock()
 	select {
 	case <-w.ready:
@@ -97,6 +108,13 @@ func (s *Shared) Taken() int {
 	return s.used + s.lent
 }
 
+// Crowded reports whether more than half of the limit is taken.
+func (s *Shared) Crowded() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.used > s.limit/2
+}
+
 func (s *Shared) holderLocked(id uint64) *holder {
 	h := s.holders[id]
 	if h != nil {
@@ -119,12 +137,7 @@ func (s *Shared) takeLocked(h *holder, bytes int, first bool) bool {
 		h.used += bytes
 		return true
 	}
-	free, held := s.reserve-s.lent, h.used+h.lent
-	allowed := free / holderShare
-	if held == 0 {
-		allowed = free / 2
-	}
-	if held+bytes > allowed {
+	if h.need(bytes) > int64(s.reserve-s.lent) {
 		return false
 	}
 	s.lent += bytes
@@ -144,29 +157,49 @@ func (s *Shared) freeLocked(id uint64, bytes int) {
 	s.lent -= lent
 	h.used -= bytes - lent
 	s.used -= bytes - lent
+	s.noteNeedLocked(h)
 	s.grantLocked()
-	if h.used == 0 && h.lent == 0 && h.waiters == 0 {
+	if h.used == 0 && h.lent == 0 && h.waiters.Len() == 0 {
 		delete(s.holders, id)
 		s.spare = h
 	}
 }
 
+// noteNeedLocked must follow when a holder has another first waiter, or fewer bytes.
+func (s *Shared) noteNeedLocked(h *holder) {
+	if first := h.waiters.Front(); first != nil {
+		s.needMin = min(s.needMin, h.need(first.Value.(*sharedWaiter).bytes))
+	}
+}
+
+// grantLocked serves the waiters that fit. It looks past the first one only while the reserve may suffice for another.
 func (s *Shared) grantLocked() {
-	s.pass++
-	left := s.waiting[:0]
-	for _, w := range s.waiting {
-		h := w.holder
-		if h.skipped == s.pass || !s.takeLocked(h, w.bytes, len(left) == 0) {
-			h.skipped = s.pass
-			left = append(left, w)
+	needMin := int64(math.MaxInt64)
+	for next := s.waiting.Front(); next != nil; {
+		w := next.Value.(*sharedWaiter)
+		first := next == s.waiting.Front()
+		next = next.Next()
+		if !first && int64(s.reserve-s.lent) < s.needMin {
+			return
+		}
+		if w.inHolder != w.holder.waiters.Front() {
 			continue
 		}
-		h.waiters--
+		if !s.takeLocked(w.holder, w.bytes, first) {
+			needMin = min(needMin, w.holder.need(w.bytes))
+			continue
+		}
+		s.removeLocked(w)
 		w.granted = true
 		close(w.ready)
 	}
-	clear(s.waiting[len(left):])
-	s.waiting = left
+	s.needMin = needMin
+}
+
+func (s *Shared) removeLocked(w *sharedWaiter) {
+	s.waiting.Remove(w.inShared)
+	w.holder.waiters.Remove(w.inHolder)
+	s.noteNeedLocked(w.holder)
 }
 
 // leave removes a waiter that gives up. If it was granted its bytes meanwhile, they are freed.
@@ -177,8 +210,6 @@ func (s *Shared) leave(id uint64, w *sharedWaiter) {
 		s.freeLocked(id, w.bytes)
 		return
 	}
-	i := slices.Index(s.waiting, w)
-	s.waiting = slices.Delete(s.waiting, i, i+1)
-	w.holder.waiters--
+	s.removeLocked(w)
 	s.freeLocked(id, 0) // the next one may fit where this one did not
 }

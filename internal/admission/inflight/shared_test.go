@@ -39,6 +39,16 @@ func TestSharedKeepsRoomForSmallHolders(t *testing.T) {
 	})
 }
 
+func assertNoWaiterFits(t *testing.T, s *Shared) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, h := range s.holders {
+		if first := h.waiters.Front(); first != nil {
+			assert.Greater(t, h.need(first.Value.(*sharedWaiter).bytes), int64(s.reserve-s.lent))
+		}
+	}
+}
+
 // Every call is served in the end, also one above the limit, and all bytes come back.
 func TestSharedStarvesNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -57,6 +67,7 @@ func TestSharedStarvesNobody(t *testing.T) {
 					time.Sleep(time.Duration(1+rnd.IntN(10)) * time.Millisecond)
 					if err == nil {
 						s.Free(id, bytes)
+						assertNoWaiterFits(t, s)
 					}
 				}
 			})
@@ -73,6 +84,6 @@ func TestSharedStarvesNobody(t *testing.T) {
 		wg.Wait()
 		require.Zero(t, s.Taken())
 		require.Empty(t, s.holders)
-		require.Empty(t, s.waiting)
+		require.Zero(t, s.waiting.Len())
 	})
 }
