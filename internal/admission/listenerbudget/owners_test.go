@@ -65,6 +65,73 @@ func TestHeavyFlowIsServedOnceItIsLight(t *testing.T) {
 	})
 }
 
+func TestWaiterWhoseRankHasFallenPassesHeavierOnes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := NewPool(128, Exact)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		brief := p.HoldFor(Owner{"a", "brief"}, nil)
+		require.True(t, brief.TryTake(10))
+		takeAll(p, Owner{"a", "stuck"})
+		stuck := taking(ctx, p.HoldFor(Owner{"a", "stuck"}, nil), 20)
+		fallen := taking(ctx, p.HoldFor(Owner{"a", "brief"}, nil), 4)
+		require.True(t, waits(fallen))
+		brief.Release()
+		time.Sleep(stallShort)
+		require.False(t, waits(fallen))
+		require.True(t, waits(stuck))
+	})
+}
+
+func TestSmallRequestsStarveNoLargeOne(t *testing.T) {
+	for _, bytes := range []int{20, 100, 120, 500} {
+		bubble.Test(t, func(t *testing.T) {
+			p := NewPool(128, Exact)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			var busy sync.WaitGroup
+			defer busy.Wait()
+			defer cancel()
+			for i := range 200 {
+				busy.Go(func() {
+					h := p.HoldFor(Owner{"a", strconv.Itoa(i)}, nil)
+					for ctx.Err() == nil && h.Take(ctx, 1) == nil {
+						time.Sleep(time.Duration(50+i%50) * time.Millisecond)
+						h.Release()
+					}
+				})
+			}
+			time.Sleep(100 * time.Millisecond)
+			require.Equal(t, 120, p.Used())
+			began := time.Now()
+			require.NoError(t, p.HoldFor(Owner{"a", "large"}, nil).Take(ctx, bytes))
+			require.Less(t, time.Since(began), 500*time.Millisecond)
+		})
+	}
+}
+
+func TestLargeRequestKeepsNoSmallOneOutInAnOutage(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := NewPool(128, Exact)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		takeAll(p, Owner{"a", "stuck"})
+		brief := p.HoldFor(Owner{"a", "brief"}, nil)
+		require.True(t, brief.TryTake(2))
+		large := taking(ctx, p.HoldFor(Owner{"a", "large"}, nil), 16)
+		require.True(t, p.HoldFor(Owner{"a", "stuck too"}, nil).TryTake(2))
+		brief.Release()
+		small := p.HoldFor(Owner{"a", "small"}, nil)
+		require.False(t, small.TryTake(1), "the large one has its turn")
+		time.Sleep(stallShort)
+		for range 10 {
+			require.True(t, small.TryTake(1))
+			small.Release()
+			time.Sleep(stallShort)
+		}
+		require.True(t, waits(large))
+	})
+}
+
 func TestEveryRequestIsServedAndEverythingComesBack(t *testing.T) {
 	for _, policy := range []Policy{Exact, InOrder, SmallFirst} {
 		bubble.Test(t, func(t *testing.T) {

@@ -60,9 +60,10 @@ type Pool struct {
 	waiters [ranks]list.List // of *waiter, oldest first; a waiter's rank may have changed since it was queued
 	waiting int              // in all of waiters
 	waits   uint64           // numbers the waiters
-	waited  time.Time        // when the last wait ended
-	checked time.Time        // when abortStalled last looked at the clients
-	aborted time.Time        // when it last aborted one
+	passing passing
+	waited  time.Time // when the last wait ended
+	checked time.Time // when abortStalled last looked at the clients
+	aborted time.Time // when it last aborted one
 }
 
 type waiter struct {
@@ -70,8 +71,8 @@ type waiter struct {
 	bytes   int
 	granted chan struct{}
 	number  uint64
-	rank    rank // under which it is queued
-	queued  *list.Element
+	rank    rank          // under which it is queued
+	queued  *list.Element // nil once it has left
 }
 
 // NewPool returns a pool of so many bytes.
@@ -109,7 +110,8 @@ type Hold struct {
 	client Client
 	owner  Owner
 	owned  bool
-	bytes  int // changed under pool.mu, unless it stays within pool.free
+	round  uint64 // passing.round when it began to take from the pool
+	bytes  int    // changed under pool.mu, unless it stays within pool.free
 }
 
 // Hold returns an empty Hold. A nil client is never aborted.
@@ -135,12 +137,15 @@ func (p *Pool) growth(h *Hold, n int) int { return p.charge(h.bytes+n) - p.charg
 func (p *Pool) small(bytes int) bool { return bytes <= p.size/64 }
 
 // fits reports whether the pool has room for n more bytes of h.
-func (p *Pool) fits(h *Hold, n int) bool {
+func (p *Pool) fits(h *Hold, n int) bool { return p.Used() <= p.usedMax(h, n) }
+
+// usedMax returns the most that may be in use if h is to get n more bytes.
+func (p *Pool) usedMax(h *Hold, n int) int {
 	leaves := halfReserves[p.rankOf(h, n)] * p.reserve / 2
 	if p.policy == SmallFirst && !p.small(h.bytes+n) {
 		leaves = max(leaves, p.size/8)
 	}
-	return p.Used()+p.growth(h, n) <= p.size-leaves
+	return p.size - leaves - p.growth(h, n)
 }
 
 // admits reports whether h gets n more bytes without joining the waiters.
@@ -161,6 +166,7 @@ func (p *Pool) admits(h *Hold, n int) bool {
 func (p *Pool) add(h *Hold, n int) {
 	growth := p.growth(h, n)
 	p.used.Add(int64(growth))
+	p.passing.count(h, growth)
 	h.bytes += n
 	if h.owned {
 		p.tenants.add(h.owner.Tenant, growth)
@@ -235,6 +241,7 @@ func (h *Hold) Take(ctx context.Context, n int) error {
 		case <-tick.C:
 			p.mu.Lock()
 			p.abortStalled()
+			p.reconsider(w)
 			p.mu.Unlock()
 		}
 	}
@@ -248,6 +255,18 @@ func (h *Hold) Take(ctx context.Context, n int) error {
 	p.dequeue(w)
 	p.grant()
 	return context.Cause(ctx)
+}
+
+// reconsider moves a waiter whose rank has fallen out from behind the heavier ones, and serves those that fit.
+func (p *Pool) reconsider(w *waiter) {
+	if w.queued == nil {
+		return
+	}
+	if present := p.rankOf(w.hold, w.bytes); present < w.rank {
+		p.dequeue(w)
+		p.enqueue(w, present)
+	}
+	p.grant()
 }
 
 // Give returns n of the Hold's bytes.
@@ -288,20 +307,28 @@ func (p *Pool) grant() {
 
 // nextWaiter returns the oldest waiter of the lowest rank, and that rank; nil if none waits. While clients are being
 // aborted, the newest comes first: the queue is then likely full of others that will stall too.
+// A large request whose turn has come goes before the small ones.
 func (p *Pool) nextWaiter() (next *waiter, lowest rank) {
 	if p.waiting == 0 {
 		return nil, 0
 	}
 	newestFirst := time.Since(p.aborted) < stallLong
 	lowest = ranks
+	var large *waiter
 	for queue := range ranks {
 		w, r := p.headOf(queue, newestFirst)
+		if large == nil && r == rankHeavyTenant {
+			large = w
+		}
 		if w == nil || r > lowest {
 			continue
 		}
 		if r < lowest || (w.number > next.number) == newestFirst {
 			next, lowest = w, r
 		}
+	}
+	if large != nil && p.hasTurn(large) && lowest != rankLight {
+		return large, rankSmall
 	}
 	return next, lowest
 }
@@ -325,14 +352,25 @@ func (p *Pool) headOf(queue rank, newestFirst bool) (*waiter, rank) {
 	return nil, 0
 }
 
+// enqueue puts w into the queue of a rank, at the place of its age.
 func (p *Pool) enqueue(w *waiter, r rank) {
 	w.rank = r
-	w.queued = p.waiters[r].PushBack(w)
+	waiters := &p.waiters[r]
+	older := waiters.Back()
+	for older != nil && older.Value.(*waiter).number > w.number {
+		older = older.Prev()
+	}
+	if older == nil {
+		w.queued = waiters.PushFront(w)
+	} else {
+		w.queued = waiters.InsertAfter(w, older)
+	}
 	p.waiting++
 }
 
 func (p *Pool) dequeue(w *waiter) {
 	p.waiters[w.rank].Remove(w.queued)
+	w.queued = nil
 	p.waiting--
 	p.waited = time.Now()
 }
