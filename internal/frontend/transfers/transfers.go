@@ -25,8 +25,8 @@ const (
 	memoryMax = 256 << 20
 	// bufferBytes is about what one transfer holds: a message and a chunk, or a batch and its copy.
 	bufferBytes = 4 << 20
-	// extraBytes comes on top of the buffers' half. With the least memory, one token then has four uploads, and leaves
-	// one transfer to its downloads and one to other tokens.
+	// extraBytes comes on top of the buffers' half, so that one token's uploads can have all of that. They leave one
+	// transfer to its downloads and one to other tokens.
 	extraBytes = 2 * bufferBytes
 
 	// admitWait bounds the wait for memory. Stalled transfers are ended meanwhile.
@@ -51,7 +51,8 @@ func New(logs logservice.Router, client *wpd.Client, memoryLimit int64) logservi
 	if memoryLimit > 0 {
 		memory = min(max(memoryLimit/16, memoryMin), memoryMax)
 	}
-	return &service{logs: logs, library: logservice.TransfersOf(client, int(memory/2)), buffers: listenerbudget.NewPool(memory/2+extraBytes, listenerbudget.Exact)}
+	buffers := listenerbudget.NewPool(memory/2+extraBytes, listenerbudget.Exact).Reserving(bufferBytes)
+	return &service{logs: logs, library: logservice.TransfersOf(client, int(memory/2)), buffers: buffers}
 }
 
 func (s *service) SaveSnapshot(ctx context.Context, c logservice.Transfer, u logservice.SnapshotUpload) (api.SnapshotInfo, error) {

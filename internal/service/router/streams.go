@@ -25,7 +25,7 @@ import (
 )
 
 // The calls that a node has open at other nodes for the HTTP API. They share those nodes' limit
-// of peer calls with leases and feeds.
+// of peer calls with leases and feeds. The reserves come on top, so that one log can have all calls.
 const (
 	forwardedCallsMax     = 192
 	forwardedWaitsMax     = 128
@@ -38,7 +38,7 @@ const (
 const abandonedCallGrace = 5 * time.Second
 
 func newForwardedCalls() *listenerbudget.Pool {
-	return listenerbudget.NewPool(forwardedCallsMax, listenerbudget.Exact).Reserving(forwardedCallsReserve)
+	return listenerbudget.NewPool(forwardedCallsMax+2*forwardedCallsReserve, listenerbudget.Exact).Reserving(forwardedCallsReserve)
 }
 
 // Streams implements httpapi.Logs. It passes each request to the log's writer.

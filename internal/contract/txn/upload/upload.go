@@ -112,9 +112,9 @@ func NewReceiver(patience time.Duration) *Receiver {
 	return &Receiver{memory: NewPool(memoryMax), patience: patience}
 }
 
-// NewPool returns a pool for the memory of atomic appends.
+// NewPool returns a pool for the memory of atomic appends. Its reserves come on top, so that one log can have all bytes.
 func NewPool(bytes int64) *listenerbudget.Pool {
-	return listenerbudget.NewPool(bytes, listenerbudget.Exact).Reserving(reserveBytes)
+	return listenerbudget.NewPool(bytes+2*reserveBytes, listenerbudget.Exact).Reserving(reserveBytes)
 }
 
 // OwnerOf returns whose memory a tenant's request takes. Its first log stands for all.
