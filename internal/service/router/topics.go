@@ -24,8 +24,9 @@ import (
 )
 
 const (
-	// queuedTimeout bounds a Kafka batch's wait for its log. It outlasts a take-over, and ends
-	// before the clients' own timeouts.
+	// queuedTimeout bounds a Kafka batch's wait for its log to get a writer. It outlasts a take-over, and ends
+	// before the clients' own timeouts. It does not bound the wait in a queue that moves. Such a batch may be stored
+	// after its request has timed out, which leaves the outcome open for the client.
 	queuedTimeout = 8 * time.Second
 	// deletesAtOnce is how many partitions' writers are told of a deletion at a time.
 	deletesAtOnce = 16
