@@ -122,6 +122,88 @@ func TestJournalAppendsPassFullBuffer(t *testing.T) {
 	}
 }
 
+// fillBuffer starts an outage, and fills the buffer of node 0 through that node's own client. end ends the outage.
+func fillBuffer(t *testing.T, c *Cluster) (end func()) {
+	w := writerAtFirstNode(t, c, c.Node(0).Client(), "bulk", wpd.LogConfig{})
+	var faults []*blobtest.Rule
+	for _, i := range c.All() {
+		faults = append(faults, c.Node(i).Faults.Add(blobtest.Fault{Hang: true}))
+	}
+	for range 20 {
+		w.AppendAsync(t.Context(), wpd.Entry{Data: make([]byte, 1<<20)})
+	}
+	time.Sleep(300 * time.Millisecond)
+	require.Positive(t, faults[0].Hits())
+	return func() {
+		for _, f := range faults {
+			f.Remove()
+		}
+	}
+}
+
+func withSmallBuffers(nodes int) Option {
+	return WithConfig(func(_ int, conf *node.Config) {
+		conf.Log.BufferBytes = 16 << 20
+		conf.Limits.ReceiveBytes = 12 << 20
+		conf.JournalCopies = nodes
+	})
+}
+
+func requireAppendsSoon(t *testing.T, w *wpd.Writer, bytes int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	_, err := w.Append(ctx, make([]byte, bytes))
+	require.NoError(t, err)
+}
+
+// The stuck logs are as large as the journal log, so that only its durability sends it around them.
+func TestFirstJournalAppendPassesStuckStream(t *testing.T) {
+	const bytes = 1 << 20
+	for _, path := range clientPaths[2:] {
+		t.Run(path.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := New(t, path.nodes, withSmallBuffers(path.nodes))
+				client := path.client(c)
+				journaled := writerAtFirstNode(t, c, client, "journaled", wpd.LogConfig{Durability: wpd.DurabilityJournal})
+				var stuck []*wpd.Writer
+				for i := range 3 {
+					stuck = append(stuck, writerAtFirstNode(t, c, client, fmt.Sprint("stuck-", i), wpd.LogConfig{}))
+				}
+				end := fillBuffer(t, c)
+				defer end()
+				for _, w := range stuck {
+					w.AppendAsync(t.Context(), wpd.Entry{Data: make([]byte, bytes)})
+				}
+				time.Sleep(100 * time.Millisecond)
+				requireAppendsSoon(t, journaled, bytes)
+			})
+		})
+	}
+}
+
+func TestStuckStreamsLeaveReceiveMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := New(t, 1, withSmallBuffers(1))
+		journaled := writerAtFirstNode(t, c, c.Dial("client", 0), "journaled", wpd.LogConfig{Durability: wpd.DurabilityJournal})
+		requireAppendsSoon(t, journaled, 10)
+		var stuck []*wpd.Writer
+		for i := range 20 {
+			name := fmt.Sprint("stuck-", i)
+			stuck = append(stuck, writerAtFirstNode(t, c, c.Dial(name, 0), name, wpd.LogConfig{}))
+		}
+		end := fillBuffer(t, c)
+		defer end()
+		for range 20 {
+			for _, w := range stuck {
+				w.AppendAsync(t.Context(), wpd.Entry{Data: make([]byte, 16<<10)})
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+		requireAppendsSoon(t, journaled, 200<<10)
+	})
+}
+
 // Followers fill the node's limit on calls. Their client can still open a writer and append.
 func TestFollowersLeaveRoomForWrites(t *testing.T) {
 	const calls, followers = 64, 100

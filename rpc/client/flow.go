@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/inflight"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -73,6 +74,9 @@ func (r *routes) take(ctx context.Context, b *batch) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f := r.flows[b.Log]
+	if f == nil && logservice.IsJournalLog(ctx) {
+		r.noteDurabilityLocked(b.Log, true)
+	}
 	to := r.laneLocked(b.Log, f, b.load())
 	if f != nil && (f.at != to || len(f.held) > 0 || f.batches == 0) {
 		f.held = append(f.held, b)

@@ -85,7 +85,13 @@ func (f *flow) addLoadLocked(bytes int64) {
 	f.load += bytes
 }
 
-// noteDurabilityLocked remembers whether a log's last batch was acknowledged by journals.
+// noteDurability remembers whether journals acknowledge a log.
+func (r *routes) noteDurability(log fragment.LogID, journal bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.noteDurabilityLocked(log, journal)
+}
+
 func (r *routes) noteDurabilityLocked(log fragment.LogID, journal bool) {
 	if !journal {
 		delete(r.journals, log)

@@ -33,6 +33,7 @@ func (s *Service) logOf(m *logv1.Log, err error) (api.LogInfo, error) {
 		return api.LogInfo{}, protocolErrorf("log %d with LSNs [%d, %d)", l.ID, l.First, l.Tail)
 	}
 	s.learn(l.ID, m)
+	s.pool.routes.noteDurability(l.ID, l.Config.Durability == api.DurabilityJournal && !l.Fallback)
 	return l, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/inflight"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -36,13 +37,13 @@ type submission struct {
 }
 
 // submit passes a batch to the service, or parks it. Either way x.done gets the answer, and x.memory is released. It
-// waits while too much is parked.
+// waits while the stream may park no more.
 func (p *parked) submit(x submission) {
 	if !p.has(x.request.Log) && p.try(x) {
 		return
 	}
 	p.add(x)
-	for p.full() {
+	for p.full(x.memory.budget) {
 		select {
 		case <-p.freed:
 		case <-p.a.ctx.Done():
@@ -72,10 +73,12 @@ func (p *parked) has(log fragment.LogID) bool {
 	return len(p.logs[log]) > 0
 }
 
-func (p *parked) full() bool {
+// full reports whether the stream must stop receiving. In a crowded budget it stops at one parked batch, because in an
+// outage a few streams would otherwise take the memory that all others need.
+func (p *parked) full(budget *inflight.Shared) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.bytes >= parkedBytesMax
+	return p.bytes >= parkedBytesMax || p.bytes > 0 && budget.Crowded()
 }
 
 func (p *parked) add(x submission) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -96,6 +97,9 @@ func (s *Router) forward(ctx context.Context, addr string, r api.AppendRequest, 
 // sendTo sends a batch to another node. The caller has entered the log's route; sendTo
 // leaves it when the batch is answered or refused.
 func (s *Router) sendTo(ctx context.Context, at api.Service, r api.AppendRequest, done func(api.Ack, error)) error {
+	if _, writer := s.journalWriter(r.Log); writer != "" {
+		ctx = logservice.WithJournalLog(ctx)
+	}
 	span := tracing.From(ctx).Child(tracing.Forward)
 	err := at.Append(span.Into(ctx), r, func(a api.Ack, err error) {
 		span.End(err)
