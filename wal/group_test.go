@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal"
@@ -126,7 +127,8 @@ func (g *group) start(name string, change func(*wal.Config)) *member {
 
 func (m *member) open(change func(*wal.Config)) error {
 	c := wal.Config{
-		Store: blobstore.New(m.line, blobstore.Options{RequestTimeout: time.Second, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond, HedgePercent: -1}),
+		// A local store has no limit for its link, so the buffer alone bounds what a chain takes.
+		Store: blobcore.NewAt(m.line, blobcore.Place{Local: true}, blobstore.Options{RequestTimeout: time.Second, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond, HedgePercent: -1}),
 		Meta:  m.view, Window: 4, FragmentBytes: 64 << 10, CutFragments: 8, Peers: &end{m.g.wires, m.name},
 		ScrubBytesPerSec: -1, // tests count what is read
 		Identity:         wal.Identity{Cluster: m.g.cluster, Incarnation: 1, Node: identity(m.name), Boot: m.view.boot, Nonce: fragment.Nonce{m.name[0], byte(m.view.boot)}},
