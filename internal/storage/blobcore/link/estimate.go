@@ -27,10 +27,12 @@ const (
 	probeEveryTargets = 8
 	// probePatience is the least time that a probe waits for a transfer of its size.
 	probePatience = time.Second
-	// A link is full if the share of rounds that are backed up is pressureFull, in a moving average of this weight.
-	pressureFull, pressureWeight = 0.45, 0.1
-	// A link counts as full for so many times the target after a full round. That spans a probe, and a few quick rounds.
-	fullForTargets = 25
+	// A link is full if the share of rounds that are backed up reaches pressureFull. That share is a moving average
+	// over about pressureMemory, or over ten rounds if they are shorter.
+	pressureFull      = 0.45
+	pressureMemory    = 4 * time.Second
+	pressureWeightMin = 0.1
+	fullFor           = 3 * time.Second
 	// roundSamplesMax bounds the latencies that a round keeps.
 	roundSamplesMax = 256
 )
@@ -66,9 +68,10 @@ type estimate struct {
 	loadedAt    time.Time     // the end of the last round that used the limit
 	probedAt    time.Time
 
-	pressure float64       // a moving average of backedUp
-	fullAt   time.Time     // the end of the last round in which the link was full
-	fullTime time.Duration // between such rounds that were close together
+	pressure      float64       // a moving average of backedUp
+	fullAt        time.Time     // the end of the last round in which the link was full
+	busySinceFull time.Duration // with anything in flight, since fullAt
+	fullTime      time.Duration // the sum of busySinceFull while the link stayed full
 }
 
 // round is the time in which the link delivers most of the bytes that it had in flight. The rest may be the store's tail.
@@ -182,6 +185,7 @@ func (e *estimate) end(now time.Time, s sample, delivered int64) {
 func (e *estimate) advance(now time.Time) {
 	if e.transfers > 0 {
 		e.round.busy += now.Sub(e.changed)
+		e.busySinceFull += now.Sub(e.changed)
 	}
 	e.changed = now
 	e.abandonOverdueProbe(now)
@@ -234,26 +238,29 @@ func (e *estimate) endRound(now time.Time) {
 	case now.Sub(e.abandonedAt) > probeEvery:
 		e.beginProbe(now, latency)
 	}
-	e.notePressure(now)
+	e.notePressure(now, r.busy)
 }
 
 // notePressure counts the link as full while many rounds are backed up. On any link, one may be by chance.
-func (e *estimate) notePressure(now time.Time) {
-	e.pressure *= 1 - pressureWeight
+func (e *estimate) notePressure(now time.Time, round time.Duration) {
+	weight := min(max(round.Seconds()/pressureMemory.Seconds(), pressureWeightMin), pressureFull/2)
+	e.pressure *= 1 - weight
 	if !e.backedUp {
 		return
 	}
-	e.pressure += pressureWeight
+	e.pressure += weight
 	if e.pressure < pressureFull {
 		return
 	}
 	if e.full(now) {
-		e.fullTime += now.Sub(e.fullAt)
+		e.fullTime += e.busySinceFull
 	}
 	e.fullAt = now
+	e.busySinceFull = 0
 }
 
-func (e *estimate) full(now time.Time) bool { return now.Sub(e.fullAt) < fullForTargets*e.target }
+// full holds for long enough to span a probe and a few quick rounds.
+func (e *estimate) full(now time.Time) bool { return now.Sub(e.fullAt) < fullFor+3*e.target }
 
 func rateOf(bytes int64, d time.Duration) float64 {
 	return float64(bytes) / max(d, time.Microsecond).Seconds()

@@ -58,12 +58,13 @@ type Limit struct {
 	created time.Time
 	flows   atomic.Uint64
 
-	bytes    atomic.Int64 // a copy of the queue's limit
-	piece    atomic.Int64
-	measured atomic.Bool // a probe has begun
-	moved    atomic.Int64
-	advanced atomic.Int64
-	movedAt  atomic.Int64 // since created; only transfers that are not small count
+	bytes     atomic.Int64 // a copy of the queue's limit
+	perSecond atomic.Int64 // the rate that the limit allows
+	piece     atomic.Int64
+	measured  atomic.Bool // a probe has begun
+	moved     atomic.Int64
+	advanced  atomic.Int64
+	movedAt   atomic.Int64 // since created; only transfers that are not small count
 
 	other *Limit // the opposite direction
 
@@ -104,6 +105,14 @@ func (l *Limit) PieceBytes() int64 {
 		return limitMax
 	}
 	return l.piece.Load()
+}
+
+// BytesIn returns about how many bytes the link carries in so much time.
+func (l *Limit) BytesIn(d time.Duration) int64 {
+	if l == nil {
+		return limitMax
+	}
+	return int64(min(float64(l.perSecond.Load())*d.Seconds(), limitMax))
 }
 
 // State is what is known of one direction.
@@ -345,6 +354,7 @@ func (l *Limit) publishLocked() {
 func (l *Limit) publishOwnLocked() {
 	e := &l.estimate
 	l.piece.Store(e.piece())
+	l.perSecond.Store(int64(float64(e.limit) / e.target.Seconds()))
 	if e.probe != nil {
 		l.measured.Store(true)
 	}
