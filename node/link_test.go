@@ -38,15 +38,23 @@ func TestSmallReadBesideReplayOnFullLink(t *testing.T) {
 	})
 }
 
-// The link would have fragments of 1 MiB, and twenty of them a second.
+// Without a budget the link would have twenty fragments a second.
 func TestRequestBudgetRulesOnFullLink(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		const rate, seconds = 20e6, 10
-		n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{RequestBudget: 60})
-		defer n.close()
-		n.setRate(rate)
-		r := n.appendBeside(seconds*rate, 1, 64<<10)
-		require.Greater(t, r.rate, 0.75*rate)
-		require.Less(t, n.Stats().GetCreates(), uint64(6*seconds))
-	})
+	for _, c := range []struct {
+		dollars, createsPerSecond int
+		quiet                     time.Duration
+	}{{60, 5, 2 * time.Second}, {200, 14, 700 * time.Millisecond}} {
+		bubble.Test(t, func(t *testing.T) {
+			const rate, seconds = 20e6, 10
+			n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{RequestBudget: c.dollars})
+			defer n.close()
+			n.setRate(rate)
+			r := n.appendBeside(seconds*rate, 1, 64<<10)
+			t.Log(r.rate, r.percentile(50), n.Stats().GetCreates())
+			require.Greater(t, r.rate, 0.75*rate)
+			require.Less(t, r.percentile(50), c.quiet)
+			require.Less(t, n.Stats().GetCreates(), uint64(c.createsPerSecond*(seconds+4)), "with what an idle node has saved")
+			require.NotZero(t, n.Stats().GetFullUplinkBytesPerSecond())
+		})
+	}
 }

@@ -61,9 +61,7 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 	switch {
 	case f.empty() || f.n > w.durable+w.chain.Window:
 		return false, 0
-	case f.full(w.opts.FragmentBytes) || f.n <= w.flush:
-		return true, 0
-	case w.fillsPieceLocked() && w.paceLocked() <= 0:
+	case f.full(w.opts.FragmentBytes) || w.fillsPieceLocked() || f.n <= w.flush:
 		return true, 0
 	case w.opts.PartialMax > 0 && w.partial >= w.opts.PartialMax:
 		return false, 0
@@ -80,17 +78,18 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 //
 // No client waits for a journal chain's uploads. They give up their large size only while they hold up a full link.
 func (w *Writer) fillsPieceLocked() bool {
-	return int64(w.open.size()) >= w.uploads.PieceBytes() && (w.journal == nil || w.uploads.State().Full)
-}
-
-// paceLocked returns how long the flush interval and the budget keep open a fragment that fills a piece.
-func (w *Writer) paceLocked() time.Duration {
-	if every := w.opts.FlushInterval; every > 0 && w.journal == nil {
-		if wait := every - time.Since(w.sent); wait > 0 {
-			return wait
-		}
+	size := int64(w.open.size())
+	if size < w.uploads.PieceBytes() {
+		return false
 	}
-	return w.opts.Budget.Wait(&w.turn)
+	// The flush interval and the budget still rule: the link needs twice their time for such a fragment.
+	every := w.opts.Budget.Every()
+	if w.journal == nil {
+		every = max(every, w.opts.FlushInterval)
+	} else if !w.uploads.State().Full {
+		return false
+	}
+	return size >= w.uploads.BytesIn(2*every)
 }
 
 // fillTimeLocked returns how long the open fragment may still fill, the budget aside.

@@ -157,13 +157,7 @@ func (w *Writer) append(s fragment.LogState, batches []fragment.Batch, bound fra
 
 // fitsLocked reports whether the open fragment takes a batch of so many bytes.
 func (w *Writer) fitsLocked(size int) bool {
-	switch {
-	case w.open.empty():
-		return true
-	case w.open.size()+size > w.opts.FragmentBytes:
-		return false
-	}
-	return !w.fillsPieceLocked() || w.paceLocked() > 0
+	return w.open.empty() || w.open.size()+size <= w.opts.FragmentBytes && !w.fillsPieceLocked()
 }
 
 // Note adds a state without a batch to the next fragment: a log's attach record, which must come before anything else

@@ -53,6 +53,14 @@ func tokenEvery(dollars int, p *price.List) time.Duration {
 	return time.Duration(float64(price.HoursPerMonth*time.Hour) / creates)
 }
 
+// Every returns the time between two creates that the budget allows in the long run; 0 for a nil Budget.
+func (b *Budget) Every() time.Duration {
+	if b == nil {
+		return 0
+	}
+	return b.every
+}
+
 // Reservation is one chain's place in the queue for tokens. The zero value has none.
 type Reservation struct{ due time.Time }
 
