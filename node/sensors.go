@@ -25,6 +25,7 @@ type sensors struct {
 func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *health.Outage, journals *journal.Store, logger *slog.Logger) *storesensor.Watched {
 	s.bucket = storesensor.Watch(b)
 	s.trial = storesensor.NewTrial(b, m.Identity(), m.Boot(), logger)
+	s.trial.SweepLeftovers()
 	s.outages = outages
 	s.journals = journals
 	cluster.SetSensors(m, s)

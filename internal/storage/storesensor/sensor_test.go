@@ -177,7 +177,7 @@ func TestTrialLeavesNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b, faults, mem := newBucket(func() error { return nil })
 		trial := newTrial(t, b)
-		const foreign = "probe/ab-check-1"
+		const foreign = "probe/unsafe"
 		mem.Put(foreign, nil)
 		kept := []string{bootKey, foreign}
 		writeWithoutDelete := func() *blobtest.Rule {
@@ -208,6 +208,31 @@ func TestTrialLeavesNothing(t *testing.T) {
 		trial.Close(t.Context())
 		require.Equal(t, kept, mem.Keys(""), "after Close")
 		require.ErrorIs(t, trial.Write(t.Context()), health.ErrDeclined)
+	})
+}
+
+func TestTrialDeletesWhatCrashedNodesLeft(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b, faults, mem := newBucket(func() error { return nil })
+		const ofStartupCheck = "probe/ABC-0"
+		kept := []string{bootKey, ofStartupCheck}
+		mem.Put(ofStartupCheck, nil)
+		mem.Put("probe/a-check-1", nil)
+		mem.Put("probe/b-check-1", nil)
+		rule := faults.Add(blobtest.Fault{Before: blobtest.ErrFault})
+		trial := newTrial(t, b)
+		trial.SweepLeftovers()
+		synctest.Wait()
+		require.Positive(t, rule.Hits())
+		rule.Remove()
+		time.Sleep(2 * sweepEvery)
+		require.Equal(t, kept, mem.Keys(""), "after a start")
+		require.Equal(t, 2, faults.Count(blobtest.List))
+
+		require.NoError(t, trial.Write(t.Context()))
+		mem.Put("probe/b-check-2", nil)
+		time.Sleep(2 * sweepEvery)
+		require.Equal(t, kept, mem.Keys(""), "after a round with a node that never returns")
 	})
 }
 

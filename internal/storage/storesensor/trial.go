@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/http"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -21,6 +22,11 @@ import (
 )
 
 const (
+	// The key of a check's object is keyPrefix, the node's identity, keyMark and a random text. Other objects
+	// under keyPrefix lack the mark.
+	keyPrefix = "probe/"
+	keyMark   = "-check-"
+
 	// trialsMax bounds the requests in flight. They pile up only if they cannot be interrupted, as on a
 	// file:// bucket whose file system hangs.
 	trialsMax = 128
@@ -64,7 +70,7 @@ type Trial struct {
 // NewTrial makes no request. The caller must call Close.
 func NewTrial(b *blobcore.Bucket, identity string, boot uint64, logger *slog.Logger) *Trial {
 	t := &Trial{
-		raw: b.Raw(), prefix: "probe/" + identity + "-check-", bootKey: fragment.BootKey(identity, boot),
+		raw: b.Raw(), prefix: keyPrefix + identity + keyMark, bootKey: fragment.BootKey(identity, boot),
 		logger: logger, inFlight: make(chan struct{}, trialsMax),
 	}
 	t.life, t.end = context.WithCancel(context.Background())
@@ -175,7 +181,17 @@ func (t *Trial) markClean(swept time.Time) (clean bool) {
 	return true
 }
 
-// sweep deletes all objects of this node's checks.
+// SweepLeftovers deletes, in the background, what checks have left before this node started. All nodes that
+// made them may have crashed.
+func (t *Trial) SweepLeftovers() {
+	go func() {
+		for t.sweep(t.life, sweepEvery) != nil && retry.Sleep(t.life, sweepEvery) == nil {
+		}
+	}()
+}
+
+// sweep deletes the objects of all nodes' checks. Several nodes check in each round, so the others clean up after one
+// that crashes. No check reads its objects, so a running one is not disturbed.
 func (t *Trial) sweep(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -183,8 +199,8 @@ func (t *Trial) sweep(ctx context.Context, timeout time.Duration) error {
 }
 
 func (t *Trial) deleteAll(ctx context.Context) (failure error) {
-	for key, err := range t.raw.List(ctx, t.prefix, "") {
-		if err == nil && key != "" {
+	for key, err := range t.raw.List(ctx, keyPrefix, "") {
+		if err == nil && strings.Contains(key, keyMark) {
 			err = t.delete(ctx, key)
 		}
 		failure = cmp.Or(failure, err)
@@ -202,7 +218,7 @@ func (t *Trial) Close(ctx context.Context) {
 		return
 	}
 	if err := t.sweep(ctx, closeGrace); err != nil {
-		t.logger.Info("objects of a check of the bucket may be left; the node's next check deletes them", "prefix", t.prefix, "err", err)
+		t.logger.Info("objects of a check of the bucket may be left; the next check or start of any node deletes them", "prefix", t.prefix, "err", err)
 	}
 }
 
