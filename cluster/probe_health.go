@@ -17,7 +17,7 @@ import (
 // A node reports with its renewals when something keeps it waiting. That alone proves nothing: the
 // store may be slow for all, or the node may just be busy. So the leader has a few other nodes, the
 // witnesses, and then the suspects make the same check. A suspect is sick if it fails two such rounds
-// in a row in which the witnesses are quick. A cluster without a suspect makes no check.
+// in a row, with at least twice the time that the witnesses took. A cluster without a suspect makes no check.
 
 const (
 	// witnessesNeeded is how many nodes must be quick, unless fewer others run. They need no vote,
@@ -183,7 +183,8 @@ func (w *healthWatch) round(subjects []*subject) {
 	if witnesses == nil {
 		subjects = slices.DeleteFunc(subjects, func(s *subject) bool { return !s.sick })
 	}
-	limit := w.limits.BucketLimit(slices.Collect(maps.Values(witnesses)))
+	compared := slices.Collect(maps.Values(witnesses))
+	limit := w.limits.BucketLimit(compared)
 	var wg sync.WaitGroup
 	for _, s := range subjects {
 		if s.check, s.answered = witnesses[s.node.Identity]; !s.answered {
@@ -191,7 +192,9 @@ func (w *healthWatch) round(subjects []*subject) {
 		}
 	}
 	wg.Wait()
-	if slices.ContainsFunc(subjects, func(s *subject) bool { return s.bucket && !s.sick && s.check.Fault == 0 }) {
+	// While the store is slow for all, suspects pass and yet keep reporting.
+	slowForAll := slices.ContainsFunc(compared, func(c health.Check) bool { return c.Bucket >= w.limits.Bucket })
+	if !slowForAll && slices.ContainsFunc(subjects, func(s *subject) bool { return s.bucket && !s.sick && s.check.Fault == 0 }) {
 		w.pace.Reset() // only the suspect can tell when it gets worse, so it sets its own pace
 	} else if bucket {
 		w.pace.Checked(time.Now())
@@ -224,7 +227,7 @@ func (w *healthWatch) scheduleAfter(began time.Time) {
 func (w *healthWatch) witnesses(subjects []*subject, bucket bool) map[string]health.Check {
 	r := health.ProbeRequest{Check: true}
 	if bucket {
-		r.BucketLimit = w.limits.Bucket
+		r.BucketLimit = w.limits.BucketLimitMax()
 	}
 	live := w.liveNodes(subjects)
 	needed := max(min(witnessesNeeded, len(live)-1), 1)
@@ -272,7 +275,7 @@ func (w *healthWatch) check(s *subject, bucketLimit time.Duration) {
 	timeout := w.limits.Bucket
 	if s.bucket {
 		r.BucketLimit = bucketLimit
-		timeout += w.limits.BucketLimitMax()
+		timeout += max(bucketLimit, w.limits.BucketLimitMax())
 	}
 	ctx, cancel := context.WithTimeout(w.m.life, timeout)
 	defer cancel()

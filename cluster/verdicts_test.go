@@ -267,12 +267,38 @@ func TestSlowNodeLosesItsChain(t *testing.T) {
 	}
 }
 
+func TestSuspectIsComparedWithSlowWitnesses(t *testing.T) {
+	const ms = time.Millisecond
+	for _, takes := range []time.Duration{40 * ms, 600 * ms, 1100 * ms, 2500 * ms} {
+		t.Run(takes.String(), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				w := newProbedTown(t, 3)
+				lead, cut := w.all[0], w.all[1]
+				for _, n := range w.all {
+					w.sensors[n].set(health.Delays{Bucket: takes})
+				}
+				w.sensors[cut].set(health.Delays{Bucket: takes * 3 / 2})
+				time.Sleep(20 * time.Second)
+				for _, n := range w.all {
+					require.False(t, w.sealing(n, lead), "the store is about as slow for all")
+				}
+				w.sensors[cut].set(health.Delays{Bucket: time.Hour})
+				took := w.within(5*time.Second+8*takes, func() bool { return w.cause(cut, lead) == health.Bucket })
+				t.Logf("the verdict came after %v", took)
+				require.Len(t, Verdicts(lead.m()), 1)
+			})
+		})
+	}
+}
+
 func TestChecksWithoutNewsBecomeRare(t *testing.T) {
 	slow := health.Delays{Bucket: time.Minute}
+	passes := health.Delays{Bucket: 1100 * time.Millisecond}
 	for name, before := range map[string][3]health.Delays{
 		"full link":          {1: {BucketLoaded: time.Minute}},
 		"sick node":          {1: slow},
 		"store slow for all": {slow, slow, slow},
+		"all pass slowly":    {passes, passes, passes},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

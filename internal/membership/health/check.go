@@ -66,11 +66,11 @@ type Check struct {
 	Fault Cause // 0 if it passed
 	// Quick says that the node is so far from a fault that others can be compared with it.
 	Quick bool
-	// Bucket is the duration of its slowest write to the bucket; 0 if it made none.
+	// Bucket is how long its requests to the bucket took, without the reads that got no answer; 0 if it made none.
 	Bucket time.Duration
 }
 
-// slowerBy is how many times slower than the witnesses a sick node is.
+// slowerBy is how many times slower than fast witnesses a sick node is.
 const slowerBy = 4
 
 // Run checks this node. If bucketLimit is positive, it also tries the bucket for that long, or for up to
@@ -90,20 +90,22 @@ func Run(ctx context.Context, s Sensors, l Limits, bucketLimit time.Duration) Ch
 }
 
 // Witnesses reports whether a check shows that the node's resources work, so that suspects can be compared with it.
-func (l Limits) Witnesses(c Check) bool { return c.Quick && c.Bucket <= l.Bucket }
+// The store, the link or the machine may be slow, because a suspect's time grows with that of the witnesses.
+func (l Limits) Witnesses(c Check) bool { return c.Quick && c.Bucket <= l.BucketLimitMax() }
 
-// BucketLimitMax is the longest time that a check waits for the bucket.
+// BucketLimitMax is the longest time that a check waits for the bucket, unless it is compared with slow witnesses.
 func (l Limits) BucketLimitMax() time.Duration { return slowerBy * l.Bucket }
 
 // BucketLimit returns the time that a suspect gets for its requests, given the checks of the
-// witnesses. Without any, the store may be slow for all, and it gets the longest.
+// witnesses. Without any, the store may be slow for all, and it gets as long as they did.
+// The factor falls towards two for slow witnesses, because the suspect's logs stall meanwhile.
 func (l Limits) BucketLimit(witnesses []Check) time.Duration {
 	if len(witnesses) == 0 {
 		return l.BucketLimitMax()
 	}
 	limit := l.Bucket
 	for _, c := range witnesses {
-		limit = max(limit, slowerBy*min(c.Bucket, l.Bucket))
+		limit = max(limit, min(slowerBy*c.Bucket, 2*c.Bucket+l.Bucket))
 	}
 	return limit
 }

@@ -46,9 +46,16 @@ type trials struct {
 	mu      sync.Mutex
 	stored  int           // writes
 	failed  int           // writes
-	slowest time.Duration // of the writes
-	hung    int           // reads
+	slowest time.Duration // of the writes, and of the reads that ended in time
+	ended   int           // reads, in time
 	refused int           // reads that failed in time
+}
+
+// quick reports whether the requests so far show that the store works for this node.
+func (t *trials) quick() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.stored == trialWrites && trialReads-t.ended <= hungQuick && t.refused <= refusedQuick
 }
 
 func (t *trials) write(ctx context.Context, s Sensors) {
@@ -66,16 +73,19 @@ func (t *trials) write(ctx context.Context, s Sensors) {
 }
 
 func (t *trials) read(ctx context.Context, s Sensors) {
+	began := time.Now()
 	err := s.TryRead(ctx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case err == nil || errors.Is(err, ErrDeclined):
 	case ctx.Err() != nil:
-		t.hung++
+		return
 	default:
 		t.refused++
 	}
+	t.ended++
+	t.slowest = max(t.slowest, time.Since(began))
 }
 
 // checkBucket makes a check's requests in parallel.
@@ -95,34 +105,37 @@ func checkBucket(ctx context.Context, s Sensors, l Limits, limit time.Duration) 
 		requests.Wait()
 		cancel()
 	}()
-	busy := awaitLimit(ctx, s, l, limit)
+	t.await(ctx, s, l, limit)
 	cancel()
 	requests.Wait()
 
 	// On a full link, the node's own creates may have done what the check's writes could not.
-	working := busy && s.Traffic().Stored-before.Stored >= CheckBytes
-	c := Check{Bucket: t.slowest, Quick: t.stored == trialWrites && t.hung <= hungQuick && t.refused <= refusedQuick}
-	if t.failed == trialWrites && !working || t.hung >= hungFault || t.hung+t.refused == trialReads {
+	working := s.Traffic().Stored-before.Stored >= CheckBytes
+	hung := trialReads - t.ended
+	c := Check{Bucket: t.slowest, Quick: t.quick()}
+	if t.failed == trialWrites && !working || hung >= hungFault || hung+t.refused == trialReads {
 		c.Fault = Bucket
 	}
 	return c
 }
 
-// awaitLimit returns when ctx ends, or the check's time is over. That time is extended while the link is busy, because the
+// await returns when ctx ends, or the check's time is over. That time is extended while the link is busy, because the
 // requests then wait behind the node's own bytes. A link is busy if it carries at least the rate that a check needs.
-// The result says that it was so until the end of the longest extension.
-func awaitLimit(ctx context.Context, s Sensors, l Limits, limit time.Duration) (busy bool) {
+// A check that is quick waits for its last read only for Limits.Bucket.
+func (t *trials) await(ctx context.Context, s Sensors, l Limits, limit time.Duration) {
 	began := time.Now()
 	before := s.Traffic().Moved
-	for pause := limit; retry.Sleep(ctx, pause) == nil; pause = l.Bucket / slowerBy {
+	step := l.Bucket / slowerBy
+	for pause := min(limit, l.Bucket); retry.Sleep(ctx, pause) == nil && !t.quick(); {
 		elapsed := time.Since(began)
+		if elapsed < limit {
+			pause = min(step, limit-elapsed)
+			continue
+		}
 		needed := int64(CheckBytes * elapsed.Seconds() / l.Bucket.Seconds())
-		if s.Traffic().Moved-before < needed {
-			return false
+		if s.Traffic().Moved-before < needed || elapsed >= l.BucketLimitMax() {
+			return
 		}
-		if elapsed >= l.BucketLimitMax() {
-			return true
-		}
+		pause = step
 	}
-	return false
 }

@@ -24,6 +24,7 @@ func TestLimits(t *testing.T) {
 
 	require.Equal(t, time.Second, defaults.BucketLimit([]Check{{Bucket: 50 * time.Millisecond}}))
 	require.Equal(t, 2*time.Second, defaults.BucketLimit([]Check{{Bucket: 500 * time.Millisecond}, {Bucket: 50 * time.Millisecond}}))
+	require.Equal(t, 7*time.Second, defaults.BucketLimit([]Check{{Bucket: 3 * time.Second}}))
 	require.Equal(t, 4*time.Second, defaults.BucketLimit(nil))
 }
 
@@ -40,6 +41,7 @@ func TestEveryCauseHasTexts(t *testing.T) {
 type fakeSensors struct {
 	delays   Delays
 	takes    time.Duration
+	readsIn  time.Duration
 	failures int32
 	failure  error // nil: any error
 	hung     int32
@@ -71,7 +73,7 @@ func (s *fakeSensors) TryRead(ctx context.Context) error {
 	if n <= s.hung {
 		<-ctx.Done()
 	}
-	return ctx.Err()
+	return cmp.Or(ctx.Err(), retry.Sleep(ctx, s.readsIn))
 }
 
 func TestRun(t *testing.T) {
@@ -99,6 +101,8 @@ func TestRun(t *testing.T) {
 		"behind a replay":       {&fakeSensors{takes: 2000 * ms, rates: replay}, time.Second, Check{Quick: true, Bucket: 2000 * ms}},
 		"hung beside a replay":  {&fakeSensors{takes: time.Hour, rates: replay}, time.Second, Check{Fault: Bucket, Bucket: 4000 * ms}},
 		"far behind uploads":    {&fakeSensors{takes: time.Hour, rates: uploads}, time.Second, Check{Bucket: 4000 * ms}},
+		"slow reads":            {&fakeSensors{readsIn: 2000 * ms}, 4 * time.Second, Check{Quick: true, Bucket: 2000 * ms}},
+		"slow link is full":     {&fakeSensors{takes: time.Hour, rates: crawl}, 8 * time.Second, Check{Bucket: 8000 * ms}},
 		"link crawls":           {&fakeSensors{takes: 2000 * ms, rates: crawl}, time.Second, Check{Fault: Bucket, Bucket: time.Second}},
 		"busy disk":             {&fakeSensors{delays: Delays{JournalDisk: 500 * ms}}, 0, Check{}},
 		"hung disk":             {&fakeSensors{delays: Delays{CacheDisk: 1500 * ms}}, 0, Check{Fault: CacheDisk}},
@@ -119,6 +123,15 @@ func TestCheckThatIsCutShortFindsNoFault(t *testing.T) {
 		defer cancel()
 		busy := &fakeSensors{takes: 3 * time.Second, rates: Traffic{Moved: 5e6}}
 		require.Equal(t, Check{Bucket: 2 * time.Second}, Run(ctx, busy, defaults, time.Second))
+	})
+}
+
+func TestWitnessDoesNotWaitLongForItsLastRead(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		began := time.Now()
+		c := Run(t.Context(), &fakeSensors{hung: 1}, defaults, defaults.BucketLimitMax())
+		require.True(t, defaults.Witnesses(c))
+		require.Equal(t, defaults.Bucket, time.Since(began))
 	})
 }
 
