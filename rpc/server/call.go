@@ -20,6 +20,7 @@ type call struct {
 	s      *Server
 	m      *method
 	cancel context.CancelCauseFunc // ends the stream under the call
+	ended  <-chan struct{}         // closed when the stream has ended
 	start  time.Time
 
 	peer    net.Addr // nil: gRPC does not know
@@ -108,6 +109,7 @@ func (s *Server) tap(ctx context.Context, info *tap.Info) (context.Context, erro
 		}
 	}
 	ctx, c.cancel = context.WithCancelCause(ctx)
+	c.ended = ctx.Done()
 	if c.counted {
 		c.unwatch = context.AfterFunc(ctx, c.abandon)
 	}
@@ -129,7 +131,7 @@ func (c *call) take() error {
 	case c.m.peers && !c.conn.isPeer():
 		return errNoNode
 	case !c.quota.calls.take(c.conn, &c.own.calls, c.quota.spare(c.m)):
-		return errTooManyCalls
+		return c.quota.full
 	case !c.quota.waiting.take(c.conn, &c.own.waiting, 0):
 		c.quota.calls.give(c.conn, &c.own.calls)
 		return errTooManyWaiting
@@ -170,10 +172,14 @@ func (c *call) abandon() {
 
 // These are built once, because a client may be refused a thousand times a second.
 var (
-	errTooManyCalls   = rpc.Status(&api.BusyError{What: "too many calls at a time", RetryAfter: time.Second})
 	errTooManyWaiting = rpc.Status(&api.BusyError{What: "too many calls that have not sent anything", RetryAfter: time.Second})
 	errNoNode         = rpc.Status(fmt.Errorf("%w: only the nodes of the cluster make that call", api.ErrForbidden))
 )
+
+// tooManyCalls builds callQuota.full.
+func tooManyCalls(setting string, most int) error {
+	return rpc.Status(&api.BusyError{What: fmt.Sprintf("too many calls at a time: %s is %d", setting, most), RetryAfter: time.Second})
+}
 
 // arrived ends the wait for the first message.
 func (c *call) arrived() {

@@ -52,6 +52,8 @@ type conn struct {
 	since      time.Time
 	penalized  time.Time // end of the penalty; see penalize
 
+	lastingEnded chan struct{} // closed when lasting falls; nil: no call waits for that. Guarded by mu
+
 	crossZone atomic.Pointer[traffic] // nil: the other end has named no other zone
 
 	appendStreams atomic.Int64 // of LogService.Append
@@ -215,8 +217,9 @@ func (c *conn) pause(now time.Time) time.Duration {
 
 // callQuota limits the calls of one kind: those of clients, or those of other nodes.
 type callQuota struct {
-	calls     pool // in progress
-	waiting   pool // of these, without their first message
+	full      error // refuses a call beyond calls
+	calls     pool  // in progress
+	waiting   pool  // of these, without their first message
 	backlog   *backlog
 	reads     atomic.Int64 // of the calls in progress
 	followers atomic.Int64 // of the reads

@@ -13,6 +13,10 @@ import (
 // calls. But following reads and append streams last for ever, so the server refuses those before they reach the limit.
 // Followers get Limits.Streams, and append streams half of the spare streams beyond it.
 
+// lastingWait is how long a call at the limit waits for a place. A client may cancel calls and replace them at once:
+// the new ones can then arrive before the old handlers have ended, or even before the cancellations.
+const lastingWait = 500 * time.Millisecond
+
 // spareStreams returns by how much HTTP/2's limit exceeds Limits.Streams.
 func spareStreams(l Limits) int { return max(8, l.Streams/4) }
 
@@ -37,6 +41,7 @@ func (c *call) countIfLasting(message any) error {
 	}
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
+	c.awaitPlaceLocked(most)
 	if c.conn.lasting >= most || c.released {
 		what := fmt.Sprintf("the connection has %d following reads and append streams, and streams_max is %d; open another connection",
 			c.conn.lasting, limits.Streams)
@@ -44,7 +49,7 @@ func (c *call) countIfLasting(message any) error {
 	}
 	if follows {
 		if c.quota.calls.overdrawn(c.own.calls) {
-			return errTooManyCalls
+			return c.quota.full
 		}
 		c.quota.followers.Add(1)
 		c.follows = true
@@ -54,6 +59,30 @@ func (c *call) countIfLasting(message any) error {
 	return nil
 }
 
+// awaitPlaceLocked waits briefly for the connection to have fewer than most lasting calls. It releases conn.mu meanwhile.
+func (c *call) awaitPlaceLocked(most int) {
+	if c.conn.lasting < most {
+		return
+	}
+	timer := time.NewTimer(lastingWait)
+	defer timer.Stop()
+	for waits := true; waits && c.conn.lasting >= most; {
+		if c.conn.lastingEnded == nil {
+			c.conn.lastingEnded = make(chan struct{})
+		}
+		freed := c.conn.lastingEnded
+		c.conn.mu.Unlock()
+		select {
+		case <-freed:
+		case <-timer.C:
+			waits = false
+		case <-c.ended:
+			waits = false
+		}
+		c.conn.mu.Lock()
+	}
+}
+
 // uncountLasting undoes countIfLasting. The call's receiving goroutine may still be running.
 func (c *call) uncountLasting() {
 	c.conn.mu.Lock()
@@ -61,6 +90,10 @@ func (c *call) uncountLasting() {
 	c.released = true
 	if c.lasting {
 		c.conn.lasting--
+		if c.conn.lastingEnded != nil {
+			close(c.conn.lastingEnded)
+			c.conn.lastingEnded = nil
+		}
 	}
 	if c.follows {
 		c.quota.followers.Add(-1)
