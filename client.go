@@ -93,6 +93,7 @@ func (c *Client) Create(ctx context.Context, name string, config LogConfig) (*Lo
 	if err != nil {
 		return nil, err
 	}
+	c.budget.SetIndependent(uint64(info.ID), config.Durability == DurabilityJournal)
 	return newLog(c, info.Name, info.ID), nil
 }
 
@@ -102,9 +103,12 @@ func (c *Client) Log(ctx context.Context, name string) (*Log, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	id, err := c.service.Lookup(ctx, name)
+	id, journal, err := logservice.Lookup(ctx, c.service, name)
 	if err != nil {
 		return nil, err
+	}
+	if journal {
+		c.budget.SetIndependent(uint64(id), true)
 	}
 	return newLog(c, name, id), nil
 }

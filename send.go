@@ -135,6 +135,7 @@ func (w *Writer) answered(b *batch, ack api.Ack, err error, taken bool) {
 	case b.settled: // the writer has given up on it
 	case err == nil:
 		p.retries = 0
+		w.client.budget.SetIndependent(uint64(w.log), ack.Durability == DurabilityJournal)
 		if last := b.lastSeq(); last > p.acked {
 			p.acked, p.lastAck = last, ack
 		}

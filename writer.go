@@ -144,8 +144,8 @@ const producerNameMax = 255
 // matches ctx.Err(). ErrStored means that the entry is stored, but its LSN is unknown. After any
 // other error, the entry is not in the log and never will be:
 //
-//   - *BusyError and ctx.Err(): the writer's buffer stayed full until the deadline, because the
-//     service is slower than the appends, or unavailable.
+//   - *BusyError and ctx.Err(): the writer's or the client's buffer stayed full until the deadline,
+//     because the service is slower than the appends, or unavailable.
 //   - ctx.Err() alone: ctx was cancelled before the entry was buffered.
 //   - *LimitError (the entry is too large), *TailError (IfTail), *FencedError, *SequenceError,
 //     *DataLossError, ErrUnknownProducer (only with a name), ErrDeleted, ErrClosed, ErrStopped.
@@ -261,8 +261,10 @@ func (w *Writer) checkEntry(headers []Header, data []byte, size int) error {
 
 // admit takes bytes from the writer's budget and from the client's, and waits for them if it must.
 func (w *Writer) admit(ctx context.Context, bytes int) error {
+	full := "the writer's buffer is full: too many earlier appends are not acknowledged yet"
 	err := w.budget.Acquire(ctx, w.stopped, bytes)
 	if err == nil {
+		full = "the client's buffer is full: too many appends of all its writers together are not acknowledged yet"
 		if err = w.client.budget.Acquire(ctx, w.stopped, uint64(w.log), bytes); err == nil {
 			return nil
 		}
@@ -274,7 +276,7 @@ func (w *Writer) admit(ctx context.Context, bytes int) error {
 		return w.err
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		busy := &BusyError{What: "the writer's buffer is full: too many earlier appends are not acknowledged yet", RetryAfter: backoff.Max}
+		busy := &BusyError{What: full, RetryAfter: backoff.Max}
 		return fmt.Errorf("append: %w: %w", busy, err)
 	}
 	return err

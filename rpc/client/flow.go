@@ -64,6 +64,9 @@ func (r *routes) costOf(b fragment.Batch) int { return max(b.Len(), r.limit/hand
 
 // take accepts a batch, once the byte budget allows.
 func (r *routes) take(ctx context.Context, b *batch) error {
+	if logservice.IsJournalLog(ctx) {
+		r.noteDurability(b.Log, true)
+	}
 	if err := r.acquire(ctx, b); err != nil {
 		return err
 	}
@@ -74,9 +77,6 @@ func (r *routes) take(ctx context.Context, b *batch) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f := r.flows[b.Log]
-	if f == nil && logservice.IsJournalLog(ctx) {
-		r.noteDurabilityLocked(b.Log, true)
-	}
 	to := r.laneLocked(b.Log, f, b.load())
 	if f != nil && (f.at != to || len(f.held) > 0 || f.batches == 0) {
 		f.held = append(f.held, b)

@@ -93,6 +93,7 @@ func (r *routes) noteDurability(log fragment.LogID, journal bool) {
 }
 
 func (r *routes) noteDurabilityLocked(log fragment.LogID, journal bool) {
+	r.budget.SetIndependent(uint64(log), journal)
 	if !journal {
 		delete(r.journals, log)
 		return

@@ -49,6 +49,10 @@ func (s *Service) Lookup(ctx context.Context, name string) (fragment.LogID, erro
 		return 0, protocolErrorf("log %q has no id", name)
 	}
 	s.learn(id, a.GetLog())
+	if rpc.ConfigFrom(a.GetLog().GetConfig()).Durability == api.DurabilityJournal {
+		s.pool.routes.noteDurability(id, true)
+		logservice.ReportJournalLog(ctx)
+	}
 	return id, nil
 }
 

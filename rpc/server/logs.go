@@ -83,12 +83,17 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 	switch by := r.GetLog().(type) {
 	case *logv1.GetLogRequest_Name:
 		var id fragment.LogID
-		if id, err = l.logs().Lookup(ctx, by.Name); err != nil {
+		var journal bool
+		if id, journal, err = logservice.Lookup(ctx, l.logs(), by.Name); err != nil {
 			return nil, err
 		}
 		if r.GetIdOnly() {
 			importing := l.s.logs.MayBeImporting(id)
-			return &logv1.GetLogResponse{Log: &logv1.Log{Name: by.Name, Id: uint64(id), WriterAddr: l.s.writer(id), Importing: importing}}, nil
+			m := &logv1.Log{Name: by.Name, Id: uint64(id), WriterAddr: l.s.writer(id), Importing: importing}
+			if journal {
+				m.Config = rpc.ConfigTo(api.LogConfig{Durability: api.DurabilityJournal})
+			}
+			return &logv1.GetLogResponse{Log: m}, nil
 		}
 		info, err = l.logs().Info(ctx, id)
 	case *logv1.GetLogRequest_Id:

@@ -20,8 +20,8 @@ const holderShare = 8
 //
 // The bytes up to the limit are granted in the order of the calls. Beyond the limit lies a reserve for holders that have
 // little. A holder takes from it while its bytes stay within an eighth of what is free there, or a half for a single
-// grant. So the reserve shrinks with each holder that is stuck, but keeps room for a smaller one. It is safe for
-// concurrent use.
+// grant. So the reserve shrinks with each holder that is stuck, but keeps room for a smaller one. Very many stuck
+// holders still use it up, so independent holders have a second reserve; see SetIndependent. It is safe for concurrent use.
 type Shared struct {
 	mu      sync.Mutex // guards what follows
 	limit   int
@@ -32,11 +32,14 @@ type Shared struct {
 	spare   *holder   // saves an allocation for a holder that comes and goes
 	waiting list.List // of *sharedWaiter, oldest first
 	needMin int64     // no holder's first waiter needs less of a free reserve; it spares grantLocked most of the waiters
+
+	second secondReserve
 }
 
 // holder is one that has bytes, or waits for them.
 type holder struct {
 	used, lent int
+	second     int       // of the second reserve
 	waiters    list.List // its part of Shared.waiting
 }
 
@@ -53,6 +56,7 @@ type sharedWaiter struct {
 	waiter
 	holder             *holder
 	inShared, inHolder *list.Element
+	inSecond           *list.Element // nil: its holder is not independent
 }
 
 // NewShared returns a budget of limit bytes, with a reserve in addition.
@@ -65,13 +69,14 @@ func NewShared(limit, reserve int) *Shared {
 func (s *Shared) Acquire(ctx context.Context, stopped <-chan struct{}, id uint64, bytes int) error {
 	s.mu.Lock()
 	h := s.holderLocked(id)
-	if h.waiters.Len() == 0 && s.takeLocked(h, bytes, s.waiting.Len() == 0) {
+	if h.waiters.Len() == 0 && (s.takeLocked(h, bytes, s.waiting.Len() == 0) || s.takeSecondAtOnceLocked(id, h, bytes)) {
 		s.mu.Unlock()
 		return nil
 	}
 	w := &sharedWaiter{waiter: waiter{bytes: bytes, ready: make(chan struct{})}, holder: h}
 	w.inShared = s.waiting.PushBack(w)
 	w.inHolder = h.waiters.PushBack(w)
+	s.second.place(w, s.second.independent[id])
 	s.noteNeedLocked(h)
 	s.mu.Unlock()
 	select {
@@ -101,11 +106,11 @@ func (s *Shared) Raise(limit int) {
 	s.grantLocked()
 }
 
-// Taken is how many bytes are taken, with those of the reserve.
+// Taken is how many bytes are taken, with those of the reserves.
 func (s *Shared) Taken() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.used + s.lent
+	return s.used + s.lent + s.second.used
 }
 
 // Crowded reports whether more than half of the limit is taken.
@@ -146,9 +151,14 @@ func (s *Shared) takeLocked(h *holder, bytes int, first bool) bool {
 }
 
 // freeLocked returns a large holder's bytes to the reserve first. Those of a small one go to the waiters first: it takes
-// from the reserve again, and would otherwise keep its part of the limit for ever.
+// from the reserve again, and would otherwise keep its part of the limit for ever. For the same reason, the second
+// reserve gets its bytes back last.
 func (s *Shared) freeLocked(id uint64, bytes int) {
 	h := s.holderLocked(id)
+	second := max(0, bytes-h.used-h.lent)
+	h.second -= second
+	s.second.used -= second
+	bytes -= second
 	lent := max(0, bytes-h.used)
 	if h.used+h.lent > s.reserve/holderShare {
 		lent = min(bytes, h.lent)
@@ -159,7 +169,7 @@ func (s *Shared) freeLocked(id uint64, bytes int) {
 	s.used -= bytes - lent
 	s.noteNeedLocked(h)
 	s.grantLocked()
-	if h.used == 0 && h.lent == 0 && h.waiters.Len() == 0 {
+	if h.used == 0 && h.lent == 0 && h.second == 0 && h.waiters.Len() == 0 {
 		delete(s.holders, id)
 		s.spare = h
 	}
@@ -172,8 +182,16 @@ func (s *Shared) noteNeedLocked(h *holder) {
 	}
 }
 
-// grantLocked serves the waiters that fit. It looks past the first one only while the reserve may suffice for another.
+// grantLocked serves the waiters that fit. A grant from the second reserve may put another waiter first.
 func (s *Shared) grantLocked() {
+	s.grantSharedLocked()
+	for s.grantSecondLocked() {
+		s.grantSharedLocked()
+	}
+}
+
+// grantSharedLocked looks past the first waiter only while the reserve may suffice for another.
+func (s *Shared) grantSharedLocked() {
 	needMin := int64(math.MaxInt64)
 	for next := s.waiting.Front(); next != nil; {
 		w := next.Value.(*sharedWaiter)
@@ -189,16 +207,21 @@ func (s *Shared) grantLocked() {
 			needMin = min(needMin, w.holder.need(w.bytes))
 			continue
 		}
-		s.removeLocked(w)
-		w.granted = true
-		close(w.ready)
+		s.wakeLocked(w)
 	}
 	s.needMin = needMin
+}
+
+func (s *Shared) wakeLocked(w *sharedWaiter) {
+	s.removeLocked(w)
+	w.granted = true
+	close(w.ready)
 }
 
 func (s *Shared) removeLocked(w *sharedWaiter) {
 	s.waiting.Remove(w.inShared)
 	w.holder.waiters.Remove(w.inHolder)
+	s.second.place(w, false)
 	s.noteNeedLocked(w.holder)
 }
 

@@ -37,7 +37,11 @@ func (s *Router) Create(ctx context.Context, name string, c api.LogConfig) (api.
 
 // Lookup implements api.Service.
 func (s *Router) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
-	return locally(ctx, s, func(l *wal.Service) (fragment.LogID, error) { return l.Lookup(ctx, name) })
+	id, err := locally(ctx, s, func(l *wal.Service) (fragment.LogID, error) { return l.Lookup(ctx, name) })
+	if err == nil && s.wantsJournals(id) {
+		logservice.ReportJournalLog(ctx)
+	}
+	return id, err
 }
 
 // Info implements api.Service.

@@ -35,6 +35,15 @@ func (s *Router) journalWriter(log fragment.LogID) (epoch fragment.Epoch, addr s
 	return epoch, addr
 }
 
+// wantsJournals reports whether a log's settings ask for journals, even if it is on no journal chain at present.
+func (s *Router) wantsJournals(log fragment.LogID) (journal bool) {
+	s.meta.View(func(m *fsm.State) {
+		l, ok := m.Log(log)
+		journal = ok && l.Config.Journal
+	})
+	return journal
+}
+
 // askWriter calls f with the node at addr. False: this node must serve the call.
 func askWriter[T any](ctx context.Context, s *Router, addr string, f func(context.Context, *client.Service) (T, error)) (v T, done bool, err error) {
 	if addr == "" || rpc.Forwarded(ctx) {

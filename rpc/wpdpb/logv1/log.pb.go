@@ -1400,7 +1400,7 @@ type GetLogRequest struct {
 	//	*GetLogRequest_Name
 	//	*GetLogRequest_Id
 	Log isGetLogRequest_Log `protobuf_oneof:"log"`
-	// Of a log asked for by name, tell only name, id, writer_addr and importing. All else may
+	// Of a log asked for by name, tell only name, id, writer_addr, importing and a journal log's durability. All else may
 	// take requests to the object store.
 	IdOnly        bool `protobuf:"varint,3,opt,name=id_only,json=idOnly,proto3" json:"id_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
