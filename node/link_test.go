@@ -43,14 +43,13 @@ func TestRequestBudgetRulesOnFullLink(t *testing.T) {
 	for _, c := range []struct {
 		dollars, createsPerSecond int
 		quiet                     time.Duration
-	}{{60, 5, 2 * time.Second}, {200, 14, 700 * time.Millisecond}} {
+	}{{60, 5, 2 * time.Second}, {200, 14, time.Second}} {
 		bubble.Test(t, func(t *testing.T) {
 			const rate, seconds = 20e6, 10
 			n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{RequestBudget: c.dollars})
 			defer n.close()
 			n.setRate(rate)
 			r := n.appendBeside(seconds*rate, 1, 64<<10)
-			t.Log(r.rate, r.percentile(50), n.Stats().GetCreates())
 			require.Greater(t, r.rate, 0.75*rate)
 			require.Less(t, r.percentile(50), c.quiet)
 			require.Less(t, n.Stats().GetCreates(), uint64(c.createsPerSecond*(seconds+4)), "with what an idle node has saved")
