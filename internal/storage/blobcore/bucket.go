@@ -27,7 +27,7 @@ type Bucket struct {
 	hedges        *hedges // nil: none
 
 	linkHolder
-	wholeSizes *wholeSizes
+	readSizes *readSizes
 }
 
 // New makes a bucket over any store. The bucket owns raw from then on: Close
@@ -45,7 +45,7 @@ func New(raw Raw, opts Options) *Bucket {
 	b.contact = new(contact)
 	b.condition = new(conditionWatch)
 	b.hedges = newHedges(opts.HedgePercent)
-	b.wholeSizes = new(wholeSizes)
+	b.readSizes = newReadSizes()
 	if !opts.local {
 		b.linkHolder = link.Hold(link.New(m.link("up"), m.link("down")))
 	}

@@ -408,3 +408,18 @@ func (p *pausing) Create(context.Context, string, [][]byte) error {
 	time.Sleep(time.Duration(p.pause.Load()))
 	return nil
 }
+
+// Callers often ask for more than an object has.
+func TestReadsOfSmallObjectsDoNotFillTheLimit(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem := blobtest.NewMem()
+		require.NoError(t, mem.Create(t.Context(), "key", [][]byte{filler[:100]}))
+		second := cloudmodel.Latency{P50: time.Second, P95: time.Second, P99: time.Second, P999: time.Second}
+		l := newLinked(t, mem, cloudmodel.Profile{Read: second}, 0, 1)
+		read := func() int64 { return l.read(1 << 20) }
+		keepBusy(8, time.Nanosecond, read)
+		start := time.Now()
+		keepBusy(200, time.Nanosecond, read)
+		require.Equal(t, time.Second, time.Since(start))
+	})
+}

@@ -35,7 +35,7 @@ func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64
 
 // readWhole reads a range in one request, which it retries.
 func (b *Bucket) readWhole(ctx context.Context, key string, offset, length int64, divisible bool) (data []byte, size int64, err error) {
-	r := link.Request{Bytes: b.wholeSizes.expect(length), Divisible: divisible}
+	r := link.Request{Bytes: b.readSizes.expect(offset, length), Divisible: divisible}
 	err = b.bounded(ctx, opRead, key, r, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
 		data, size, err = b.readChecked(ctx, t, key, offset, length)
 		return int64(len(data)), err
@@ -43,7 +43,7 @@ func (b *Bucket) readWhole(ctx context.Context, key string, offset, length int64
 	if err != nil {
 		return nil, 0, err
 	}
-	b.wholeSizes.record(length, int64(len(data)))
+	b.readSizes.record(offset, length, int64(len(data)))
 	return data, size, nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -68,22 +67,3 @@ func (b *Bucket) readPieces(ctx context.Context, key string, offset, length int6
 }
 
 var errReplaced = errors.New("the object was deleted and created again between two requests")
-
-// wholeSizes is a moving average of the sizes of objects that were read without knowing their size.
-type wholeSizes struct{ mean atomic.Int64 }
-
-// expect returns how many bytes a read will probably get.
-func (w *wholeSizes) expect(length int64) int64 {
-	if length < ObjectBytesMax {
-		return length
-	}
-	return w.mean.Load()
-}
-
-// record notes how many bytes a read got. Of concurrent calls one may be lost, which an average can bear.
-func (w *wholeSizes) record(length, got int64) {
-	if length >= ObjectBytesMax {
-		mean := w.mean.Load()
-		w.mean.Store(mean + (got-mean)/2)
-	}
-}

@@ -220,7 +220,8 @@ func (e *estimate) endRound(now time.Time) {
 	e.size = size
 	e.beginRound()
 
-	loaded := r.peak >= min(e.limit, limitInitial)/2
+	// The bytes in flight are only expected ones, so the round must have delivered some of them too.
+	loaded := min(r.peak, 2*r.delivered) >= min(e.limit, limitInitial)/2
 	e.setTarget(now)
 	if loaded {
 		e.loadedAt = now
