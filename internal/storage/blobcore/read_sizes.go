@@ -9,9 +9,16 @@ import (
 // have. So for each power of two of the length, it keeps a moving average of how much less such reads got.
 type readSizes struct{ shortfall [64]atomic.Int64 }
 
+// shortReadBytes is the length up to which reads from an object's start usually look for a small object.
+const shortReadBytes = 64 << 10
+
+// newReadSizes expects small objects for short reads, and for those of a whole object.
 func newReadSizes() *readSizes {
 	s := new(readSizes)
-	s.shortfall[bits.Len64(ObjectBytesMax+1)].Store(shortfallAll) // most objects that are read whole are small
+	for class := range bits.Len64(shortReadBytes) + 1 {
+		s.shortfall[class].Store(shortfallAll)
+	}
+	s.shortfall[bits.Len64(ObjectBytesMax+1)].Store(shortfallAll)
 	return s
 }
 
