@@ -22,17 +22,6 @@ const (
 	// targetMin keeps the link busy through a store's usual delays, and through those of a busy processor.
 	targetMin = 120 * time.Millisecond
 
-	// A full link is probed again after probeEvery, or after probeEveryTargets times the target if that is longer.
-	probeEvery        = 10 * time.Second
-	probeEveryTargets = 8
-	// probePatience is the least time that a probe waits for a transfer of its size.
-	probePatience = time.Second
-	// A link is full if the share of rounds that are backed up reaches pressureFull. That share is a moving average
-	// over about pressureMemory, or over ten rounds if they are shorter.
-	pressureFull      = 0.45
-	pressureMemory    = 4 * time.Second
-	pressureWeightMin = 0.1
-	fullFor           = 3 * time.Second
 	// roundSamplesMax bounds the latencies that a round keeps.
 	roundSamplesMax = 256
 )
@@ -86,16 +75,6 @@ type round struct {
 	count     int64
 }
 
-// probe measures the unloaded latency. Meanwhile the limit of each direction is one piece. A request and its response
-// cross both, so each direction would otherwise take the other's queue for the store's latency, and outgrow it.
-type probe struct {
-	began    time.Time
-	size     int64         // of the transfers that it is for
-	loaded   time.Duration // the latency of the round before it
-	deadline time.Time
-	first    time.Duration // the latency of its first transfer; 0: that has not ended
-}
-
 // sample is what the estimate remembers of a transfer in flight.
 type sample struct {
 	began    time.Time
@@ -121,9 +100,6 @@ func (e *estimate) allowed() int64 {
 	return e.limit
 }
 
-// drained reports whether about one transfer is in flight, or none.
-func (e *estimate) drained() bool { return e.inFlight <= max(e.piece(), e.size)*3/2+SmallBytes }
-
 func (e *estimate) begin(now time.Time, expected int64) sample {
 	e.advance(now)
 	s := sample{began: now, expected: expected}
@@ -141,25 +117,23 @@ func (e *estimate) begin(now time.Time, expected int64) sample {
 
 func (e *estimate) end(now time.Time, s sample, delivered int64) {
 	took := now.Sub(s.began)
-	if p := e.probe; p != nil && delivered >= p.size/2 && (s.probe == p || !s.began.After(p.began)) {
-		p.deadline = now.Add(probePatience + took) // the link drains, or the probe has what it needs
-	}
-	if p := e.other.probe; p != nil && delivered > SmallBytes && s.began.Before(p.began) {
-		p.deadline = now.Add(probePatience + took)
-	}
+	e.extendProbes(now, s, delivered)
 	e.advance(now)
 	e.inFlight -= s.expected
 	e.transfers--
-	if e.other.probe != nil && e.probe == nil {
-		e.beginRound() // its rate is held back
-		return
-	}
-	if e.probe != nil {
+	switch {
+	case e.probe != nil:
 		if s.probe == e.probe && delivered >= e.probe.size/2 {
 			e.measured(now, took, delivered)
 		}
-		return
+	case e.other.probe != nil:
+		e.beginRound() // its rate is held back
+	default:
+		e.addToRound(now, took, delivered)
 	}
+}
+
+func (e *estimate) addToRound(now time.Time, took time.Duration, delivered int64) {
 	r := &e.round
 	r.delivered += delivered
 	r.peak = max(r.peak, delivered) // it may have been larger than expected
@@ -190,15 +164,6 @@ func (e *estimate) advance(now time.Time) {
 	e.changed = now
 	e.abandonOverdueProbe(now)
 	e.other.abandonOverdueProbe(now)
-}
-
-func (e *estimate) abandonOverdueProbe(now time.Time) {
-	if e.probe != nil && now.After(e.probe.deadline) {
-		e.probe = nil
-		e.abandonedAt = now
-		e.changed = now
-		e.beginRound()
-	}
 }
 
 func (e *estimate) beginRound() {
@@ -242,38 +207,8 @@ func (e *estimate) endRound(now time.Time) {
 	e.notePressure(now, r.busy)
 }
 
-// notePressure counts the link as full while many rounds are backed up. On any link, one may be by chance.
-func (e *estimate) notePressure(now time.Time, round time.Duration) {
-	weight := min(max(round.Seconds()/pressureMemory.Seconds(), pressureWeightMin), pressureFull/2)
-	e.pressure *= 1 - weight
-	if !e.backedUp {
-		return
-	}
-	e.pressure += weight
-	if e.pressure < pressureFull {
-		return
-	}
-	if e.full(now) {
-		e.fullTime += e.busySinceFull
-	}
-	e.fullAt = now
-	e.busySinceFull = 0
-}
-
-// full holds for long enough to span a probe and a few quick rounds.
-func (e *estimate) full(now time.Time) bool { return now.Sub(e.fullAt) < fullFor+3*e.target }
-
 func rateOf(bytes int64, d time.Duration) float64 {
 	return float64(bytes) / max(d, time.Microsecond).Seconds()
-}
-
-func (e *estimate) beginProbe(now time.Time, latency time.Duration) {
-	size := min(e.size, e.piece())
-	if e.unloaded == 0 || e.surprising(latency) { // the limit may be far too high, and its pieces too
-		size = min(size, max(int64(e.rate*targetMin.Seconds()), limitMin/pieces))
-	}
-	e.probe = &probe{began: now, size: size, loaded: latency, deadline: now.Add(probePatience + 4*latency)}
-	e.last = round{}
 }
 
 // setTarget allows a transfer to queue for as long as it takes alone, so that the rate can double in each round. While
@@ -297,40 +232,6 @@ func (e *estimate) queued(latency time.Duration) bool { return latency > e.targe
 
 // surprising reports whether the link or the store must have changed for transfers to take so long.
 func (e *estimate) surprising(latency time.Duration) bool { return latency > e.target*3/2 }
-
-// outdated reports whether the unloaded latency must be measured before it can explain transfers of a size and latency.
-func (e *estimate) outdated(now time.Time, latency time.Duration, size int64) bool {
-	old := now.Sub(e.probedAt) > max(probeEvery, probeEveryTargets*e.target)
-	otherSize := size > e.probedSize*3/2 || size < e.probedSize*2/3
-	return !e.confirmed || old || otherSize || e.surprising(latency)
-}
-
-// measured takes the latency of a transfer that had the link to itself. If the link's rate does not explain most of
-// it, it may be the store's tail, so the shorter of two counts.
-func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
-	p := e.probe
-	took = max(took, 1)
-	switch {
-	case p.first > 0:
-		took = min(took, p.first)
-	case rateOf(size, took) < e.rate/2:
-		p.first = took
-		return
-	}
-	before := e.target
-	first := e.unloaded == 0
-	e.unloaded = took
-	e.probedSize = max(size, p.size)
-	e.probedAt = now
-	e.size = size
-	e.setTarget(now)
-	e.confirmed = !first && e.target > before*3/4 && e.target < before*4/3
-	if e.queued(p.loaded) || e.fitting() > e.limit { // otherwise the store is slow, and the limit was not too high
-		e.limit = e.fitting()
-	}
-	e.probe = nil
-	e.beginRound()
-}
 
 // fitting returns the limit at which transfers take the target, if the rate stays as it is.
 func (e *estimate) fitting() int64 {

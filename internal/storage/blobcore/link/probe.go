@@ -1,0 +1,87 @@
+package link
+
+import "time"
+
+const (
+	// A full link is probed again after probeEvery, or after probeEveryTargets times the target if that is longer.
+	probeEvery        = 10 * time.Second
+	probeEveryTargets = 8
+	// probePatience is the least time that a probe waits for a transfer of its size.
+	probePatience = time.Second
+)
+
+// probe measures the unloaded latency. Meanwhile the limit of each direction is one piece. A request and its response
+// cross both, so each direction would otherwise take the other's queue for the store's latency, and outgrow it.
+type probe struct {
+	began    time.Time
+	size     int64         // of the transfers that it is for
+	loaded   time.Duration // the latency of the round before it
+	deadline time.Time
+	first    time.Duration // the latency of its first transfer; 0: that has not ended
+}
+
+// outdated reports whether the unloaded latency must be measured before it can explain transfers of a size and latency.
+func (e *estimate) outdated(now time.Time, latency time.Duration, size int64) bool {
+	old := now.Sub(e.probedAt) > max(probeEvery, probeEveryTargets*e.target)
+	otherSize := size > e.probedSize*3/2 || size < e.probedSize*2/3
+	return !e.confirmed || old || otherSize || e.surprising(latency)
+}
+
+func (e *estimate) beginProbe(now time.Time, latency time.Duration) {
+	size := min(e.size, e.piece())
+	if e.unloaded == 0 || e.surprising(latency) { // the limit may be far too high, and its pieces too
+		size = min(size, max(int64(e.rate*targetMin.Seconds()), limitMin/pieces))
+	}
+	e.probe = &probe{began: now, size: size, loaded: latency, deadline: now.Add(probePatience + 4*latency)}
+	e.last = round{}
+}
+
+// drained reports whether about one transfer is in flight, or none.
+func (e *estimate) drained() bool { return e.inFlight <= max(e.piece(), e.size)*3/2+SmallBytes }
+
+// extendProbes gives the probes more time while the link drains, or has just carried the transfer that one waited for.
+func (e *estimate) extendProbes(now time.Time, s sample, delivered int64) {
+	deadline := now.Add(probePatience + now.Sub(s.began))
+	if p := e.probe; p != nil && delivered >= p.size/2 && (s.probe == p || !s.began.After(p.began)) {
+		p.deadline = deadline
+	}
+	if p := e.other.probe; p != nil && delivered > SmallBytes && s.began.Before(p.began) {
+		p.deadline = deadline
+	}
+}
+
+func (e *estimate) abandonOverdueProbe(now time.Time) {
+	if e.probe != nil && now.After(e.probe.deadline) {
+		e.probe = nil
+		e.abandonedAt = now
+		e.changed = now
+		e.beginRound()
+	}
+}
+
+// measured takes the latency of a transfer that had the link to itself. If the link's rate does not explain most of
+// it, it may be the store's tail, so the shorter of two counts.
+func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
+	p := e.probe
+	took = max(took, 1)
+	switch {
+	case p.first > 0:
+		took = min(took, p.first)
+	case rateOf(size, took) < e.rate/2:
+		p.first = took
+		return
+	}
+	before := e.target
+	first := e.unloaded == 0
+	e.unloaded = took
+	e.probedSize = max(size, p.size)
+	e.probedAt = now
+	e.size = size
+	e.setTarget(now)
+	e.confirmed = !first && e.target > before*3/4 && e.target < before*4/3
+	if e.queued(p.loaded) || e.fitting() > e.limit { // otherwise the store is slow, and the limit was not too high
+		e.limit = e.fitting()
+	}
+	e.probe = nil
+	e.beginRound()
+}
