@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 func TestIndependentHolderPassesAnyNumberOfStuckOnes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const stuck, journal = 300, 1000
 		s := NewShared(8000, 1000)
 		acquire := func(id uint64, bytes int) error {

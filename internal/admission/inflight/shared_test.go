@@ -11,12 +11,14 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/testcluster/bubble"
+
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // However many large holders are stuck, a small one goes on, and the total stays bounded.
 func TestSharedKeepsRoomForSmallHolders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const limit, reserve, large = 64 << 20, 8 << 20, 256 << 10
 		s := NewShared(limit, reserve)
 		stopped := make(chan struct{})
@@ -51,7 +53,7 @@ func assertNoWaiterFits(t *testing.T, s *Shared) {
 
 // Every call is served in the end, also one above the limit, and all bytes come back.
 func TestSharedStarvesNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const limit, reserve = 8000, 1000
 		s := NewShared(limit, reserve)
 		busy, stop := context.WithCancel(t.Context())
