@@ -398,6 +398,25 @@ func TestSlowMomentOfTheStoreIsNoFullLink(t *testing.T) {
 	})
 }
 
+func TestStragglersDoNotLowerTheLimit(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		store := &pausing{}
+		l := newLinked(t, store, cloudmodel.Profile{}, 0, 1)
+		burst := func(creates int, takes time.Duration) {
+			store.pause.Store(int64(takes))
+			keepBusy(creates, time.Nanosecond, l.upload)
+		}
+		for range 5 {
+			burst(12, 100*time.Millisecond)
+		}
+		before := link.Of(l).Up.Bytes()
+		burst(2, 500*time.Millisecond)
+		burst(1, 100*time.Millisecond)
+		burst(1, 100*time.Millisecond)
+		require.GreaterOrEqual(t, link.Of(l).Up.Bytes(), before)
+	})
+}
+
 // pausing is a sink whose creates take a time that can be changed.
 type pausing struct {
 	sink

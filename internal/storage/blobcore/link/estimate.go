@@ -39,7 +39,8 @@ type estimate struct {
 	target    time.Duration
 	rate      float64 // bytes a second, in the last round
 	size      int64   // the mean of that round's transfers
-	backedUp  bool    // that round used the limit, and its transfers queued
+	slow      bool    // that round was loaded, and its transfers took long
+	backedUp  bool    // and that was no chance
 	inFlight  int64
 	transfers int       // in flight
 	changed   time.Time // when inFlight last changed
@@ -186,12 +187,16 @@ func (e *estimate) endRound(now time.Time) {
 	e.beginRound()
 
 	// The bytes in flight are only expected ones, so the round must have delivered some of them too.
-	loaded := min(r.peak, 2*r.delivered) >= min(e.limit, limitInitial)/2
+	used := min(r.peak, 2*r.delivered)
+	loaded := used >= min(e.limit, limitInitial)/2
 	e.setTarget(now)
 	if loaded {
 		e.loadedAt = now
 	}
-	e.backedUp = loaded && e.queued(latency)
+	// Far below the limit, one slow round may consist of the stragglers that a chain's window waits for.
+	slow := loaded && e.queued(latency)
+	e.backedUp = slow && (used >= e.limit/4 || e.slow)
+	e.slow = slow
 	switch {
 	case !e.backedUp && loaded && e.unloaded == 0:
 		// The shorter the round was, the less its rate says about the link's.
