@@ -218,7 +218,10 @@ func TestFollowersLeaveRoomForWrites(t *testing.T) {
 		defer cancel()
 		for range followers {
 			wg.Go(func() {
-				for range followed.Read(ctx, wpd.Earliest, wpd.Follow()) {
+				for _, err := range followed.Read(ctx, wpd.Earliest, wpd.Follow()) {
+					if err != nil { // it was refused, or the test is over
+						return
+					}
 				}
 			})
 		}

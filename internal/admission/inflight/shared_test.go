@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/testcluster/bubble"
-
 	"github.com/wpd-io/wpd/wal/api"
 )
 
