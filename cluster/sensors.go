@@ -13,15 +13,27 @@ import (
 type sensors struct {
 	group  *raftBackend
 	pauses *health.Pauses
-	node   atomic.Pointer[health.Sensors] // nil before SetSensors
+	node   atomic.Pointer[health.LinkSensors] // nil before SetSensors
 }
 
 // SetSensors supplies the measurements of the bucket and of the other disks. It is for package node.
 func SetSensors(m *Member, s health.Sensors) {
-	if m.prober != nil {
-		m.prober.sensors.node.Store(&s)
+	if m.prober == nil {
+		return
 	}
+	all, ok := s.(health.LinkSensors)
+	if !ok {
+		all = writeOnlySensors{s}
+	}
+	m.prober.sensors.node.Store(&all)
 }
+
+// writeOnlySensors completes sensors that have only the released methods.
+type writeOnlySensors struct{ health.Sensors }
+
+func (writeOnlySensors) Traffic() health.Traffic { return health.Traffic{} }
+
+func (writeOnlySensors) TryRead(context.Context) error { return nil }
 
 // Delays implements health.Sensors.
 func (s *sensors) Delays() (d health.Delays) {
@@ -33,7 +45,7 @@ func (s *sensors) Delays() (d health.Delays) {
 	return d
 }
 
-// Traffic implements health.Sensors.
+// Traffic implements health.LinkSensors.
 func (s *sensors) Traffic() health.Traffic {
 	if node := s.node.Load(); node != nil {
 		return (*node).Traffic()
@@ -41,16 +53,16 @@ func (s *sensors) Traffic() health.Traffic {
 	return health.Traffic{}
 }
 
-// TryWrite implements health.Sensors. A node that is still starting only reads.
-func (s *sensors) TryWrite(ctx context.Context) error {
+// TryBucket implements health.Sensors. A node that is still starting only reads.
+func (s *sensors) TryBucket(ctx context.Context) error {
 	if node := s.node.Load(); node != nil {
-		return (*node).TryWrite(ctx)
+		return (*node).TryBucket(ctx)
 	}
 	_, _, err := s.group.config.Bucket.ReadRange(ctx, fragment.ClusterKey, 0, 1)
 	return err
 }
 
-// TryRead implements health.Sensors.
+// TryRead implements health.LinkSensors.
 func (s *sensors) TryRead(ctx context.Context) error {
 	if node := s.node.Load(); node != nil {
 		return (*node).TryRead(ctx)

@@ -51,7 +51,7 @@ func (s *fakeSensors) Traffic() health.Traffic { return health.Traffic{} }
 
 func (s *fakeSensors) TryRead(context.Context) error { return nil }
 
-func (s *fakeSensors) TryWrite(ctx context.Context) error {
+func (s *fakeSensors) TryBucket(ctx context.Context) error {
 	s.mu.Lock()
 	s.tries++
 	s.mu.Unlock()

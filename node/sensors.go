@@ -21,6 +21,8 @@ type sensors struct {
 	cache    *diskcache.Cache // nil: there is none
 }
 
+var _ health.LinkSensors = (*sensors)(nil)
+
 // attach gives the sensors to the member. It returns the view of the bucket that the logs must use. The caller must call close.
 func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *health.Outage, journals *journal.Store, logger *slog.Logger) *storesensor.Watched {
 	s.bucket = storesensor.Watch(b)
@@ -52,11 +54,11 @@ func (s *sensors) Delays() health.Delays {
 	return d
 }
 
-// Traffic implements health.Sensors.
+// Traffic implements health.LinkSensors.
 func (s *sensors) Traffic() health.Traffic { return s.bucket.Traffic() }
 
-// TryWrite implements health.Sensors.
-func (s *sensors) TryWrite(ctx context.Context) error { return s.trial.Write(ctx) }
+// TryBucket implements health.Sensors.
+func (s *sensors) TryBucket(ctx context.Context) error { return s.trial.Write(ctx) }
 
-// TryRead implements health.Sensors.
+// TryRead implements health.LinkSensors.
 func (s *sensors) TryRead(ctx context.Context) error { return s.trial.Read(ctx) }

@@ -42,11 +42,17 @@ type Sensors interface {
 	// Delays returns the delays of the bucket, the journal disk and the cache disk. It makes no
 	// request, and does not block.
 	Delays() Delays
+	// TryBucket stores [TrialBytes]. It makes one request, without retries, hedging or a wait for the node's limits,
+	// and returns when ctx ends. It may return [ErrDeclined].
+	TryBucket(ctx context.Context) error
+}
+
+// LinkSensors is all that a check uses. It is apart from [Sensors], which a released function takes.
+type LinkSensors interface {
+	Sensors
 	// Traffic makes no request, and does not block.
 	Traffic() Traffic
-	// TryWrite stores [TrialBytes], and TryRead reads a byte. Each makes one request, without retries, hedging or a wait
-	// for the node's limits, and returns when ctx ends. Both may return [ErrDeclined].
-	TryWrite(ctx context.Context) error
+	// TryRead is like TryBucket, and reads a byte.
 	TryRead(ctx context.Context) error
 }
 
@@ -75,7 +81,7 @@ const slowerBy = 4
 
 // Run checks this node. If bucketLimit is positive, it also tries the bucket for that long, or for up to
 // [Limits.BucketLimitMax] while the node's own transfers keep its link busy.
-func Run(ctx context.Context, s Sensors, l Limits, bucketLimit time.Duration) Check {
+func Run(ctx context.Context, s LinkSensors, l Limits, bucketLimit time.Duration) Check {
 	c := Check{Quick: true}
 	if bucketLimit > 0 {
 		c = checkBucket(ctx, s, l, bucketLimit)

@@ -58,9 +58,9 @@ func (t *trials) quick() bool {
 	return t.stored == trialWrites && trialReads-t.ended <= hungQuick && t.refused <= refusedQuick
 }
 
-func (t *trials) write(ctx context.Context, s Sensors) {
+func (t *trials) write(ctx context.Context, s LinkSensors) {
 	began := time.Now()
-	err := s.TryWrite(ctx)
+	err := s.TryBucket(ctx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.slowest = max(t.slowest, time.Since(began))
@@ -72,7 +72,7 @@ func (t *trials) write(ctx context.Context, s Sensors) {
 	}
 }
 
-func (t *trials) read(ctx context.Context, s Sensors) {
+func (t *trials) read(ctx context.Context, s LinkSensors) {
 	began := time.Now()
 	err := s.TryRead(ctx)
 	t.mu.Lock()
@@ -89,7 +89,7 @@ func (t *trials) read(ctx context.Context, s Sensors) {
 }
 
 // checkBucket makes a check's requests in parallel.
-func checkBucket(ctx context.Context, s Sensors, l Limits, limit time.Duration) Check {
+func checkBucket(ctx context.Context, s LinkSensors, l Limits, limit time.Duration) Check {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	before := s.Traffic()
@@ -122,7 +122,7 @@ func checkBucket(ctx context.Context, s Sensors, l Limits, limit time.Duration) 
 // await returns when ctx ends, or the check's time is over. That time is extended while the link is busy, because the
 // requests then wait behind the node's own bytes. A link is busy if it carries at least the rate that a check needs.
 // A check that is quick waits for its last read only for Limits.Bucket.
-func (t *trials) await(ctx context.Context, s Sensors, l Limits, limit time.Duration) {
+func (t *trials) await(ctx context.Context, s LinkSensors, l Limits, limit time.Duration) {
 	began := time.Now()
 	before := s.Traffic().Moved
 	step := l.Bucket / slowerBy
