@@ -58,6 +58,22 @@ func fillWriter(t *testing.T, w *wpd.Writer, bytes int) (entries int) {
 	}
 }
 
+// awaitJournals waits until node 0 has a journal chain. Until its peers are known to run, it acknowledges from the bucket.
+func awaitJournals(t *testing.T, c *Cluster) {
+	w := writerAtFirstNode(t, c, c.Node(0).Client(), "first journal log", wpd.LogConfig{Durability: wpd.DurabilityJournal})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for {
+		ack, err := w.AppendBatch(ctx, []wpd.Entry{{}})
+		require.NoError(t, err)
+		if ack.Durability == wpd.DurabilityJournal {
+			require.NoError(t, w.Close())
+			return
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
 // In an outage of the bucket, the logs that wait for it hold nothing that a journal log of the same client needs.
 func TestJournalAppendsPassFullBuffer(t *testing.T) {
 	const bufferBytes = 16 << 20
@@ -70,6 +86,7 @@ func TestJournalAppendsPassFullBuffer(t *testing.T) {
 				}))
 				client := path.client(c)
 				journaled := wpd.LogConfig{Durability: wpd.DurabilityJournal}
+				awaitJournals(t, c)
 				used := writerAtFirstNode(t, c, client, "used", journaled)
 				unused := writerAtFirstNode(t, c, client, "unused", journaled)
 				quiet := writerAtFirstNode(t, c, client, "quiet", wpd.LogConfig{})

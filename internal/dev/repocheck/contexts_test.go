@@ -42,6 +42,7 @@ var contextValues = map[string]struct {
 	"internal/storage/blobcore/storecall/progress.go": {3, "a request's progress and its need for a new connection, through blobstore.Raw"},
 	"internal/storage/blobcore/link/link.go":          {1, "the reader that a request is for, through segment.Store"},
 	"internal/storage/cloudmodel/link.go":             {1, "the time that a transfer has had on the link, through blobstore.Raw"},
+	"internal/contract/logservice/journal.go":         {2, "that a log has journals, through api.Service's Append and Lookup"},
 	"internal/storage/blobcore/patient.go":            {1, "blobstore.Patient is released"},
 	"internal/storage/blobcore/version_ids.go":        {1, "the version ids in a store's answers, from behind blobstore.Raw"},
 	"internal/storage/blobcore/storecall/listsize.go": {1, "a listing's sizes, from behind blobstore.Raw"},
