@@ -60,7 +60,7 @@ func fillWriter(t *testing.T, w *wpd.Writer, bytes int) (entries int) {
 
 // awaitJournals waits until node 0 has a journal chain. Until its peers are known to run, it acknowledges from the bucket.
 func awaitJournals(t *testing.T, c *Cluster) {
-	w := writerAtFirstNode(t, c, c.Node(0).Client(), "first journal log", wpd.LogConfig{Durability: wpd.DurabilityJournal})
+	w := writerAtFirstNode(t, c, c.Node(0).Client(), "earliest", wpd.LogConfig{Durability: wpd.DurabilityJournal})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for {
@@ -182,6 +182,7 @@ func TestFirstJournalAppendPassesStuckStream(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c := New(t, path.nodes, withSmallBuffers(path.nodes))
 				client := path.client(c)
+				awaitJournals(t, c)
 				journaled := writerAtFirstNode(t, c, client, "journaled", wpd.LogConfig{Durability: wpd.DurabilityJournal})
 				var stuck []*wpd.Writer
 				for i := range 3 {
