@@ -168,6 +168,8 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.collected(k.Collected)
 	case *fsmpb.Command_AcceptJournalLoss:
 		return s.acceptJournalLoss(k.AcceptJournalLoss)
+	case *fsmpb.Command_AcceptLoss:
+		return acceptLoss(s, k.AcceptLoss)
 	case *fsmpb.Command_CreateToken:
 		return Result{}, s.createToken(tokenOf(k.CreateToken.GetToken()))
 	case *fsmpb.Command_SetToken:

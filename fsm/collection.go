@@ -91,7 +91,8 @@ func needsCheckpoint(c *fsmpb.Command) bool {
 		*fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash, *fsmpb.Command_FinishRestore, *fsmpb.Command_PurgeTrash, *fsmpb.Command_CommitInTrash,
 		*fsmpb.Command_CreateImport, *fsmpb.Command_PromoteImport, *fsmpb.Command_SetMirrorState, *fsmpb.Command_SetTopicDefaults,
 		*fsmpb.Command_CreateToken, *fsmpb.Command_SetToken, *fsmpb.Command_RevokeToken, *fsmpb.Command_ResumeToken,
-		*fsmpb.Command_Compact, *fsmpb.Command_ReplaceIndexes, *fsmpb.Command_RetireChains, *fsmpb.Command_PauseCollection:
+		*fsmpb.Command_Compact, *fsmpb.Command_ReplaceIndexes, *fsmpb.Command_RetireChains, *fsmpb.Command_PauseCollection,
+		*fsmpb.Command_AcceptLoss:
 		return true
 	}
 	return c.GetSetValueSpan().GetLast() != 0

@@ -183,6 +183,7 @@ func (s *State) retireChains(c *fsmpb.RetireChains) (Result, error) {
 		old, _ := s.Chain(fragment.Epoch(e))
 		next := *old
 		next.Retired, next.Cuts, next.Seal.Index, next.Compaction = true, nil, Ref{}, Compaction{}
+		next.accepted = acceptedLoss{}
 		s.putChain(&next)
 	}
 	return Result{}, nil

@@ -9,7 +9,7 @@ import (
 )
 
 // FeatureLevel is the highest feature level that this code knows.
-const FeatureLevel uint64 = 7
+const FeatureLevel uint64 = 8
 
 // LevelCollection is the feature level of retention, holds, compaction, checkpoints and
 // garbage collection.
@@ -135,6 +135,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.set_mirror_state": LevelMirrorState,
 
 	"wpd.fsm.v1.Command.replace_indexes": levelReplaceIndexes,
+
+	"wpd.fsm.v1.Command.accept_loss": LevelAcceptedLoss,
 
 	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
 	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,

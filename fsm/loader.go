@@ -46,6 +46,10 @@ func (l *loader) load(rec *fsmpb.Record) error {
 		err = l.beginChain(k.Chain)
 	case *fsmpb.Record_Cut:
 		err = l.cut(k.Cut)
+	case *fsmpb.Record_LostObjects:
+		err = l.lostObjects(k.LostObjects)
+	case *fsmpb.Record_LostEntries:
+		err = l.lostEntries(k.LostEntries)
 	case *fsmpb.Record_Log:
 		err = l.beginLog(k.Log)
 	case *fsmpb.Record_Extent:

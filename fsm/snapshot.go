@@ -97,7 +97,7 @@ func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 		if !put(&fsmpb.Record{Record: &fsmpb.Record_Chain{Chain: c.proto()}}) {
 			return
 		}
-		if !f.putCuts(c, put) {
+		if !f.putCuts(c, put) || !c.accepted.put(put) {
 			return
 		}
 	}

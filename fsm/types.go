@@ -98,6 +98,8 @@ type Chain struct {
 	Journals []string
 	// LossAccepted says that an operator lets the chain be sealed without enough journals.
 	LossAccepted bool
+
+	accepted acceptedLoss // of objects and entries in the bucket; see NewAcceptLoss
 }
 
 // Cut is a segment: the fragments [From, To) of a chain.

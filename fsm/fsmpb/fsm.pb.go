@@ -95,6 +95,7 @@ type Command struct {
 	//	*Command_ForgetBackupTarget
 	//	*Command_SetTopicDefaults
 	//	*Command_SetMirrorState
+	//	*Command_AcceptLoss
 	//	*Command_ReplaceIndexes
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
@@ -696,6 +697,15 @@ func (x *Command) GetSetMirrorState() *SetMirrorState {
 	return nil
 }
 
+func (x *Command) GetAcceptLoss() *AcceptLoss {
+	if x != nil {
+		if x, ok := x.Command.(*Command_AcceptLoss); ok {
+			return x.AcceptLoss
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetReplaceIndexes() *ReplaceIndexes {
 	if x != nil {
 		if x, ok := x.Command.(*Command_ReplaceIndexes); ok {
@@ -974,6 +984,11 @@ type Command_SetMirrorState struct {
 	SetMirrorState *SetMirrorState `protobuf:"bytes,163,opt,name=set_mirror_state,json=setMirrorState,proto3,oneof"`
 }
 
+type Command_AcceptLoss struct {
+	// Feature level 8: entries and objects that an operator has given up.
+	AcceptLoss *AcceptLoss `protobuf:"bytes,240,opt,name=accept_loss,json=acceptLoss,proto3,oneof"`
+}
+
 type Command_ReplaceIndexes struct {
 	// Only a recovery applies it, directly, so no log of commands has it.
 	ReplaceIndexes *ReplaceIndexes `protobuf:"bytes,190,opt,name=replace_indexes,json=replaceIndexes,proto3,oneof"`
@@ -1102,6 +1117,8 @@ func (*Command_ForgetBackupTarget) isCommand_Command() {}
 func (*Command_SetTopicDefaults) isCommand_Command() {}
 
 func (*Command_SetMirrorState) isCommand_Command() {}
+
+func (*Command_AcceptLoss) isCommand_Command() {}
 
 func (*Command_ReplaceIndexes) isCommand_Command() {}
 
@@ -5233,6 +5250,181 @@ func (x *RetireChains) GetEpochs() []uint64 {
 	return nil
 }
 
+// AcceptLoss adds to what an operator has given up of a chain.
+type AcceptLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Objects       []*LostObjects         `protobuf:"bytes,2,rep,name=objects,proto3" json:"objects,omitempty"`
+	Entries       []*LostEntries         `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptLoss) Reset() {
+	*x = AcceptLoss{}
+	mi := &file_fsm_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptLoss) ProtoMessage() {}
+
+func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
+func (*AcceptLoss) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *AcceptLoss) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *AcceptLoss) GetObjects() []*LostObjects {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+func (x *AcceptLoss) GetEntries() []*LostEntries {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// LostObjects is so many consecutive objects under chains/, or one pack or index.
+type LostObjects struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // of the first
+	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostObjects) Reset() {
+	*x = LostObjects{}
+	mi := &file_fsm_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostObjects) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostObjects) ProtoMessage() {}
+
+func (x *LostObjects) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostObjects.ProtoReflect.Descriptor instead.
+func (*LostObjects) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *LostObjects) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *LostObjects) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+// LostEntries is the LSNs [from, to) of an attachment.
+type LostEntries struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attachment    uint64                 `protobuf:"varint,1,opt,name=attachment,proto3" json:"attachment,omitempty"`
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostEntries) Reset() {
+	*x = LostEntries{}
+	mi := &file_fsm_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostEntries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostEntries) ProtoMessage() {}
+
+func (x *LostEntries) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostEntries.ProtoReflect.Descriptor instead.
+func (*LostEntries) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *LostEntries) GetAttachment() uint64 {
+	if x != nil {
+		return x.Attachment
+	}
+	return 0
+}
+
+func (x *LostEntries) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *LostEntries) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
 // RequestCuts asks the writers of all open chains to cut them to their end.
 type RequestCuts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5242,7 +5434,7 @@ type RequestCuts struct {
 
 func (x *RequestCuts) Reset() {
 	*x = RequestCuts{}
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5254,7 +5446,7 @@ func (x *RequestCuts) String() string {
 func (*RequestCuts) ProtoMessage() {}
 
 func (x *RequestCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5267,7 +5459,7 @@ func (x *RequestCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCuts.ProtoReflect.Descriptor instead.
 func (*RequestCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{58}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 // CutsDone is a writer's answer to RequestCuts.
@@ -5281,7 +5473,7 @@ type CutsDone struct {
 
 func (x *CutsDone) Reset() {
 	*x = CutsDone{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5293,7 +5485,7 @@ func (x *CutsDone) String() string {
 func (*CutsDone) ProtoMessage() {}
 
 func (x *CutsDone) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5306,7 +5498,7 @@ func (x *CutsDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutsDone.ProtoReflect.Descriptor instead.
 func (*CutsDone) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CutsDone) GetEpoch() uint64 {
@@ -5334,7 +5526,7 @@ type RecordBackup struct {
 
 func (x *RecordBackup) Reset() {
 	*x = RecordBackup{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5538,7 @@ func (x *RecordBackup) String() string {
 func (*RecordBackup) ProtoMessage() {}
 
 func (x *RecordBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5551,7 @@ func (x *RecordBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackup.ProtoReflect.Descriptor instead.
 func (*RecordBackup) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RecordBackup) GetBackup() *LastBackup {
@@ -5386,7 +5578,7 @@ type ForgetBackupTarget struct {
 
 func (x *ForgetBackupTarget) Reset() {
 	*x = ForgetBackupTarget{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5398,7 +5590,7 @@ func (x *ForgetBackupTarget) String() string {
 func (*ForgetBackupTarget) ProtoMessage() {}
 
 func (x *ForgetBackupTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5411,7 +5603,7 @@ func (x *ForgetBackupTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetBackupTarget.ProtoReflect.Descriptor instead.
 func (*ForgetBackupTarget) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ForgetBackupTarget) GetTarget() string {
@@ -5432,7 +5624,7 @@ type LastBackup struct {
 
 func (x *LastBackup) Reset() {
 	*x = LastBackup{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5444,7 +5636,7 @@ func (x *LastBackup) String() string {
 func (*LastBackup) ProtoMessage() {}
 
 func (x *LastBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5457,7 +5649,7 @@ func (x *LastBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastBackup.ProtoReflect.Descriptor instead.
 func (*LastBackup) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LastBackup) GetTimeMicros() int64 {
@@ -5491,7 +5683,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5503,7 +5695,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5516,7 +5708,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{63}
+	return file_fsm_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -5535,7 +5727,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5547,7 +5739,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5560,7 +5752,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{64}
+	return file_fsm_proto_rawDescGZIP(), []int{67}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -5576,7 +5768,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5588,7 +5780,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5601,7 +5793,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{65}
+	return file_fsm_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -5642,7 +5834,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5654,7 +5846,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5667,7 +5859,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{66}
+	return file_fsm_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -5687,7 +5879,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5699,7 +5891,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5712,7 +5904,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{67}
+	return file_fsm_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RevokeToken) GetName() string {
@@ -5732,7 +5924,7 @@ type ResumeToken struct {
 
 func (x *ResumeToken) Reset() {
 	*x = ResumeToken{}
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5744,7 +5936,7 @@ func (x *ResumeToken) String() string {
 func (*ResumeToken) ProtoMessage() {}
 
 func (x *ResumeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5757,7 +5949,7 @@ func (x *ResumeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
 func (*ResumeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{68}
+	return file_fsm_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ResumeToken) GetName() string {
@@ -5783,7 +5975,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5795,7 +5987,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5808,7 +6000,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{69}
+	return file_fsm_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetToken) GetName() string {
@@ -5883,7 +6075,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5895,7 +6087,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5908,7 +6100,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{70}
+	return file_fsm_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Token) GetName() string {
@@ -6010,7 +6202,7 @@ func (x *Token) GetClaim() string {
 }
 
 // Record is one piece of a snapshot. Records come in this order: head, then
-// nodes by identity, then chains by epoch, each followed by its cuts, then
+// nodes by identity, then chains by epoch, each followed by its cuts and its accepted losses, then
 // logs by id, each followed by its extents, its mirror's state, its holds, its snapshots, its ancestors
 // and its shared extents, then the items of the trash by id, each followed by
 // its logs in the same form, then tokens by name, then end.
@@ -6036,6 +6228,8 @@ type Record struct {
 	//	*Record_TrashItem
 	//	*Record_TrashCommit
 	//	*Record_MirrorState
+	//	*Record_LostObjects
+	//	*Record_LostEntries
 	Record        isRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6043,7 +6237,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6055,7 +6249,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6068,7 +6262,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{71}
+	return file_fsm_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -6240,6 +6434,24 @@ func (x *Record) GetMirrorState() *MirrorState {
 	return nil
 }
 
+func (x *Record) GetLostObjects() *LostObjects {
+	if x != nil {
+		if x, ok := x.Record.(*Record_LostObjects); ok {
+			return x.LostObjects
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetLostEntries() *LostEntries {
+	if x != nil {
+		if x, ok := x.Record.(*Record_LostEntries); ok {
+			return x.LostEntries
+		}
+	}
+	return nil
+}
+
 type isRecord_Record interface {
 	isRecord_Record()
 }
@@ -6316,6 +6528,14 @@ type Record_MirrorState struct {
 	MirrorState *MirrorState `protobuf:"bytes,160,opt,name=mirror_state,json=mirrorState,proto3,oneof"` // feature level 7
 }
 
+type Record_LostObjects struct {
+	LostObjects *LostObjects `protobuf:"bytes,240,opt,name=lost_objects,json=lostObjects,proto3,oneof"` // feature level 8; after the cuts of its chain
+}
+
+type Record_LostEntries struct {
+	LostEntries *LostEntries `protobuf:"bytes,241,opt,name=lost_entries,json=lostEntries,proto3,oneof"` // feature level 8; after the lost objects of its chain
+}
+
 func (*Record_Head) isRecord_Record() {}
 
 func (*Record_Node) isRecord_Record() {}
@@ -6352,6 +6572,10 @@ func (*Record_TrashCommit) isRecord_Record() {}
 
 func (*Record_MirrorState) isRecord_Record() {}
 
+func (*Record_LostObjects) isRecord_Record() {}
+
+func (*Record_LostEntries) isRecord_Record() {}
+
 // Run is 1 to 64 consecutive extents or cuts. docs/internals/format.md specifies the bytes.
 type Run struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6362,7 +6586,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6374,7 +6598,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6387,7 +6611,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{72}
+	return file_fsm_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Run) GetItems() []byte {
@@ -6418,7 +6642,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6430,7 +6654,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6443,7 +6667,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{73}
+	return file_fsm_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -6552,7 +6776,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6564,7 +6788,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6577,7 +6801,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{74}
+	return file_fsm_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -6652,7 +6876,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6664,7 +6888,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6677,7 +6901,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{75}
+	return file_fsm_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Node) GetIdentity() string {
@@ -6810,7 +7034,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6822,7 +7046,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6835,7 +7059,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{76}
+	return file_fsm_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -6969,7 +7193,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6981,7 +7205,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6994,7 +7218,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{77}
+	return file_fsm_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -7036,7 +7260,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7048,7 +7272,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7061,7 +7285,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{78}
+	return file_fsm_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -7112,7 +7336,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7124,7 +7348,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7137,7 +7361,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{79}
+	return file_fsm_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Log) GetId() uint64 {
@@ -7285,7 +7509,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7297,7 +7521,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7310,7 +7534,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{80}
+	return file_fsm_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -7344,7 +7568,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7356,7 +7580,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7369,7 +7593,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{81}
+	return file_fsm_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -7397,7 +7621,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7409,7 +7633,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7422,7 +7646,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{82}
+	return file_fsm_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -7454,7 +7678,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7466,7 +7690,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7479,7 +7703,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{83}
+	return file_fsm_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -7534,7 +7758,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7546,7 +7770,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7559,7 +7783,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{84}
+	return file_fsm_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Hold) GetName() string {
@@ -7589,7 +7813,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7825,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7838,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{85}
+	return file_fsm_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -7662,7 +7886,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7674,7 +7898,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7687,7 +7911,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{86}
+	return file_fsm_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -7711,7 +7935,7 @@ type CreateImport struct {
 
 func (x *CreateImport) Reset() {
 	*x = CreateImport{}
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7723,7 +7947,7 @@ func (x *CreateImport) String() string {
 func (*CreateImport) ProtoMessage() {}
 
 func (x *CreateImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7736,7 +7960,7 @@ func (x *CreateImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateImport.ProtoReflect.Descriptor instead.
 func (*CreateImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{87}
+	return file_fsm_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *CreateImport) GetCreate() *CreateLog {
@@ -7788,7 +8012,7 @@ type CleanedPart struct {
 
 func (x *CleanedPart) Reset() {
 	*x = CleanedPart{}
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7800,7 +8024,7 @@ func (x *CleanedPart) String() string {
 func (*CleanedPart) ProtoMessage() {}
 
 func (x *CleanedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7813,7 +8037,7 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{88}
+	return file_fsm_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *CleanedPart) GetTo() uint64 {
@@ -7864,7 +8088,7 @@ type OpenImport struct {
 
 func (x *OpenImport) Reset() {
 	*x = OpenImport{}
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7876,7 +8100,7 @@ func (x *OpenImport) String() string {
 func (*OpenImport) ProtoMessage() {}
 
 func (x *OpenImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7889,7 +8113,7 @@ func (x *OpenImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImport.ProtoReflect.Descriptor instead.
 func (*OpenImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{89}
+	return file_fsm_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *OpenImport) GetLog() uint64 {
@@ -7930,7 +8154,7 @@ type PromoteImport struct {
 
 func (x *PromoteImport) Reset() {
 	*x = PromoteImport{}
-	mi := &file_fsm_proto_msgTypes[90]
+	mi := &file_fsm_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7942,7 +8166,7 @@ func (x *PromoteImport) String() string {
 func (*PromoteImport) ProtoMessage() {}
 
 func (x *PromoteImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[90]
+	mi := &file_fsm_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7955,7 +8179,7 @@ func (x *PromoteImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImport.ProtoReflect.Descriptor instead.
 func (*PromoteImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{90}
+	return file_fsm_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PromoteImport) GetLog() uint64 {
@@ -7978,7 +8202,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_fsm_proto_msgTypes[91]
+	mi := &file_fsm_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7990,7 +8214,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[91]
+	mi := &file_fsm_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8003,7 +8227,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{91}
+	return file_fsm_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Import) GetSource() string {
@@ -8046,7 +8270,7 @@ type SetMirrorState struct {
 
 func (x *SetMirrorState) Reset() {
 	*x = SetMirrorState{}
-	mi := &file_fsm_proto_msgTypes[92]
+	mi := &file_fsm_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8058,7 +8282,7 @@ func (x *SetMirrorState) String() string {
 func (*SetMirrorState) ProtoMessage() {}
 
 func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[92]
+	mi := &file_fsm_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8071,7 +8295,7 @@ func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorState.ProtoReflect.Descriptor instead.
 func (*SetMirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{92}
+	return file_fsm_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SetMirrorState) GetLog() uint64 {
@@ -8108,7 +8332,7 @@ type MirrorState struct {
 
 func (x *MirrorState) Reset() {
 	*x = MirrorState{}
-	mi := &file_fsm_proto_msgTypes[93]
+	mi := &file_fsm_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8120,7 +8344,7 @@ func (x *MirrorState) String() string {
 func (*MirrorState) ProtoMessage() {}
 
 func (x *MirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[93]
+	mi := &file_fsm_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8133,7 +8357,7 @@ func (x *MirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorState.ProtoReflect.Descriptor instead.
 func (*MirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{93}
+	return file_fsm_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MirrorState) GetOverrides() []string {
@@ -8169,7 +8393,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xed\x1e\n" +
+	"wpd.fsm.v1\"\xa9\x1f\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -8244,7 +8468,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\rrecord_backup\x18\xaa\x01 \x01(\v2\x18.wpd.fsm.v1.RecordBackupH\x00R\frecordBackup\x12S\n" +
 	"\x14forget_backup_target\x18\xc8\x01 \x01(\v2\x1e.wpd.fsm.v1.ForgetBackupTargetH\x00R\x12forgetBackupTarget\x12M\n" +
 	"\x12set_topic_defaults\x18\xe6\x01 \x01(\v2\x1c.wpd.fsm.v1.SetTopicDefaultsH\x00R\x10setTopicDefaults\x12G\n" +
-	"\x10set_mirror_state\x18\xa3\x01 \x01(\v2\x1a.wpd.fsm.v1.SetMirrorStateH\x00R\x0esetMirrorState\x12F\n" +
+	"\x10set_mirror_state\x18\xa3\x01 \x01(\v2\x1a.wpd.fsm.v1.SetMirrorStateH\x00R\x0esetMirrorState\x12:\n" +
+	"\vaccept_loss\x18\xf0\x01 \x01(\v2\x16.wpd.fsm.v1.AcceptLossH\x00R\n" +
+	"acceptLoss\x12F\n" +
 	"\x0freplace_indexes\x18\xbe\x01 \x01(\v2\x1a.wpd.fsm.v1.ReplaceIndexesH\x00R\x0ereplaceIndexesB\t\n" +
 	"\acommand\"r\n" +
 	"\vInitCluster\x12\x18\n" +
@@ -8600,7 +8826,21 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03job\x18\x02 \x01(\v2\x0f.wpd.fsm.v1.JobR\x03job\x12%\n" +
 	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"&\n" +
 	"\fRetireChains\x12\x16\n" +
-	"\x06epochs\x18\x01 \x03(\x04R\x06epochs\"\r\n" +
+	"\x06epochs\x18\x01 \x03(\x04R\x06epochs\"\x88\x01\n" +
+	"\n" +
+	"AcceptLoss\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x121\n" +
+	"\aobjects\x18\x02 \x03(\v2\x17.wpd.fsm.v1.LostObjectsR\aobjects\x121\n" +
+	"\aentries\x18\x03 \x03(\v2\x17.wpd.fsm.v1.LostEntriesR\aentries\"5\n" +
+	"\vLostObjects\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\"Q\n" +
+	"\vLostEntries\x12\x1e\n" +
+	"\n" +
+	"attachment\x18\x01 \x01(\x04R\n" +
+	"attachment\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\"\r\n" +
 	"\vRequestCuts\":\n" +
 	"\bCutsDone\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -8654,7 +8894,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04user\x18\xd4\x01 \x01(\tR\x04user\x12\x1b\n" +
 	"\bverifier\x18\xd5\x01 \x01(\fR\bverifier\x12\x1c\n" +
 	"\tdecoy_key\x18\xd6\x01 \x01(\fR\bdecoyKey\x12\x15\n" +
-	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\xff\x06\n" +
+	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\xfd\a\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +
@@ -8676,7 +8916,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"trash_item\x18\x96\x01 \x01(\v2\x15.wpd.fsm.v1.TrashItemH\x00R\ttrashItem\x12=\n" +
 	"\ftrash_commit\x18\xab\x01 \x01(\v2\x17.wpd.fsm.v1.TrashCommitH\x00R\vtrashCommit\x12=\n" +
-	"\fmirror_state\x18\xa0\x01 \x01(\v2\x17.wpd.fsm.v1.MirrorStateH\x00R\vmirrorStateB\b\n" +
+	"\fmirror_state\x18\xa0\x01 \x01(\v2\x17.wpd.fsm.v1.MirrorStateH\x00R\vmirrorState\x12=\n" +
+	"\flost_objects\x18\xf0\x01 \x01(\v2\x17.wpd.fsm.v1.LostObjectsH\x00R\vlostObjects\x12=\n" +
+	"\flost_entries\x18\xf1\x01 \x01(\v2\x17.wpd.fsm.v1.LostEntriesH\x00R\vlostEntriesB\b\n" +
 	"\x06record\"\x1b\n" +
 	"\x03Run\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\"\xa5\x04\n" +
@@ -8867,7 +9109,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),            // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),        // 1: wpd.fsm.v1.InitCluster
@@ -8927,42 +9169,45 @@ var file_fsm_proto_goTypes = []any{
 	(*BeginCompaction)(nil),    // 55: wpd.fsm.v1.BeginCompaction
 	(*Compact)(nil),            // 56: wpd.fsm.v1.Compact
 	(*RetireChains)(nil),       // 57: wpd.fsm.v1.RetireChains
-	(*RequestCuts)(nil),        // 58: wpd.fsm.v1.RequestCuts
-	(*CutsDone)(nil),           // 59: wpd.fsm.v1.CutsDone
-	(*RecordBackup)(nil),       // 60: wpd.fsm.v1.RecordBackup
-	(*ForgetBackupTarget)(nil), // 61: wpd.fsm.v1.ForgetBackupTarget
-	(*LastBackup)(nil),         // 62: wpd.fsm.v1.LastBackup
-	(*PauseCollection)(nil),    // 63: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil),    // 64: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),          // 65: wpd.fsm.v1.Collected
-	(*CreateToken)(nil),        // 66: wpd.fsm.v1.CreateToken
-	(*RevokeToken)(nil),        // 67: wpd.fsm.v1.RevokeToken
-	(*ResumeToken)(nil),        // 68: wpd.fsm.v1.ResumeToken
-	(*SetToken)(nil),           // 69: wpd.fsm.v1.SetToken
-	(*Token)(nil),              // 70: wpd.fsm.v1.Token
-	(*Record)(nil),             // 71: wpd.fsm.v1.Record
-	(*Run)(nil),                // 72: wpd.fsm.v1.Run
-	(*Head)(nil),               // 73: wpd.fsm.v1.Head
-	(*Collection)(nil),         // 74: wpd.fsm.v1.Collection
-	(*Node)(nil),               // 75: wpd.fsm.v1.Node
-	(*Chain)(nil),              // 76: wpd.fsm.v1.Chain
-	(*Compaction)(nil),         // 77: wpd.fsm.v1.Compaction
-	(*Cut)(nil),                // 78: wpd.fsm.v1.Cut
-	(*Log)(nil),                // 79: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),       // 80: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),               // 81: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),           // 82: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),       // 83: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),               // 84: wpd.fsm.v1.Hold
-	(*Extent)(nil),             // 85: wpd.fsm.v1.Extent
-	(*End)(nil),                // 86: wpd.fsm.v1.End
-	(*CreateImport)(nil),       // 87: wpd.fsm.v1.CreateImport
-	(*CleanedPart)(nil),        // 88: wpd.fsm.v1.CleanedPart
-	(*OpenImport)(nil),         // 89: wpd.fsm.v1.OpenImport
-	(*PromoteImport)(nil),      // 90: wpd.fsm.v1.PromoteImport
-	(*Import)(nil),             // 91: wpd.fsm.v1.Import
-	(*SetMirrorState)(nil),     // 92: wpd.fsm.v1.SetMirrorState
-	(*MirrorState)(nil),        // 93: wpd.fsm.v1.MirrorState
+	(*AcceptLoss)(nil),         // 58: wpd.fsm.v1.AcceptLoss
+	(*LostObjects)(nil),        // 59: wpd.fsm.v1.LostObjects
+	(*LostEntries)(nil),        // 60: wpd.fsm.v1.LostEntries
+	(*RequestCuts)(nil),        // 61: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),           // 62: wpd.fsm.v1.CutsDone
+	(*RecordBackup)(nil),       // 63: wpd.fsm.v1.RecordBackup
+	(*ForgetBackupTarget)(nil), // 64: wpd.fsm.v1.ForgetBackupTarget
+	(*LastBackup)(nil),         // 65: wpd.fsm.v1.LastBackup
+	(*PauseCollection)(nil),    // 66: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),    // 67: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),          // 68: wpd.fsm.v1.Collected
+	(*CreateToken)(nil),        // 69: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),        // 70: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),        // 71: wpd.fsm.v1.ResumeToken
+	(*SetToken)(nil),           // 72: wpd.fsm.v1.SetToken
+	(*Token)(nil),              // 73: wpd.fsm.v1.Token
+	(*Record)(nil),             // 74: wpd.fsm.v1.Record
+	(*Run)(nil),                // 75: wpd.fsm.v1.Run
+	(*Head)(nil),               // 76: wpd.fsm.v1.Head
+	(*Collection)(nil),         // 77: wpd.fsm.v1.Collection
+	(*Node)(nil),               // 78: wpd.fsm.v1.Node
+	(*Chain)(nil),              // 79: wpd.fsm.v1.Chain
+	(*Compaction)(nil),         // 80: wpd.fsm.v1.Compaction
+	(*Cut)(nil),                // 81: wpd.fsm.v1.Cut
+	(*Log)(nil),                // 82: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),       // 83: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),               // 84: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),           // 85: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),       // 86: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),               // 87: wpd.fsm.v1.Hold
+	(*Extent)(nil),             // 88: wpd.fsm.v1.Extent
+	(*End)(nil),                // 89: wpd.fsm.v1.End
+	(*CreateImport)(nil),       // 90: wpd.fsm.v1.CreateImport
+	(*CleanedPart)(nil),        // 91: wpd.fsm.v1.CleanedPart
+	(*OpenImport)(nil),         // 92: wpd.fsm.v1.OpenImport
+	(*PromoteImport)(nil),      // 93: wpd.fsm.v1.PromoteImport
+	(*Import)(nil),             // 94: wpd.fsm.v1.Import
+	(*SetMirrorState)(nil),     // 95: wpd.fsm.v1.SetMirrorState
+	(*MirrorState)(nil),        // 96: wpd.fsm.v1.MirrorState
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,   // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -8991,16 +9236,16 @@ var file_fsm_proto_depIdxs = []int32{
 	55,  // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
 	56,  // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
 	57,  // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
-	58,  // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
-	59,  // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	63,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	64,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	65,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	61,  // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
+	62,  // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
+	66,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	67,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	68,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
 	6,   // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	66,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
-	67,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
-	68,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	69,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
+	69,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	70,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	71,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	72,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
 	33,  // 36: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
 	27,  // 37: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
 	26,  // 38: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
@@ -9009,9 +9254,9 @@ var file_fsm_proto_depIdxs = []int32{
 	25,  // 41: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
 	15,  // 42: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
 	28,  // 43: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
-	87,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
-	89,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
-	90,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
+	90,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
+	92,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
+	93,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
 	20,  // 47: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
 	21,  // 48: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
 	22,  // 49: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
@@ -9023,87 +9268,92 @@ var file_fsm_proto_depIdxs = []int32{
 	41,  // 55: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
 	40,  // 56: wpd.fsm.v1.Command.finish_restore:type_name -> wpd.fsm.v1.FinishRestore
 	42,  // 57: wpd.fsm.v1.Command.commit_in_trash:type_name -> wpd.fsm.v1.CommitInTrash
-	60,  // 58: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
-	61,  // 59: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
+	63,  // 58: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
+	64,  // 59: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
 	36,  // 60: wpd.fsm.v1.Command.set_topic_defaults:type_name -> wpd.fsm.v1.SetTopicDefaults
-	92,  // 61: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
-	47,  // 62: wpd.fsm.v1.Command.replace_indexes:type_name -> wpd.fsm.v1.ReplaceIndexes
-	11,  // 63: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 64: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 65: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	23,  // 66: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
-	13,  // 67: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
-	14,  // 68: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
-	18,  // 69: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	12,  // 70: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
-	35,  // 71: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 72: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	26,  // 73: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	26,  // 74: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
-	27,  // 75: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
-	35,  // 76: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 77: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	35,  // 78: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	35,  // 79: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	27,  // 80: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
-	39,  // 81: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
-	39,  // 82: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
-	78,  // 83: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	78,  // 84: wpd.fsm.v1.ReplaceIndexes.cut:type_name -> wpd.fsm.v1.Cut
-	10,  // 85: wpd.fsm.v1.ReplaceIndexes.seal:type_name -> wpd.fsm.v1.Seal
-	12,  // 86: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	85,  // 87: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	81,  // 88: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	82,  // 89: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	83,  // 90: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	91,  // 91: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
-	14,  // 92: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	18,  // 93: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
-	85,  // 94: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	53,  // 95: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	54,  // 96: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11,  // 97: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	62,  // 98: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
-	70,  // 99: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	73,  // 100: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	75,  // 101: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	76,  // 102: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	78,  // 103: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	79,  // 104: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	85,  // 105: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	86,  // 106: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	84,  // 107: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	70,  // 108: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	82,  // 109: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	83,  // 110: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	72,  // 111: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	72,  // 112: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
-	18,  // 113: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	17,  // 114: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
-	44,  // 115: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
-	43,  // 116: wpd.fsm.v1.Record.trash_commit:type_name -> wpd.fsm.v1.TrashCommit
-	93,  // 117: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
-	74,  // 118: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	62,  // 119: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
-	62,  // 120: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
-	11,  // 121: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	77,  // 122: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	54,  // 123: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11,  // 124: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12,  // 125: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	91,  // 126: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
-	81,  // 127: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14,  // 128: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	80,  // 129: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	26,  // 130: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
-	88,  // 131: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	88,  // 132: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	93,  // 133: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
-	134, // [134:134] is the sub-list for method output_type
-	134, // [134:134] is the sub-list for method input_type
-	134, // [134:134] is the sub-list for extension type_name
-	134, // [134:134] is the sub-list for extension extendee
-	0,   // [0:134] is the sub-list for field type_name
+	95,  // 61: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
+	58,  // 62: wpd.fsm.v1.Command.accept_loss:type_name -> wpd.fsm.v1.AcceptLoss
+	47,  // 63: wpd.fsm.v1.Command.replace_indexes:type_name -> wpd.fsm.v1.ReplaceIndexes
+	11,  // 64: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 65: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11,  // 66: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	23,  // 67: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	13,  // 68: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
+	14,  // 69: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
+	18,  // 70: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	12,  // 71: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	35,  // 72: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 73: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	26,  // 74: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	26,  // 75: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
+	27,  // 76: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
+	35,  // 77: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	12,  // 78: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	35,  // 79: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	35,  // 80: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	27,  // 81: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
+	39,  // 82: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
+	39,  // 83: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
+	81,  // 84: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	81,  // 85: wpd.fsm.v1.ReplaceIndexes.cut:type_name -> wpd.fsm.v1.Cut
+	10,  // 86: wpd.fsm.v1.ReplaceIndexes.seal:type_name -> wpd.fsm.v1.Seal
+	12,  // 87: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	88,  // 88: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	84,  // 89: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	85,  // 90: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	86,  // 91: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	94,  // 92: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
+	14,  // 93: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
+	18,  // 94: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
+	88,  // 95: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	53,  // 96: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	54,  // 97: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11,  // 98: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	59,  // 99: wpd.fsm.v1.AcceptLoss.objects:type_name -> wpd.fsm.v1.LostObjects
+	60,  // 100: wpd.fsm.v1.AcceptLoss.entries:type_name -> wpd.fsm.v1.LostEntries
+	65,  // 101: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
+	73,  // 102: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	76,  // 103: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	78,  // 104: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	79,  // 105: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	81,  // 106: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	82,  // 107: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	88,  // 108: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	89,  // 109: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	87,  // 110: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	73,  // 111: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	85,  // 112: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	86,  // 113: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	75,  // 114: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	75,  // 115: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	18,  // 116: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	17,  // 117: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
+	44,  // 118: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
+	43,  // 119: wpd.fsm.v1.Record.trash_commit:type_name -> wpd.fsm.v1.TrashCommit
+	96,  // 120: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
+	59,  // 121: wpd.fsm.v1.Record.lost_objects:type_name -> wpd.fsm.v1.LostObjects
+	60,  // 122: wpd.fsm.v1.Record.lost_entries:type_name -> wpd.fsm.v1.LostEntries
+	77,  // 123: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	65,  // 124: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
+	65,  // 125: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
+	11,  // 126: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	80,  // 127: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	54,  // 128: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11,  // 129: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12,  // 130: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	94,  // 131: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	84,  // 132: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	14,  // 133: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	83,  // 134: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	26,  // 135: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
+	91,  // 136: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	91,  // 137: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	96,  // 138: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
+	139, // [139:139] is the sub-list for method output_type
+	139, // [139:139] is the sub-list for method input_type
+	139, // [139:139] is the sub-list for extension type_name
+	139, // [139:139] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -9174,10 +9424,11 @@ func file_fsm_proto_init() {
 		(*Command_ForgetBackupTarget)(nil),
 		(*Command_SetTopicDefaults)(nil),
 		(*Command_SetMirrorState)(nil),
+		(*Command_AcceptLoss)(nil),
 		(*Command_ReplaceIndexes)(nil),
 	}
 	file_fsm_proto_msgTypes[27].OneofWrappers = []any{}
-	file_fsm_proto_msgTypes[71].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[74].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -9196,6 +9447,8 @@ func file_fsm_proto_init() {
 		(*Record_TrashItem)(nil),
 		(*Record_TrashCommit)(nil),
 		(*Record_MirrorState)(nil),
+		(*Record_LostObjects)(nil),
+		(*Record_LostEntries)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -9203,7 +9456,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   94,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

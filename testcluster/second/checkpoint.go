@@ -108,6 +108,9 @@ const (
 	recordTrashItem = 150
 	recordMirror    = 160
 	recordCommit    = 171
+
+	recordLostObjects = 240
+	recordLostEntries = 241
 )
 
 type record struct {
@@ -146,6 +149,8 @@ func newCheckpoint(head message, records []record) *checkpoint {
 	for _, r := range records {
 		switch r.kind {
 		case recordNode, recordHold, recordAncestor, recordToken, recordSnapshot:
+		case recordLostObjects, recordLostEntries:
+			must(log == nil && head.number(4) >= 8, "an accepted loss of no chain, or below level 8")
 		case recordValueSpan:
 			must(log != nil && head.number(4) >= 7, "a span of a large value of no log, or below level 7")
 		case recordTrashItem:
@@ -262,4 +267,4 @@ func (m message) text(n uint64) string    { return string(m[n].bytes) }
 func (m message) nested(n uint64) message { return parseMessage(m[n].bytes) }
 
 // knownVersion reports whether this reader knows a version of checkpoints and snapshots.
-func knownVersion(v int) bool { return v == 1 || 4 <= v && v <= 7 }
+func knownVersion(v int) bool { return v == 1 || 4 <= v && v <= 8 }

@@ -122,6 +122,7 @@ var rules = map[string]rule{
 	"wpd.admin.v1.ClusterService/DrainNode":         onCluster(Admin),
 	"wpd.admin.v1.ClusterService/FillNode":          onCluster(Admin),
 	"wpd.admin.v1.ClusterService/RemoveNode":        onCluster(Admin),
+	"wpd.admin.v1.ClusterService/AcceptLoss":        onCluster(Admin),
 	"wpd.admin.v1.ClusterService/AcceptJournalLoss": onCluster(Admin),
 	"wpd.admin.v1.ClusterService/TransferLeader":    onCluster(Admin),
 	"wpd.admin.v1.ClusterService/SaveSnapshot":      onCluster(Admin),

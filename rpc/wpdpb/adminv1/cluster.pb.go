@@ -1388,6 +1388,156 @@ func (x *AcceptJournalLossResponse) GetLost() []*LostRange {
 	return nil
 }
 
+type AcceptLossRequest struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	ChainEpoch uint64                 `protobuf:"varint,1,opt,name=chain_epoch,json=chainEpoch,proto3" json:"chain_epoch,omitempty"`
+	// Only tell what would be given up.
+	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The digest of a dry run. If it is set, the call is refused unless the chain has lost just that.
+	Digest        []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptLossRequest) Reset() {
+	*x = AcceptLossRequest{}
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptLossRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptLossRequest) ProtoMessage() {}
+
+func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
+func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *AcceptLossRequest) GetChainEpoch() uint64 {
+	if x != nil {
+		return x.ChainEpoch
+	}
+	return 0
+}
+
+func (x *AcceptLossRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *AcceptLossRequest) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+// AcceptLossResponse is what the call gives up. It leaves out what was accepted before.
+type AcceptLossResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1,000 of lost_total.
+	Lost      []*LostRange `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`
+	LostTotal uint64       `protobuf:"varint,2,opt,name=lost_total,json=lostTotal,proto3" json:"lost_total,omitempty"`
+	// The keys of missing or damaged objects: at most 1,000 of objects_total.
+	Objects      []string `protobuf:"bytes,3,rep,name=objects,proto3" json:"objects,omitempty"`
+	ObjectsTotal uint64   `protobuf:"varint,4,opt,name=objects_total,json=objectsTotal,proto3" json:"objects_total,omitempty"`
+	Digest       []byte   `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The chain waits for journals, so it was not read; see AcceptJournalLoss.
+	WaitsForJournals bool `protobuf:"varint,6,opt,name=waits_for_journals,json=waitsForJournals,proto3" json:"waits_for_journals,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *AcceptLossResponse) Reset() {
+	*x = AcceptLossResponse{}
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptLossResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptLossResponse) ProtoMessage() {}
+
+func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
+func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *AcceptLossResponse) GetLost() []*LostRange {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *AcceptLossResponse) GetLostTotal() uint64 {
+	if x != nil {
+		return x.LostTotal
+	}
+	return 0
+}
+
+func (x *AcceptLossResponse) GetObjects() []string {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+func (x *AcceptLossResponse) GetObjectsTotal() uint64 {
+	if x != nil {
+		return x.ObjectsTotal
+	}
+	return 0
+}
+
+func (x *AcceptLossResponse) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *AcceptLossResponse) GetWaitsForJournals() bool {
+	if x != nil {
+		return x.WaitsForJournals
+	}
+	return false
+}
+
 // LostRange is the LSNs [from_lsn, to_lsn) of a log, for which readers get data loss.
 type LostRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1401,7 +1551,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[23]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1563,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[23]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1576,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LostRange) GetLogName() string {
@@ -1562,12 +1712,25 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\vchain_epoch\x18\x01 \x01(\x04R\n" +
 	"chainEpoch\"H\n" +
 	"\x19AcceptJournalLossResponse\x12+\n" +
-	"\x04lost\x18\x01 \x03(\v2\x17.wpd.admin.v1.LostRangeR\x04lost\"o\n" +
+	"\x04lost\x18\x01 \x03(\v2\x17.wpd.admin.v1.LostRangeR\x04lost\"e\n" +
+	"\x11AcceptLossRequest\x12\x1f\n" +
+	"\vchain_epoch\x18\x01 \x01(\x04R\n" +
+	"chainEpoch\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\"\xe5\x01\n" +
+	"\x12AcceptLossResponse\x12+\n" +
+	"\x04lost\x18\x01 \x03(\v2\x17.wpd.admin.v1.LostRangeR\x04lost\x12\x1d\n" +
+	"\n" +
+	"lost_total\x18\x02 \x01(\x04R\tlostTotal\x12\x18\n" +
+	"\aobjects\x18\x03 \x03(\tR\aobjects\x12#\n" +
+	"\robjects_total\x18\x04 \x01(\x04R\fobjectsTotal\x12\x16\n" +
+	"\x06digest\x18\x05 \x01(\fR\x06digest\x12,\n" +
+	"\x12waits_for_journals\x18\x06 \x01(\bR\x10waitsForJournals\"o\n" +
 	"\tLostRange\x12\x19\n" +
 	"\blog_name\x18\x01 \x01(\tR\alogName\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn2\xdc\x06\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn2\xad\a\n" +
 	"\x0eClusterService\x12O\n" +
 	"\n" +
 	"GetCluster\x12\x1f.wpd.admin.v1.GetClusterRequest\x1a .wpd.admin.v1.GetClusterResponse\x12L\n" +
@@ -1580,7 +1743,9 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\x0eTransferLeader\x12#.wpd.admin.v1.TransferLeaderRequest\x1a$.wpd.admin.v1.TransferLeaderResponse\x12W\n" +
 	"\fSaveSnapshot\x12!.wpd.admin.v1.SaveSnapshotRequest\x1a\".wpd.admin.v1.SaveSnapshotResponse0\x01\x12[\n" +
 	"\x0eUpgradeCluster\x12#.wpd.admin.v1.UpgradeClusterRequest\x1a$.wpd.admin.v1.UpgradeClusterResponse\x12d\n" +
-	"\x11AcceptJournalLoss\x12&.wpd.admin.v1.AcceptJournalLossRequest\x1a'.wpd.admin.v1.AcceptJournalLossResponseB1Z/github.com/wpd-io/wpd/rpc/wpdpb/adminv1;adminv1b\x06proto3"
+	"\x11AcceptJournalLoss\x12&.wpd.admin.v1.AcceptJournalLossRequest\x1a'.wpd.admin.v1.AcceptJournalLossResponse\x12O\n" +
+	"\n" +
+	"AcceptLoss\x12\x1f.wpd.admin.v1.AcceptLossRequest\x1a .wpd.admin.v1.AcceptLossResponseB1Z/github.com/wpd-io/wpd/rpc/wpdpb/adminv1;adminv1b\x06proto3"
 
 var (
 	file_wpd_admin_v1_cluster_proto_rawDescOnce sync.Once
@@ -1594,7 +1759,7 @@ func file_wpd_admin_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_cluster_proto_rawDescData
 }
 
-var file_wpd_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_wpd_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_wpd_admin_v1_cluster_proto_goTypes = []any{
 	(*GetClusterRequest)(nil),         // 0: wpd.admin.v1.GetClusterRequest
 	(*GetClusterResponse)(nil),        // 1: wpd.admin.v1.GetClusterResponse
@@ -1619,40 +1784,45 @@ var file_wpd_admin_v1_cluster_proto_goTypes = []any{
 	(*UpgradeClusterResponse)(nil),    // 20: wpd.admin.v1.UpgradeClusterResponse
 	(*AcceptJournalLossRequest)(nil),  // 21: wpd.admin.v1.AcceptJournalLossRequest
 	(*AcceptJournalLossResponse)(nil), // 22: wpd.admin.v1.AcceptJournalLossResponse
-	(*LostRange)(nil),                 // 23: wpd.admin.v1.LostRange
-	nil,                               // 24: wpd.admin.v1.Moment.LastFragmentsEntry
+	(*AcceptLossRequest)(nil),         // 23: wpd.admin.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),        // 24: wpd.admin.v1.AcceptLossResponse
+	(*LostRange)(nil),                 // 25: wpd.admin.v1.LostRange
+	nil,                               // 26: wpd.admin.v1.Moment.LastFragmentsEntry
 }
 var file_wpd_admin_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: wpd.admin.v1.ListNodesResponse.nodes:type_name -> wpd.admin.v1.Node
 	5,  // 1: wpd.admin.v1.Node.sick:type_name -> wpd.admin.v1.SickNode
 	18, // 2: wpd.admin.v1.SaveSnapshotResponse.moment:type_name -> wpd.admin.v1.Moment
-	24, // 3: wpd.admin.v1.Moment.last_fragments:type_name -> wpd.admin.v1.Moment.LastFragmentsEntry
-	23, // 4: wpd.admin.v1.AcceptJournalLossResponse.lost:type_name -> wpd.admin.v1.LostRange
-	0,  // 5: wpd.admin.v1.ClusterService.GetCluster:input_type -> wpd.admin.v1.GetClusterRequest
-	2,  // 6: wpd.admin.v1.ClusterService.ListNodes:input_type -> wpd.admin.v1.ListNodesRequest
-	6,  // 7: wpd.admin.v1.ClusterService.MoveLog:input_type -> wpd.admin.v1.MoveLogRequest
-	8,  // 8: wpd.admin.v1.ClusterService.DrainNode:input_type -> wpd.admin.v1.DrainNodeRequest
-	10, // 9: wpd.admin.v1.ClusterService.FillNode:input_type -> wpd.admin.v1.FillNodeRequest
-	12, // 10: wpd.admin.v1.ClusterService.RemoveNode:input_type -> wpd.admin.v1.RemoveNodeRequest
-	14, // 11: wpd.admin.v1.ClusterService.TransferLeader:input_type -> wpd.admin.v1.TransferLeaderRequest
-	16, // 12: wpd.admin.v1.ClusterService.SaveSnapshot:input_type -> wpd.admin.v1.SaveSnapshotRequest
-	19, // 13: wpd.admin.v1.ClusterService.UpgradeCluster:input_type -> wpd.admin.v1.UpgradeClusterRequest
-	21, // 14: wpd.admin.v1.ClusterService.AcceptJournalLoss:input_type -> wpd.admin.v1.AcceptJournalLossRequest
-	1,  // 15: wpd.admin.v1.ClusterService.GetCluster:output_type -> wpd.admin.v1.GetClusterResponse
-	3,  // 16: wpd.admin.v1.ClusterService.ListNodes:output_type -> wpd.admin.v1.ListNodesResponse
-	7,  // 17: wpd.admin.v1.ClusterService.MoveLog:output_type -> wpd.admin.v1.MoveLogResponse
-	9,  // 18: wpd.admin.v1.ClusterService.DrainNode:output_type -> wpd.admin.v1.DrainNodeResponse
-	11, // 19: wpd.admin.v1.ClusterService.FillNode:output_type -> wpd.admin.v1.FillNodeResponse
-	13, // 20: wpd.admin.v1.ClusterService.RemoveNode:output_type -> wpd.admin.v1.RemoveNodeResponse
-	15, // 21: wpd.admin.v1.ClusterService.TransferLeader:output_type -> wpd.admin.v1.TransferLeaderResponse
-	17, // 22: wpd.admin.v1.ClusterService.SaveSnapshot:output_type -> wpd.admin.v1.SaveSnapshotResponse
-	20, // 23: wpd.admin.v1.ClusterService.UpgradeCluster:output_type -> wpd.admin.v1.UpgradeClusterResponse
-	22, // 24: wpd.admin.v1.ClusterService.AcceptJournalLoss:output_type -> wpd.admin.v1.AcceptJournalLossResponse
-	15, // [15:25] is the sub-list for method output_type
-	5,  // [5:15] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	26, // 3: wpd.admin.v1.Moment.last_fragments:type_name -> wpd.admin.v1.Moment.LastFragmentsEntry
+	25, // 4: wpd.admin.v1.AcceptJournalLossResponse.lost:type_name -> wpd.admin.v1.LostRange
+	25, // 5: wpd.admin.v1.AcceptLossResponse.lost:type_name -> wpd.admin.v1.LostRange
+	0,  // 6: wpd.admin.v1.ClusterService.GetCluster:input_type -> wpd.admin.v1.GetClusterRequest
+	2,  // 7: wpd.admin.v1.ClusterService.ListNodes:input_type -> wpd.admin.v1.ListNodesRequest
+	6,  // 8: wpd.admin.v1.ClusterService.MoveLog:input_type -> wpd.admin.v1.MoveLogRequest
+	8,  // 9: wpd.admin.v1.ClusterService.DrainNode:input_type -> wpd.admin.v1.DrainNodeRequest
+	10, // 10: wpd.admin.v1.ClusterService.FillNode:input_type -> wpd.admin.v1.FillNodeRequest
+	12, // 11: wpd.admin.v1.ClusterService.RemoveNode:input_type -> wpd.admin.v1.RemoveNodeRequest
+	14, // 12: wpd.admin.v1.ClusterService.TransferLeader:input_type -> wpd.admin.v1.TransferLeaderRequest
+	16, // 13: wpd.admin.v1.ClusterService.SaveSnapshot:input_type -> wpd.admin.v1.SaveSnapshotRequest
+	19, // 14: wpd.admin.v1.ClusterService.UpgradeCluster:input_type -> wpd.admin.v1.UpgradeClusterRequest
+	21, // 15: wpd.admin.v1.ClusterService.AcceptJournalLoss:input_type -> wpd.admin.v1.AcceptJournalLossRequest
+	23, // 16: wpd.admin.v1.ClusterService.AcceptLoss:input_type -> wpd.admin.v1.AcceptLossRequest
+	1,  // 17: wpd.admin.v1.ClusterService.GetCluster:output_type -> wpd.admin.v1.GetClusterResponse
+	3,  // 18: wpd.admin.v1.ClusterService.ListNodes:output_type -> wpd.admin.v1.ListNodesResponse
+	7,  // 19: wpd.admin.v1.ClusterService.MoveLog:output_type -> wpd.admin.v1.MoveLogResponse
+	9,  // 20: wpd.admin.v1.ClusterService.DrainNode:output_type -> wpd.admin.v1.DrainNodeResponse
+	11, // 21: wpd.admin.v1.ClusterService.FillNode:output_type -> wpd.admin.v1.FillNodeResponse
+	13, // 22: wpd.admin.v1.ClusterService.RemoveNode:output_type -> wpd.admin.v1.RemoveNodeResponse
+	15, // 23: wpd.admin.v1.ClusterService.TransferLeader:output_type -> wpd.admin.v1.TransferLeaderResponse
+	17, // 24: wpd.admin.v1.ClusterService.SaveSnapshot:output_type -> wpd.admin.v1.SaveSnapshotResponse
+	20, // 25: wpd.admin.v1.ClusterService.UpgradeCluster:output_type -> wpd.admin.v1.UpgradeClusterResponse
+	22, // 26: wpd.admin.v1.ClusterService.AcceptJournalLoss:output_type -> wpd.admin.v1.AcceptJournalLossResponse
+	24, // 27: wpd.admin.v1.ClusterService.AcceptLoss:output_type -> wpd.admin.v1.AcceptLossResponse
+	17, // [17:28] is the sub-list for method output_type
+	6,  // [6:17] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_cluster_proto_init() }
@@ -1666,7 +1836,7 @@ func file_wpd_admin_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_cluster_proto_rawDesc), len(file_wpd_admin_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

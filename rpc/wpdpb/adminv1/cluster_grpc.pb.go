@@ -33,6 +33,7 @@ const (
 	ClusterService_SaveSnapshot_FullMethodName      = "/wpd.admin.v1.ClusterService/SaveSnapshot"
 	ClusterService_UpgradeCluster_FullMethodName    = "/wpd.admin.v1.ClusterService/UpgradeCluster"
 	ClusterService_AcceptJournalLoss_FullMethodName = "/wpd.admin.v1.ClusterService/AcceptJournalLoss"
+	ClusterService_AcceptLoss_FullMethodName        = "/wpd.admin.v1.ClusterService/AcceptLoss"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -63,6 +64,9 @@ type ClusterServiceClient interface {
 	// AcceptJournalLoss lets a chain be sealed although too few of its journals
 	// answer, and returns once it is sealed.
 	AcceptJournalLoss(ctx context.Context, in *AcceptJournalLossRequest, opts ...grpc.CallOption) (*AcceptJournalLossResponse, error)
+	// AcceptLoss reads one chain, and records that the entries and objects which
+	// it has lost are given up. It needs feature level 8.
+	AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -191,6 +195,16 @@ func (c *clusterServiceClient) AcceptJournalLoss(ctx context.Context, in *Accept
 	return out, nil
 }
 
+func (c *clusterServiceClient) AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcceptLossResponse)
+	err := c.cc.Invoke(ctx, ClusterService_AcceptLoss_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -219,6 +233,9 @@ type ClusterServiceServer interface {
 	// AcceptJournalLoss lets a chain be sealed although too few of its journals
 	// answer, and returns once it is sealed.
 	AcceptJournalLoss(context.Context, *AcceptJournalLossRequest) (*AcceptJournalLossResponse, error)
+	// AcceptLoss reads one chain, and records that the entries and objects which
+	// it has lost are given up. It needs feature level 8.
+	AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -258,6 +275,9 @@ func (UnimplementedClusterServiceServer) UpgradeCluster(context.Context, *Upgrad
 }
 func (UnimplementedClusterServiceServer) AcceptJournalLoss(context.Context, *AcceptJournalLossRequest) (*AcceptJournalLossResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AcceptJournalLoss not implemented")
+}
+func (UnimplementedClusterServiceServer) AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptLoss not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -446,6 +466,24 @@ func _ClusterService_AcceptJournalLoss_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_AcceptLoss_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptLossRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).AcceptLoss(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_AcceptLoss_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).AcceptLoss(ctx, req.(*AcceptLossRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -484,6 +522,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AcceptJournalLoss",
 			Handler:    _ClusterService_AcceptJournalLoss_Handler,
+		},
+		{
+			MethodName: "AcceptLoss",
+			Handler:    _ClusterService_AcceptLoss_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -842,9 +842,11 @@ type Log struct {
 	// Absent if the log has neither a cleaned part nor entries that wait for cleaning.
 	Cleaning *Cleaning `protobuf:"bytes,101,opt,name=cleaning,proto3" json:"cleaning,omitempty"`
 	// The newest last.
-	Snapshots     []*Snapshot `protobuf:"bytes,140,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Snapshots []*Snapshot `protobuf:"bytes,140,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	// The entries whose loss an operator has accepted, by LSN: at most the first 100 ranges.
+	AcceptedLosses []*AcceptedLoss `protobuf:"bytes,240,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Log) Reset() {
@@ -1115,6 +1117,66 @@ func (x *Log) GetSnapshots() []*Snapshot {
 	return nil
 }
 
+func (x *Log) GetAcceptedLosses() []*AcceptedLoss {
+	if x != nil {
+		return x.AcceptedLosses
+	}
+	return nil
+}
+
+// AcceptedLoss is the LSNs [from_lsn, to_lsn) of a log.
+type AcceptedLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FromLsn       uint64                 `protobuf:"varint,1,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
+	ToLsn         uint64                 `protobuf:"varint,2,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptedLoss) Reset() {
+	*x = AcceptedLoss{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptedLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptedLoss) ProtoMessage() {}
+
+func (x *AcceptedLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptedLoss.ProtoReflect.Descriptor instead.
+func (*AcceptedLoss) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *AcceptedLoss) GetFromLsn() uint64 {
+	if x != nil {
+		return x.FromLsn
+	}
+	return 0
+}
+
+func (x *AcceptedLoss) GetToLsn() uint64 {
+	if x != nil {
+		return x.ToLsn
+	}
+	return 0
+}
+
 // Snapshot is a program's state as of an LSN; see SnapshotService.
 type Snapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1140,7 +1202,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1214,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1227,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Snapshot) GetId() uint64 {
@@ -1241,7 +1303,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1315,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1328,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Fork) GetSource() string {
@@ -1307,7 +1369,7 @@ type CreateLogRequest struct {
 
 func (x *CreateLogRequest) Reset() {
 	*x = CreateLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1381,7 @@ func (x *CreateLogRequest) String() string {
 func (*CreateLogRequest) ProtoMessage() {}
 
 func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1394,7 @@ func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogRequest.ProtoReflect.Descriptor instead.
 func (*CreateLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateLogRequest) GetName() string {
@@ -1358,7 +1420,7 @@ type CreateLogResponse struct {
 
 func (x *CreateLogResponse) Reset() {
 	*x = CreateLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1432,7 @@ func (x *CreateLogResponse) String() string {
 func (*CreateLogResponse) ProtoMessage() {}
 
 func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1445,7 @@ func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogResponse.ProtoReflect.Descriptor instead.
 func (*CreateLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateLogResponse) GetLog() *Log {
@@ -1409,7 +1471,7 @@ type GetLogRequest struct {
 
 func (x *GetLogRequest) Reset() {
 	*x = GetLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1421,7 +1483,7 @@ func (x *GetLogRequest) String() string {
 func (*GetLogRequest) ProtoMessage() {}
 
 func (x *GetLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1434,7 +1496,7 @@ func (x *GetLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLogRequest.ProtoReflect.Descriptor instead.
 func (*GetLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetLogRequest) GetLog() isGetLogRequest_Log {
@@ -1494,7 +1556,7 @@ type GetLogResponse struct {
 
 func (x *GetLogResponse) Reset() {
 	*x = GetLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1568,7 @@ func (x *GetLogResponse) String() string {
 func (*GetLogResponse) ProtoMessage() {}
 
 func (x *GetLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1581,7 @@ func (x *GetLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLogResponse.ProtoReflect.Descriptor instead.
 func (*GetLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetLogResponse) GetLog() *Log {
@@ -1543,7 +1605,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1555,7 +1617,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1568,7 +1630,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListLogsRequest) GetPrefix() string {
@@ -1602,7 +1664,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1676,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1689,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListLogsResponse) GetLogs() []*Log {
@@ -1648,7 +1710,7 @@ type ConfigureLogRequest struct {
 
 func (x *ConfigureLogRequest) Reset() {
 	*x = ConfigureLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1722,7 @@ func (x *ConfigureLogRequest) String() string {
 func (*ConfigureLogRequest) ProtoMessage() {}
 
 func (x *ConfigureLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1735,7 @@ func (x *ConfigureLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLogRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ConfigureLogRequest) GetLogId() uint64 {
@@ -1706,7 +1768,7 @@ type ConfigureLogResponse struct {
 
 func (x *ConfigureLogResponse) Reset() {
 	*x = ConfigureLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1780,7 @@ func (x *ConfigureLogResponse) String() string {
 func (*ConfigureLogResponse) ProtoMessage() {}
 
 func (x *ConfigureLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1793,7 @@ func (x *ConfigureLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLogResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ConfigureLogResponse) GetLog() *Log {
@@ -1754,7 +1816,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1828,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1841,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteLogRequest) GetLogId() uint64 {
@@ -1811,7 +1873,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1885,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1898,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 type TrimLogRequest struct {
@@ -1851,7 +1913,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1925,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1938,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TrimLogRequest) GetLogId() uint64 {
@@ -1908,7 +1970,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +1982,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +1995,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 type GetWriterRequest struct {
@@ -1945,7 +2007,7 @@ type GetWriterRequest struct {
 
 func (x *GetWriterRequest) Reset() {
 	*x = GetWriterRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2019,7 @@ func (x *GetWriterRequest) String() string {
 func (*GetWriterRequest) ProtoMessage() {}
 
 func (x *GetWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2032,7 @@ func (x *GetWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriterRequest.ProtoReflect.Descriptor instead.
 func (*GetWriterRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetWriterRequest) GetLogId() uint64 {
@@ -1990,7 +2052,7 @@ type GetWriterResponse struct {
 
 func (x *GetWriterResponse) Reset() {
 	*x = GetWriterResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2064,7 @@ func (x *GetWriterResponse) String() string {
 func (*GetWriterResponse) ProtoMessage() {}
 
 func (x *GetWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2077,7 @@ func (x *GetWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriterResponse.ProtoReflect.Descriptor instead.
 func (*GetWriterResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetWriterResponse) GetAddr() string {
@@ -2049,7 +2111,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2123,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2136,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Level) GetAtLeastLsn() uint64 {
@@ -2129,7 +2191,7 @@ type GetTailRequest struct {
 
 func (x *GetTailRequest) Reset() {
 	*x = GetTailRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2203,7 @@ func (x *GetTailRequest) String() string {
 func (*GetTailRequest) ProtoMessage() {}
 
 func (x *GetTailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2216,7 @@ func (x *GetTailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTailRequest.ProtoReflect.Descriptor instead.
 func (*GetTailRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetTailRequest) GetLogId() uint64 {
@@ -2182,7 +2244,7 @@ type GetTailResponse struct {
 
 func (x *GetTailResponse) Reset() {
 	*x = GetTailResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2194,7 +2256,7 @@ func (x *GetTailResponse) String() string {
 func (*GetTailResponse) ProtoMessage() {}
 
 func (x *GetTailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2207,7 +2269,7 @@ func (x *GetTailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTailResponse.ProtoReflect.Descriptor instead.
 func (*GetTailResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetTailResponse) GetTailLsn() uint64 {
@@ -2255,7 +2317,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2267,7 +2329,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2280,7 +2342,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *OpenProducerRequest) GetLogId() uint64 {
@@ -2376,7 +2438,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2388,7 +2450,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2401,7 +2463,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OpenProducerResponse) GetProducerId() uint64 {
@@ -2500,7 +2562,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2512,7 +2574,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2525,7 +2587,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CloseProducerRequest) GetLogId() uint64 {
@@ -2557,7 +2619,7 @@ type CloseProducerResponse struct {
 
 func (x *CloseProducerResponse) Reset() {
 	*x = CloseProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2631,7 @@ func (x *CloseProducerResponse) String() string {
 func (*CloseProducerResponse) ProtoMessage() {}
 
 func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2644,7 @@ func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
 func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 type ReleaseExclusiveRequest struct {
@@ -2594,7 +2656,7 @@ type ReleaseExclusiveRequest struct {
 
 func (x *ReleaseExclusiveRequest) Reset() {
 	*x = ReleaseExclusiveRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2606,7 +2668,7 @@ func (x *ReleaseExclusiveRequest) String() string {
 func (*ReleaseExclusiveRequest) ProtoMessage() {}
 
 func (x *ReleaseExclusiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2619,7 +2681,7 @@ func (x *ReleaseExclusiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseExclusiveRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseExclusiveRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReleaseExclusiveRequest) GetLogId() uint64 {
@@ -2637,7 +2699,7 @@ type ReleaseExclusiveResponse struct {
 
 func (x *ReleaseExclusiveResponse) Reset() {
 	*x = ReleaseExclusiveResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2649,7 +2711,7 @@ func (x *ReleaseExclusiveResponse) String() string {
 func (*ReleaseExclusiveResponse) ProtoMessage() {}
 
 func (x *ReleaseExclusiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2662,7 +2724,7 @@ func (x *ReleaseExclusiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseExclusiveResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseExclusiveResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 // Producer tells about a named producer.
@@ -2681,7 +2743,7 @@ type Producer struct {
 
 func (x *Producer) Reset() {
 	*x = Producer{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2693,7 +2755,7 @@ func (x *Producer) String() string {
 func (*Producer) ProtoMessage() {}
 
 func (x *Producer) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2706,7 +2768,7 @@ func (x *Producer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Producer.ProtoReflect.Descriptor instead.
 func (*Producer) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Producer) GetName() string {
@@ -2761,7 +2823,7 @@ type GetProducerRequest struct {
 
 func (x *GetProducerRequest) Reset() {
 	*x = GetProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2773,7 +2835,7 @@ func (x *GetProducerRequest) String() string {
 func (*GetProducerRequest) ProtoMessage() {}
 
 func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2786,7 +2848,7 @@ func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerRequest.ProtoReflect.Descriptor instead.
 func (*GetProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GetProducerRequest) GetLogId() uint64 {
@@ -2812,7 +2874,7 @@ type GetProducerResponse struct {
 
 func (x *GetProducerResponse) Reset() {
 	*x = GetProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2824,7 +2886,7 @@ func (x *GetProducerResponse) String() string {
 func (*GetProducerResponse) ProtoMessage() {}
 
 func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2837,7 +2899,7 @@ func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerResponse.ProtoReflect.Descriptor instead.
 func (*GetProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetProducerResponse) GetProducer() *Producer {
@@ -2860,7 +2922,7 @@ type ListProducersRequest struct {
 
 func (x *ListProducersRequest) Reset() {
 	*x = ListProducersRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2872,7 +2934,7 @@ func (x *ListProducersRequest) String() string {
 func (*ListProducersRequest) ProtoMessage() {}
 
 func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2885,7 +2947,7 @@ func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersRequest.ProtoReflect.Descriptor instead.
 func (*ListProducersRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListProducersRequest) GetLogId() uint64 {
@@ -2919,7 +2981,7 @@ type ListProducersResponse struct {
 
 func (x *ListProducersResponse) Reset() {
 	*x = ListProducersResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +2993,7 @@ func (x *ListProducersResponse) String() string {
 func (*ListProducersResponse) ProtoMessage() {}
 
 func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3006,7 @@ func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersResponse.ProtoReflect.Descriptor instead.
 func (*ListProducersResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListProducersResponse) GetProducers() []*Producer {
@@ -2964,7 +3026,7 @@ type DeleteProducerRequest struct {
 
 func (x *DeleteProducerRequest) Reset() {
 	*x = DeleteProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2976,7 +3038,7 @@ func (x *DeleteProducerRequest) String() string {
 func (*DeleteProducerRequest) ProtoMessage() {}
 
 func (x *DeleteProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2989,7 +3051,7 @@ func (x *DeleteProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteProducerRequest.ProtoReflect.Descriptor instead.
 func (*DeleteProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DeleteProducerRequest) GetLogId() uint64 {
@@ -3014,7 +3076,7 @@ type DeleteProducerResponse struct {
 
 func (x *DeleteProducerResponse) Reset() {
 	*x = DeleteProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3026,7 +3088,7 @@ func (x *DeleteProducerResponse) String() string {
 func (*DeleteProducerResponse) ProtoMessage() {}
 
 func (x *DeleteProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3039,7 +3101,7 @@ func (x *DeleteProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteProducerResponse.ProtoReflect.Descriptor instead.
 func (*DeleteProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 // AppendRequest is a piece of the stream of batches that a client sends: parts
@@ -3053,7 +3115,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3065,7 +3127,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3078,7 +3140,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AppendRequest) GetParts() []*AppendPart {
@@ -3119,7 +3181,7 @@ type AppendPart struct {
 
 func (x *AppendPart) Reset() {
 	*x = AppendPart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3193,7 @@ func (x *AppendPart) String() string {
 func (*AppendPart) ProtoMessage() {}
 
 func (x *AppendPart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3206,7 @@ func (x *AppendPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendPart.ProtoReflect.Descriptor instead.
 func (*AppendPart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AppendPart) GetRequest() uint64 {
@@ -3229,7 +3291,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3241,7 +3303,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3254,7 +3316,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -3283,7 +3345,7 @@ type AppendHint struct {
 
 func (x *AppendHint) Reset() {
 	*x = AppendHint{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3295,7 +3357,7 @@ func (x *AppendHint) String() string {
 func (*AppendHint) ProtoMessage() {}
 
 func (x *AppendHint) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3308,7 +3370,7 @@ func (x *AppendHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendHint.ProtoReflect.Descriptor instead.
 func (*AppendHint) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AppendHint) GetLogId() uint64 {
@@ -3343,7 +3405,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3355,7 +3417,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3368,7 +3430,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AppendResult) GetRequest() uint64 {
@@ -3451,7 +3513,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3463,7 +3525,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3476,7 +3538,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReadRequest) GetLogId() uint64 {
@@ -3581,7 +3643,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +3655,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3606,7 +3668,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReadResponse) GetKind() isReadResponse_Kind {
@@ -3697,7 +3759,7 @@ type ReadStart struct {
 
 func (x *ReadStart) Reset() {
 	*x = ReadStart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +3771,7 @@ func (x *ReadStart) String() string {
 func (*ReadStart) ProtoMessage() {}
 
 func (x *ReadStart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +3784,7 @@ func (x *ReadStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStart.ProtoReflect.Descriptor instead.
 func (*ReadStart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReadStart) GetPosition() uint64 {
@@ -3766,7 +3828,7 @@ type ReadChunk struct {
 
 func (x *ReadChunk) Reset() {
 	*x = ReadChunk{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3778,7 +3840,7 @@ func (x *ReadChunk) String() string {
 func (*ReadChunk) ProtoMessage() {}
 
 func (x *ReadChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3791,7 +3853,7 @@ func (x *ReadChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChunk.ProtoReflect.Descriptor instead.
 func (*ReadChunk) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReadChunk) GetFromLsn() uint64 {
@@ -3850,7 +3912,7 @@ type CleanedPart struct {
 
 func (x *CleanedPart) Reset() {
 	*x = CleanedPart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[49]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +3924,7 @@ func (x *CleanedPart) String() string {
 func (*CleanedPart) ProtoMessage() {}
 
 func (x *CleanedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[49]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +3937,7 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CleanedPart) GetToLsn() uint64 {
@@ -3969,7 +4031,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\x96\t\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xda\t\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -4012,7 +4074,11 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0ecleanup_policy\x18[ \x01(\tR\rcleanupPolicy\x12\x17\n" +
 	"\akey_ids\x18d \x03(\fR\x06keyIds\x120\n" +
 	"\bcleaning\x18e \x01(\v2\x14.wpd.log.v1.CleaningR\bcleaning\x123\n" +
-	"\tsnapshots\x18\x8c\x01 \x03(\v2\x14.wpd.log.v1.SnapshotR\tsnapshots\"\xdc\x01\n" +
+	"\tsnapshots\x18\x8c\x01 \x03(\v2\x14.wpd.log.v1.SnapshotR\tsnapshots\x12B\n" +
+	"\x0faccepted_losses\x18\xf0\x01 \x03(\v2\x18.wpd.log.v1.AcceptedLossR\x0eacceptedLosses\"@\n" +
+	"\fAcceptedLoss\x12\x19\n" +
+	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
+	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\"\xdc\x01\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x14\n" +
@@ -4266,7 +4332,7 @@ func file_wpd_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_wpd_log_v1_log_proto_goTypes = []any{
 	(Durability)(0),                  // 0: wpd.log.v1.Durability
 	(ReadFrom)(0),                    // 1: wpd.log.v1.ReadFrom
@@ -4278,120 +4344,122 @@ var file_wpd_log_v1_log_proto_goTypes = []any{
 	(*Hold)(nil),                     // 7: wpd.log.v1.Hold
 	(*Extent)(nil),                   // 8: wpd.log.v1.Extent
 	(*Log)(nil),                      // 9: wpd.log.v1.Log
-	(*Snapshot)(nil),                 // 10: wpd.log.v1.Snapshot
-	(*Fork)(nil),                     // 11: wpd.log.v1.Fork
-	(*CreateLogRequest)(nil),         // 12: wpd.log.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),        // 13: wpd.log.v1.CreateLogResponse
-	(*GetLogRequest)(nil),            // 14: wpd.log.v1.GetLogRequest
-	(*GetLogResponse)(nil),           // 15: wpd.log.v1.GetLogResponse
-	(*ListLogsRequest)(nil),          // 16: wpd.log.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),         // 17: wpd.log.v1.ListLogsResponse
-	(*ConfigureLogRequest)(nil),      // 18: wpd.log.v1.ConfigureLogRequest
-	(*ConfigureLogResponse)(nil),     // 19: wpd.log.v1.ConfigureLogResponse
-	(*DeleteLogRequest)(nil),         // 20: wpd.log.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),        // 21: wpd.log.v1.DeleteLogResponse
-	(*TrimLogRequest)(nil),           // 22: wpd.log.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),          // 23: wpd.log.v1.TrimLogResponse
-	(*GetWriterRequest)(nil),         // 24: wpd.log.v1.GetWriterRequest
-	(*GetWriterResponse)(nil),        // 25: wpd.log.v1.GetWriterResponse
-	(*Level)(nil),                    // 26: wpd.log.v1.Level
-	(*GetTailRequest)(nil),           // 27: wpd.log.v1.GetTailRequest
-	(*GetTailResponse)(nil),          // 28: wpd.log.v1.GetTailResponse
-	(*OpenProducerRequest)(nil),      // 29: wpd.log.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),     // 30: wpd.log.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),     // 31: wpd.log.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),    // 32: wpd.log.v1.CloseProducerResponse
-	(*ReleaseExclusiveRequest)(nil),  // 33: wpd.log.v1.ReleaseExclusiveRequest
-	(*ReleaseExclusiveResponse)(nil), // 34: wpd.log.v1.ReleaseExclusiveResponse
-	(*Producer)(nil),                 // 35: wpd.log.v1.Producer
-	(*GetProducerRequest)(nil),       // 36: wpd.log.v1.GetProducerRequest
-	(*GetProducerResponse)(nil),      // 37: wpd.log.v1.GetProducerResponse
-	(*ListProducersRequest)(nil),     // 38: wpd.log.v1.ListProducersRequest
-	(*ListProducersResponse)(nil),    // 39: wpd.log.v1.ListProducersResponse
-	(*DeleteProducerRequest)(nil),    // 40: wpd.log.v1.DeleteProducerRequest
-	(*DeleteProducerResponse)(nil),   // 41: wpd.log.v1.DeleteProducerResponse
-	(*AppendRequest)(nil),            // 42: wpd.log.v1.AppendRequest
-	(*AppendPart)(nil),               // 43: wpd.log.v1.AppendPart
-	(*AppendResponse)(nil),           // 44: wpd.log.v1.AppendResponse
-	(*AppendHint)(nil),               // 45: wpd.log.v1.AppendHint
-	(*AppendResult)(nil),             // 46: wpd.log.v1.AppendResult
-	(*ReadRequest)(nil),              // 47: wpd.log.v1.ReadRequest
-	(*ReadResponse)(nil),             // 48: wpd.log.v1.ReadResponse
-	(*ReadStart)(nil),                // 49: wpd.log.v1.ReadStart
-	(*ReadChunk)(nil),                // 50: wpd.log.v1.ReadChunk
-	(*CleanedPart)(nil),              // 51: wpd.log.v1.CleanedPart
-	nil,                              // 52: wpd.log.v1.HelloResponse.OtherZonesEntry
-	(*Error)(nil),                    // 53: wpd.log.v1.Error
+	(*AcceptedLoss)(nil),             // 10: wpd.log.v1.AcceptedLoss
+	(*Snapshot)(nil),                 // 11: wpd.log.v1.Snapshot
+	(*Fork)(nil),                     // 12: wpd.log.v1.Fork
+	(*CreateLogRequest)(nil),         // 13: wpd.log.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),        // 14: wpd.log.v1.CreateLogResponse
+	(*GetLogRequest)(nil),            // 15: wpd.log.v1.GetLogRequest
+	(*GetLogResponse)(nil),           // 16: wpd.log.v1.GetLogResponse
+	(*ListLogsRequest)(nil),          // 17: wpd.log.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),         // 18: wpd.log.v1.ListLogsResponse
+	(*ConfigureLogRequest)(nil),      // 19: wpd.log.v1.ConfigureLogRequest
+	(*ConfigureLogResponse)(nil),     // 20: wpd.log.v1.ConfigureLogResponse
+	(*DeleteLogRequest)(nil),         // 21: wpd.log.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),        // 22: wpd.log.v1.DeleteLogResponse
+	(*TrimLogRequest)(nil),           // 23: wpd.log.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),          // 24: wpd.log.v1.TrimLogResponse
+	(*GetWriterRequest)(nil),         // 25: wpd.log.v1.GetWriterRequest
+	(*GetWriterResponse)(nil),        // 26: wpd.log.v1.GetWriterResponse
+	(*Level)(nil),                    // 27: wpd.log.v1.Level
+	(*GetTailRequest)(nil),           // 28: wpd.log.v1.GetTailRequest
+	(*GetTailResponse)(nil),          // 29: wpd.log.v1.GetTailResponse
+	(*OpenProducerRequest)(nil),      // 30: wpd.log.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),     // 31: wpd.log.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),     // 32: wpd.log.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),    // 33: wpd.log.v1.CloseProducerResponse
+	(*ReleaseExclusiveRequest)(nil),  // 34: wpd.log.v1.ReleaseExclusiveRequest
+	(*ReleaseExclusiveResponse)(nil), // 35: wpd.log.v1.ReleaseExclusiveResponse
+	(*Producer)(nil),                 // 36: wpd.log.v1.Producer
+	(*GetProducerRequest)(nil),       // 37: wpd.log.v1.GetProducerRequest
+	(*GetProducerResponse)(nil),      // 38: wpd.log.v1.GetProducerResponse
+	(*ListProducersRequest)(nil),     // 39: wpd.log.v1.ListProducersRequest
+	(*ListProducersResponse)(nil),    // 40: wpd.log.v1.ListProducersResponse
+	(*DeleteProducerRequest)(nil),    // 41: wpd.log.v1.DeleteProducerRequest
+	(*DeleteProducerResponse)(nil),   // 42: wpd.log.v1.DeleteProducerResponse
+	(*AppendRequest)(nil),            // 43: wpd.log.v1.AppendRequest
+	(*AppendPart)(nil),               // 44: wpd.log.v1.AppendPart
+	(*AppendResponse)(nil),           // 45: wpd.log.v1.AppendResponse
+	(*AppendHint)(nil),               // 46: wpd.log.v1.AppendHint
+	(*AppendResult)(nil),             // 47: wpd.log.v1.AppendResult
+	(*ReadRequest)(nil),              // 48: wpd.log.v1.ReadRequest
+	(*ReadResponse)(nil),             // 49: wpd.log.v1.ReadResponse
+	(*ReadStart)(nil),                // 50: wpd.log.v1.ReadStart
+	(*ReadChunk)(nil),                // 51: wpd.log.v1.ReadChunk
+	(*CleanedPart)(nil),              // 52: wpd.log.v1.CleanedPart
+	nil,                              // 53: wpd.log.v1.HelloResponse.OtherZonesEntry
+	(*Error)(nil),                    // 54: wpd.log.v1.Error
 }
 var file_wpd_log_v1_log_proto_depIdxs = []int32{
-	52, // 0: wpd.log.v1.HelloResponse.other_zones:type_name -> wpd.log.v1.HelloResponse.OtherZonesEntry
+	53, // 0: wpd.log.v1.HelloResponse.other_zones:type_name -> wpd.log.v1.HelloResponse.OtherZonesEntry
 	0,  // 1: wpd.log.v1.LogConfig.durability:type_name -> wpd.log.v1.Durability
 	5,  // 2: wpd.log.v1.LogConfig.compaction:type_name -> wpd.log.v1.Compaction
 	4,  // 3: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
 	8,  // 4: wpd.log.v1.Log.extents:type_name -> wpd.log.v1.Extent
 	7,  // 5: wpd.log.v1.Log.holds:type_name -> wpd.log.v1.Hold
-	11, // 6: wpd.log.v1.Log.fork:type_name -> wpd.log.v1.Fork
+	12, // 6: wpd.log.v1.Log.fork:type_name -> wpd.log.v1.Fork
 	6,  // 7: wpd.log.v1.Log.cleaning:type_name -> wpd.log.v1.Cleaning
-	10, // 8: wpd.log.v1.Log.snapshots:type_name -> wpd.log.v1.Snapshot
-	4,  // 9: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	9,  // 10: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
-	9,  // 11: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
-	9,  // 12: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
-	4,  // 13: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	9,  // 14: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
-	26, // 15: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
-	35, // 16: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
-	35, // 17: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
-	43, // 18: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
-	46, // 19: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
-	45, // 20: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
-	53, // 21: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
-	0,  // 22: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
-	1,  // 23: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
-	26, // 24: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
-	49, // 25: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
-	50, // 26: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
-	53, // 27: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
-	51, // 28: wpd.log.v1.ReadChunk.cleaned:type_name -> wpd.log.v1.CleanedPart
-	2,  // 29: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
-	12, // 30: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
-	14, // 31: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
-	16, // 32: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
-	18, // 33: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
-	20, // 34: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
-	22, // 35: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
-	24, // 36: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
-	27, // 37: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
-	29, // 38: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
-	31, // 39: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
-	33, // 40: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
-	36, // 41: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
-	38, // 42: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
-	40, // 43: wpd.log.v1.LogService.DeleteProducer:input_type -> wpd.log.v1.DeleteProducerRequest
-	42, // 44: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
-	47, // 45: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
-	3,  // 46: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
-	13, // 47: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
-	15, // 48: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
-	17, // 49: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
-	19, // 50: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
-	21, // 51: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
-	23, // 52: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
-	25, // 53: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
-	28, // 54: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
-	30, // 55: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
-	32, // 56: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
-	34, // 57: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
-	37, // 58: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
-	39, // 59: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
-	41, // 60: wpd.log.v1.LogService.DeleteProducer:output_type -> wpd.log.v1.DeleteProducerResponse
-	44, // 61: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
-	48, // 62: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
-	46, // [46:63] is the sub-list for method output_type
-	29, // [29:46] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	11, // 8: wpd.log.v1.Log.snapshots:type_name -> wpd.log.v1.Snapshot
+	10, // 9: wpd.log.v1.Log.accepted_losses:type_name -> wpd.log.v1.AcceptedLoss
+	4,  // 10: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	9,  // 11: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
+	9,  // 12: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
+	9,  // 13: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
+	4,  // 14: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	9,  // 15: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
+	27, // 16: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
+	36, // 17: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
+	36, // 18: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
+	44, // 19: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
+	47, // 20: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
+	46, // 21: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
+	54, // 22: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
+	0,  // 23: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
+	1,  // 24: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
+	27, // 25: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
+	50, // 26: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
+	51, // 27: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
+	54, // 28: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
+	52, // 29: wpd.log.v1.ReadChunk.cleaned:type_name -> wpd.log.v1.CleanedPart
+	2,  // 30: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
+	13, // 31: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
+	15, // 32: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
+	17, // 33: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
+	19, // 34: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
+	21, // 35: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
+	23, // 36: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
+	25, // 37: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
+	28, // 38: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
+	30, // 39: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
+	32, // 40: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
+	34, // 41: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
+	37, // 42: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
+	39, // 43: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
+	41, // 44: wpd.log.v1.LogService.DeleteProducer:input_type -> wpd.log.v1.DeleteProducerRequest
+	43, // 45: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
+	48, // 46: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
+	3,  // 47: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
+	14, // 48: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
+	16, // 49: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
+	18, // 50: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
+	20, // 51: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
+	22, // 52: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
+	24, // 53: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
+	26, // 54: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
+	29, // 55: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
+	31, // 56: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
+	33, // 57: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
+	35, // 58: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
+	38, // 59: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
+	40, // 60: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
+	42, // 61: wpd.log.v1.LogService.DeleteProducer:output_type -> wpd.log.v1.DeleteProducerResponse
+	45, // 62: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
+	49, // 63: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
+	47, // [47:64] is the sub-list for method output_type
+	30, // [30:47] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_log_proto_init() }
@@ -4401,11 +4469,11 @@ func file_wpd_log_v1_log_proto_init() {
 	}
 	file_wpd_log_v1_error_proto_init()
 	file_wpd_log_v1_log_proto_msgTypes[2].OneofWrappers = []any{}
-	file_wpd_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{
+	file_wpd_log_v1_log_proto_msgTypes[13].OneofWrappers = []any{
 		(*GetLogRequest_Name)(nil),
 		(*GetLogRequest_Id)(nil),
 	}
-	file_wpd_log_v1_log_proto_msgTypes[46].OneofWrappers = []any{
+	file_wpd_log_v1_log_proto_msgTypes[47].OneofWrappers = []any{
 		(*ReadResponse_Start)(nil),
 		(*ReadResponse_Chunk)(nil),
 		(*ReadResponse_Data)(nil),
@@ -4417,7 +4485,7 @@ func file_wpd_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_log_proto_rawDesc), len(file_wpd_log_v1_log_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   51,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
