@@ -22,7 +22,7 @@ func (n *Node) Verify(ctx context.Context, progress func(objects, bytes uint64))
 	}
 	defer done()
 	start := time.Now()
-	r, err := offline.Verify(ctx, n.store.Background(), offline.VerifyOptions{Options: offline.Options{
+	r, err := offline.Verify(ctx, n.store.Background(), offline.VerifyOptions{URL: n.store.URL(), Options: offline.Options{
 		Metadata: n.member.View,
 		Keys:     keystore.ForPass(n.keyStore.stored()),
 		Progress: func(p offline.Progress) { progress(p.Objects, p.Bytes) },

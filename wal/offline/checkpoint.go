@@ -51,6 +51,7 @@ func (b *Bucket) loadMetadata(ctx context.Context) error {
 		b.opts.Metadata(func(s *fsm.State) {
 			if checkpoint.Of(s).Compare(b.meta.id) >= 0 {
 				b.meta = metadataOf(s)
+				b.meta.view = b.opts.Metadata
 			}
 		})
 	}

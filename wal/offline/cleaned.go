@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
@@ -79,13 +80,12 @@ func (r *reading) cleaned(o ReadOptions) error {
 // base checks a log's blocks against their directory, and says which of the log's own LSNs a
 // damaged base has lost. The check of the chains has reported the damage itself.
 func (v *verifier) base(ctx context.Context, l *Log) error {
-	for i := range v.r.Problems {
-		if p := &v.r.Problems[i]; p.Log == l.Base.Log {
-			p.Log, p.Name = l.ID, l.Name
-			p.From, p.To = 0, 0
-			p.Detail += "; it belongs to the log's cleaned part"
+	v.r.giveToCleaned(func(base fragment.LogID) (fragment.LogID, string) {
+		if base != l.Base.Log {
+			return 0, ""
 		}
-	}
+		return l.ID, l.Name
+	})
 	lost, entries, err := v.baseOf(l).Check(ctx, l.ID)
 	if len(lost) > 0 || errors.Is(err, fragment.ErrCorrupt) {
 		err = cmp.Or(v.checkFresh(ctx), err)
@@ -97,17 +97,38 @@ func (v *verifier) base(ctx context.Context, l *Log) error {
 		v.r.note(Problem{Kind: NoteOpen, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, Detail: "its base was collected or moved meanwhile, and was not compared with its directory"})
 		return nil
 	case errors.Is(err, fragment.ErrCorrupt):
-		v.r.problem(Problem{Kind: KindMismatch, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, Detail: err.Error()})
+		v.problem(Problem{Kind: KindMismatch, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, Detail: err.Error()})
 		return nil
 	}
-	v.r.Lost += entries
-	for _, x := range lost {
-		if x.To > l.First {
-			v.r.problem(Problem{
-				Kind: kindOf(x.Err), Object: x.Object, Log: l.ID, Name: l.Name, From: max(x.From, l.First), To: x.To,
-				Detail: "the entries that compaction by key had kept of these LSNs are lost",
-			})
+	v.counting(entries, func() {
+		for _, x := range lost {
+			if x.To > l.First {
+				v.lostToCleaned(l, Problem{
+					Kind: kindOf(x.Err), Object: x.Object, Log: l.ID, Name: l.Name, From: max(x.From, l.First), To: x.To,
+					Detail: "the entries that compaction by key had kept of these LSNs are lost",
+				})
+			}
 		}
-	}
+	})
 	return err
+}
+
+// lostToCleaned reports LSNs of a log that are lost with pieces of its base. An operator accepts the loss of the
+// pieces, so these are accepted if all of those are.
+func (v *verifier) lostToCleaned(l *Log, p Problem) {
+	p = p.classified()
+	piecesAccepted := false
+	v.meta.inState(func(s *fsm.State) {
+		stored, ok := s.Log(l.Base.Log)
+		piecesAccepted = ok && len(fsm.AcceptedLosses(s, stored)) > 0
+	})
+	switch {
+	case v.opts.Chain != 0 && p.Chain != v.opts.Chain:
+	case v.unaccepted[l.Base.Log]:
+		v.r.problem(p)
+	case piecesAccepted:
+		v.r.accepted(p)
+	default:
+		v.problem(p)
+	}
 }

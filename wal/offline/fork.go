@@ -119,6 +119,7 @@ func (v *verifier) sharedEnds(l *Log) {
 		if p.endsShort() {
 			v.lost(Problem{
 				Kind: KindMissing, Object: fragment.ChainPrefix(p.chain.epoch), Log: l.ID, Name: l.Name, From: max(p.next, l.uncleaned()), To: p.end,
+				Attachment: p.attachment, Repair: RepairAccept,
 				Detail: fmt.Sprintf("does not hold these entries, which the log shares with log %d", p.log),
 			})
 		}
@@ -126,12 +127,12 @@ func (v *verifier) sharedEnds(l *Log) {
 }
 
 // lostToForks reports a loss for each fork that needs some of the entries [from, p.To).
-func (cc *chainCheck) lostToForks(st *position, from fragment.LSN, p Problem) {
+func (cc *chainCheck) lostToForks(st *position, from fragment.LSN, p Problem, at []*loss) {
 	for _, u := range cc.meta.forks[st.attachment] {
 		if u.Count(from, p.To) > 0 {
 			own := p
 			own.Log, own.Name, own.From, own.To = u.Log.ID, u.Log.Name, max(from, u.From), min(p.To, u.To)
-			cc.verifier.lost(own)
+			cc.verifier.lost(own, at...)
 		}
 	}
 }

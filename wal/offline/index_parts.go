@@ -31,9 +31,10 @@ func (k *partChecks) check(ctx context.Context, root *indexstore.Root) (found []
 			return nil, err
 		}
 		k.done[part.ID] = true
-		detail := "; it is one of two copies of an index part, whose keys end in -a and -b: copy the other one to this key"
-		if len(problems) == 2 {
-			detail = "; both copies of this index part are lost: restore one from a backup, unless wpd gc run can still rebuild it; if its logs are unavailable, wpd cluster recover goes on without it"
+		detail := "; both copies of this index part are lost"
+		if len(problems) == 1 && problems[0].Kind != KindNewer {
+			detail = "; it is one of two copies of an index part, whose keys end in -a and -b: copy the other one to this key"
+			problems[0].fromTwin(part.ID.Keys(root.Epoch))
 		}
 		for _, p := range problems {
 			p.Detail += detail

@@ -25,13 +25,14 @@ type metadata struct {
 	highestLog        fragment.LogID
 	highestAttachment fragment.Attachment
 	collection        fsm.Collection
+	view              func(func(*fsm.State)) // see inState
 
 	trashed         []*fsm.Log
 	trashedBases    map[fragment.LogID]*fsm.Log // the user of each base that only the trash needs
 	trashedWithKeys []*fsm.Log
 }
 
-// metadataOf copies what it needs, so s may change afterwards.
+// metadataOf copies what it needs, so s may change afterwards. The caller must then replace view.
 func metadataOf(s *fsm.State) metadata {
 	m := metadata{
 		id: checkpoint.Of(s), highestLog: s.HighestLog(), highestAttachment: s.HighestAttachment(), collection: s.Collection(),
@@ -57,6 +58,7 @@ func metadataOf(s *fsm.State) metadata {
 		}
 	}
 	m.noteTrash(s)
+	m.view = func(f func(*fsm.State)) { f(s) }
 	return m
 }
 

@@ -166,6 +166,7 @@ func (c *partCheck) lost(st *position, from, to fragment.LSN, at []*loss) {
 		}
 	}
 	p.Log, p.From, p.To = st.log, from, to
+	p.Chain, p.Attachment = c.Chain.Epoch, st.attachment
 	c.report(p)
 }
 

@@ -74,6 +74,9 @@ func (p CompactedPart) checkCopies(ctx context.Context, store segment.Store) (x 
 	if len(found) == 2 {
 		detail = fmt.Sprintf("; both copies of the index of objects [%d, %d) are lost: no entry of these can be read", p.Cut.From, p.Cut.To)
 	}
+	if len(found) == 1 && found[0].Kind != KindNewer {
+		found[0].fromTwin(fragment.CompactedIndexKeys(p.Chain.Epoch, id.Job))
+	}
 	for i := range found {
 		found[i].Detail += detail
 	}
@@ -118,7 +121,7 @@ func (p CompactedPart) Check(ctx context.Context, store segment.Store, x *fragme
 			case from == 0:
 				found = append(found, Problem{
 					Kind: KindGap, Object: fragment.ChainKey(p.Chain.Epoch, r.N), Log: l.Log, From: r.First, To: r.End(),
-					Detail: "was lost before it was compacted",
+					Chain: p.Chain.Epoch, Attachment: l.Attachment, Detail: "was lost before it was compacted",
 				})
 			}
 		}
@@ -159,12 +162,15 @@ func (p CompactedPart) checkObject(ctx context.Context, store segment.Store, id 
 		_, err := fragment.ReadRow(r.stay.Log, r.stay.Attachment, p.Chain.Epoch, *r.Row, b[start:min(start+int(r.Length), len(b))])
 		switch n := len(found); {
 		case err == nil:
-		case n > 0 && found[n-1].Log == r.stay.Log && found[n-1].To == r.First:
+		case n > 0 && found[n-1].Attachment == r.stay.Attachment && found[n-1].To == r.First:
 			found[n-1].To = r.End()
-		case damage == nil:
-			found = append(found, Problem{Kind: KindMismatch, Object: key, Log: r.stay.Log, From: r.First, To: r.End(), Detail: "does not hold what its index says: " + reason(err)})
 		default:
-			found = append(found, Problem{Kind: kindOf(damage), Object: key, Log: r.stay.Log, From: r.First, To: r.End(), Detail: reason(damage)})
+			lost := Problem{Object: key, Log: r.stay.Log, From: r.First, To: r.End(), Chain: p.Chain.Epoch, Attachment: r.stay.Attachment}
+			lost.Kind, lost.Detail = KindMismatch, "does not hold what its index says: "+reason(err)
+			if damage != nil {
+				lost.Kind, lost.Detail = kindOf(damage), reason(damage)
+			}
+			found = append(found, lost)
 		}
 	}
 	if found == nil {

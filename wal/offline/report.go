@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -39,6 +40,7 @@ const (
 	NoteOpen      Kind = "open"      // a chain that is not sealed: in use, or its writer died
 	NoteEncrypted Kind = "encrypted" // batches whose entries were not checked, for lack of their key
 	NoteErased    Kind = "erased"    // a log whose key was destroyed on purpose
+	NoteAccepted  Kind = "accepted"  // a loss that an operator has accepted
 )
 
 // Problem is one thing that Verify found: what, where, and which entries.
@@ -51,6 +53,16 @@ type Problem struct {
 	From    fragment.LSN   `json:"from,omitempty"`    // the entries [From, To) of the log; 0: none
 	To      fragment.LSN   `json:"to,omitempty"`
 	Detail  string         `json:"detail"`
+
+	Chain fragment.Epoch `json:"chain,omitempty"` // 0: of no chain
+	// Attachment is the one under which the chain stores the lost entries. It is 0 if the problem loses none.
+	Attachment fragment.Attachment `json:"attachment,omitempty"`
+	// [PiecesFrom, PiecesTo) is what the chain stores in place of [From, To) if the loss is in a log's cleaned part.
+	PiecesFrom fragment.LSN `json:"pieces_from,omitempty"`
+	PiecesTo   fragment.LSN `json:"pieces_to,omitempty"`
+
+	Repair   Repair   `json:"repair,omitempty"`
+	CopyFrom Location `json:"copy_from,omitzero"` // an intact object that can take the place of Object
 }
 
 func (p Problem) String() string {
@@ -70,6 +82,9 @@ func (p Problem) String() string {
 // Report is what Verify found.
 type Report struct {
 	Cluster string `json:"cluster"`
+	Bucket  string `json:"bucket,omitempty"` // VerifyOptions.URL
+	// Live says that the bucket was checked against the metadata of a running node.
+	Live bool `json:"live,omitempty"`
 	// Checkpoint is the key of the newest checkpoint that could be read; "" if there is none.
 	Checkpoint string `json:"checkpoint,omitempty"`
 	Objects    uint64 `json:"objects"`
@@ -91,8 +106,20 @@ type Report struct {
 	NotesTotal    uint64    `json:"notes_total"`
 	NewerTotal    uint64    `json:"newer_total"` // of the problems, those of KindNewer
 	KeysTotal     uint64    `json:"keys_total"`  // and those of KindKey
+	// AcceptedTotal counts the notes of NoteAccepted, and AcceptedLost their entries, which are not in Lost.
+	AcceptedTotal uint64 `json:"accepted_total"`
+	AcceptedLost  uint64 `json:"accepted_lost"`
 
-	keep int
+	// Next is nil if there is no problem.
+	Next *Step `json:"next,omitempty"`
+	// Backups and the cluster's FeatureLevel are set if a cluster's own bucket is damaged, because Next depends on them.
+	Backups      []Backup `json:"backups,omitempty"`
+	FeatureLevel uint64   `json:"feature_level,omitempty"`
+
+	keep        int
+	unlisted    []Problem // beyond keep, the first problem of each repair
+	lostObjects []fsm.LostObjects
+	lostEntries []fsm.LostEntries
 }
 
 // OK says that nothing is wrong, and that all of it could be checked.
@@ -116,7 +143,11 @@ func (r *Report) JSON(took time.Duration) ([]byte, error) {
 // checked, or without its key.
 func (r *Report) Damaged() bool { return r.ProblemsTotal > r.NewerTotal+r.KeysTotal }
 
+// findings counts the problems, whether accepted or not.
+func (r *Report) findings() uint64 { return r.ProblemsTotal + r.AcceptedTotal }
+
 func (r *Report) problem(p Problem) {
+	p = p.classified()
 	if p.Objects == 1 {
 		p.Objects = 0
 	}
@@ -129,7 +160,30 @@ func (r *Report) problem(p Problem) {
 	}
 	if len(r.Problems) < r.keep {
 		r.Problems = append(r.Problems, p)
+	} else if !hasRepair(r.unlisted, p.Repair) {
+		r.unlisted = append(r.unlisted, p)
 	}
+}
+
+func hasRepair(problems []Problem, repair Repair) bool {
+	return slices.ContainsFunc(problems, func(p Problem) bool { return p.Repair == repair })
+}
+
+// listEachRepair makes room in a full list for the repairs that it lacks, so that the next step does not depend on
+// the length of the list. They take the place of the last losses that could only be accepted.
+func (r *Report) listEachRepair() {
+	for _, p := range r.unlisted {
+		if p.Repair == RepairAccept || hasRepair(r.Problems, p.Repair) {
+			continue
+		}
+		for i, listed := range slices.Backward(r.Problems) {
+			if p.Repair != "" && (listed.Repair == RepairAccept || listed.Repair == "") {
+				r.Problems[i] = p
+				break
+			}
+		}
+	}
+	r.unlisted = nil
 }
 
 func (r *Report) note(p Problem) {

@@ -28,12 +28,10 @@ func (m *metadata) noteTrash(s *fsm.State) {
 
 // nameTrashedBases gives the problems of a base that only the trash needs to the log that has it.
 func (v *verifier) nameTrashedBases() {
-	for i := range v.r.Problems {
-		p := &v.r.Problems[i]
-		if l := v.meta.trashedBases[p.Log]; l != nil {
-			p.Log, p.Name = l.ID, l.Name
-			p.From, p.To = 0, 0
-			p.Detail += "; it belongs to the log's cleaned part"
+	v.r.giveToCleaned(func(base fragment.LogID) (fragment.LogID, string) {
+		if l := v.meta.trashedBases[base]; l != nil {
+			return l.ID, l.Name
 		}
-	}
+		return 0, ""
+	})
 }

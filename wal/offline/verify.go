@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -23,6 +22,10 @@ type VerifyOptions struct {
 	// Keep bounds the problems, and the notes, that the report holds; the
 	// others are counted only. Default 1,000.
 	Keep int
+	// Chain limits the check to the objects of one chain; 0 means the whole bucket.
+	Chain fragment.Epoch
+	// URL is what the report calls the bucket. It must have no secrets.
+	URL string
 }
 
 // Verify reads a whole bucket and checks that it is consistent:
@@ -36,7 +39,7 @@ type VerifyOptions struct {
 // that the other runs need. With Options.At it verifies only the run that is chosen.
 //
 // Garbage is not read. Verify may run while nodes write, compact and collect. Problems of the bucket are in the report;
-// an error is the store's or the key store's.
+// an error is the store's or the key store's. A loss that an operator has accepted is a note.
 func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report, error) {
 	if o.Keep <= 0 {
 		o.Keep = 1000
@@ -52,7 +55,8 @@ func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report,
 	}
 	v := &verifier{
 		Bucket: b, opts: o, logs: make(map[fragment.LogID]*logCheck), lacking: make(map[fragment.KeyID]error),
-		r: &Report{Chains: uint64(len(b.chains)), Logs: uint64(len(b.logs)), keep: o.Keep, Problems: []Problem{}, Notes: []Problem{}},
+		unaccepted: make(map[fragment.LogID]bool),
+		r:          &Report{Bucket: o.URL, Chains: uint64(len(b.chains)), Logs: uint64(len(b.logs)), keep: o.Keep, Problems: []Problem{}, Notes: []Problem{}},
 	}
 	if undescribed != nil {
 		v.r.problem(Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: undescribed.Error() + "; no chain was checked"})
@@ -61,7 +65,9 @@ func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report,
 	if err := v.run(ctx); err != nil {
 		return nil, fmt.Errorf("verify: %w", err)
 	}
+	v.r.listEachRepair()
 	v.r.sort()
+	v.advise()
 	return v.r, nil
 }
 
@@ -78,6 +84,7 @@ type verifier struct {
 
 	lastIncarnation string // the key of its object; empty if there was no recovery
 	hasBackupKeys   bool
+	unaccepted      map[fragment.LogID]bool // the logs that have a problem
 
 	unchecked    int // encrypted batches whose entries were not checked
 	whyUnchecked error
@@ -89,16 +96,15 @@ func (v *verifier) run(ctx context.Context) error {
 		v.r.Cluster = v.cluster.String()
 	}
 	v.r.Checkpoint = v.checkpoint.Key
-	for _, c := range v.chains {
+	chains := v.chains
+	if v.opts.Chain != 0 {
+		chains = slices.DeleteFunc(slices.Clone(chains), func(c *chain) bool { return c.epoch != v.opts.Chain })
+		v.r.Chains = uint64(len(chains))
+	}
+	for _, c := range chains {
 		v.progress.Of += c.listed.Len() + uint64(len(c.indexes))
 	}
-	if err := v.own(ctx); err != nil {
-		return err
-	}
-	if err := v.checkpoints(ctx); err != nil {
-		return err
-	}
-	if err := v.records(ctx); err != nil {
+	if err := v.inWholeBucket(ctx, v.own, v.checkpoints, v.records); err != nil {
 		return err
 	}
 	for _, l := range v.Bucket.logs {
@@ -109,11 +115,11 @@ func (v *verifier) run(ctx context.Context) error {
 		v.bounds(l)
 		v.sharedEnds(l)
 	}
-	if err := v.allChains(ctx); err != nil {
+	if err := v.checkChains(ctx, chains); err != nil {
 		return err
 	}
 	for _, l := range v.Bucket.logs {
-		if l.Base == nil {
+		if l.Base == nil || !v.inScope(l.Base.Log) {
 			continue
 		}
 		if err := v.base(ctx, l); err != nil {
@@ -121,13 +127,7 @@ func (v *verifier) run(ctx context.Context) error {
 		}
 	}
 	v.nameTrashedBases()
-	for _, key := range v.strays {
-		v.foreign(key)
-	}
-	if err := v.keys(ctx); err != nil {
-		return err
-	}
-	if err := v.olderRuns(ctx); err != nil {
+	if err := v.inWholeBucket(ctx, v.noteStrays, v.keys, v.olderRuns); err != nil {
 		return err
 	}
 	if v.unchecked > 0 {
@@ -138,9 +138,38 @@ func (v *verifier) run(ctx context.Context) error {
 	return nil
 }
 
-func (v *verifier) allChains(ctx context.Context) error {
-	defer v.readAhead(ctx, objectKeys(v.chains, true))()
-	for _, c := range v.chains {
+// inWholeBucket runs checks that belong to no chain, unless only one chain is verified.
+func (v *verifier) inWholeBucket(ctx context.Context, checks ...func(context.Context) error) error {
+	if v.opts.Chain != 0 {
+		return nil
+	}
+	for _, check := range checks {
+		if err := check(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// inScope reports whether a log may have entries on the chains that are verified.
+func (v *verifier) inScope(id fragment.LogID) bool {
+	if v.opts.Chain == 0 {
+		return true
+	}
+	l := v.logByID(id)
+	return l != nil && slices.ContainsFunc(l.Extents, func(x Extent) bool { return x.Chain == v.opts.Chain })
+}
+
+func (v *verifier) noteStrays(context.Context) error {
+	for _, key := range v.strays {
+		v.foreign(key)
+	}
+	return nil
+}
+
+func (v *verifier) checkChains(ctx context.Context, chains []*chain) error {
+	defer v.readAhead(ctx, objectKeys(chains, true))()
+	for _, c := range chains {
 		if err := v.chain(ctx, c); err != nil {
 			return err
 		}
@@ -166,7 +195,7 @@ func (v *verifier) bounds(l *Log) {
 		}
 	}
 	if x := l.Extents[len(l.Extents)-1]; x.To < l.uncleaned() {
-		v.r.problem(Problem{Kind: KindMissing, Object: fragment.ChainPrefix(x.Chain), Log: l.ID, Name: l.Name, Detail: fmt.Sprintf(
+		v.problem(Problem{Kind: KindMissing, Object: fragment.ChainPrefix(x.Chain), Log: l.ID, Name: l.Name, Detail: fmt.Sprintf(
 			"holds the log up to LSN %d, but the metadata know that it reached its trim point, %d: the newest objects are missing", x.To, l.uncleaned())})
 	}
 }
@@ -252,7 +281,7 @@ func (v *verifier) boot(ctx context.Context, key string) error {
 	case fragment.ProbeKey(o.Identity) == key:
 		// A node's test of whether other nodes see its writes. Nothing depends on it.
 	case fragment.BootKey(o.Identity, o.Boot) != key:
-		v.r.problem(Problem{Kind: KindMisplaced, Object: key, Detail: fmt.Sprintf("holds boot %d of %q", o.Boot, o.Identity)})
+		v.problem(Problem{Kind: KindMisplaced, Object: key, Detail: fmt.Sprintf("holds boot %d of %q", o.Boot, o.Identity)})
 	default:
 		v.ofCluster(key, o.Cluster)
 	}
@@ -270,7 +299,7 @@ func (v *verifier) incarnation(ctx context.Context, key string) error {
 	switch {
 	case !ok:
 	case fragment.IncarnationKey(o.Incarnation) != key:
-		v.r.problem(Problem{Kind: KindMisplaced, Object: key, Detail: fmt.Sprintf("holds incarnation %d", o.Incarnation)})
+		v.problem(Problem{Kind: KindMisplaced, Object: key, Detail: fmt.Sprintf("holds incarnation %d", o.Incarnation)})
 	default:
 		v.ofCluster(key, o.Cluster)
 	}
@@ -294,7 +323,7 @@ func (v *verifier) json(ctx context.Context, key string, o any) (ok bool, err er
 // ofCluster checks the cluster that such an object names.
 func (v *verifier) ofCluster(key, cluster string) {
 	if !v.cluster.IsZero() && cluster != v.cluster.String() {
-		v.r.problem(Problem{Kind: KindMisplaced, Object: key, Detail: "is of cluster " + cluster})
+		v.problem(Problem{Kind: KindMisplaced, Object: key, Detail: "is of cluster " + cluster})
 	}
 }
 
@@ -309,7 +338,7 @@ func (v *verifier) written(ctx context.Context, object, node string, boot uint64
 		var o bootObject
 		if _, err := readJSON(ctx, v.store, key, &o); errors.Is(err, fs.ErrNotExist) {
 			v.noBoot[key] = true
-			v.r.problem(Problem{Kind: KindMissing, Object: key, Detail: "is not there, though that boot wrote " + object})
+			v.problem(Problem{Kind: KindMissing, Object: key, Detail: "is not there, though that boot wrote " + object})
 			return nil
 		} else if err != nil {
 			return err
@@ -318,7 +347,7 @@ func (v *verifier) written(ctx context.Context, object, node string, boot uint64
 		v.boots[key] = have
 	}
 	if have != "" && have != nonce.String() {
-		v.r.problem(Problem{Kind: KindMismatch, Object: object, Detail: fmt.Sprintf("has nonce %s, its boot %s has %s", nonce, key, have)})
+		v.problem(Problem{Kind: KindMismatch, Object: object, Detail: fmt.Sprintf("has nonce %s, its boot %s has %s", nonce, key, have)})
 	}
 	return nil
 }
@@ -341,23 +370,7 @@ func (v *verifier) foreign(key string) {
 
 // object reports an unreadable object, without a range of entries.
 func (v *verifier) object(key string, err error) {
-	v.r.problem(Problem{Kind: kindOf(err), Object: key, Detail: reason(err)})
-}
-
-// lost reports a lost range.
-func (v *verifier) lost(p Problem) {
-	switch n := uint64(p.To - p.From); {
-	case p.Kind == KindNewer: // a newer program can read them
-	case fsm.IsBase(p.Name): // these are pieces; base counts the entries in them
-	case n < visibility.LostUnknown:
-		v.r.Lost += n
-	default:
-		p.Detail += "; it is unknown how many of these LSNs had an entry"
-	}
-	v.r.problem(p)
-	if l := v.logs[p.Log]; l != nil {
-		l.skip()
-	}
+	v.problem(Problem{Kind: kindOf(err), Object: key, Detail: reason(err)})
 }
 
 // count counts an object that was read.

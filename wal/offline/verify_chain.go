@@ -151,11 +151,12 @@ func (cc *chainCheck) object(ctx context.Context, x *segment.Scanned) error {
 	}
 	if cc.c.isSeal(x) {
 		if x.Damage != nil {
-			cc.verifier.object(x.Key, x.Damage)
+			cc.problem(Problem{Kind: kindOf(x.Damage), Object: x.Key, Repair: repairOfSeal(x.Damage), Detail: reason(x.Damage)})
 			return nil
 		}
 		if x.Kind != fragment.KindSeal {
-			cc.mismatch(x.Key, fmt.Sprintf("is a %s, but the metadata know the chain's seal to be here", x.Kind))
+			cc.problem(Problem{Kind: KindMismatch, Object: x.Key, Repair: RepairRecover, Detail: fmt.Sprintf(
+				"is a %s, but the metadata know the chain's seal to be here", x.Kind)})
 			return nil
 		}
 		return cc.written(ctx, x.Key, x.Directory.Seal.Node, x.Directory.Seal.Boot, x.Head.Nonce)
@@ -187,6 +188,14 @@ func (cc *chainCheck) object(ctx context.Context, x *segment.Scanned) error {
 	cc.entries(x)
 	cc.indexes.object(x)
 	return nil
+}
+
+// repairOfSeal returns the repair of a seal that cannot be read. Its key does not tell it from a fragment.
+func repairOfSeal(damage error) Repair {
+	if isNewer(damage) {
+		return ""
+	}
+	return RepairRecover
 }
 
 // fragment checks a fragment's header, and what it repeats of its predecessor.
@@ -248,7 +257,7 @@ func (cc *chainCheck) checkStates(x *segment.Scanned) {
 func (cc *chainCheck) stray(x *segment.Scanned, sealed bool) {
 	if x.Damage != nil {
 		if !errors.Is(x.Damage, fs.ErrNotExist) {
-			cc.r.problem(Problem{Kind: kindOf(x.Damage), Object: x.Key, Detail: reason(x.Damage) + "; it is not part of the chain: nothing is lost"})
+			cc.problem(Problem{Kind: kindOf(x.Damage), Object: x.Key, Detail: reason(x.Damage) + "; it is not part of the chain: nothing is lost"})
 		}
 		return
 	}
@@ -271,13 +280,13 @@ func (cc *chainCheck) stray(x *segment.Scanned, sealed bool) {
 // finish makes the checks that are possible only at the end of the chain.
 func (cc *chainCheck) finish(ctx context.Context) error {
 	c := cc.c
-	short := cc.r.ProblemsTotal
+	short := cc.r.findings()
 	if err := cc.indexes.finish(ctx); err != nil {
 		return err
 	}
 	switch known := c.knownDurable(); {
 	case c.gone():
-		cc.r.problem(Problem{Kind: KindMissing, Object: fragment.ChainPrefix(c.epoch), Detail: "the metadata know this chain, but the bucket has none of its objects"})
+		cc.problem(Problem{Kind: KindMissing, Object: fragment.ChainPrefix(c.epoch), Detail: "the metadata know this chain, but the bucket has none of its objects"})
 	case c.sealAt() == 0 && c.end <= known && known > 0:
 		cc.mismatch(cc.at, fmt.Sprintf("the chain ends here, but the metadata know that objects up to %d were durable", known))
 	}
@@ -288,7 +297,7 @@ func (cc *chainCheck) finish(ctx context.Context) error {
 	}
 	for _, l := range cc.g.all {
 		if !l.named {
-			cc.r.problem(l.problem())
+			cc.problem(l.problem())
 		}
 	}
 	next := cc.successor(c)
@@ -298,9 +307,9 @@ func (cc *chainCheck) finish(ctx context.Context) error {
 	case next == nil:
 		cc.r.note(Problem{Kind: NoteOpen, Object: fragment.ChainPrefix(c.epoch), Detail: fmt.Sprintf(
 			"is not sealed: it is in use, or its writer stopped without sealing it; objects so far: %d", c.end)})
-	case cc.tail == nil && cc.r.ProblemsTotal == short:
+	case cc.tail == nil && cc.r.findings() == short:
 		// A node seals the chains of its earlier boots before it opens a new one.
-		cc.r.problem(Problem{Kind: KindMissing, Object: cc.at, Detail: fmt.Sprintf(
+		cc.problem(Problem{Kind: KindMissing, Object: cc.at, Repair: RepairRecover, Detail: fmt.Sprintf(
 			"the seal is missing, though %s continued with chain %d", c.opening.Node, uint64(next.epoch))})
 	}
 	if cc.beyond.Objects > 0 {

@@ -67,7 +67,7 @@ func (cc *chainCheck) compactedIndexes(ctx context.Context, cut fsm.Cut) (*fragm
 		return nil, err
 	}
 	for _, p := range problems {
-		cc.r.problem(p)
+		cc.problem(p)
 	}
 	if x == nil {
 		l := cutLoss(cut, errIndexLost)
@@ -126,7 +126,7 @@ func (cc *chainCheck) keptObject(ctx context.Context, x *segment.Scanned, rows [
 	if !isMissing(x.Damage) {
 		cc.count(x.Size)
 	}
-	damage, before := x.Damage, cc.r.ProblemsTotal
+	damage, before := x.Damage, cc.r.findings()
 	for _, c := range x.Contents {
 		if damage == nil {
 			damage = c.Err
@@ -152,8 +152,8 @@ func (cc *chainCheck) keptObject(ctx context.Context, x *segment.Scanned, rows [
 	if damage == nil {
 		return nil
 	}
-	if cc.r.ProblemsTotal == before {
-		cc.r.problem((&loss{count: 1, key: x.Key, err: damage, settled: true}).problem())
+	if cc.r.findings() == before {
+		cc.problem((&loss{count: 1, key: x.Key, err: damage, settled: true}).problem())
 	}
 	return cc.checkFresh(ctx)
 }

@@ -12,9 +12,10 @@ import (
 
 // badEntries are entries that can't be decoded although their batch is intact.
 type badEntries struct {
-	log      fragment.LogID
-	from, to fragment.LSN
-	err      error
+	log        fragment.LogID
+	attachment fragment.Attachment
+	from, to   fragment.LSN
+	err        error
 }
 
 // entryFindings is what checkEntries found in an object.
@@ -50,7 +51,7 @@ func (b *Bucket) checkEntries(ctx context.Context, x *segment.Scanned) (f entryF
 				n, err = countEntries(plain)
 			}
 			if err != nil {
-				f.bad = append(f.bad, badEntries{c.Log, stored.From() + fragment.LSN(n), stored.To(), err})
+				f.bad = append(f.bad, badEntries{c.Log, c.Attachment, stored.From() + fragment.LSN(n), stored.To(), err})
 			}
 		}
 	}
@@ -82,7 +83,7 @@ func (cc *chainCheck) entries(x *segment.Scanned) {
 		}
 	}
 	for _, e := range f.bad {
-		cc.verifier.lost(Problem{Kind: KindCorrupt, Object: x.Key, Log: e.log, Name: cc.name(e.log),
+		cc.verifier.lost(Problem{Kind: KindCorrupt, Object: x.Key, Log: e.log, Name: cc.name(e.log), Attachment: e.attachment,
 			From: e.from, To: e.to, Detail: fmt.Sprintf("the batch is whole, its entries are not: %v", e.err)})
 	}
 }

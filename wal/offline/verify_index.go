@@ -74,7 +74,7 @@ func (k *indexChecks) begin(ctx context.Context, n uint64) error {
 func (k *indexChecks) parts(ctx context.Context, x storedIndex) error {
 	problems, err := k.cc.partChecks().check(ctx, x.root)
 	for _, p := range problems {
-		k.cc.r.problem(p)
+		k.cc.problem(p)
 	}
 	return err
 }
@@ -251,12 +251,12 @@ func (k *indexChecks) finish(ctx context.Context) error {
 	for _, key := range now {
 		if !ends[key.from] {
 			ends[key.from] = true
-			cc.r.problem(Problem{Kind: KindMissing, Object: fragment.IndexPrefix(c.epoch), Detail: fmt.Sprintf(
+			cc.problem(Problem{Kind: KindMissing, Object: fragment.IndexPrefix(c.epoch), Detail: fmt.Sprintf(
 				"no index ends with object %d, where %s begins", key.from, key.key)})
 		}
 	}
 	if next := cc.successor(c); c.sealed && next != nil && !ends[c.end] {
-		cc.r.problem(Problem{Kind: KindMissing, Object: fragment.IndexPrefix(c.epoch), Detail: fmt.Sprintf(
+		cc.problem(Problem{Kind: KindMissing, Object: fragment.IndexPrefix(c.epoch), Detail: fmt.Sprintf(
 			"no index ends with the seal, object %d, though %s went on with chain %d", c.end, c.opening.Node, uint64(next.epoch))})
 	}
 	return nil

@@ -16,10 +16,10 @@ func (v *verifier) olderRuns(ctx context.Context) error {
 	}
 	runs, err := view.CheckOlderRuns(ctx, backup.RunCheck{Read: v.count, Damaged: func(key string, err error, run BackupRun) {
 		if errs.Has[*backup.MissingRunsError](err) {
-			v.r.problem(Problem{Kind: KindMissing, Object: key, Detail: err.Error()})
+			v.problem(Problem{Kind: KindMissing, Object: key, Detail: err.Error()})
 			return
 		}
-		v.r.problem(Problem{Kind: kindOf(err), Object: key, Detail: fmt.Sprintf("%s; the newest that needs it is %s", reason(err), run)})
+		v.problem(Problem{Kind: kindOf(err), Object: key, Detail: fmt.Sprintf("%s; the newest that needs it is %s", reason(err), run)})
 	}})
 	v.r.Runs = uint64(runs)
 	return err

@@ -22,7 +22,7 @@ func (cc *chainCheck) ordered(st *position, key string, all []fragment.Batch) {
 			continue // deleted, or attached since the logs were looked up
 		}
 		for _, wrong := range l.next(b) {
-			cc.r.problem(Problem{Kind: KindOrder, Object: key, Log: st.log, Name: l.name, From: b.From(), To: b.To(), Detail: wrong})
+			cc.problem(Problem{Kind: KindOrder, Object: key, Log: st.log, Name: l.name, From: b.From(), To: b.To(), Detail: wrong})
 		}
 	}
 }
@@ -30,7 +30,7 @@ func (cc *chainCheck) ordered(st *position, key string, all []fragment.Batch) {
 // lost implements sink. Entries that neither their log nor a fork needs are not lost.
 func (cc *chainCheck) lost(st *position, from, to fragment.LSN, at []*loss) {
 	floor := cc.meta.floor(st.log, st.attachment)
-	p := Problem{Object: cc.at, Log: st.log, Name: cc.name(st.log), From: max(from, floor), To: to}
+	p := Problem{Object: cc.at, Log: st.log, Name: cc.name(st.log), From: max(from, floor), To: to, Chain: cc.c.epoch, Attachment: st.attachment}
 	needed := cc.meta.needed(st.log, st.attachment).Count(from, to) > 0
 	switch {
 	case len(at) > 0 && !needed:
@@ -54,25 +54,26 @@ func (cc *chainCheck) lost(st *position, from, to fragment.LSN, at []*loss) {
 	default:
 		p.Kind, p.Detail = KindHole, "goes on behind these entries, which are nowhere"
 	}
-	cc.lostToForks(st, from, p)
+	cc.lostToForks(st, from, p, at)
 	if p.From >= to {
 		if needed {
 			return
 		}
 		p.From, p.To = 0, 0
+		p.Attachment = 0
 		p.Detail += fmt.Sprintf("; LSNs [%d, %d) are trimmed or deleted, so no entry is lost", from, to)
 	}
-	cc.verifier.lost(p)
+	cc.verifier.lost(p, at...)
 }
 
 // duplicate implements sink.
 func (cc *chainCheck) duplicate(st *position, n uint64, from, to fragment.LSN) {
-	cc.r.problem(Problem{Kind: KindDouble, Object: fragment.ChainKey(cc.c.epoch, n), Log: st.log, Name: cc.name(st.log),
+	cc.problem(Problem{Kind: KindDouble, Object: fragment.ChainKey(cc.c.epoch, n), Log: st.log, Name: cc.name(st.log),
 		From: from, To: to, Detail: "holds entries that are also stored elsewhere"})
 }
 
 func (cc *chainCheck) mismatch(key, detail string) {
-	cc.r.problem(Problem{Kind: KindMismatch, Object: key, Detail: detail})
+	cc.problem(Problem{Kind: KindMismatch, Object: key, Detail: detail})
 }
 
 func sorted(stays map[fragment.Attachment]*position) []fragment.Attachment {

@@ -115,7 +115,7 @@ func verifyBucket(cmd *cobra.Command, url string, keep int, say *output.Progress
 	if err != nil {
 		return nil, err
 	}
-	return offline.Verify(ctx, run, offline.VerifyOptions{Keep: keep, Options: offline.Options{Keys: keys, Progress: func(p offline.Progress) {
+	return offline.Verify(ctx, run, offline.VerifyOptions{Keep: keep, URL: store.URL(), Options: offline.Options{Keys: keys, Progress: func(p offline.Progress) {
 		say.Say("verifying: %s of %s objects, %s", output.Count(p.Objects), output.Count(p.Of), output.Size(int64(p.Bytes)))
 	}}})
 }
