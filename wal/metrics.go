@@ -44,7 +44,7 @@ func newMetrics() *metrics {
 
 // register exports the metrics of s. Unregister removes them.
 func (m *metrics) register(r prometheus.Registerer, s *Service) error {
-	m.CounterFunc("lost_ranges_total", "Ranges of acknowledged entries that readers were told are lost or damaged. Any rise is an alarm: wpd verify lists the ranges.", s.reads.Losses.Load)
+	m.CounterFunc("lost_ranges_total", "Ranges of acknowledged entries that readers were told are lost or damaged, other than accepted losses. Any rise is an alarm: wpd verify lists the ranges.", s.reads.Losses.Load)
 	m.CounterFunc("appended_batches_total", "Batches acknowledged, each once. A fall of the rate means less load, or a store that hangs.", m.batches.Load)
 	m.CounterFunc("appended_entries_total", "Entries of acknowledged batches.", m.entries.Load)
 	m.CounterFunc("appended_bytes_total", "Bytes of acknowledged batches, as they are stored.", m.bytes.Load)

@@ -113,6 +113,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.tasks.Go(s.watchFallback)
 	if cfg.ScrubBytesPerSec > 0 {
 		s.tasks.Go(cfg.Jobs.Add(s.tasks.Context(), s.scrub.Job()))
+		s.tasks.Go(cfg.Jobs.Add(s.tasks.Context(), s.scrub.RecheckJob()))
 	}
 	return s, nil
 }

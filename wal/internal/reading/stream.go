@@ -360,6 +360,24 @@ func (st *stream) lost(damage []segment.Damage) error {
 func (st *stream) lose(to fragment.LSN, object string, err error) error {
 	from := st.next
 	st.next = to
-	st.s.Losses.Add(1)
+	if !st.lossAccepted(from, to) {
+		st.s.Losses.Add(1)
+	}
 	return &api.DataLossError{Log: st.l.id, From: from, To: to, Object: object, Err: err}
+}
+
+// lossAccepted reports whether an operator has accepted the loss of [from, to), which then raises no alert.
+func (st *stream) lossAccepted(from, to fragment.LSN) bool {
+	st.s.meta.View(func(s *fsm.State) {
+		l, ok := s.Log(st.l.id)
+		if !ok {
+			return
+		}
+		for _, x := range fsm.AcceptedLosses(s, l) {
+			if x.From <= from && from < x.To {
+				from = x.To
+			}
+		}
+	})
+	return from >= to
 }

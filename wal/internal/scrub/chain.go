@@ -101,7 +101,7 @@ func (v *visit) strays(ctx context.Context) error {
 		return err
 	}
 	for _, key := range keys {
-		v.x.found(offline.Foreign(key, "no object of a chain has such a key"))
+		v.x.found(nil, offline.Foreign(key, "no object of a chain has such a key"))
 	}
 	v.listed = true
 	return nil
@@ -116,7 +116,7 @@ func (v *visit) check(ctx context.Context, c *fsm.Chain, t stretch) (err error) 
 		named := func(c *fsm.Chain) bool { return names(c, *t.index) }
 		index, problem, err := offline.CheckIndex(ctx, x.store, chain, *t.index, v.stillNeeded(named))
 		if problem != nil {
-			err = v.report(ctx, named, *problem)
+			err = v.report(ctx, named, x.recheckIndex(chain, *t.index), *problem)
 		}
 		if err != nil {
 			return err
@@ -132,7 +132,7 @@ func (v *visit) check(ctx context.Context, c *fsm.Chain, t stretch) (err error) 
 		return err
 	}
 	problems, next, err := p.Check(ctx, x.store)
-	if unsure := v.report(ctx, t.uncompacted, problems...); unsure != nil {
+	if unsure := v.report(ctx, t.uncompacted, x.recheckObjects(chain, c.Seal.At), problems...); unsure != nil {
 		return errors.Join(unsure, err)
 	}
 	x.progress.looked(next - v.at)

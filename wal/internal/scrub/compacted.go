@@ -19,7 +19,7 @@ func (v *visit) checkCompacted(ctx context.Context, c *fsm.Chain, cut segment.Cu
 	if v.seen != cut.Index {
 		index, problems, err := p.CheckIndex(ctx, v.x.store)
 		if err == nil {
-			err = v.report(ctx, named, problems...)
+			err = v.report(ctx, named, v.x.recheckCompactedIndex(p.Chain, cut), problems...)
 		}
 		if err != nil {
 			return err
@@ -30,7 +30,7 @@ func (v *visit) checkCompacted(ctx context.Context, c *fsm.Chain, cut segment.Cu
 		rest := *v.after
 		rest.Objects = v.unchecked()
 		problems, next, err := p.Check(ctx, v.x.store, &rest, 0)
-		if unsure := v.report(ctx, named, problems...); unsure != nil {
+		if unsure := v.report(ctx, named, v.x.recheckObjects(p.Chain, 0), problems...); unsure != nil {
 			return errors.Join(unsure, err)
 		}
 		v.markChecked(rest.Objects[:next])

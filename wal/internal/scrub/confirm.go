@@ -48,14 +48,17 @@ func (v *visit) unlessReplaced(still func(*fsm.Chain) bool) func(ctx context.Con
 }
 
 // report records problems, if what they are about is still needed after the last read.
-func (v *visit) report(ctx context.Context, still func(*fsm.Chain) bool, problems ...offline.Problem) error {
+func (v *visit) report(ctx context.Context, still func(*fsm.Chain) bool, again recheck, problems ...offline.Problem) error {
 	if len(problems) == 0 {
 		return nil
 	}
 	if _, err := v.unlessReplaced(still)(ctx); err != nil {
 		return err
 	}
-	v.x.found(problems...)
+	for _, p := range problems {
+		p.Chain = v.epoch
+		v.x.found(again, p)
+	}
 	return nil
 }
 

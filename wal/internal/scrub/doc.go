@@ -13,6 +13,8 @@
 // retired chains. The collector may delete what the scrub is reading, so the scrub confirms the metadata and passes the
 // staleness check before it reports damage.
 //
+// A problem ends before the next pass if an operator accepts the loss, or if a recheck finds the object put back.
+//
 // The scrub keeps nothing on disk. A pass begins at a position derived from the
 // boot number and wraps around. So a node that never runs long enough for a whole
 // pass still covers everything over several boots.

@@ -111,9 +111,11 @@ func TestPassSkipsWhatStaysUnreadable(t *testing.T) {
 				require.Equal(t, missing, problems(status))
 				require.Subset(t, x.store.read(""), []string{key(1), key(3), key(9), key(13)})
 
+				unanswered := w.Faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: key(6), Before: blobtest.ErrFault})
 				restore()
-				require.Equal(t, missing, problems(x.nextPass()), "only a whole pass ends a problem")
+				require.Equal(t, missing, problems(x.nextPass()), "a problem stays while its object cannot be read")
 				rule.Remove()
+				unanswered.Remove()
 				requireHealthy(t, x.nextPass())
 			})
 		})

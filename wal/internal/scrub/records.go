@@ -12,7 +12,9 @@ import (
 
 // checkRecords reads what the next start of a stateless node would read. It is not paced, because
 // collection would overtake a slow replay.
-func (x *Scrubber) checkRecords(ctx context.Context) error {
+func (x *Scrubber) checkRecords(ctx context.Context) error { return x.checkOne(ctx, x.recordsProblem) }
+
+func (x *Scrubber) recordsProblem(ctx context.Context) (*offline.Problem, error) {
 	var applied checkpoint.ID
 	x.cfg.Meta.View(func(m *fsm.State) { applied = checkpoint.Of(m) })
 	stored, err := metalog.Load(ctx, x.cfg.Store)
@@ -20,13 +22,12 @@ func (x *Scrubber) checkRecords(ctx context.Context) error {
 		err = metalog.CheckReaches(stored, applied)
 	}
 	if !errs.Damaged(err) {
-		return err
+		return nil, err
 	}
 	p := offline.Problem{Kind: offline.KindCorrupt, Object: metalog.Prefix, Detail: err.Error()}
 	if damage := metalog.DamagedRecord(err); damage != nil {
 		p.Object, p.Detail = damage.Object, damage.Reason
 	}
 	p.Detail += "; the next start needs it, so run wpd gc run now, which writes a checkpoint in its place"
-	x.found(p)
-	return nil
+	return &p, nil
 }

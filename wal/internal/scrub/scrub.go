@@ -61,7 +61,7 @@ type Config struct {
 	Written func(fragment.Epoch) uint64
 }
 
-// Scrubber scrubs one node's share of the bucket. Job does the work; the other
+// Scrubber scrubs one node's share of the bucket. Job and RecheckJob do the work; the other
 // exported methods may be called at any time.
 type Scrubber struct {
 	cfg      Config
@@ -164,14 +164,23 @@ func (x *Scrubber) retryStep(ctx context.Context, what string, step func(ctx con
 	}
 }
 
+// checkOne runs a check that finds at most one problem, and is its own recheck.
+func (x *Scrubber) checkOne(ctx context.Context, check func(context.Context) (*offline.Problem, error)) error {
+	p, err := check(ctx)
+	if p != nil {
+		x.found(recheckWith(check), *p)
+	}
+	return err
+}
+
+func (x *Scrubber) clusterProblem(ctx context.Context) (*offline.Problem, error) {
+	return offline.CheckCluster(ctx, x.store, x.cfg.Cluster)
+}
+
 // checkLayout checks cluster.json, and looks for foreign keys under wpd's prefixes.
 func (x *Scrubber) checkLayout(ctx context.Context) error {
-	p, err := offline.CheckCluster(ctx, x.store, x.cfg.Cluster)
-	if err != nil {
+	if err := x.checkOne(ctx, x.clusterProblem); err != nil {
 		return err
-	}
-	if p != nil {
-		x.found(*p)
 	}
 	epochs, strays, err := offline.Epochs(ctx, x.store)
 	if err != nil {
@@ -181,11 +190,11 @@ func (x *Scrubber) checkLayout(ctx context.Context) error {
 		return err
 	}
 	for _, key := range strays {
-		x.found(offline.Foreign(key, "no object of wpd's has such a key"))
+		x.found(nil, offline.Foreign(key, "no object of wpd's has such a key"))
 	}
 	for _, e := range epochs {
 		if _, ok := x.chainMeta(e); !ok {
-			x.found(offline.Foreign(fragment.ChainPrefix(e), "the metadata know no such chain"))
+			x.found(nil, offline.Foreign(fragment.ChainPrefix(e), "the metadata know no such chain"))
 		}
 	}
 	return nil

@@ -29,6 +29,7 @@ type Status struct {
 
 // Status returns a copy of the current status.
 func (x *Scrubber) Status() Status {
+	x.dropEnded()
 	p := x.progress
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -39,7 +40,12 @@ func (x *Scrubber) Status() Status {
 	slices.SortFunc(s.Problems, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(a.Object, b.Object), cmp.Compare(a.Log, b.Log), cmp.Compare(a.From, b.From))
 	})
-	s.ProblemsTotal = uint64(len(p.known)) + max(p.more, p.moreBefore)
+	var more, moreBefore uint64
+	for _, o := range p.more {
+		more += o.now
+		moreBefore += o.before
+	}
+	s.ProblemsTotal = uint64(len(p.known)) + max(more, moreBefore)
 	s.Skipped = max(p.skipped, p.skippedBefore)
 	return s
 }
@@ -48,4 +54,26 @@ func (x *Scrubber) Status() Status {
 func (x *Scrubber) BytesRead() uint64 { return x.bytes.Load() }
 
 // ProblemGauge returns the metric that names each object with a known problem.
-func (x *Scrubber) ProblemGauge() prometheus.Collector { return x.progress.gauge }
+func (x *Scrubber) ProblemGauge() prometheus.Collector { return problemGauge{x} }
+
+// problemGauge has one series per object, and never more than problemsMax.
+type problemGauge struct{ x *Scrubber }
+
+func newProblemVec() *prometheus.GaugeVec {
+	return prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "wpd_wal_scrub_problem",
+		Help: "1 for each object that is damaged, missing or foreign; at most 100 of them. Alert on any: wpd verify gives details, wpd inspect shows what is left of it.",
+	}, []string{"object", "kind"})
+}
+
+// Describe implements prometheus.Collector.
+func (problemGauge) Describe(descs chan<- *prometheus.Desc) { newProblemVec().Describe(descs) }
+
+// Collect implements prometheus.Collector.
+func (g problemGauge) Collect(metrics chan<- prometheus.Metric) {
+	vec := newProblemVec()
+	for _, p := range g.x.Status().Problems {
+		vec.WithLabelValues(p.Object, string(p.Kind)).Set(1)
+	}
+	vec.Collect(metrics)
+}

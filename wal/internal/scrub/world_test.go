@@ -144,6 +144,7 @@ func (w *world) start(changes ...func(*scrub.Config)) *scrubber {
 	x := &scrubber{Scrubber: scrub.New(c), t: w.t, store: store}
 	var running sync.WaitGroup
 	running.Go(new(jobs.Set).Add(w.t.Context(), x.Job()))
+	running.Go(new(jobs.Set).Add(w.t.Context(), x.RecheckJob()))
 	w.t.Cleanup(running.Wait)
 	return x
 }
