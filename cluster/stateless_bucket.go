@@ -84,7 +84,7 @@ func (b bucketMode) admits(s *fsm.State, bucketURL string) error {
 	case !b.stateless:
 		return &ModeError{BucketURL: bucketURL}
 	case !have.ID.IsZero() && have.ID != b.cluster:
-		return &BucketError{Key: fragment.ClusterKey, Reason: fmt.Sprintf("names cluster %s, but the metadata in the bucket are of cluster %s", b.cluster, have.ID)}
+		return &BucketError{Key: fragment.ClusterKey, Reason: fmt.Sprintf("is damaged: it names cluster %s, but the metadata in the bucket are of cluster %s", b.cluster, have.ID)}
 	case have.Incarnation > b.incarnation: // a recovery creates that object before any metadata
 		lost := &BucketError{Key: fragment.IncarnationKey(have.Incarnation), Reason: "is lost: put it back, or run wpd cluster recover --stateless"}
 		return fmt.Errorf("%w: %w", lost, fs.ErrNotExist)

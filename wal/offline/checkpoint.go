@@ -94,8 +94,8 @@ func (b *Bucket) checkDescribed(ctx context.Context) error {
 	if err != nil || !guarded && level < fsm.LevelCollection {
 		return err
 	}
-	return fmt.Errorf("objects of chain %d are missing: %w; write a new checkpoint with wpd gc run, or restore %s and %s from a copy",
-		uint64(b.chains[i].epoch), ErrNoCheckpoint, checkpoint.Prefix, checkpoint.PartsPrefix)
+	return fmt.Errorf("objects of chain %d are missing: %w; write a new checkpoint with wpd gc run, or run wpd cluster recover if no node starts",
+		uint64(b.chains[i].epoch), ErrNoCheckpoint)
 }
 
 // reopen returns a newer view of the bucket than stale, which is b or an earlier result of reopen.
@@ -122,7 +122,7 @@ func (v *verifier) checkpoints(ctx context.Context) error {
 	if len(ordinary) > 0 {
 		newest = ordinary[len(ordinary)-1]
 	} else if v.meta.collection.Point > 0 {
-		v.r.problem(Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: "holds no checkpoint, though garbage was collected: the bucket alone cannot be read or recovered"})
+		v.r.problem(Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: "holds no checkpoint, though garbage was collected: the bucket alone cannot be read, and a recovery would lack names and settings"})
 	}
 	_, err = v.newestCheckpoints(ctx, checkpoint.InterimAfter(v.store, newest), checkpoint.InterimPrefix)
 	return err
@@ -138,6 +138,9 @@ func (v *verifier) newestCheckpoints(ctx context.Context, store checkpoint.Store
 			return nil, err
 		}
 		usable := all[max(len(all)-2, 0):]
+		if len(usable) == 2 && usable[0].Incarnation < usable[1].Incarnation { // a recovery has replaced it
+			usable = usable[1:]
+		}
 		if !first && slices.Equal(usable, listed) {
 			break // the listing is unchanged, so collection does not explain the problems
 		}

@@ -60,6 +60,11 @@ func TestEveryDamage(t *testing.T) {
 						require.Equal(t, key, w.logs[p.Log].where[lsn], "%s: LSN %d of log %d", name, lsn, p.Log)
 					}
 				}
+				if strings.HasPrefix(key, fragment.NodesPrefix()) {
+					require.Empty(t, got, name)
+					require.Contains(t, notes(r), "history "+key, name)
+					return
+				}
 				last := key == fragment.ChainKey(2, 4) || strings.HasPrefix(key, fragment.IndexPrefix(2)) // as if its writer had died before
 				if len(got) == 0 && !(name == "lose" && last) {
 					t.Errorf("%s: Verify finds nothing", name)

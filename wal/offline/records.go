@@ -46,6 +46,10 @@ func (b *Bucket) loadRecords(ctx context.Context) error {
 
 // records reports what keeps a stateless node from starting.
 func (v *verifier) records(ctx context.Context) error {
+	if key := fragment.IncarnationKey(v.recorded.Incarnation); v.recorded.Incarnation > 1 && key > v.lastIncarnation {
+		v.lastIncarnation = key
+		v.problem(Problem{Kind: KindMissing, Object: key, Detail: "is not there, and no stateless node starts without it"})
+	}
 	if err := v.checkLastRecord(ctx); errs.Damaged(err) {
 		v.recordDamage = err
 	} else if err != nil {

@@ -40,6 +40,7 @@ const (
 	NoteOpen      Kind = "open"      // a chain that is not sealed: in use, or its writer died
 	NoteEncrypted Kind = "encrypted" // batches whose entries were not checked, for lack of their key
 	NoteErased    Kind = "erased"    // a log whose key was destroyed on purpose
+	NoteHistory   Kind = "history"   // a lost or damaged record of a boot, or of an earlier incarnation
 	NoteAccepted  Kind = "accepted"  // a loss that an operator has accepted
 )
 

@@ -247,6 +247,11 @@ func (v *verifier) own(ctx context.Context) error {
 
 // history checks the objects of boots and incarnations.
 func (v *verifier) history(ctx context.Context, objects []string) error {
+	for _, key := range objects {
+		if _, err := fragment.ParseIncarnationKey(key); err == nil {
+			v.lastIncarnation = max(v.lastIncarnation, key)
+		}
+	}
 	defer v.readAhead(ctx, slices.Values(objects))()
 	for _, key := range objects {
 		check := v.incarnation
@@ -258,6 +263,13 @@ func (v *verifier) history(ctx context.Context, objects []string) error {
 		}
 	}
 	return nil
+}
+
+// isHistory reports whether a key is that of a boot or of an earlier incarnation. Nothing can write such an object
+// again, and a node starts without it.
+func (v *verifier) isHistory(key string) bool {
+	earlier := strings.HasPrefix(key, fragment.IncarnationsPrefix()) && key != v.lastIncarnation
+	return earlier || strings.HasPrefix(key, fragment.NodesPrefix())
 }
 
 // isPackOrCheckpoint reports whether a key is that of a pack or a checkpoint. Such an object is verified if the
@@ -290,7 +302,6 @@ func (v *verifier) boot(ctx context.Context, key string) error {
 
 // incarnation checks incarnations/<n>.
 func (v *verifier) incarnation(ctx context.Context, key string) error {
-	v.lastIncarnation = max(v.lastIncarnation, key)
 	var o incarnationObject
 	ok, err := v.json(ctx, key, &o)
 	if err != nil {
@@ -347,7 +358,7 @@ func (v *verifier) written(ctx context.Context, object, node string, boot uint64
 		v.boots[key] = have
 	}
 	if have != "" && have != nonce.String() {
-		v.problem(Problem{Kind: KindMismatch, Object: object, Detail: fmt.Sprintf("has nonce %s, its boot %s has %s", nonce, key, have)})
+		v.problem(Problem{Kind: KindMismatch, Object: key, Detail: fmt.Sprintf("has nonce %s, and %s of that boot has %s", have, object, nonce)})
 	}
 	return nil
 }

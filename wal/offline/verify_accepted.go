@@ -55,6 +55,10 @@ func (v *verifier) problem(p Problem, at ...*loss) {
 	if v.opts.Chain != 0 && p.Chain != v.opts.Chain {
 		return
 	}
+	if v.isHistory(p.Object) {
+		v.r.note(Problem{Kind: NoteHistory, Object: p.Object, Detail: string(p.Kind) + ": " + p.Detail + "; no entry and no start depends on it"})
+		return
+	}
 	accepted := false
 	v.meta.inState(func(s *fsm.State) { accepted = p.Accepted(s) })
 	if accepted {

@@ -122,7 +122,7 @@ func TestVerifyProbe(t *testing.T) {
 	w.json("nodes/"+node+"/probe", probe)
 	require.Empty(t, w.verify())
 	w.json("nodes/n2-0123456789abcdef/probe", probe)
-	require.Equal(t, []string{"misplaced nodes/n2-0123456789abcdef/probe"}, w.verify())
+	require.Contains(t, notes(w.report()), "history nodes/n2-0123456789abcdef/probe")
 }
 
 func notes(r *offline.Report) []string {
@@ -279,14 +279,6 @@ func TestVerifyDamage(t *testing.T) {
 				w.json("cluster.json", map[string]any{"version": 1, "cluster": other.String()})
 			},
 			[]string{"corrupt cluster.json"},
-		},
-		"delete a boot": {
-			func(w *world) { w.mem.Lose(fmt.Sprintf("nodes/%s/%016x", node, 2)) },
-			[]string{"missing " + fmt.Sprintf("nodes/%s/%016x", node, 2)},
-		},
-		"damage a boot": {
-			func(w *world) { w.truncate(fmt.Sprintf("nodes/%s/%016x", node, 2), 20) },
-			[]string{"corrupt " + fmt.Sprintf("nodes/%s/%016x", node, 2)},
 		},
 		"truncate a fragment to nothing": {
 			func(w *world) { w.truncate(key(1, 4), 0) },
@@ -497,7 +489,6 @@ func TestIncarnations(t *testing.T) {
 	say("incarnations/0000000000000003", 2, w.cluster.String())
 	say("incarnations/0000000000000004", 4, fragment.ClusterID{9}.String())
 	w.mem.Put("incarnations/0000000000000005", []byte("{"))
-	require.Equal(t, []string{
-		"misplaced incarnations/0000000000000003", "misplaced incarnations/0000000000000004", "corrupt incarnations/0000000000000005",
-	}, w.verify())
+	require.Equal(t, []string{"corrupt incarnations/0000000000000005"}, w.verify())
+	require.Equal(t, []string{"history incarnations/0000000000000003", "history incarnations/0000000000000004"}, notes(w.report()))
 }

@@ -123,7 +123,8 @@ var kinds = []kind{
 	{isDamagedRecord, DataLoss, "put the object back from a copy; without one, wpd cluster recover --bucket URL --stateless goes on from the records before it and the chains"},
 	{isLost(fragment.ClusterKey), DataLoss, tryClusterObject},
 	{isLost(fragment.IncarnationsPrefix()), DataLoss, "put the object back from a copy; without one, run wpd cluster recover --bucket URL --stateless"},
-	{isDamagedClusterObject, DataLoss, "if the bucket is wpd's, delete the damaged object; then " + tryClusterObject},
+	{isDamaged(fragment.ClusterKey), DataLoss, "if the bucket is wpd's, " + tryClusterObject},
+	{isDamaged(fragment.IncarnationsPrefix()), DataLoss, "put the object back from a copy; without one, stop all nodes and run wpd cluster recover"},
 	{isLostEnd, DataLoss, tryLostEnd},
 	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
 	{errs.Has[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
@@ -216,9 +217,12 @@ func isLost(prefix string) func(error) bool {
 const tryClusterObject = "put cluster.json back from a backup or an earlier version of the object, of any age; " +
 	"without one, stop all nodes and run wpd cluster recover, which writes it again"
 
-func isDamagedClusterObject(err error) bool {
-	e, ok := errors.AsType[*cluster.BucketError](err)
-	return ok && e.Key == fragment.ClusterKey && strings.HasPrefix(e.Reason, "is damaged")
+// isDamaged is isLost for an object that is there.
+func isDamaged(prefix string) func(error) bool {
+	return func(err error) bool {
+		e, ok := errors.AsType[*cluster.BucketError](err)
+		return ok && strings.HasPrefix(e.Key, prefix) && strings.HasPrefix(e.Reason, "is damaged")
+	}
 }
 
 func isBucketWithoutCluster(err error) bool {
