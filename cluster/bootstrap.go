@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
 // Timings of a single node without a network. It waits for no votes, so an election ends as
@@ -153,7 +155,7 @@ func (g *raftBackend) claim(ctx context.Context) error {
 	case fresh:
 		g.founders, err = g.foundAlone(ctx)
 	default:
-		err = claimBucket(ctx, g.config, g.me, false)
+		err = g.checkBucketFits(ctx)
 	}
 	if err != nil {
 		return err
@@ -165,6 +167,37 @@ func (g *raftBackend) claim(ctx context.Context) error {
 		}
 	}
 	return g.claimBoot(ctx)
+}
+
+// checkBucketFits checks the bucket of a data directory that is not new.
+func (g *raftBackend) checkBucketFits(ctx context.Context) error {
+	var behind error
+	var checking sync.WaitGroup
+	checking.Go(func() { behind = g.checkInterimAlone(ctx) })
+	err := claimBucket(ctx, g.config, g.me, false)
+	checking.Wait()
+	return cmp.Or(err, behind)
+}
+
+// checkInterimAlone refuses a single node whose Raft log ends before an interim checkpoint, as it does if the
+// disk has damaged its last write. Member.checkInterim alone would refuse only once: each start adds entries.
+func (g *raftBackend) checkInterimAlone(ctx context.Context) error {
+	if g.config.networked() {
+		return nil
+	}
+	mark := recoveryMark{Incarnation: 1}
+	if _, err := getJSON(g.stores.Stable, keyRecovery, &mark); err != nil {
+		return err
+	}
+	all, err := checkpoint.List(ctx, checkpoint.Interim(g.config.Bucket))
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	newest := all[len(all)-1]
+	if newest.Incarnation != mark.Incarnation || newest.Index <= g.startIndex {
+		return nil
+	}
+	return &RolledBackError{What: "raft index", Where: checkpoint.InterimPrefix + newest.Key(), Found: newest.Index, Have: g.startIndex}
 }
 
 // foundAlone creates a single-node cluster without a network. It refuses a data directory that

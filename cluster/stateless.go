@@ -189,7 +189,11 @@ func (b *statelessBackend) confirm(ctx context.Context) (term uint64, err error)
 
 func (b *statelessBackend) leads() bool { return b.started() }
 
-func (b *statelessBackend) lastUrgent() uint64 { return b.owner.CheckpointDue() }
+// lastUrgent includes the urgent changes, although their records are in the bucket. Nothing shows
+// that the last records are lost, and a checkpoint makes that harmless.
+func (b *statelessBackend) lastUrgent() uint64 {
+	return max(b.owner.CheckpointDue(), b.machine.lastUrgent())
+}
 
 // watchLeadership calls changed now, and when the member ends. Its leadership lasts that long.
 func (b *statelessBackend) watchLeadership(changed func()) {
