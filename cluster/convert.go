@@ -73,6 +73,9 @@ func (r *Recovery) checkConversion(ctx context.Context) error {
 	if !r.config.Convert {
 		return nil
 	}
+	if r.base.Unproven && r.base.Name != base.Directory { // checkSoleMember has its own proof
+		return r.incomplete("garbage was collected, and the checkpoints are lost")
+	}
 	boots, err := highestBoots(ctx, r.config.Bucket)
 	if err != nil {
 		return err

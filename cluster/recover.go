@@ -42,6 +42,8 @@ type RecoveryConfig struct {
 	// metadata in Dir, if any, including its whole Raft log. The bucket's newest checkpoint
 	// replaces either one, unless that one continues the checkpoint.
 	Snapshot io.Reader
+	// Backup is the metadata of a backup of this bucket, or nil. The recovery uses them if it has no newer ones.
+	Backup *fsm.State
 	// Positions list what internal logs store about other logs, for RecoveryReport.SetBack.
 	// Package node sets them.
 	Positions []positions.Lister
@@ -89,8 +91,8 @@ type Recovery struct {
 }
 
 // OpenRecovery locks the data directory and reads the metadata. It returns Open's errors about
-// the data directory and the bucket, fsm.Restore's errors about the snapshot, a *BucketError
-// if the bucket holds no cluster, or a *BaseError.
+// the data directory and the bucket, fsm.Restore's errors about the snapshot, or a *BucketError
+// if the bucket holds no cluster.
 func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error) {
 	r := &Recovery{config: c}
 	defer func() {
@@ -211,7 +213,7 @@ func (r *Recovery) keepName() {
 func (r *Recovery) sources() base.Sources {
 	return base.Sources{
 		Bucket: r.config.Bucket, BucketURL: r.config.BucketURL, Cluster: r.me.cluster,
-		Saved: r.saved, Local: r.local, LocalCommitted: r.localCommitted, LeadsTo: r.leadsTo,
+		Saved: r.saved, Backup: r.config.Backup, Local: r.local, LocalCommitted: r.localCommitted, LeadsTo: r.leadsTo,
 		OtherCluster: func(key string, other fragment.ClusterID) error {
 			return &BucketError{Key: key, Reason: fmt.Sprintf("belongs to cluster %s, and the bucket to cluster %s", other, r.me.cluster)}
 		},
@@ -220,6 +222,9 @@ func (r *Recovery) sources() base.Sources {
 
 // Fresh reports whether no metadata survived, not even a checkpoint.
 func (r *Recovery) Fresh() bool { return r.base.Name == base.None }
+
+// Unproven reports whether State may be older than the bucket's collection point.
+func (r *Recovery) Unproven() bool { return r.base.Unproven }
 
 // State returns the metadata that the recovery starts from. The caller must not change it.
 // Begin may replace it with a newer checkpoint.
@@ -288,8 +293,7 @@ func (r *Recovery) Close() error {
 	return err
 }
 
-// BaseError means that none of the available metadata fits the bucket, so a recovery would
-// lose entries.
+// BaseError means that the bucket's newest metadata are of another incarnation than those that a recovery has chosen.
 //
 // Its definition:
 //

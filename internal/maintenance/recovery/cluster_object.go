@@ -8,21 +8,28 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // witnesses is how many objects of chains must not contradict each other about the bucket's cluster.
 const witnesses = 16
 
-// assumeClusterObject lets the recovery see a cluster.json if the bucket has lost it. The founders are left out:
-// only nodes of the first incarnation need them.
+// assumeClusterObject lets the recovery see an intact cluster.json if the bucket's is lost or damaged. The founders
+// are left out: only nodes of the first incarnation need them.
 func (r *Recovery) assumeClusterObject(ctx context.Context) error {
-	_, _, err := r.view.ReadRange(ctx, fragment.ClusterKey, 0, 1)
-	if !errors.Is(err, fs.ErrNotExist) {
+	// A Finder compares the object with the chains, because it has no checksum.
+	_, err := offline.NewFinder(ctx, r.view, offline.Options{})
+	if !errs.Damaged(err) {
 		return nil // cluster.OpenRecovery reads it, and reports any failure
 	}
 	id, err := clusterOfChains(ctx, r.view)
+	if err == nil && id.IsZero() {
+		id, err = clusterOfMetadata(ctx, r.view)
+	}
 	if err != nil || id.IsZero() {
 		return err
 	}
@@ -45,11 +52,45 @@ func (r *Recovery) restoreClusterObject(ctx context.Context) error {
 	if r.clusterObject == nil {
 		return nil
 	}
+	if err := r.store.Delete(ctx, fragment.ClusterKey); err != nil {
+		return errs.Object("delete the damaged", fragment.ClusterKey, err)
+	}
 	if err := r.view.Create(ctx, fragment.ClusterKey, r.clusterObject); err != nil {
 		return errs.Object("create", fragment.ClusterKey, err)
 	}
 	r.bucket.Store = r.view
 	return nil
+}
+
+// removeDamagedKeyStoreObject deletes the bucket's copy of the key store's root if it names no store. The next
+// start writes it again, after it has checked that the store has the logs' keys.
+func (r *Recovery) removeDamagedKeyStoreObject(ctx context.Context) error {
+	data, _, err := r.store.ReadRange(ctx, keys.StoreObject, 0, fragment.OwnBytesMax)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return errs.Object("read", keys.StoreObject, err)
+	case !keystore.DamagedRoot(data):
+		return nil
+	}
+	r.cfg.Logger.Warn("deleting a damaged object, which the next start writes again", "key", keys.StoreObject)
+	if err := r.store.Delete(ctx, keys.StoreObject); err != nil {
+		return errs.Object("delete the damaged", keys.StoreObject, err)
+	}
+	return nil
+}
+
+// clusterOfMetadata returns the cluster of the newest checkpoint or of the records; zero if neither can be read.
+func clusterOfMetadata(ctx context.Context, store segment.Store) (fragment.ClusterID, error) {
+	s, err := metalog.Load(ctx, store)
+	if errs.Damaged(err) {
+		return fragment.ClusterID{}, nil
+	}
+	if err != nil {
+		return fragment.ClusterID{}, err
+	}
+	return s.Cluster().ID, nil
 }
 
 // clusterOfChains returns the cluster in the headers of the first chain objects; zero if there is none.

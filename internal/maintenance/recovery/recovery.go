@@ -103,13 +103,15 @@ type Recovery struct {
 	ends     chainEnds // as Look left them
 
 	convert bool
-	// clusterObject is the content for a lost cluster.json; nil if the bucket has one.
+	// clusterObject is the content for a lost or damaged cluster.json; nil if the bucket's is intact.
 	clusterObject []byte
 
 	identities []string // see cluster.Recovery.Identities
 
 	transfer *backup.Transfer // nil unless the recovery is from a backup into another bucket
 	copied   backup.Report    // by transfer
+
+	backupState *fsm.State // see cluster.RecoveryConfig.Backup
 }
 
 // Buckets opens and refuses buckets as a node does at its start. Package node implements it.
@@ -147,7 +149,7 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 		}
 	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
-		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
+		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot, Backup: r.backupState,
 		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: txncoordinator.Stored,
 		PauseRetention: c.PauseRetention, Stateless: c.Stateless, Convert: convert, DryRun: c.DryRun,
 	})
@@ -223,6 +225,9 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
 	if err := r.restoreClusterObject(ctx); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
+	}
+	if err := r.removeDamagedKeyStoreObject(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
 	if err := r.Begin(ctx, r.found); err != nil {

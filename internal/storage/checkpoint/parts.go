@@ -49,7 +49,7 @@ func (w *partWriter) flush() error {
 // partReader reads the concatenation of parts.
 type partReader struct {
 	read    func(n int) ([]byte, error)
-	count   int
+	count   int // -1: until read returns io.EOF
 	next    int
 	current bytes.Reader
 	err     error // of read

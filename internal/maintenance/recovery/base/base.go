@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -26,8 +25,7 @@ const (
 	Records    = "records"
 )
 
-// Error means that none of the available metadata fits the bucket, so a recovery would
-// lose entries.
+// Error means that the bucket's newest metadata are of another incarnation than the base.
 type Error struct{ Reason string }
 
 func (e *Error) Error() string { return e.Reason }
@@ -41,6 +39,7 @@ type Sources struct {
 	Saved          *fsm.State    // a snapshot that the operator gave, or nil
 	Local          *fsm.State    // the data directory's metadata, or nil
 	LocalCommitted checkpoint.ID // the position of the data directory's Raft snapshot
+	Backup         *fsm.State    // the metadata of a backup of this bucket, or nil
 
 	// LeadsTo reports whether replaying the data directory's Raft log up to want's index yields want.
 	LeadsTo func(want *fsm.State) (bool, error)
@@ -55,6 +54,9 @@ type Base struct {
 	State     *fsm.State
 	Name, Why string // where State comes from, and why it was chosen
 	Level     uint64 // the feature level that the bucket proves
+	// Unproven says that garbage was collected, and that no checkpoint shows the base to be at least as new as the
+	// collection point. It may then lead to deleted objects: see package collected.
+	Unproven bool
 
 	HasRecords bool  // a stateless node has run in the base's incarnation
 	Damage     error // why the base may lack some of those records
@@ -81,8 +83,7 @@ func (b *Base) Choose(ctx context.Context) error {
 	}
 }
 
-// chooseState sets the base to the newest stored state. That is never older than the
-// collection point, because an older one leads to deleted objects.
+// chooseState sets the base to the newest stored state that can be read.
 func (b *Base) chooseState(ctx context.Context) error {
 	bucket := b.Bucket
 	// The collector writes its guard object after two checkpoints. Reading the guard first
@@ -115,7 +116,7 @@ func (b *Base) chooseState(ctx context.Context) error {
 	case newest != nil:
 		err = b.preferCheckpoint(newest, checkpoint.Of(newest).Key())
 	case collected:
-		err = b.checkPastPoint(ctx, damage)
+		b.Why = "no checkpoint can be read"
 	case damage != nil:
 		b.Why = "nothing was collected yet, so no checkpoint is needed"
 	default:
@@ -127,11 +128,21 @@ func (b *Base) chooseState(ctx context.Context) error {
 	if err := b.preferInterim(ctx, newest); err != nil {
 		return err
 	}
+	if err := b.preferNewer(b.Backup, "the backup's checkpoint"); err != nil {
+		return err
+	}
+	b.Unproven = false
+	if collected {
+		b.Level = max(b.Level, fsm.LevelCollection)
+		if err := b.reachPoint(ctx); err != nil {
+			return err
+		}
+	}
 	if damage != nil {
 		b.Why += fmt.Sprintf(" (skipped: %v)", damage)
 	}
 	b.State = b.State.Unpacked() // cluster.Recovery.State hands it out
-	return b.checkCompactions(ctx, newest)
+	return nil
 }
 
 // committed returns the position up to which the base is known to be committed. For a data
@@ -171,8 +182,7 @@ func (b *Base) preferCheckpoint(newest *fsm.State, key string) error {
 	return nil
 }
 
-// preferInterim makes the newest interim checkpoint the base, if it is newer. The base is not
-// older than the collection point, so neither is its replacement. ordinary may be nil.
+// preferInterim makes the newest interim checkpoint the base, if it is newer. ordinary may be nil.
 func (b *Base) preferInterim(ctx context.Context, ordinary *fsm.State) error {
 	known := b.committed()
 	if ordinary != nil && checkpoint.Of(ordinary).Compare(known) > 0 {
@@ -185,12 +195,8 @@ func (b *Base) preferInterim(ctx context.Context, ordinary *fsm.State) error {
 		return err
 	}
 	if interim != nil {
-		key := checkpoint.InterimPrefix + checkpoint.Of(interim).Key()
-		if err := b.preferCheckpoint(interim, key); err != nil {
+		if err := b.preferNewer(interim, checkpoint.InterimPrefix+checkpoint.Of(interim).Key()); err != nil {
 			return err
-		}
-		if b.Name == Checkpoint {
-			b.Why = key + " is the newest of all metadata"
 		}
 	}
 	if damage != nil {
@@ -199,55 +205,45 @@ func (b *Base) preferInterim(ctx context.Context, ordinary *fsm.State) error {
 	return nil
 }
 
-// checkPastPoint refuses a base that may be older than the collection point. It is for a
-// bucket that was collected but has no readable checkpoint. The checkpoints' keys may still
-// show where the collection point is.
-func (b *Base) checkPastPoint(ctx context.Context, damage error) error {
-	all, err := checkpoint.List(ctx, b.Bucket)
-	if err != nil {
+// preferNewer makes committed metadata the base, if they are newer. s may be nil.
+func (b *Base) preferNewer(s *fsm.State, name string) error {
+	if s == nil || checkpoint.Of(s).Compare(b.committed()) <= 0 {
+		return nil
+	}
+	if err := b.preferCheckpoint(s, name); err != nil {
 		return err
 	}
-	point, known := checkpoint.Point(all)
-	if known && b.Name != None && b.committed().Compare(point) >= 0 {
-		b.Why = "it is not older than the collection point " + point.Key()
-		return nil
+	if b.Name == Checkpoint {
+		b.Why = name + " is the newest of all metadata"
 	}
-	if damage == nil {
-		damage = errors.New("it has no checkpoint")
-	}
-	reason := fmt.Sprintf("garbage was collected from %s, but %v. Without a checkpoint, collected objects cannot be distinguished from lost ones: put back %s and %s from a copy",
-		b.BucketURL, damage, checkpoint.Prefix, checkpoint.PartsPrefix)
-	if known {
-		reason += fmt.Sprintf(", or restore a snapshot of incarnation %d, raft index %d or later", point.Incarnation, point.Index)
-	}
-	return &Error{Reason: reason}
+	return nil
 }
 
-// checkCompactions refuses a base that records a compaction whose index the bucket lacks. The
-// bucket is then a copy from before that compaction. Its fragments cannot be found through the
-// base, but they can through the copy's own checkpoint, if it has one.
-func (b *Base) checkCompactions(ctx context.Context, newest *fsm.State) error {
-	if b.Name == Checkpoint {
-		return nil
+// reachPoint sets Unproven, for a bucket that was collected. If the base may be older than the collection point,
+// it tries every newer checkpoint of which the parts are left.
+func (b *Base) reachPoint(ctx context.Context) error {
+	all, err := checkpoint.ListWithParts(ctx, b.Bucket)
+	if err != nil || len(all) == 0 {
+		b.Unproven = true
+		return err
 	}
-	for c := range b.State.Chains() {
-		var recorded []fsm.Cut
-		if newest != nil {
-			if old, ok := newest.Chain(c.Epoch); ok {
-				recorded = old.Cuts
-			}
+	point := all[max(len(all)-2, 0)]
+	for _, id := range slices.Backward(all) {
+		if have := b.committed(); have.Compare(point) >= 0 || have.Compare(id) >= 0 {
+			break
 		}
-		for _, cut := range c.Cuts {
-			if !cut.Compacted() || slices.Contains(recorded, cut) {
-				continue
-			}
-			if _, err := adopt.CompactedIndex(ctx, b.Bucket, cut); errs.Damaged(err) {
-				return &Error{Reason: fmt.Sprintf("the %s knows of more than %s holds: %v. Copy the missing objects, or recover from the bucket alone, "+
-					"with wpd cluster recover and a new data directory", b.Name, b.BucketURL, err)}
-			} else if err != nil {
-				return err
-			}
+		s, err := checkpoint.ReadParts(ctx, b.Bucket, id)
+		if errs.Damaged(err) {
+			continue
 		}
+		if err == nil {
+			err = b.preferNewer(s, id.Key())
+		}
+		if err != nil {
+			return err
+		}
+		break
 	}
+	b.Unproven = checkpoint.Of(b.State).Compare(point) < 0
 	return nil
 }

@@ -147,6 +147,9 @@ func ofBucket(err error) error {
 // checkBound reports whether the bucket names a key store, and fails if that is another one.
 func (s *Start) checkBound(ctx context.Context) (bound bool, _ error) {
 	want, err := s.bucket.clusterKey(ctx)
+	if errors.Is(err, errDamaged) {
+		return false, fmt.Errorf("%w; put it back from the key store, which has the same object, or run wpd cluster recover", err)
+	}
 	if err != nil || want.IsZero() {
 		return false, ofBucket(err)
 	}
@@ -187,4 +190,11 @@ func (s *Store) CheckNamed(named []byte) error {
 		return err
 	}
 	return fmt.Errorf("%w: the server's cluster uses the key store %s, but %s holds %s", ErrOtherStore, r.ClusterKey, s.bucket.URL(), s.ID())
+}
+
+// DamagedRoot reports whether data, the content of keys.StoreObject, name no key store. A newer format is not damage.
+func DamagedRoot(data []byte) bool {
+	var r root
+	err := decode(rootKey, data, &r)
+	return errors.Is(err, errDamaged) || err == nil && r.ClusterKey.IsZero()
 }
