@@ -260,12 +260,12 @@ func (s *Snapshot) damaged(loss *DataLossError) error {
 
 // remedy advises to delete the snapshot only if the state can certainly be built without it.
 func (s *Snapshot) remedy() string {
-	const replace = "copy its objects back from a backup, or save a new snapshot from a program that has the state"
+	const replace = "copy its objects back from a backup (wpd verify finds them), or save a new snapshot from a program that has the state"
 	info, err := s.log.Info(s.ctx)
 	if err != nil {
 		return replace
 	}
-	deletion := fmt.Sprintf("delete it (wpd log snapshot delete %s %d)", info.Name, s.info.ID)
+	deletion := fmt.Sprintf("if wpd verify finds no intact copy, delete it (wpd log snapshot delete %s %d)", info.Name, s.info.ID)
 	switch {
 	case slices.ContainsFunc(info.Snapshots, func(x SnapshotInfo) bool { return x.Next < s.info.Next }):
 		return deletion + " to restore from an older snapshot"

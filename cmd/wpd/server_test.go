@@ -69,7 +69,7 @@ func TestInspectAndVerifyOfServer(t *testing.T) {
 		require.Equal(t, verify(exit.DataLoss, "--bucket", w.Bucket), r)
 		w.Fails(exit.DataLoss, "verify", "--keep", "1")
 		stderr := w.Fails(exit.DataLoss, "inspect", key)
-		require.Contains(t, stderr, "restore the object")
+		require.Contains(t, stderr, "wpd verify says")
 	})
 }
 

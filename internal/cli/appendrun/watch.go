@@ -156,7 +156,7 @@ func (a *appending) tellRest(c counts, cause error) error {
 	case a.Producer != "":
 		how = "run the same command on the same input, with --resume"
 	case code == exit.DataLoss:
-		how = fmt.Sprintf("some of the appended entries are lost; wpd read %s --from %d shows which are left", a.Name, max(c.first, 1))
+		how = fmt.Sprintf("some of the appended entries are lost; wpd read %s --from %d shows which are left, and wpd verify what to do", a.Name, max(c.first, 1))
 	case c.unknown > 0:
 		how = fmt.Sprintf("wpd read %s --from %d shows which of them are; --producer and --resume find it out by themselves", a.Name, max(c.end, 1))
 	case c.stored > 0 && a.Format == "json": // blank lines count for nothing

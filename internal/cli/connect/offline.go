@@ -43,7 +43,7 @@ func WithOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f f
 	}})
 	say.Clear()
 	if errors.Is(err, offline.ErrNoCheckpoint) {
-		return exit.WithCode(exit.DataLoss, err)
+		return exit.Advise(exit.WithCode(exit.DataLoss, err), exit.TryVerify)
 	}
 	if err != nil {
 		return RunError(err)

@@ -48,7 +48,7 @@ var (
 // not repeated, because they can hold secrets.
 func targetFlags(cmd *cobra.Command, try string) (flags []string) {
 	m := commandInText.FindStringSubmatch(try)
-	if m == nil || strings.Contains(try, "--help") {
+	if m == nil || strings.Contains(try, "--help") || strings.Contains(try, m[0]+" --bucket") {
 		return nil
 	}
 	other, _, err := cmd.Root().Find(strings.Fields(m[1]))
@@ -79,7 +79,7 @@ func AdviseCycle(err error) error {
 	case isLostEnd(err):
 		return Advise(WithCode(DataLoss, err), tryLostEnd)
 	case strings.Contains(text, "data loss: "):
-		return Advise(WithCode(DataLoss, err), `wpd verify says what is lost; docs/operations/repair.md, "Go on past lost LSNs", has the steps`)
+		return Advise(WithCode(DataLoss, err), TryVerify)
 	case strings.Contains(text, reserve.ErrQuota.Error()):
 		return Advise(err, reserve.QuotaAdvice+"; then run it again")
 	case strings.Contains(text, wpd.ErrErased.Error()):

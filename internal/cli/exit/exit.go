@@ -118,17 +118,17 @@ var kinds = []kind{
 	{anyOf(cluster.ErrSuperseded), Superseded, "do not start this instance again while that one runs: it would take the bucket back"},
 	{becameUnsafe, DataLoss, tryBecameUnsafe},
 	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
-	{errs.Has[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
+	{errs.Has[*wpd.DataLossError], DataLoss, TryVerify + "; all around it can still be read"},
 	{anyOf(offline.ErrBackupDamaged), DataLoss, "take another run: wpd backup list --bucket COPY shows them, and --at with the exact time of one chooses it"},
-	{isDamagedRecord, DataLoss, "put the object back from a copy; without one, wpd cluster recover --bucket URL --stateless goes on from the records before it and the chains"},
+	{isDamagedRecord, DataLoss, "wpd cluster recover --bucket URL --stateless goes on from the records before it and the chains; wpd verify --bucket URL lists all damage"},
 	{isLost(fragment.ClusterKey), DataLoss, tryClusterObject},
-	{isLost(fragment.IncarnationsPrefix()), DataLoss, "put the object back from a copy; without one, run wpd cluster recover --bucket URL --stateless"},
+	{isLost(fragment.IncarnationsPrefix()), DataLoss, tryCopyOr + "run wpd cluster recover --bucket URL --stateless"},
 	{isDamaged(fragment.ClusterKey), DataLoss, "if the bucket is wpd's, " + tryClusterObject},
-	{isDamaged(fragment.IncarnationsPrefix()), DataLoss, "put the object back from a copy; without one, stop all nodes and run wpd cluster recover"},
+	{isDamaged(fragment.IncarnationsPrefix()), DataLoss, tryCopyOr + "stop all nodes and run wpd cluster recover"},
 	{isLostEnd, DataLoss, tryLostEnd},
 	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
-	{errs.Has[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
-	{errs.Has[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
+	{errs.Has[*fragment.CorruptError], DataLoss, TryVerify},
+	{errs.Has[*segment.LostError], DataLoss, TryVerify},
 	{errs.Has[*UnsafeError], DataLoss, "use another store; docs/operations/stores.md says which are known, and what to set"},
 	{errs.Has[*openerr.UnsafeBucketError], DataLoss, tryUnsafe},
 	{errs.Has[*blobstore.ProbeError], DataLoss, "use another store, or correct the bucket's settings; docs/operations/stores.md says which stores are known"},
@@ -214,8 +214,13 @@ func isLost(prefix string) func(error) bool {
 	}
 }
 
-const tryClusterObject = "put cluster.json back from a backup or an earlier version of the object, of any age; " +
-	"without one, stop all nodes and run wpd cluster recover, which writes it again"
+// TryVerify is the advice for a damaged or missing object.
+const TryVerify = "wpd verify says what is damaged, where an intact copy is, and the next command"
+
+// tryCopyOr begins the advice for damage that keeps a node from working.
+const tryCopyOr = "wpd verify --bucket URL says where an intact copy is; without one, "
+
+const tryClusterObject = tryCopyOr + "stop all nodes and run wpd cluster recover, which writes cluster.json again"
 
 // isDamaged is isLost for an object that is there.
 func isDamaged(prefix string) func(error) bool {
@@ -230,7 +235,7 @@ func isBucketWithoutCluster(err error) bool {
 	return ok && e.Bucket.IsZero()
 }
 
-const tryLostEnd = "put the objects that wpd verify names back from a backup; without one, stop all nodes and run wpd cluster recover, whose --dry-run says what it gives up"
+const tryLostEnd = tryCopyOr + "stop all nodes and run wpd cluster recover, whose --dry-run says what it gives up"
 
 // isLostEnd goes by the text, because a node's answer has no more than that.
 func isLostEnd(err error) bool {

@@ -27,7 +27,7 @@ func (c *exportCommand) withBucket(cmd *cobra.Command, url string, say *output.P
 	return connect.WithOfflineBucket(cmd, url, say, func(ctx context.Context, b *offline.Bucket) (err error) {
 		if b.Cluster() == "" {
 			return exit.Advise(exit.WithCode(exit.DataLoss, errors.New("no object in the bucket names its cluster, which an export must record")),
-				"restore cluster.json from a copy; wpd read --bucket works without it")
+				exit.TryVerify+"; wpd read --bucket works without cluster.json")
 		}
 		keys, closeKeys, err := connect.OfflineKeys(ctx, cmd)
 		if err != nil {

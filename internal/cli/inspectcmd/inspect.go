@@ -97,7 +97,7 @@ func (c inspectCommand) run(cmd *cobra.Command, name string) (err error) {
 		return exit.Advise(version, "use a newer wpd")
 	}
 	if in.err != nil {
-		return exit.Advise(exit.WithCode(exit.DataLoss, in.err), "what could be decoded is shown; restore the object from a copy")
+		return exit.Advise(exit.WithCode(exit.DataLoss, in.err), "what could be decoded is shown; "+exit.TryVerify)
 	}
 	return keyErr
 }

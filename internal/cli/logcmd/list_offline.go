@@ -99,7 +99,7 @@ func offlineLogRow(info wpd.LogInfo, endUnknown bool) []string {
 func reportLost(cmd *cobra.Command, objects, unknownEnds []string) error {
 	if len(unknownEnds) > 0 {
 		err := fmt.Errorf("the end of %s is unknown, and the listed tail may be too low: these objects are missing or damaged: %s", firstFew(unknownEnds), firstFew(objects))
-		return exit.Advise(exit.WithCode(exit.DataLoss, err), "put the objects back from a backup; wpd verify --bucket URL reports all damage")
+		return exit.Advise(exit.WithCode(exit.DataLoss, err), exit.TryVerify)
 	}
 	if len(objects) == 0 {
 		return nil

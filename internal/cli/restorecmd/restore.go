@@ -172,13 +172,13 @@ func explain(err error) error {
 	code, try := exit.Classify(err)
 	switch {
 	case errs.Has[*wpd.DataLossError](err):
-		return exit.Advise(err, "put the object back into the backup and run this again, or give these entries up with --skip-lost")
+		return exit.Advise(err, "wpd verify --bucket COPY says how to mend the backup; then run this again, or give these entries up with --skip-lost")
 	case isUnfinished && errors.Is(err, backup.ErrRunGone):
 		return exit.Advise(exit.WithCode(exit.NotFound, err), "restore another run with --as NEW, or "+startAgain(unfinished.Name))
 	case isUnfinished && errors.Is(err, restore.ErrTrimmed):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "restore it with --as NEW, or "+startAgain(unfinished.Name))
 	case code == exit.DataLoss && !isUnfinished:
-		return exit.Advise(err, "put the object back into the backup, or choose another run with --at: wpd backup list --bucket COPY shows the runs")
+		return exit.Advise(err, "wpd verify --bucket COPY says how to mend the backup; or choose another run with --at: wpd backup list --bucket COPY shows the runs")
 	case isUnfinished && code == exit.Unavailable, isUnfinished && code == exit.Unknown:
 		return exit.Advise(exit.WithCode(exit.Unknown, err), "run the same command again: it goes on where it stopped")
 	case isNotInRun && notInRun.Other != nil && !notInRun.Other.Time.IsZero():
