@@ -52,6 +52,19 @@ func NewAcceptLoss(e fragment.Epoch, objects []LostObjects, entries []LostEntrie
 	return &fsmpb.Command{Command: &fsmpb.Command_AcceptLoss{AcceptLoss: c}}
 }
 
+// NewAcceptLosses is NewAcceptLoss for lists of any length: each command is below CommandBytesMax. The entries
+// come first, so that an interrupted series has given up no object before its entries.
+func NewAcceptLosses(e fragment.Epoch, objects []LostObjects, entries []LostEntries) (commands []*fsmpb.Command) {
+	const itemsPerCommand = 1024
+	for part := range slices.Chunk(entries, itemsPerCommand) {
+		commands = append(commands, NewAcceptLoss(e, nil, part))
+	}
+	for part := range slices.Chunk(objects, itemsPerCommand) {
+		commands = append(commands, NewAcceptLoss(e, part, nil))
+	}
+	return commands
+}
+
 // ObjectLossAccepted reports whether an operator has accepted that an object of a chain is missing or damaged.
 func ObjectLossAccepted(s *State, key string) bool {
 	e, ok := epochOfKey(key)

@@ -102,17 +102,18 @@ func TestReadOnlyRefusesWrites(t *testing.T) {
 		a := adminInMemory(t, &toReader)
 		_, _, upgradeErr := a.UpgradeCluster(ctx)
 		for call, err := range map[string]error{
-			"create topic": errOf(a.CreateTopic(ctx, &logv1.CreateTopicRequest{Name: "new", Partitions: 1})),
-			"grow topic":   errOf(a.GrowTopic(ctx, "topic", 2)),
-			"delete topic": a.DeleteTopic(ctx, "topic", 0),
-			"reset group":  errOf(a.Groups().ResetGroup(ctx, reset)),
-			"delete group": errOf(a.Groups().DeleteGroup(ctx, &logv1.DeleteGroupRequest{Name: "g"})),
-			"move":         errOf(a.MoveLog(ctx, "a", "n1")),
-			"drain":        a.DrainNode(ctx, "n1", func(uint64) {}),
-			"remove":       errOf(a.RemoveNode(ctx, "n1")),
-			"accept loss":  errOf(a.AcceptJournalLoss(ctx, 1)),
-			"backup":       errOf(a.SaveMoment(ctx, io.Discard)),
-			"upgrade":      upgradeErr,
+			"create topic":           errOf(a.CreateTopic(ctx, &logv1.CreateTopicRequest{Name: "new", Partitions: 1})),
+			"grow topic":             errOf(a.GrowTopic(ctx, "topic", 2)),
+			"delete topic":           a.DeleteTopic(ctx, "topic", 0),
+			"reset group":            errOf(a.Groups().ResetGroup(ctx, reset)),
+			"delete group":           errOf(a.Groups().DeleteGroup(ctx, &logv1.DeleteGroupRequest{Name: "g"})),
+			"move":                   errOf(a.MoveLog(ctx, "a", "n1")),
+			"drain":                  a.DrainNode(ctx, "n1", func(uint64) {}),
+			"remove":                 errOf(a.RemoveNode(ctx, "n1")),
+			"accept loss":            errOf(a.AcceptJournalLoss(ctx, 1)),
+			"accept a bucket's loss": errOf(a.AcceptLoss(ctx, &adminv1.AcceptLossRequest{ChainEpoch: 1})),
+			"backup":                 errOf(a.SaveMoment(ctx, io.Discard)),
+			"upgrade":                upgradeErr,
 		} {
 			require.ErrorIs(t, err, wpd.ErrReadOnly, call)
 		}

@@ -16,21 +16,31 @@ import (
 // everything that the node's metadata refer to. progress is called periodically. Errors: *api.BusyError,
 // api.ErrArchived, and api.ErrUnavailable if the store does not answer.
 func (n *Node) Verify(ctx context.Context, progress func(objects, bytes uint64)) ([]byte, error) {
+	start := time.Now()
+	var o offline.VerifyOptions
+	o.Progress = func(p offline.Progress) { progress(p.Objects, p.Bytes) }
+	r, err := n.verify(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	return r.JSON(time.Since(start))
+}
+
+// verify checks the node's bucket against its metadata and its keys.
+func (n *Node) verify(ctx context.Context, o offline.VerifyOptions) (*offline.Report, error) {
 	ctx, done, err := n.job.begin(ctx, "another verification of the bucket is running")
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	start := time.Now()
-	r, err := offline.Verify(ctx, n.store.Background(), offline.VerifyOptions{URL: n.store.URL(), Options: offline.Options{
-		Metadata: n.member.View,
-		Keys:     keystore.ForPass(n.keyStore.stored()),
-		Progress: func(p offline.Progress) { progress(p.Objects, p.Bytes) },
-	}})
+	o.URL = n.store.URL()
+	o.Metadata = n.member.View
+	o.Keys = keystore.ForPass(n.keyStore.stored())
+	r, err := offline.Verify(ctx, n.store.Background(), o)
 	if err != nil {
 		return nil, unavailable(ctx, err)
 	}
-	return r.JSON(time.Since(start))
+	return r, nil
 }
 
 // unavailable returns the error for a job that did not finish.

@@ -3,6 +3,7 @@ package wal
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -69,11 +70,21 @@ func (s *Service) AcceptJournalLoss(ctx context.Context, e fragment.Epoch) ([]ap
 		return nil, chains.StoreError(err, "read the index of chain %d", uint64(e))
 	}
 	var lost []api.DataLossError
+	var skipped []fsm.LostEntries
+	var gaps []fsm.LostObjects
 	for _, l := range x.Logs {
 		for _, r := range l.Rows {
 			if r.Lost {
 				lost = append(lost, api.DataLossError{Log: l.Log, From: r.First, To: r.End(), Object: fragment.ChainKey(e, r.N)})
+				skipped = append(skipped, fsm.LostEntries{Attachment: l.Attachment, From: r.First, To: r.End()})
+				gaps = append(gaps, fsm.LostObjects{Key: fragment.ChainKey(e, r.N), Count: 1})
 			}
+		}
+	}
+	for _, c := range fsm.NewAcceptLosses(e, slices.Compact(gaps), skipped) {
+		_, err := s.meta.ProposeAtLevel(ctx, c)
+		if err != nil && !errs.Has[*fsm.LevelError](err) { // at a lower level, wpd verify asks for an upgrade
+			return nil, metadata.Refusal(err)
 		}
 	}
 	return lost, nil

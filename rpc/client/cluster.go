@@ -115,6 +115,12 @@ func (a *Admin) UpgradeCluster(ctx context.Context) (from, level uint64, err err
 	return r.GetFromLevel(), r.GetLevel(), err
 }
 
+// AcceptLoss reads one chain, and records that what it has lost in the bucket is given up. wpd cluster accept-loss
+// describes the effects. Errors: ErrNotFound, ErrForbidden, ErrUncertain, *LevelError, *BusyError.
+func (a *Admin) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error) {
+	return askCluster(ctx, a, overwriting, r, adminv1.ClusterServiceClient.AcceptLoss)
+}
+
 // AcceptJournalLoss lets a chain be sealed although too few of its journals answer, and returns
 // the ranges that readers now find lost. Errors: ErrNotFound, ErrInvalid.
 func (a *Admin) AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error) {

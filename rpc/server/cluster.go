@@ -160,6 +160,14 @@ func (c *clusterService) AcceptJournalLoss(ctx context.Context, r *adminv1.Accep
 	return &adminv1.AcceptJournalLossResponse{Lost: lost}, err
 }
 
+func (c *clusterService) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (loss *adminv1.AcceptLossResponse, err error) {
+	err = c.admin.exclusive(ctx, func(ctx context.Context) (err error) {
+		loss, err = c.more.AcceptLoss(ctx, r)
+		return err
+	})
+	return loss, err
+}
+
 // named returns an error if a field is empty. fields holds names and values alternately.
 func named(fields ...string) error {
 	for i := 0; i < len(fields); i += 2 {

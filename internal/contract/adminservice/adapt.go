@@ -18,6 +18,7 @@ func Adapt(s any) (Admin, Lacking) {
 	a.momentSaver, lacks.Moments = optional[momentSaver](s, missing{})
 	a.commitPauser, lacks.Pauses = optional[commitPauser](s, missing{})
 	a.backupRecorder, lacks.Backups = optional[backupRecorder](s, missing{})
+	a.journalLossAccepter, _ = optional[journalLossAccepter](s, missing{})
 	a.lossAccepter, _ = optional[lossAccepter](s, missing{})
 	return a, lacks
 }
@@ -40,8 +41,11 @@ type (
 	backupRecorder interface {
 		RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
 	}
-	lossAccepter interface {
+	journalLossAccepter interface {
 		AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error)
+	}
+	lossAccepter interface {
+		AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error)
 	}
 )
 
@@ -49,6 +53,7 @@ type adapted struct {
 	momentSaver
 	commitPauser
 	backupRecorder
+	journalLossAccepter
 	lossAccepter
 }
 
@@ -67,5 +72,9 @@ func (missing) RecordBackup(context.Context, *adminv1.RecordBackupRequest) error
 }
 
 func (missing) AcceptJournalLoss(context.Context, uint64) ([]*adminv1.LostRange, error) {
+	return nil, logservice.ErrNotImplemented
+}
+
+func (missing) AcceptLoss(context.Context, *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error) {
 	return nil, logservice.ErrNotImplemented
 }

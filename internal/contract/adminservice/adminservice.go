@@ -18,6 +18,7 @@ type Admin interface {
 	PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error)
 	RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
 	AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error)
+	AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error)
 }
 
 // Previews is the calls that the type of server.Config.Previews lacks.

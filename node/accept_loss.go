@@ -1,0 +1,124 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+const (
+	// lossesListedMax bounds each list of an AcceptLossResponse.
+	lossesListedMax = 1000
+	// lossesNamedMax bounds the problems whose logs AcceptLoss can name. It is above what one chain can record.
+	lossesNamedMax = 1 << 17
+)
+
+// AcceptLoss implements the call of the same name in wpd.admin.v1.ClusterService. It reads one chain, and records that
+// what the chain has lost is given up, unless the bucket has another copy. It returns once a checkpoint has the record.
+// Errors: api.ErrNotFound, *api.LevelError, *api.BusyError, api.ErrUnavailable, api.ErrUncertain; api.ErrForbidden if the
+// loss is not that of the digest, or is too large to record.
+func (n *Node) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error) {
+	if err := n.writable(); err != nil {
+		return nil, err
+	}
+	e := fragment.Epoch(r.GetChainEpoch())
+	chain, tooLow, err := n.chainForLoss(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	if chain.Kind == fsm.KindJournal && chain.State == fsm.ChainSealing {
+		return &adminv1.AcceptLossResponse{WaitsForJournals: true}, nil
+	}
+	report, err := n.verify(ctx, offline.VerifyOptions{Chain: e, Keep: lossesNamedMax})
+	if err != nil {
+		return nil, err
+	}
+	objects, entries := report.Losses()
+	nothingNew := len(objects)+len(entries) == 0
+	switch {
+	case chain.LossAccepted && (nothingNew || tooLow != nil): // a repeated AcceptJournalLoss returns its result again
+		return &adminv1.AcceptLossResponse{WaitsForJournals: true}, nil
+	case nothingNew:
+		return &adminv1.AcceptLossResponse{}, nil
+	case tooLow != nil:
+		return nil, refusal("accept the loss", tooLow)
+	}
+
+	loss := describeLoss(report)
+	if r.GetDryRun() {
+		return loss, nil
+	}
+	if shown := r.GetDigest(); len(shown) > 0 && !bytes.Equal(shown, loss.GetDigest()) {
+		return nil, fmt.Errorf("%w: the loss of chain %d has changed since it was listed, so nothing was accepted", api.ErrForbidden, uint64(e))
+	}
+	return loss, n.recordLoss(ctx, e, objects, entries)
+}
+
+// chainForLoss returns a chain of the current metadata, and an error if their feature level cannot record a loss.
+func (n *Node) chainForLoss(ctx context.Context, e fragment.Epoch) (chain *fsm.Chain, tooLow, err error) {
+	if err := n.member.Confirm(ctx); err != nil {
+		return nil, nil, notNow("read the metadata", err)
+	}
+	found := false
+	n.member.View(func(s *fsm.State) {
+		chain, found = s.Chain(e)
+		tooLow = s.Require(fsm.LevelAcceptedLoss)
+	})
+	if !found {
+		return nil, nil, fmt.Errorf("%w: chain %d", api.ErrNotFound, uint64(e))
+	}
+	return chain, tooLow, nil
+}
+
+func describeLoss(report *offline.Report) *adminv1.AcceptLossResponse {
+	objects, entries := report.Losses()
+	digest := sha256.Sum256(fmt.Append(nil, objects, entries))
+	loss := &adminv1.AcceptLossResponse{Digest: digest[:]}
+	seen := make(map[string]bool)
+	for _, o := range objects {
+		if !seen[o.Key] {
+			seen[o.Key] = true
+			loss.ObjectsTotal += o.Count
+			loss.Objects = appendListed(loss.Objects, o.Key)
+		}
+	}
+	for _, p := range report.Problems {
+		if _, losesEntries := p.LostEntries(); losesEntries && p.Repair == offline.RepairAccept {
+			loss.LostTotal++
+			loss.Lost = appendListed(loss.Lost, &adminv1.LostRange{LogName: p.Name, LogId: uint64(p.Log), FromLsn: uint64(p.From), ToLsn: uint64(p.To)})
+		}
+	}
+	return loss
+}
+
+func appendListed[T any](list []T, item T) []T {
+	if len(list) == lossesListedMax {
+		return list
+	}
+	return append(list, item)
+}
+
+// recordLoss commits an accepted loss, and writes it to the bucket, where wpd verify --bucket looks for it.
+func (n *Node) recordLoss(ctx context.Context, e fragment.Epoch, objects []fsm.LostObjects, entries []fsm.LostEntries) error {
+	for _, c := range fsm.NewAcceptLosses(e, objects, entries) {
+		_, err := n.member.Propose(ctx, c)
+		if errs.Has[*fsm.InvalidError](err) {
+			return fmt.Errorf("%w: accept the loss: %v", api.ErrForbidden, err)
+		}
+		if err != nil {
+			return refusal("accept the loss", err)
+		}
+	}
+	if err := n.checkpoint(ctx); err != nil {
+		return notNow("the loss is accepted, but no checkpoint has that yet", err)
+	}
+	return nil
+}
