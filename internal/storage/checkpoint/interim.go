@@ -4,10 +4,6 @@ import (
 	"context"
 	"iter"
 	"strings"
-
-	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
 // InterimPrefix comes before the keys of interim checkpoints. These bring an urgent change to
@@ -65,44 +61,4 @@ func (s interimStore) List(ctx context.Context, prefix, after string) iter.Seq2[
 			}
 		}
 	}
-}
-
-// Urgent reports whether a recovery that misses a command could remove entries that the command
-// keeps. s is the state before it. A hold that moves forward, as those of cursors do, is not urgent.
-func Urgent(s *fsm.State, c *fsmpb.Command) bool {
-	switch c := c.GetCommand().(type) {
-	case *fsmpb.Command_ConfigureLog, *fsmpb.Command_ConfigureTopic, *fsmpb.Command_ForkLog, *fsmpb.Command_ForkTopic:
-		return true
-	case *fsmpb.Command_CommitSnapshot, *fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash, *fsmpb.Command_CreateImport:
-		return true
-	case *fsmpb.Command_CommitInTrash: // without it, a restore aborts the transaction
-		return true
-	case *fsmpb.Command_SetTopicDefaults: // with the earlier ones, new topics may keep less
-		return true
-	case *fsmpb.Command_Trim: // attach records tell of the trim, but not of the trash
-		return c.Trim.GetKeep() != nil && s.TrashWindow() != 0
-	case *fsmpb.Command_DeleteLog: // a recovery drops the log if a newer one has its name
-		return c.DeleteLog.GetKeep() != nil && s.TrashWindow() != 0
-	case *fsmpb.Command_DeleteTopic:
-		return c.DeleteTopic.GetKeep() != nil && s.TrashWindow() != 0
-	case *fsmpb.Command_PauseCollection:
-		return c.PauseCollection.GetPaused()
-	case *fsmpb.Command_SetHold:
-		return keepsMore(s, c.SetHold)
-	}
-	return false
-}
-
-func keepsMore(s *fsm.State, c *fsmpb.SetHold) bool {
-	l, ok := s.Log(fragment.LogID(c.GetLog()))
-	if !ok {
-		return false
-	}
-	from := max(fragment.LSN(c.GetFrom()), l.Start())
-	for _, h := range l.Holds {
-		if h.Name == c.GetName() {
-			return from < h.From
-		}
-	}
-	return true
 }
