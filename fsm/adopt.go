@@ -76,6 +76,7 @@ func (s *State) adoptLog(c *fsmpb.AdoptLog) (Result, error) {
 		return Result{}, &InvalidError{Field: adopted.of(), Reason: err.Error()}
 	}
 	s.putLog(adopted)
+	rejoinTrashedLogs(s, adopted)
 	return Result{Log: adopted}, nil
 }
 

@@ -28,8 +28,8 @@ const (
 
 // TrashItem is a log, or all partitions of a topic, as they were before one command.
 type TrashItem struct {
-	// ID is taken from the ids of logs, together with one more for each further partition. No log ever has them,
-	// so they can stand for the item's partitions wherever something is stored by log.
+	// ID is taken from the ids of logs, together with one more for each further partition that it has at first. No log
+	// ever has them, so they can stand for those partitions wherever something is stored by log.
 	ID     fragment.LogID
 	Reason TrashReason
 	Time   fragment.Micros
@@ -55,6 +55,16 @@ type TrashedLog struct {
 
 // Whole reports whether the item has all partitions of its topic. A trim keeps only one.
 func (t *TrashItem) Whole() bool { return len(t.Logs) == t.Logs[0].Partitions() }
+
+// ids returns how many ids the item has taken. A partition that it got later is newer than the item, and has none.
+func (t *TrashItem) ids() (n fragment.LogID) {
+	for _, l := range t.Logs {
+		if l.ID < t.ID {
+			n++
+		}
+	}
+	return n
+}
 
 // Name returns the name of the item's topic or log.
 func (t *TrashItem) Name() string {
@@ -94,7 +104,7 @@ func (s *State) TrashPartition(id fragment.LogID) (item *TrashItem, partition in
 		item = t
 		return false
 	})
-	if item == nil || id-item.ID >= fragment.LogID(len(item.Logs)) {
+	if item == nil || id-item.ID >= item.ids() {
 		return nil, 0, false
 	}
 	return item, int(id - item.ID), true

@@ -14,6 +14,11 @@ import (
 // deleted logs miss, and at which an import takes the state of its writers.
 const LevelExactRestores uint64 = 7
 
+// levelCompleteTrash is the feature level at which the trash keeps all that a change of the configuration releases: also
+// of logs that were not written yet, of partitions that are added later, and after any recovery. From it on, a restore
+// from the trash also takes the highest term that the cluster knows.
+const levelCompleteTrash uint64 = 8
+
 // updateTrashedLogs brings the copies of a log up to date with its next record.
 func (s *State) updateTrashedLogs(old, next *Log) {
 	if sameEnd(old, next) {
@@ -77,7 +82,7 @@ func (l *Log) endOf(a fragment.Attachment) fragment.LSN {
 	return last.End
 }
 
-// followed returns a copy that ends where the log next does; nil if a recovery has left extents out between them.
+// followed returns a copy that ends where the log next does; nil if their extents do not fit together.
 func (l *Log) followed(s *State, next *Log) *Log {
 	last, written := l.Last()
 	added := next.extentsAfter(last.Attachment)
@@ -88,7 +93,9 @@ func (l *Log) followed(s *State, next *Log) *Log {
 	}
 	for i, x := range added {
 		before, _ := followed.Last()
-		if before.End != 0 && before.End != x.First {
+		// A recovery has left extents out. The one before then reaches over their LSNs, and a reader finds those lost.
+		bridged := s.cluster.Feature >= levelCompleteTrash && before.End < x.First
+		if before.End != 0 && before.End != x.First && !bridged {
 			return nil
 		}
 		blank := i == 0 && written && x.First == last.First && !next.hasAttachment(last.Attachment)
@@ -104,19 +111,54 @@ func (l *Log) followed(s *State, next *Log) *Log {
 	followed.recoveredEnds = next.recoveredEnds
 	closed := slices.DeleteFunc(slices.Clone(l.ValueSpans), ValueSpan.Open)
 	followed.ValueSpans = boundSpans(append(closed, next.ValueSpans...))
-	chainOf := func(e fragment.Epoch) *Chain {
-		c, _ := s.Chain(e)
-		return c
-	}
 	// A recovery checks only the extents that the log itself keeps.
 	adopted := len(added) > 1 || !written
-	if adopted && s.checkFacts(followed.Unpacked(), chainOf) != nil {
+	if adopted && s.checkFacts(followed.Unpacked(), chainsOf(s)) != nil {
 		return nil
 	}
 	if s.packs {
 		followed.pack()
 	}
 	return &followed
+}
+
+// rejoinTrashedLogs lets the copies of a log follow it again, after a recovery has deleted the log and adopted it with
+// other extents. A copy takes those, and keeps its own earlier ones.
+func rejoinTrashedLogs(s *State, adopted *Log) {
+	if s.cluster.Feature < levelCompleteTrash {
+		return
+	}
+	extents := adopted.AllExtents()
+	var changed []*TrashItem
+	for item, p := range s.TrashSharing(adopted.ID) {
+		l := item.Logs[p]
+		if l.ID != adopted.ID || l.Tail != 0 {
+			continue
+		}
+		earlier := *l.Unpacked()
+		earlier.Extents = slices.DeleteFunc(slices.Clone(earlier.Extents), func(x Extent) bool {
+			return len(extents) == 0 || x.Attachment >= extents[0].Attachment
+		})
+		rejoined := earlier.followed(s, adopted)
+		if rejoined == nil || s.checkFacts(rejoined.Unpacked(), chainsOf(s)) != nil {
+			continue
+		}
+		copied := *item
+		copied.Logs = slices.Clone(item.Logs)
+		copied.Logs[p].Log = rejoined
+		changed = append(changed, &copied)
+	}
+	for _, item := range changed {
+		s.trash.ReplaceOrInsert(item)
+	}
+}
+
+// chainsOf returns the look-up that checkFacts needs.
+func chainsOf(s *State) func(fragment.Epoch) *Chain {
+	return func(e fragment.Epoch) *Chain {
+		c, _ := s.Chain(e)
+		return c
+	}
 }
 
 // extentsAfter returns the extents that follow an attachment. The caller must not change them.

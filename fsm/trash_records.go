@@ -74,7 +74,7 @@ func (s *State) checkTrash(chainOf func(fragment.Epoch) *Chain) error {
 	}
 	var taken fragment.LogID // the last id of the item before
 	for t := range s.Trash() {
-		last := t.ID + fragment.LogID(len(t.Logs)) - 1
+		last := t.ID + max(t.ids(), 1) - 1
 		switch {
 		case t.ID <= taken || last < t.ID || last > s.highestLog || t.Restored > s.highestLog:
 			return fmt.Errorf("trash item %d: its ids overlap those of another, or are not given out", t.ID)

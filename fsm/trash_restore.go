@@ -46,6 +46,7 @@ func (s *State) finishRestore(c *fsmpb.FinishRestore) {
 	item.Restored = 0
 	item.RestoredGroups = nil
 	s.trash.ReplaceOrInsert(&item)
+	growTrashedTopic(s, item.Logs[0].ID)
 }
 
 func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
@@ -74,6 +75,7 @@ func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
 	}
 	var logs []*Log
 	shared := 0
+	oldTerms, newTerms := KnownTerms(s, item.Name()), KnownTerms(s, c.GetName())
 	for p, source := range item.Logs {
 		fork, err := source.planRestore(c.GetPartitions()[p])
 		if err != nil {
@@ -94,6 +96,10 @@ func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
 		l.Config.Key = key
 		l.Config.Journal = l.Config.Journal && !c.GetNoJournal()
 		l.Config.Topic = item.restoredTopic(s.highestLog + 1)
+		if s.cluster.Feature >= levelCompleteTrash {
+			_, partition := SplitPartition(source.Name)
+			l.raiseTerm(max(oldTerms[partition], newTerms[p]))
+		}
 		if c.GetHold() != "" {
 			l.Holds = []Hold{{Name: c.GetHold(), From: l.Start()}}
 		}

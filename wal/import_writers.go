@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -39,7 +41,34 @@ func (i importer) ImportWriters(ctx context.Context, id fragment.LogID, w import
 			return err
 		}
 	}
+	if len(w.State) > 0 && w.Term == 0 && !w.Exclusive { // the term comes with another call
+		return nil
+	}
+	s.meta.View(func(m *fsm.State) { w.Term = max(w.Term, knownTerm(m, id, auth.From(ctx).Sees)) })
 	return i.importTerm(ctx, l, handovers, w)
+}
+
+// knownTerm returns the highest term that the cluster knows for the name of a log that is being restored, and for the
+// name that it has in the backup, if the caller sees that. A primary may have been deposed since the backup.
+func knownTerm(m *fsm.State, id fragment.LogID, sees func(name string) bool) uint64 {
+	l, ok := m.Log(id)
+	if !ok || l.Import == nil {
+		return 0
+	}
+	origin, isRestore := strings.CutPrefix(l.Import.Source, importing.RestorePrefix)
+	if !isRestore {
+		return 0
+	}
+	_, partition := fsm.SplitPartition(l.Name)
+	term := fsm.KnownTerms(m, l.Name)[partition]
+	former, _, _ := strings.Cut(origin, " ")
+	if !sees(former) {
+		return term
+	}
+	if topic, alone := fsm.SplitPartition(former); topic != former {
+		partition = alone
+	}
+	return max(term, fsm.KnownTerms(m, former)[partition])
 }
 
 // importTerm takes the steps of an exclusive writer that opens the log, and perhaps releases it. It skips those that
@@ -49,13 +78,14 @@ func (i importer) importTerm(ctx context.Context, l *log, handovers uint64, w im
 	promoted := l.imports.promoted
 	generation := l.generation
 	released := l.released
+	raises := w.Term > l.term()
 	l.mu.Unlock()
 	switch {
 	case promoted:
 		return notImporting(l)
-	case w.Term == 0 && !w.Exclusive, released:
+	case w.Term == 0 && !w.Exclusive, released && !raises:
 		return nil
-	case generation == 0:
+	case generation == 0, raises:
 		if _, err := i.s.exclude(ctx, l, handovers, w.Term, false); err != nil {
 			return err
 		}

@@ -86,10 +86,12 @@ func (s *Service) kept(ctx context.Context, change *fsm.TrashChange) {
 		logger.Warn("removed an item from the trash", "name", item.Name(), "item", item.ID, "why", "its owner's share of the trash is full", "token", item.Owner)
 	}
 	if change.Full {
-		logger.Warn("a change cannot be undone: the trash is full of other tokens' items", "token", auth.From(ctx).Creator())
-		return
+		logger.Warn("a change cannot be undone: the trash is full", "token", auth.From(ctx).Creator())
 	}
 	item := change.Kept
+	if item == nil {
+		return
+	}
 	logger.Info("kept in the trash", "name", item.Name(), "item", item.ID, "reason", reasons[item.Reason])
 	if s.Node.Positions == nil {
 		return

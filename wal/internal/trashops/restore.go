@@ -307,6 +307,9 @@ func (r *restore) reload(ctx context.Context, failed error) error {
 	if item == nil {
 		return r.refusal(fsm.ErrNotFound)
 	}
+	if len(item.Logs) != len(r.item.Logs) {
+		return fmt.Errorf("%w: %q has just got more partitions; repeat the restore", api.ErrUnavailable, item.Name())
+	}
 	r.item = item
 	return failed
 }
@@ -359,6 +362,22 @@ func (r *restore) warnOfDepth(depth int) {
 	}
 }
 
+// warnOfTerm tells of the first restored log whose name has had a higher term than the item.
+func (r *restore) warnOfTerm(logs []*fsm.Log) {
+	var known map[int]uint64
+	r.Meta.View(func(m *fsm.State) { known = fsm.KnownTerms(m, r.answer.Name) })
+	for p, l := range logs {
+		switch kept := r.item.Logs[p].Term(); {
+		case l.Term() < known[p]:
+			r.warn("%q has term %d, and a deleted log of that name had term %d. Open its primary before an older one can reach it.", l.Name, l.Term(), known[p])
+			return
+		case l.Term() > kept:
+			r.warn("%q has term %d in place of %d, because another log of its old or new name had that. It refuses exclusive writers with a lower one.", l.Name, l.Term(), kept)
+			return
+		}
+	}
+}
+
 // finish writes a checkpoint, stores the states, restores the positions and releases the item. It can be repeated.
 func (r *restore) finish(ctx context.Context) error {
 	depth := 0
@@ -373,6 +392,7 @@ func (r *restore) finish(ctx context.Context) error {
 		logs = append(logs, l)
 	}
 	r.warnOfDepth(depth)
+	r.warnOfTerm(logs)
 	if err := r.settleMirrored(ctx); err != nil {
 		return err
 	}
