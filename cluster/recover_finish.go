@@ -24,7 +24,7 @@ type (
 	//		// Seals has the seal of each chain that the metadata does not record as sealed. A preview
 	//		// may lack some.
 	//		Seals map[fragment.Epoch]fsm.Seal
-	//		// Rebuilt has the indexes that replace the lost ones at the ends of chains.
+	//		// Rebuilt has the cuts of the chains whose indexes are rebuilt, or that have damaged objects.
 	//		Rebuilt map[fragment.Epoch]reindex.Result
 	//		// JournalsLostSince is the time from which acknowledged entries may be lost for lack of
 	//		// journals, or 0 if none are.

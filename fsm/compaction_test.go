@@ -101,21 +101,22 @@ func TestLevelOneIsUnchanged(t *testing.T) {
 func TestReplaceIndexes(t *testing.T) {
 	s := threeCuts(t)
 	c, _ := s.Chain(1)
-	first, at := c.Cuts[0], c.cutEnd()
+	first, later, at := c.Cuts[0], c.Cuts[1:], c.cutEnd()
 	rebuilt := Cut{From: first.From, To: first.To, Index: Ref{Key: fragment.CompactedIndexKeys(1, fragment.Job{Incarnation: 2, Index: 1})[0], Size: 1}}
 	replace := func(cut Cut, at uint64) *fsmpb.Command {
-		seal := NewSeal(1, Seal{At: at, Index: plainIndex(cut.To, at)}).GetSeal()
-		return &fsmpb.Command{Command: &fsmpb.Command_ReplaceIndexes{ReplaceIndexes: &fsmpb.ReplaceIndexes{Cut: cut.proto(), Seal: seal}}}
+		return NewReplaceIndexes(1, &cut, Seal{At: at, Index: plainIndex(cut.To, at)})
 	}
 	requireRefusal[*ChainStateError](t, s, replace(rebuilt, at))
 	mustApply(t, s, NewBeginSeal(1, 0, c.Node))
 	mustApply(t, s, NewSeal(1, Seal{At: at, Index: plainIndex(at, at)}))
 	requireRefusal[*InvalidError](t, s, replace(rebuilt, at+1))
-	requireRefusal[*InvalidError](t, s, replace(first, at))
+	requireRefusal[*InvalidError](t, s, replace(Cut{From: 1, To: 4, Index: rebuilt.Index}, at))
+	requireRefusal[*InvalidError](t, s, replace(Cut{From: 2, To: 5, Index: rebuilt.Index}, at))
 
 	mustApply(t, s, replace(rebuilt, at))
+	requireRefusal[*InvalidError](t, s, replace(first, at))
 	c, _ = s.Chain(1)
-	require.Equal(t, []Cut{rebuilt}, c.Cuts)
+	require.Equal(t, append([]Cut{rebuilt}, later...), c.Cuts)
 	require.Equal(t, Seal{At: at, Index: plainIndex(first.To, at)}, c.Seal)
 	require.NoError(t, s.Check())
 }

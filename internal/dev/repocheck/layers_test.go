@@ -31,10 +31,10 @@ var layers = []struct {
 	{"membership", []string{"internal/membership"}},
 	{"storage", []string{"internal/storage"}},
 	{"one chain", []string{"segment"}},
-	{"maintenance", []string{"internal/maintenance", "internal/maintenance/recovery/positions"}},
+	{"maintenance", []string{"internal/maintenance", "internal/maintenance/recovery/positions", "internal/maintenance/recovery/reindex"}},
 	{"engine", []string{
 		"wal", "cluster", "rpc/server", "rpc/peer", "internal/service/router/engine",
-		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt", "internal/maintenance/recovery/reindex",
+		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt",
 	}},
 	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics", "internal/maintenance/recovery"}},
 	{"frontend", []string{"internal/frontend"}},

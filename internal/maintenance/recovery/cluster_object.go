@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
@@ -41,8 +42,8 @@ func (r *Recovery) assumeClusterObject(ctx context.Context) error {
 	if foundedStateless {
 		r.clusterObject = fmt.Appendf(nil, `{"version":2,"cluster":%q,"stateless":true}`+"\n", id)
 	}
-	assumed := newOverlay(r.view)
-	assumed.putIfAbsent(fragment.ClusterKey, r.clusterObject)
+	assumed := reindex.NewOverlay(r.view)
+	assumed.PutIfAbsent(fragment.ClusterKey, r.clusterObject)
 	r.bucket.Store = assumed
 	return nil
 }

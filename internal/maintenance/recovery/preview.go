@@ -7,17 +7,19 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // preview reports what Run would do. The bucket alone does not show what becomes of a chain that needs journals or has
-// lost its last indexes, so it seals those in memory. That takes as much as their writers had not uploaded, and the indexes.
+// lost objects, so it seals and rebuilds in memory. That takes as much as the writers had not uploaded, and the new indexes.
 func (r *Recovery) preview(ctx context.Context) (*cluster.RecoveryReport, error) {
 	bucket := r.bucket.Store
 	defer func() { r.bucket.Store = bucket }()
-	r.bucket.Store = newOverlay(bucket)
+	overlay := reindex.NewOverlay(bucket)
+	r.bucket.Store = overlay
 
-	s := &sealing{Recovery: r, store: r.bucket.Store, preview: true}
+	s := &sealing{Recovery: r, store: overlay, preview: true}
 	f := r.found
 	err := s.run(ctx, f)
 	if err == nil {

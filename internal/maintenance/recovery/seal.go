@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 
@@ -23,9 +22,10 @@ const sealsAtOnce = 8
 // sealing seals chains as a node would that takes over, and keeps the results.
 type sealing struct {
 	*Recovery
-	store segment.Store
-	// preview leaves the journals as they are, and leaves out the chains whose ends the bucket shows.
+	store reindex.Store
+	// preview leaves the journals as they are, and keeps no seal of a chain whose end the bucket shows.
 	preview bool
+	turn    sync.Mutex // see reindex.Request.Turn
 
 	mu      sync.Mutex // guards what follows while run works on several chains
 	seals   map[fragment.Epoch]fsm.Seal
@@ -38,105 +38,93 @@ type sealing struct {
 type chainToSeal struct {
 	request segment.SealRequest
 	found   *offline.FoundChain // may be nil
-	sealed  bool                // in the metadata
-	lostEnd bool
+	seal    *segment.Cut        // nil unless the metadata have it
 }
 
-// run seals the chains that are not known to be, and gives new indexes to all that have lost their last ones.
+// run seals the chains that are not known to be, and replaces the lost and damaged derived objects of all chains.
 func (s *sealing) run(ctx context.Context, f cluster.Found) error {
 	s.seals = make(map[fragment.Epoch]fsm.Seal)
 	s.rebuilt = make(map[fragment.Epoch]reindex.Result)
-	chains, err := s.chains(ctx, f)
-	if err != nil {
-		return err
-	}
+	last := lastAttachments(f)
 	var large []*chainToSeal
 	g, together := errgroup.WithContext(ctx)
 	g.SetLimit(sealsAtOnce)
-	for _, c := range chains {
-		switch {
-		case c.lostEnd, s.needsJournals(c.found, f):
+	for _, c := range s.chains(f) {
+		if s.needsJournals(c.found, f) {
 			large = append(large, c)
-		case !c.sealed && !s.preview:
-			g.Go(func() error { return s.seal(together, c, f) })
+			continue
 		}
+		g.Go(func() error { return s.seal(together, c, f, last) })
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	for _, c := range large { // one at a time, because each holds its journal or its rows in memory
-		if err := s.seal(ctx, c, f); err != nil {
+	for _, c := range large { // one at a time, because each holds its journal in memory
+		if err := s.seal(ctx, c, f, last); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// chains returns all chains that are unsealed or in use.
-func (s *sealing) chains(ctx context.Context, f cluster.Found) ([]*chainToSeal, error) {
-	var all []*chainToSeal
-	for _, q := range s.unsealed(f) {
-		all = append(all, &chainToSeal{request: q})
-	}
-	for _, q := range s.sealedInUse() {
-		all = append(all, &chainToSeal{request: q, sealed: true})
-	}
+// chains returns all chains that are not retired. A conversion rebuilds nothing, so it needs only the unsealed ones.
+func (s *sealing) chains(f cluster.Found) (all []*chainToSeal) {
 	found := make(map[fragment.Epoch]*offline.FoundChain)
 	for _, x := range f.Chains {
 		found[x.Epoch] = x
 	}
-	g, checking := errgroup.WithContext(ctx)
-	g.SetLimit(sealsAtOnce)
-	for _, c := range all {
-		if !c.sealed {
-			c.found = found[c.request.Chain.Epoch]
-		}
-		s.completeRequest(&c.request, c.found, f)
-		g.Go(func() (err error) {
-			c.lostEnd, err = s.hasLostEnd(checking, c.request)
-			return err
-		})
+	for _, q := range s.unsealed(f) {
+		all = append(all, &chainToSeal{request: q, found: found[q.Chain.Epoch]})
 	}
-	return all, g.Wait()
+	for c := range s.State().Chains() {
+		if c.State == fsm.ChainSealed && !c.Retired && !s.convert {
+			q := segment.SealRequest{Chain: chainmeta.Chain(s.ClusterID(), c), Cuts: chainmeta.Cuts(c.Cuts)}
+			all = append(all, &chainToSeal{request: q, seal: chainmeta.Sealed(c)})
+		}
+	}
+	for _, c := range all {
+		s.completeRequest(&c.request, c.found, f)
+	}
+	return all
 }
 
-func (s *sealing) seal(ctx context.Context, c *chainToSeal, f cluster.Found) error {
-	q := c.request
+func (s *sealing) seal(ctx context.Context, c *chainToSeal, f cluster.Found, last map[fragment.LogID]fragment.Attachment) error {
+	q := reindex.Request{
+		SealRequest: c.request, Seal: c.seal, State: s.State(), LastAttachments: last,
+		Incarnation: s.Incarnation(), InMemory: s.preview, Turn: &s.turn,
+	}
 	if s.preview {
 		q.Logger = nil
 	}
-	if c.sealed {
-		q.Attached = chainmeta.Attachments(s.State(), q.Chain.Epoch)
-	}
-	if err := s.withJournals(ctx, &q, c.found, f); err != nil {
+	if err := s.withJournals(ctx, &q.SealRequest, c.found, f); err != nil {
 		return err
 	}
-	sealed, err := s.write(ctx, q, c.lostEnd, f)
-	if err != nil || c.sealed {
+	rebuilt, sealed, err := s.write(ctx, q)
+	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if rebuilt.Changed || len(rebuilt.Damaged) > 0 {
+		s.rebuilt[q.Chain.Epoch] = rebuilt
+	}
 	if q.Tail != nil {
 		s.skipped = append(s.skipped, skippedIn(sealed)...)
 	}
-	s.seals[q.Chain.Epoch] = fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}
+	bucketShowsEnd := q.Tail == nil && !rebuilt.Changed && len(sealed.Lost) == 0
+	if c.seal == nil && (!s.preview || !bucketShowsEnd) {
+		s.seals[q.Chain.Epoch] = fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}
+	}
 	return nil
 }
 
-// write stores the seal and the indexes that end with it.
-func (s *sealing) write(ctx context.Context, q segment.SealRequest, lostEnd bool, f cluster.Found) (segment.Sealed, error) {
-	if !lostEnd {
-		return segment.Seal(ctx, s.store, q)
+// write stores the seal and, unless this is a conversion, the derived objects that are lost.
+func (s *sealing) write(ctx context.Context, q reindex.Request) (reindex.Result, segment.Sealed, error) {
+	if !s.convert {
+		return reindex.Run(ctx, s.store, q)
 	}
-	rebuilt, sealed, err := reindex.Run(ctx, s.store, s.reindexRequest(q, f))
-	if err != nil {
-		return sealed, fmt.Errorf("rebuild the last indexes of chain %d: %w", uint64(q.Chain.Epoch), err)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.rebuilt[q.Chain.Epoch] = rebuilt
-	return sealed, nil
+	sealed, err := segment.Seal(ctx, s.store, q.SealRequest)
+	return reindex.Result{}, sealed, err
 }
 
 // addTo adds what the adoption does not know to its report, which may be nil.

@@ -260,6 +260,9 @@ func (f *finder) index(ctx context.Context, key string) (Reason, error) {
 	case c.Retired:
 		return Retired, nil
 	}
+	if from == to && to == c.Seal.At { // a recovery may have replaced the seal's index by this one
+		return "", nil
+	}
 	first := min(from, to-1) // a seal's index may have an empty range, and goes with the cut before it
 	for i := cutAt(c, first); i < len(c.Cuts) && c.Cuts[i].Compacted(); i++ {
 		if c.Cuts[i].To >= to {

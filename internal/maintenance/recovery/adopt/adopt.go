@@ -43,7 +43,7 @@ type Found struct {
 	// Seals has the seal of each chain that the metadata does not record as sealed. A preview
 	// may lack some.
 	Seals map[fragment.Epoch]fsm.Seal
-	// Rebuilt has the indexes that replace the lost ones at the ends of chains.
+	// Rebuilt has the cuts of the chains whose indexes are rebuilt, or that have damaged objects.
 	Rebuilt map[fragment.Epoch]reindex.Result
 	// JournalsLostSince is the time from which acknowledged entries may be lost for lack of
 	// journals, or 0 if none are.
@@ -315,14 +315,14 @@ func (a *adoption) removeUnknownNodes() error {
 }
 
 // unknownNode is recorded as the writer of a chain whose opening is missing.
-const unknownNode = "unknown"
+const unknownNode = reindex.UnknownNode
 
 // chains adds the chains that the metadata lacks, and then all seals.
 func (a *adoption) chains() error {
 	for _, x := range a.in.Found.Chains {
 		c, known := a.state.Chain(x.Epoch)
 		switch {
-		case known && x.Opening != nil && (x.Opening.Node != c.Node || x.Opening.Boot != c.Boot):
+		case known && x.Opening != nil && c.Node != unknownNode && (x.Opening.Node != c.Node || x.Opening.Boot != c.Boot):
 			return fmt.Errorf("chain %d was opened by boot %d of node %s, the metadata say boot %d of node %s: "+
 				"they are not this cluster's past; use other metadata, or a new data directory and none",
 				uint64(x.Epoch), x.Opening.Boot, x.Opening.Node, c.Boot, c.Node)

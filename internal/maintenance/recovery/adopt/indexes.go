@@ -7,28 +7,24 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/segment"
 )
 
 // replaceIndexes commits the rebuilt indexes. All chains must be sealed.
 func (a *adoption) replaceIndexes() error {
 	for _, e := range slices.Sorted(maps.Keys(a.in.Found.Rebuilt)) {
 		x := a.in.Found.Rebuilt[e]
-		c := &fsmpb.ReplaceIndexes{
-			Cut:  &fsmpb.Cut{From: x.Cut.From, To: x.Cut.To, Index: refProto(x.Cut.Index)},
-			Seal: &fsmpb.Seal{Epoch: uint64(e), At: x.Seal.To, Index: refProto(x.Seal.Index)},
+		c, known := a.state.Chain(e)
+		if !known || !x.Changed {
+			continue
 		}
-		if err := a.do(&fsmpb.Command{Command: &fsmpb.Command_ReplaceIndexes{ReplaceIndexes: c}}); err != nil {
-			return fmt.Errorf("replace the lost indexes of chain %d: %w", uint64(e), err)
+		for _, command := range x.Commands(c) {
+			if err := a.do(command); err != nil {
+				return fmt.Errorf("replace the lost indexes of chain %d: %w", uint64(e), err)
+			}
 		}
 		a.report.ChainsReindexed = append(a.report.ChainsReindexed, uint64(e))
 	}
 	return nil
-}
-
-func refProto(r segment.Ref) *fsmpb.Ref {
-	return &fsmpb.Ref{Key: r.Key, Size: r.Size, Checksum: r.Checksum}
 }
 
 // listStatesLost reports the logs whose next writer starts from a state that a rebuilt index lacks.

@@ -33,6 +33,8 @@ const (
 type inventory struct {
 	runs  []segment.Run
 	packs map[fragment.ObjectID]bool
+	// damaged are listed, but none of the rows that are left in them can be read.
+	damaged []fragment.ObjectID
 }
 
 func listInventory(ctx context.Context, bucket segment.Store, c *fsm.Chain) (inventory, error) {
@@ -74,7 +76,8 @@ func (v inventory) covers(from, to uint64) bool {
 }
 
 func (v inventory) has(id fragment.ObjectID) bool {
-	return v.packs[id] || id.Job.IsZero() && v.covers(id.N, id.N+1)
+	listed := v.packs[id] || id.Job.IsZero() && v.covers(id.N, id.N+1)
+	return listed && !slices.Contains(v.damaged, id)
 }
 
 // logExtent is an extent that a log reads from an LSN on.
@@ -114,6 +117,7 @@ func (a *adoption) losses(ctx context.Context) error {
 			return fmt.Errorf("compare the chains with the metadata: %w", err)
 		}
 		for i, c := range some {
+			inventories[i].damaged = a.in.Found.Rebuilt[c.Epoch].Damaged
 			if err := a.chainLosses(ctx, c, inventories[i], extents[c.Epoch], gaps[c.Epoch]); err != nil {
 				return fmt.Errorf("compare chain %d with the metadata: %w", uint64(c.Epoch), err)
 			}

@@ -1,150 +1,251 @@
-// Package reindex gives a chain new indexes at its end if its last index can be neither read nor rebuilt: see
-// indexstore.ErrEndLost. It replaces the last compacted cut, and seals the chain from there.
+// Package reindex rebuilds the derived objects of a chain from its fragments and packs, which describe themselves.
+// Derived objects are the indexes with their parts and twins, the opening and the seal.
 //
-// The entries stay where they are, because packs and fragments describe themselves. What only the lost objects
-// had is given up: the producers, streams and transactions of logs, and the proof of where an idle log ends.
+// [Run] first checks all of them. If an index is lost, or the store has slices that no index uses, it then goes through
+// the cuts in order, and gives each that needs it a new index:
+//
+//   - The rows come from the old index, or else from the directories of the objects. Entries whose object is lost
+//     come from any other object that still has them.
+//   - The ends of the logs come from the old index, or else from what follows the cut.
+//   - The producers, streams and transactions come from any index or fragments that still tell them.
+//
+// Run deletes only damaged objects, and creates others only under free keys. So it can be interrupted and repeated.
 package reindex
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
+	"strings"
+	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
-// Request describes a chain that has a compacted cut. It may be sealed already.
+// Store is a bucket from which a damaged object can be deleted. [NewOverlay] makes one of a store that must not change.
+type Store interface {
+	segment.Store
+	// Delete removes an object. It is no error if there is none.
+	Delete(ctx context.Context, key string) error
+}
+
+// Request describes a chain.
 type Request struct {
 	segment.SealRequest
-	// Job names the new compacted index. No compaction may have it.
-	Job fragment.Job
-	// Reached is how far the metadata know each attachment on the chain to have come.
-	Reached []fragment.End
-	// Open are the attachments whose ends only this chain can tell.
-	Open []segment.Stay
-	// Transactions says that logs may have transactions.
-	Transactions bool
+	// Seal is the range from the last cut to the seal. If it is nil, Run seals the chain.
+	Seal *segment.Cut
+	// State tells which entries the logs still need. All entries of an attachment that it does not know yet count
+	// as needed. It must not change during Run.
+	State *fsm.State
+	// LastAttachments has the highest attachment of the logs that have moved on since State. It may be nil.
+	LastAttachments map[fragment.LogID]fragment.Attachment
+	// Incarnation names the new packs and compacted indexes. It must not have had a compaction. 0: the highest.
+	Incarnation uint64
+	// InMemory says that the result is only read, and never committed. The new indexes then point to garbage
+	// where they can, in place of a copy of it.
+	InMemory bool
+	// Turn is held while rows are rebuilt, which bounds the memory of concurrent runs. It may be nil.
+	Turn sync.Locker
 }
 
-// Result is the new end of a chain.
+// ForReading returns the request for a reader that runs on an [Overlay]. The chain must not be retired. If it is not
+// sealed, Run seals it in the overlay where the store's objects end.
+func ForReading(s *fsm.State, c *fsm.Chain) Request {
+	r := Request{Seal: chainmeta.Sealed(c), State: s, InMemory: true}
+	r.Chain = chainmeta.Chain(s.Cluster().ID, c)
+	r.Sealer = r.Chain
+	r.Cuts = chainmeta.Cuts(c.Cuts)
+	r.Durable = c.DurableHint
+	r.Attached = chainmeta.Attachments(s, c.Epoch)
+	r.SplitIndex = s.Require(fsm.LevelSplitIndexes) == nil
+	return r
+}
+
+// Result is a sealed chain whose indexes are all intact. Cuts and Seal make a segment.View of it.
 type Result struct {
-	Cut  segment.Cut // compacted; it replaces all cuts from its beginning on
-	Seal segment.Cut // from there to the seal
-	// StatesLost are the logs whose state at the seal lacks what was before the end of Cut.
+	Cuts []segment.Cut // all of them; those that needed no new index are as in the request
+	Seal segment.Cut   // from the last cut to the seal
+	// Cut is the last of Cuts.
+	//
+	// Deprecated: use Cuts.
+	Cut segment.Cut
+	// Changed says that an index had to be rebuilt. Its key may be the old one.
+	Changed bool
+	// StatesLost are the logs whose state at the seal lacks something that only lost objects had.
 	StatesLost []fragment.LogID
+	// Damaged are the objects that were found damaged. No intact copy exists of the rows that are still in them.
+	Damaged []fragment.ObjectID
 }
 
-// Run writes the indexes, and the seal if there is none. The caller commits the result. Errors: the store's.
-func Run(ctx context.Context, store segment.Store, r Request) (Result, segment.Sealed, error) {
-	r.Durable = max(r.Durable, r.Cuts[len(r.Cuts)-1].To-1)
-	for !r.Cuts[len(r.Cuts)-1].Compacted() { // the sealer walks the fragments of the later cuts again
-		r.Cuts = r.Cuts[:len(r.Cuts)-1]
+// Run checks the derived objects of a chain, and replaces those that are lost or damaged. It reads every index, but
+// entries only where a second object has them too, or where it copies them. The caller commits the result, for
+// example with [Result.Commands]. If Run has sealed the chain, it also returns what the sealer found.
+// Errors: *fragment.VersionError; the store's.
+func Run(ctx context.Context, store Store, q Request) (Result, segment.Sealed, error) {
+	r := &rebuild{Request: q, store: store, before: &fragment.Index{}, forgot: make(map[fragment.LogID]bool)}
+	r.Incarnation = cmp.Or(r.Incarnation, math.MaxUint64)
+	r.needs = newNeeds(q.State)
+	var sealed segment.Sealed
+	var err error
+	if q.Seal == nil {
+		sealed, err = r.seal(ctx)
 	}
-	x, lost, err := salvage(ctx, store, r)
+	if err == nil {
+		err = r.run(ctx)
+	}
 	if err != nil {
-		return Result{}, segment.Sealed{}, err
+		return Result{}, segment.Sealed{}, fmt.Errorf("check the indexes of chain %d: %w", uint64(q.Chain.Epoch), err)
 	}
-	for i, s := range x.States {
-		if lost(s.Log) {
-			x.States[i] = withoutProducers(s, r.Transactions)
-		}
+	if n := len(r.result.Cuts); n > 0 {
+		r.result.Cut = r.result.Cuts[n-1]
 	}
-	cut, err := write(ctx, store, r, x)
-	if err != nil {
-		return Result{}, segment.Sealed{}, err
+	if sealed.Content == nil && q.Seal == nil {
+		sealed.Index = r.result.Seal.Index
+		sealed.Content = r.before
 	}
-	r.Cuts = []segment.Cut{cut}
-	sealed, err := segment.Seal(ctx, store, r.SealRequest)
-	if err != nil {
-		return Result{}, segment.Sealed{}, err
-	}
-	result := Result{Cut: cut, Seal: segment.Cut{From: cut.To, To: sealed.At, Index: sealed.Index}}
-	for _, s := range x.States {
-		final, _ := sealed.Content.State(s.Log)
-		attachedAgain := final.Attachment > s.Attachment // that record has the whole state
-		if lost(s.Log) && !attachedAgain {
-			result.StatesLost = append(result.StatesLost, s.Log)
-		}
-	}
-	return result, sealed, nil
+	return r.result, sealed, nil
 }
 
-// salvage returns what is left of the index of the last cut, and tells which logs have lost their state.
-func salvage(ctx context.Context, store segment.Store, r Request) (_ *fragment.Index, lost func(fragment.LogID) bool, _ error) {
-	x, root, err := indexstore.ReadRows(ctx, store, indexstore.Ref(r.Cuts[len(r.Cuts)-1].Index))
-	if errs.Damaged(err) {
-		x, err = fromObjects(ctx, store, r)
-		return x, func(fragment.LogID) bool { return true }, err
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	lostParts := make(map[indexstore.PartID]bool)
-	for _, p := range root.StateParts() {
-		err := addStates(ctx, store, x, root.Epoch, p.ID)
-		if errs.Damaged(err) {
-			lostParts[p.ID] = true
-		} else if err != nil {
-			return nil, nil, err
-		}
-	}
-	return x, func(log fragment.LogID) bool {
-		id, _, found := indexstore.Find(root.StateParts(), indexstore.Position{Log: log})
-		return found && lostParts[id]
-	}, nil
+// rebuild is the state of one Run.
+type rebuild struct {
+	Request
+	store  Store
+	needs  *needs
+	result Result
+
+	listed  inventory
+	checked *survey
+	spares  *spares
+	jobs    uint64 // the highest Job.Index of Incarnation
+
+	before      *fragment.Index   // of the last cut that is done; its states may lack the producers
+	beforeParts []indexstore.Part // its state parts
+	forgot      map[fragment.LogID]bool
+	unnamed     map[uint64][]string // see unnamedAt
 }
 
-// addStates completes the ends in x with what one state part has.
-func addStates(ctx context.Context, store segment.Store, x *fragment.Index, e fragment.Epoch, id indexstore.PartID) error {
-	data, err := indexstore.ReadPart(ctx, store, e, id)
-	if err != nil {
+// seal ends the chain. If the last cut has no states to start from, the seal's index is left to be rebuilt, and the
+// result has no content.
+func (r *rebuild) seal(ctx context.Context) (segment.Sealed, error) {
+	from := uint64(1)
+	if n := len(r.Cuts); n > 0 {
+		from = r.Cuts[n-1].To
+	}
+	sealed, err := segment.Seal(ctx, replacingIndexes{r.store}, r.SealRequest)
+	if errors.Is(err, indexstore.ErrEndLost) {
+		o := indexstore.Encode(r.Chain.Cluster, r.Chain.Epoch, &fragment.Index{From: 1, To: from})
+		q := r.SealRequest
+		q.Cuts = []segment.Cut{{From: 1, To: from, Index: refOf(emptyIndexKey, o.Parts...)}}
+		sealed, err = segment.Seal(ctx, withoutIndexes{r.store, slices.Concat(o.Parts...)}, q)
+		sealed.Index = r.noIndex(from, sealed.At)
+		sealed.Content = nil
+	}
+	r.result.Seal = segment.Cut{From: from, To: sealed.At, Index: sealed.Index}
+	return sealed, err
+}
+
+func (r *rebuild) run(ctx context.Context) (err error) {
+	r.result.Cuts = r.Cuts
+	if r.Seal != nil {
+		r.result.Seal = *r.Seal
+	}
+	all := append(slices.Clip(r.Cuts), r.result.Seal)
+	if r.listed, err = listObjects(ctx, r.store, r.Chain.Epoch, r.result.Seal.To); err != nil {
 		return err
 	}
-	blocks, err := indexstore.DecodePart(id.Keys(e)[0], data)
-	if err != nil {
+	if err := r.mendOpeningAndSeal(ctx); err != nil {
 		return err
 	}
-	for _, b := range blocks {
-		for _, s := range b.States {
-			if i, found := slices.BinarySearchFunc(x.States, s.Log, compareLog); found {
-				x.States[i] = indexstore.WithProducers(x.States[i], s)
-			}
+	if r.checked, err = r.survey(ctx, all); err != nil {
+		return err
+	}
+	if r.spares, err = r.findSpares(ctx); err != nil {
+		return err
+	}
+	if !r.checked.lost && len(r.spares.rows) == 0 {
+		return nil
+	}
+	if r.Turn != nil {
+		r.Turn.Lock()
+		defer r.Turn.Unlock()
+	}
+	r.jobs = r.listed.lastJob(r.Incarnation)
+	if err := r.mendAll(ctx, all); err != nil {
+		return err
+	}
+	for _, log := range slices.Sorted(maps.Keys(r.forgot)) {
+		if s, _ := r.before.State(log); forgotten(s) { // a later attachment or index may have brought the state back
+			r.result.StatesLost = append(r.result.StatesLost, log)
 		}
 	}
 	return nil
 }
 
-// withoutProducers returns the state of a log of which only the end is known.
-func withoutProducers(s fragment.LogState, transactions bool) fragment.LogState {
-	s = indexstore.WithProducers(s, fragment.LogState{})
-	// Every id that was given out counts as forgotten. Otherwise a retry would pass for a producer's first batch.
-	s.Dropped = fragment.ProducerID(uint64(s.Attachment)<<32 | math.MaxUint32)
-	if transactions { // readers then look for each transaction's marker, and take one that has none as aborted
-		s.Txns = &fragment.TxnState{Version: s.End, Floor: s.End}
-	}
-	return s
-}
-
-// write stores x as the index of a compacted cut.
-func write(ctx context.Context, store segment.Store, r Request, x *fragment.Index) (segment.Cut, error) {
-	w := indexstore.Writer{Cluster: r.Chain.Cluster, Epoch: r.Chain.Epoch, Job: r.Job, Split: r.SplitIndex, Create: store.Create}
-	_, o, err := w.Write(ctx, x, nil)
-	if err != nil {
-		return segment.Cut{}, err
-	}
-	keys := fragment.CompactedIndexKeys(r.Chain.Epoch, r.Job)
-	for _, key := range keys {
-		if err := store.Create(ctx, key, o.Parts...); err != nil {
-			return segment.Cut{}, fmt.Errorf("create %s: %w", key, err)
+// mendAll goes through the cuts and the seal's range, which is the last of todo.
+func (r *rebuild) mendAll(ctx context.Context, todo []segment.Cut) error {
+	seal := r.result.Seal
+	r.result.Cuts = nil
+	for {
+		cut, later, err := r.mendFirst(ctx, todo)
+		if err != nil {
+			return fmt.Errorf("objects [%d, %d): %w", todo[0].From, todo[0].To, err)
+		}
+		if len(later) == 0 && cut.From == seal.From && !cut.Compacted() {
+			r.result.Seal = cut
+			return nil
+		}
+		r.result.Cuts = append(r.result.Cuts, cut)
+		if todo = later; len(todo) == 0 { // the seal's range has become a cut, as by a compaction
+			seal.From = seal.To
+			todo = []segment.Cut{seal}
 		}
 	}
-	return segment.Cut{From: x.From, To: x.To, Index: refOf(keys[0], o)}, nil
 }
 
-func refOf(key string, o fragment.Object) segment.Ref {
-	return segment.Ref{Key: key, Size: uint64(o.Size), Checksum: fragment.Checksum(o.Parts...)}
+// noIndex returns a reference to an index that does not exist. Package segment rebuilds such an index when it reads it.
+func (r *rebuild) noIndex(from, to uint64) segment.Ref {
+	return segment.Ref{Key: fragment.IndexKey(r.Chain.Epoch, from, to, 0), Size: 1}
 }
+
+// replacingIndexes is a store in which a damaged index gives way to a new one with its key.
+type replacingIndexes struct{ Store }
+
+func (s replacingIndexes) Create(ctx context.Context, key string, parts ...[]byte) error {
+	err := s.Store.Create(ctx, key, parts...)
+	if isTaken(err) && !isChainKey(key) {
+		return put(ctx, s.Store, key, parts...)
+	}
+	return err
+}
+
+const emptyIndexKey = "empty index"
+
+// withoutIndexes is a store that has an empty index, which is only read whole, and drops every new index.
+type withoutIndexes struct {
+	segment.Store
+	empty []byte
+}
+
+func (s withoutIndexes) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+	if key == emptyIndexKey {
+		return s.empty, int64(len(s.empty)), nil
+	}
+	return s.Store.ReadRange(ctx, key, offset, length)
+}
+
+func (s withoutIndexes) Create(ctx context.Context, key string, parts ...[]byte) error {
+	if !isChainKey(key) {
+		return nil
+	}
+	return s.Store.Create(ctx, key, parts...)
+}
+
+func isChainKey(key string) bool { return strings.HasPrefix(key, fragment.ChainsPrefix()) }

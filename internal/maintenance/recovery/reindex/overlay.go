@@ -1,4 +1,4 @@
-package recovery
+package reindex
 
 import (
 	"bytes"
@@ -14,24 +14,26 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// overlay is a store that keeps its creates in memory, above one that it only reads.
-type overlay struct {
+// Overlay is a Store that keeps its changes in memory, above a store that it only reads.
+type Overlay struct {
 	below segment.Store
 
 	mu      sync.Mutex
 	objects map[string][]byte
+	deleted map[string]bool // keys that below no longer answers for
 }
 
-func newOverlay(below segment.Store) *overlay {
-	return &overlay{below: below, objects: make(map[string][]byte)}
+// NewOverlay returns an overlay without changes.
+func NewOverlay(below segment.Store) *Overlay {
+	return &Overlay{below: below, objects: make(map[string][]byte), deleted: make(map[string]bool)}
 }
 
 // Create implements segment.Store.
-func (o *overlay) Create(ctx context.Context, key string, parts ...[]byte) error {
+func (o *Overlay) Create(ctx context.Context, key string, parts ...[]byte) error {
 	data := slices.Concat(parts...)
-	there, _, err := o.below.ReadRange(ctx, key, 0, int64(len(data))+1)
+	there, _, err := o.ReadRange(ctx, key, 0, int64(len(data))+1)
 	if errors.Is(err, fs.ErrNotExist) {
-		there = o.putIfAbsent(key, data)
+		there = o.PutIfAbsent(key, data)
 	} else if err != nil {
 		return err
 	}
@@ -41,8 +43,8 @@ func (o *overlay) Create(ctx context.Context, key string, parts ...[]byte) error
 	return nil
 }
 
-// putIfAbsent returns what the key has afterwards.
-func (o *overlay) putIfAbsent(key string, data []byte) []byte {
+// PutIfAbsent stores an object unless the overlay itself has one under the key. It returns what the key has afterwards.
+func (o *Overlay) PutIfAbsent(key string, data []byte) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if _, taken := o.objects[key]; !taken {
@@ -51,11 +53,29 @@ func (o *overlay) putIfAbsent(key string, data []byte) []byte {
 	return o.objects[key]
 }
 
+// Delete implements Store.
+func (o *Overlay) Delete(_ context.Context, key string) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.objects, key)
+	o.deleted[key] = true
+	return nil
+}
+
+func (o *Overlay) hides(key string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.deleted[key] && o.objects[key] == nil
+}
+
 // ReadRange implements segment.Store.
-func (o *overlay) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+func (o *Overlay) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	o.mu.Lock()
 	data, ok := o.objects[key]
 	o.mu.Unlock()
+	if !ok && o.hides(key) {
+		return nil, 0, fmt.Errorf("read %s: %w", key, fs.ErrNotExist)
+	}
 	if !ok {
 		return o.below.ReadRange(ctx, key, offset, length)
 	}
@@ -65,7 +85,7 @@ func (o *overlay) ReadRange(ctx context.Context, key string, offset, length int6
 }
 
 // List implements segment.Store.
-func (o *overlay) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
+func (o *Overlay) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		own := o.keys(prefix, after)
 		for key, err := range o.below.List(ctx, prefix, after) {
@@ -73,6 +93,9 @@ func (o *overlay) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 				if own[0] != key && !yield(own[0], nil) {
 					return
 				}
+			}
+			if err == nil && o.hides(key) {
+				continue
 			}
 			if !yield(key, err) || err != nil {
 				return
@@ -86,7 +109,7 @@ func (o *overlay) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 	}
 }
 
-func (o *overlay) keys(prefix, after string) (all []string) {
+func (o *Overlay) keys(prefix, after string) (all []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for key := range o.objects {

@@ -1,0 +1,150 @@
+package reindex
+
+import (
+	"context"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// draft is the index of a cut while it is checked or rebuilt.
+type draft struct {
+	index *fragment.Index
+	old   stored        // the index that ended where this one does
+	later []segment.Cut // the cuts after it, and the seal's range
+	job   fragment.Job  // see jobOf
+
+	rebuilt bool                  // the rows are not those of the old index
+	oldJobs map[fragment.Job]bool // of the lost compacted indexes that it replaces
+	lastJob fragment.Job          // the latest of them
+
+	// replayed is the index that the fragments give on top of the cut before, or nil. See replay.
+	replayed    *fragment.Index
+	replayTried bool
+	// partial is that index if fragments are lost.
+	partial *fragment.Index
+}
+
+// mendFirst returns a cut with an intact index that begins where todo does, and the cuts after it.
+func (r *rebuild) mendFirst(ctx context.Context, todo []segment.Cut) (cut segment.Cut, later []segment.Cut, err error) {
+	d, err := r.begin(ctx, todo)
+	if err != nil {
+		return cut, nil, err
+	}
+	changed, err := r.mendRows(ctx, d)
+	if err != nil {
+		return cut, nil, err
+	}
+	cut, root := todo[0], d.old.root
+	if changed || d.rebuilt || !r.checked.hasStates(d.old) {
+		if err := r.mendStates(ctx, d); err != nil {
+			return cut, nil, err
+		}
+		if cut, root, err = r.write(ctx, d); err != nil {
+			return cut, nil, err
+		}
+		r.result.Changed = true
+	}
+	r.before = d.index
+	r.beforeParts = root.StateParts()
+	return cut, d.later, nil
+}
+
+// begin returns a draft with the ends of the logs, and with the rows that an index or a replay gives.
+//
+// Unless all its fragments are there, only what follows a cut tells where its logs end. So a cut that has lost its
+// rows takes in the next ones that have too, up to the last compacted one among them.
+func (r *rebuild) begin(ctx context.Context, todo []segment.Cut) (d *draft, err error) {
+	first := todo[0]
+	d = &draft{later: todo[1:]}
+	if d.old, err = r.readIndex(ctx, first); err != nil || d.old.index != nil {
+		d.index = d.old.index
+		return d, err
+	}
+	d.rebuilt = true
+	if !first.Compacted() {
+		d.index = &fragment.Index{From: first.From, To: first.To}
+		if err := r.replay(ctx, d); err != nil || d.replayed != nil {
+			d.index = copyOf(d.replayed)
+			return d, err
+		}
+	}
+	n := 1
+	for n < len(todo) && r.checked.rowsLost[todo[n]] {
+		n++
+	}
+	d = &draft{rebuilt: true, oldJobs: make(map[fragment.Job]bool)}
+	for i, cut := range todo[:n] {
+		if cut.Compacted() {
+			d.oldJobs[jobOfIndex(cut.Index.Key)] = true
+			n = i + 1
+		}
+	}
+	for job := range d.oldJobs {
+		if job.Compare(d.lastJob) > 0 {
+			d.lastJob = job
+		}
+	}
+	d.later = todo[n:]
+	d.index = &fragment.Index{From: first.From, To: todo[n-1].To, Compacted: len(d.oldJobs) > 0}
+	if d.old, err = r.readIndex(ctx, todo[n-1]); err != nil {
+		return nil, err
+	}
+	if !d.index.Compacted {
+		if err := r.replayPartly(ctx, d); err != nil {
+			return nil, err
+		}
+		d.index = copyOf(d.partial)
+	}
+	return d, r.findEnds(ctx, d)
+}
+
+// copyOf returns an index whose states can be changed apart from those of x, which may be nil.
+func copyOf(x *fragment.Index) *fragment.Index {
+	if x == nil {
+		return nil
+	}
+	c := *x
+	c.States = slices.Clone(x.States)
+	return &c
+}
+
+// base returns the last cut that is done, if there is one.
+func (r *rebuild) base() []segment.Cut {
+	done := r.result.Cuts
+	return slices.Clone(done[max(len(done)-1, 0):])
+}
+
+// replay sets d.replayed, unless something is lost of the fragments or of the states before them.
+func (r *rebuild) replay(ctx context.Context, d *draft) error {
+	x := d.index
+	wasCompacted := len(d.oldJobs) > 0 || d.old.index != nil && d.old.index.Compacted
+	collected := wasCompacted && r.listed.firstMissing(x.From) < x.To
+	if d.replayTried || collected || r.mayLackProducers(r.before, r.beforeParts) {
+		return nil
+	}
+	d.replayTried = true
+	replayed, err := segment.ReadIndex(ctx, r.store, r.Chain, append(r.base(), segment.Cut{From: x.From, To: x.To, Index: r.noIndex(x.From, x.To)}))
+	if errs.Damaged(err) {
+		return nil
+	}
+	d.replayed = replayed
+	return err
+}
+
+// replayPartly sets d.partial. At the chain's end, the logs that lost fragments may have had skip LSNs, as at a seal.
+func (r *rebuild) replayPartly(ctx context.Context, d *draft) (err error) {
+	x := d.index
+	v := segment.View{Chain: r.Chain, Cuts: r.base(), Sealed: &segment.Cut{From: x.From, To: x.To, Index: r.noIndex(x.From, x.To)}}
+	v.Chain.Window = max(v.Chain.Window, 1)
+	if len(d.later) == 0 {
+		v.Attached = r.attached
+	}
+	reader := segment.NewReader(r.store, segment.NewCache(0))
+	defer reader.Close()
+	d.replayTried = true
+	d.partial, err = reader.Final(ctx, v)
+	return err
+}
