@@ -37,7 +37,7 @@ func (f *following) note(log fragment.LogID, a fragment.Attachment, lsn fragment
 	}
 }
 
-// readFollowing reads the directories after a draft, up to the first index that has its rows.
+// readFollowing reads the directories after a draft, up to the end of the first index that can be read.
 func (r *rebuild) readFollowing(ctx context.Context, d *draft) (*following, error) {
 	f := &following{next: make(map[fragment.LogID]position), begun: make(map[stay]bool)}
 	from, to := d.index.To, d.index.To
@@ -49,13 +49,18 @@ func (r *rebuild) readFollowing(ctx context.Context, d *draft) (*following, erro
 		if err != nil {
 			return nil, err
 		}
-		if f.closed = x.index != nil; f.closed {
-			for _, l := range x.index.Logs {
+		index := x.index
+		if index != nil {
+			for _, l := range index.Logs {
 				if len(l.Rows) > 0 {
 					f.note(l.Log, l.Attachment, l.Rows[0].First)
 				}
 			}
-			for _, s := range x.index.States {
+		} else if index, err = r.firstUnnamedAt(ctx, cut.To); err != nil { // its rows may be from before the draft
+			return nil, err
+		}
+		if f.closed = index != nil; f.closed {
+			for _, s := range index.States {
 				f.note(s.Log, s.Attachment, s.End)
 			}
 			break
@@ -139,13 +144,18 @@ func (r *rebuild) findEnds(ctx context.Context, d *draft) error {
 
 // endingWith returns another index that ends where a draft does, or nil.
 func (r *rebuild) endingWith(ctx context.Context, d *draft) (*fragment.Index, error) {
-	for x, err := range r.unnamedAt(ctx, d.index.To) {
-		if err != nil || x.index != nil {
-			return x.index, err
-		}
+	if x, err := r.firstUnnamedAt(ctx, d.index.To); x != nil || err != nil {
+		return x, err
 	}
 	err := r.replay(ctx, d)
 	return d.replayed, err
+}
+
+func (r *rebuild) firstUnnamedAt(ctx context.Context, to uint64) (*fragment.Index, error) {
+	for x, err := range r.unnamedAt(ctx, to) {
+		return x.index, err
+	}
+	return nil, nil
 }
 
 // skipUnproven makes the logs that end on this chain skip LSNs, unless a later object has their end. Only the lost

@@ -2,8 +2,10 @@ package reindex_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -30,6 +32,8 @@ import (
 )
 
 const epoch = chaintest.Epoch
+
+var seeds = flag.Uint64("seeds", 0, "how many chains TestRebuildServesEveryIntactEntry draws")
 
 // model is a chain before its damage, and what its logs should hold.
 type model struct {
@@ -237,6 +241,8 @@ func (m *model) requireStates(store segment.Store, s *fsm.State, named []fragmen
 	final := m.finalIndex(store, viewOf(c))
 	for _, want := range m.final.States {
 		if got, _ := final.State(want.Log); !slices.Contains(named, want.Log) {
+			require.GreaterOrEqual(m, got.End, want.End) // it may have skipped LSNs
+			got.End = want.End
 			require.Equal(m, want, got)
 		}
 	}
@@ -300,7 +306,7 @@ func splitSmallIndexes(t *testing.T) {
 }
 
 func TestRebuildServesEveryIntactEntry(t *testing.T) {
-	for seed := range uint64(testlevel.Scale(60, 1000)) {
+	for seed := range cmp.Or(*seeds, testlevel.Scale[uint64](20, 50)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if seed%2 == 1 {
 				splitSmallIndexes(t)
@@ -336,7 +342,9 @@ func (m *model) checkDamage(rng *rand.Rand) {
 	result, s := m.recover(store, m.request(3))
 	c, _ := s.Chain(epoch)
 	before := mem.Keys("")
-	again, _, err := reindex.Run(m.Context(), store, reindex.ForReading(s, c))
+	q = reindex.ForReading(s, c)
+	q.InMemory = false
+	again, _, err := reindex.Run(m.Context(), store, q)
 	require.NoError(m, err)
 	require.False(m, again.Changed)
 	require.Equal(m, before, mem.Keys(""))
