@@ -150,8 +150,8 @@ type BackupConfig struct {
 	From string
 	// ToStore is used in place of To, for example from [blobstore.FromGoCloud]; the caller closes it.
 	ToStore *blobstore.Bucket
-	// Recheck makes the run check that every object of the copy exists, and copy the missing ones again. One run a
-	// week does that anyway; other runs check only what has changed.
+	// Recheck makes the run read all that the copy's runs need, and copy again what is damaged or missing. One run a
+	// week looks for missing objects anyway; other runs check only what has changed.
 	Recheck bool
 	// Keep is how long the copy keeps each run, at least a second. It needs feature level 6. The copy remembers the
 	// period, and 0 leaves it unchanged. A shorter period deletes the older runs, and so does [BackupKeepNone].
@@ -173,7 +173,9 @@ type BackupConfig struct {
 //
 // The report is not nil if the backup was committed, which is possible even if an error is returned. Errors:
 // *BackupDamageError; *BackupIncompleteError; offline.ErrBackupDamaged if the copy has lost earlier runs;
-// api.ErrInvalid for a bucket that is refused; *api.LevelError; *BucketError; those of the node.
+// syscall.ENOSPC or syscall.EDQUOT if the target stays full after the run has deleted what may go;
+// api.ErrInvalid for a bucket that is refused, such as an empty one that the cluster remembers a backup to;
+// *api.LevelError; *BucketError; those of the node.
 func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupReport, err error) {
 	defer func() {
 		if err != nil {
@@ -214,6 +216,7 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	}
 	defer func() { err = errors.Join(err, closeTarget()) }()
 	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
+	run.URL = shownTarget(targetStore.URL())
 	run.Keep = c.Keep
 	run.Approve = c.Approve
 	admin, lacks := adminservice.Adapt(from)

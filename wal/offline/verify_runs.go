@@ -20,6 +20,8 @@ func (v *verifier) olderRuns(ctx context.Context) error {
 			return
 		}
 		v.problem(Problem{Kind: kindOf(err), Object: key, Detail: fmt.Sprintf("%s; the newest that needs it is %s", reason(err), run)})
+	}, Known: func(key string, err error, run BackupRun) {
+		v.r.note(Problem{Kind: NoteAccepted, Object: key, Detail: fmt.Sprintf("%s, as wpd backup has reported; the newest that needs it is %s", reason(err), run)})
 	}})
 	v.r.Runs = uint64(runs)
 	return err

@@ -36,7 +36,8 @@ cannot take part, the command still makes the copy, and warns (one_moment with -
 
 The target must be empty, or hold an earlier backup of this cluster. Then only new
 objects are copied, and what the cluster has trimmed or deleted leaves the copy too. An
-interrupted run leaves the previous backup whole, and the next run resumes it.
+interrupted run leaves the previous backup whole, and the next run resumes it. An empty
+target that the cluster was backed up to is refused, until wpd backup forget.
 
 With --keep, the copy keeps each run of that period instead, and the runs share what is
 unchanged. The copy remembers the period, so a run without the flag goes by it. wpd backup
@@ -44,9 +45,11 @@ list shows the runs, and --at chooses one in the commands that open a copy. A sh
 or --keep off, deletes old runs: a terminal asks first, and --dry-run says how many.
 
 This process does the copying, so it needs access to both buckets. It checks every object
-before it stores it, and reads it back afterwards. The exit code is 7 if objects of the
-cluster's bucket are damaged or missing; the backup then holds everything else.
+before it stores it, and reads it back afterwards. The exit code is 7 if the cluster has
+lost objects or entries; the backup then holds everything else, and deletes nothing until
+that loss is repaired or accepted.
 It is also 7, once, if the copy has lost an earlier run; the new run is whole then.
+It is 8 if the target is full, even without the runs that have expired.
 It is 6 if logs with durability journal may lack their newest entries, because no writer
 uploaded them; the backup then holds everything else, and the command names those logs.`,
 		Example: `  wpd backup --to s3://our-wal-backup
@@ -59,7 +62,7 @@ uploaded them; the backup then holds everything else, and the command names thos
 	connect.AddFlags(cmd)
 	cmd.Flags().StringVar(&c.To, "to", "", "where the copy goes: a directory, or file:///path, s3://, gs://, azblob://")
 	cmd.Flags().StringVar(&c.From, "from", "", "directory or URL under which this machine reaches the cluster's bucket (default: the server's URL)")
-	cmd.Flags().BoolVar(&c.Recheck, "recheck", false, "look for every object of the copy, and copy missing ones again (default: once a week)")
+	cmd.Flags().BoolVar(&c.Recheck, "recheck", false, "read the whole copy, and replace what is damaged or missing (default: look for missing objects once a week)")
 	cmd.Flags().String("keep", "", "keep each run for this `PERIOD`, such as 30d, or off for only the last (default: as the copy remembers)")
 	cmd.Flags().Bool("dry-run", false, "only say how many runs of the copy this one would delete")
 	cmdline.AddYesFlag(cmd)
@@ -111,15 +114,25 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 		err = exit.AdviseIncomplete(cmd, err)
 	}
 	if errors.Is(err, backup.ErrDamaged) {
-		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "find out what has changed the copy; wpd verify --bucket COPY checks the rest of it, and the next backup goes on as usual")
+		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "find out what has changed the copy; wpd backup --recheck checks and mends the rest of it, and the next backup goes on as usual")
 	}
 	if errs.Has[*node.BackupDamageError](err) {
-		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "restore the objects in the cluster's bucket, or trim their entries and run wpd gc run; then back up again. If the loss stays, see docs/operations/repair.md")
+		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "keep this copy; wpd verify looks for intact copies of what is lost, and names the next command")
+	}
+	if full, ok := errors.AsType[*backup.FullError](err); ok && r == nil {
+		err = exit.Advise(exit.WithCode(exit.Limit, err), fullAdvice(full))
 	}
 	if r == nil {
 		return err
 	}
 	return errors.Join(err, output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printBackup(w, ink, r, c.To) }))
+}
+
+func fullAdvice(full *backup.FullError) string {
+	if full.Damaged != "" {
+		return "give the target more space, or end that loss: wpd verify names the next command. Delete nothing in the copy"
+	}
+	return "give the target more space, or run the backup with a shorter --keep or --keep off, which deletes old runs first. Delete nothing in the copy by hand"
 }
 
 func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport, to string) error {

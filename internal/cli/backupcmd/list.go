@@ -83,7 +83,7 @@ func runList(cmd *cobra.Command, bucket string) (err error) {
 	}
 	if lost > 0 {
 		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s cannot be opened", output.Plural(lost, "run"))),
-			"wpd verify --bucket COPY says what is damaged; the other runs can be used")
+			"the other runs can be used; wpd backup --to COPY --recheck takes the lost ones out of the history")
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func refuse(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", api.ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// admit checks both buckets, and returns the record that the run's first one follows.
+// admit reads both buckets, and returns the record that the run's first one follows.
 //
 // The target must be empty, or a copy of this incarnation of the cluster. No node starts on
 // a copy, so this also refuses the bucket of any cluster, however its URL is spelled.
@@ -45,6 +45,11 @@ func (c *Config) admit(ctx context.Context, state *fsm.State) (*record, error) {
 		return nil, err
 	}
 	last, err := usableRecord(ctx, c.Target)
+	if last == nil && (err == nil || errors.Is(err, errNoRecord)) {
+		if rebuilt, failure := c.rebuildRecord(ctx, state); rebuilt != nil || failure != nil {
+			last, err = rebuilt, failure
+		}
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -56,16 +61,24 @@ func (c *Config) admit(ctx context.Context, state *fsm.State) (*record, error) {
 		err = refuse("the target is the new bucket of a recovery that has not ended" + elsewhere)
 	default:
 		if err = last.fits(state); err == nil {
-			err = c.checkHistory(ctx)
+			err = c.checkHistory(ctx, state)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := c.Target.Probe(ctx); err != nil || last != nil {
-		return last, err
+	if last == nil {
+		last = &record{Cluster: mine, Incarnation: state.Cluster().Incarnation}
 	}
-	return &record{Cluster: mine, Incarnation: state.Cluster().Incarnation}, c.checkOutside(ctx)
+	return last, nil
+}
+
+// probe checks that the target can be written and, if it has no record to prove that, that it is not part of the source.
+func (c *Config) probe(ctx context.Context, last *record) error {
+	if err := c.Target.Probe(ctx); err != nil || last.n > 0 && !last.rebuilt {
+		return err
+	}
+	return c.checkOutside(ctx)
 }
 
 // owner returns the cluster that a bucket belongs to; "" if there is none.
@@ -90,7 +103,7 @@ func (c *Config) checkSource(ctx context.Context, mine string) error {
 		return err
 	}
 	if there != mine {
-		return refuse("the source is not the bucket of cluster %s: its %s is missing, damaged or names another cluster", mine, fragment.ClusterKey)
+		return refuse("the source is not the bucket of cluster %s: its %s is missing, damaged or names another cluster; if it is that bucket, run wpd verify", mine, fragment.ClusterKey)
 	}
 	isCopy, err := IsCopy(ctx, c.Source)
 	if isCopy {
@@ -157,9 +170,9 @@ func (r *record) fits(s *fsm.State) error {
 	return nil
 }
 
-// checkHistory refuses a copy with a boot or an incarnation that the source does not have.
+// checkHistory refuses a copy with a boot or an incarnation that the cluster has not had.
 // Every node and every recovery stores one before it writes or seals anything.
-func (c *Config) checkHistory(ctx context.Context) error {
+func (c *Config) checkHistory(ctx context.Context, state *fsm.State) error {
 	theirs, err := historyKeys(ctx, c.Target)
 	if err != nil {
 		return err
@@ -170,6 +183,10 @@ func (c *Config) checkHistory(ctx context.Context) error {
 	}
 	for key := range theirs {
 		same := ours[key]
+		if !same && isPast(state, key) { // the source has lost it
+			delete(theirs, key)
+			continue
+		}
 		// Two recoveries from two copies claim the same number.
 		if same && strings.HasPrefix(key, fragment.IncarnationsPrefix()) {
 			a, errA := read(ctx, c.Source, key)
@@ -177,13 +194,34 @@ func (c *Config) checkHistory(ctx context.Context) error {
 			if err := errors.Join(errA, errB); err != nil {
 				return err
 			}
-			same = bytes.Equal(a, b)
+			same = bytes.Equal(a, b) || !json.Valid(a) || !json.Valid(b) // a damaged one says nothing
 		}
 		if !same {
-			return refuse("the target has a history that the cluster's bucket lacks (%s): a node or a recovery has used it"+elsewhere, key)
+			return refuse("the target has a history that the cluster's bucket lacks (%s): a node or a recovery has used it"+elsewhere+
+				", or copy that object back if the cluster has lost it", key)
 		}
 	}
 	return c.checkNoClone(ctx, newestBoots(theirs), newestBoots(ours))
+}
+
+// isPast reports whether the metadata know of the boot or the incarnation with a key.
+func isPast(s *fsm.State, key string) bool {
+	if n, err := fragment.ParseIncarnationKey(key); err == nil {
+		return n <= s.Cluster().Incarnation
+	}
+	identity, boot, err := fragment.ParseBootKey(key)
+	if err != nil {
+		return false
+	}
+	if node, known := s.Node(identity); known {
+		return boot <= node.Boot
+	}
+	for c := range s.Chains() { // they outlast their node
+		if c.Node == identity {
+			return true
+		}
+	}
+	return false
 }
 
 // checkNoClone refuses a cluster that runs on copies of the original's bucket and data directories. Its nodes have

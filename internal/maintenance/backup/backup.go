@@ -70,8 +70,12 @@ type Config struct {
 	Target   Target
 	Progress func(Progress) // may be nil; calls do not overlap
 	Logger   *slog.Logger
-	// Recheck opens all cuts and lists the whole target, even if that is not due.
+	// URL names the target as the cluster records it. It may be empty.
+	URL string
+	// Recheck reads all that the target's runs need, and replaces what is damaged or missing.
 	Recheck bool
+	// CountIntact returns how many of some entries are intact in any object of the target. It may be nil.
+	CountIntact func(ctx context.Context, cluster fragment.ClusterID, lost []LostEntries) (uint64, error)
 	// Keep is for how long the copy keeps its runs from now on. 0 leaves the copy's rule as it is; see also KeepNone.
 	Keep time.Duration
 	// Approve is called before anything is changed if Keep shortens or ends the rule. If it returns an error, the run
@@ -85,13 +89,61 @@ type Config struct {
 	reaches  map[fragment.Epoch]reach // of the unsealed chains of the last snapshot
 	// storeWait is how long it last took to find those in the bucket. That waits for the end of an outage.
 	storeWait time.Duration
+
+	ofCluster bool       // the source is a cluster's bucket, and not a copy
+	approved  bool       // Approve has agreed
+	swept     uint64     // see summary.Swept
+	intact    *objectSet // what Recheck has found intact in the target, or has stored
 }
 
 // Run makes a backup. If objects of the source are damaged, it commits the rest and returns
 // the report with a *DamageError; if entries may be only in journals, with an *IncompleteError;
-// if the copy has lost earlier runs, with an ErrDamaged.
+// if the copy has lost earlier runs, with an ErrDamaged. If the target has no space, the error is a *FullError.
 // A target that it refuses is unchanged, and the error is an api.ErrInvalid.
 func Run(ctx context.Context, c Config) (*Report, error) {
+	c.Target = limitedTarget{c.Target}
+	c.ofCluster = true
+	c.intact = &objectSet{}
+	report, err := c.runWithRoom(ctx)
+	lost, ok := errors.AsType[lostSuccessor](err)
+	if !ok {
+		return report, err
+	}
+	c.Logger.Warn("the whole copy is read again, because an object in it is damaged or missing", "object", string(lost))
+	c.Recheck = true
+	return c.runWithRoom(ctx)
+}
+
+// runWithRoom makes a run. If the target is full, it deletes what may go, and makes another.
+func (c *Config) runWithRoom(ctx context.Context) (*Report, error) {
+	report, err := c.runOnce(ctx)
+	full, ok := errors.AsType[*FullError](err)
+	if !ok || report != nil {
+		return report, err
+	}
+	freed, err := c.makeRoom(ctx)
+	if err != nil {
+		return nil, errors.Join(full, fmt.Errorf("delete old runs: %w", err))
+	}
+	if freed.Objects+freed.runs == 0 {
+		return nil, &FullError{Err: full.Err, Damaged: freed.damaged}
+	}
+	c.Logger.Warn("the target is full, so the run has deleted before its commit", "runs", freed.runs, "objects", freed.Objects, "bytes", freed.Bytes)
+	report, err = c.runOnce(ctx)
+	if full, ok := errors.AsType[*FullError](err); ok && report == nil {
+		return nil, &FullError{Err: full.Err, Damaged: freed.damaged}
+	}
+	if report != nil {
+		report.ExpiredRuns += freed.runs
+		report.DeletedObjects += freed.Objects
+		report.DeletedBytes += freed.Bytes
+	}
+	return report, err
+}
+
+// runOnce writes nothing before it has admitted the target. It returns a lostSuccessor if it has committed, and the
+// copy must be mended before anything is deleted.
+func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	report := &Report{Began: c.now()}
 	c.asOf = report.Began
 	if err := c.checkKeep(); err != nil {
@@ -115,7 +167,13 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err := checkNoRollback(last, copied, state); err != nil {
 		return nil, err
 	}
+	if err := c.checkRemembered(last, copied, state); err != nil {
+		return nil, err
+	}
 	if c.previous, err = c.loadPrevious(ctx, last, copied); err != nil {
+		return nil, err
+	}
+	if err := c.probe(ctx, last); err != nil {
 		return nil, err
 	}
 	begun, err := c.begin(ctx, last, state)
@@ -123,7 +181,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 		return nil, err
 	}
 	// A copy lacks collected objects even if nothing was ever deleted from it.
-	if err := checkpoint.WriteGuard(ctx, c.Target, state.Cluster().ID); err != nil {
+	if err := c.writeGuard(ctx, state.Cluster().ID); err != nil {
 		return nil, err
 	}
 	p, err := c.copy(ctx, state, begun, report)
@@ -141,22 +199,28 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if len(report.Incomplete) > 0 {
 		incomplete = &IncompleteError{Logs: report.Incomplete}
 	}
+	return report, errors.Join(p.finish(ctx), incomplete)
+}
+
+// finish deletes the copy's garbage and writes the summary. It returns the damage that the run has found.
+func (p *pass) finish(ctx context.Context) error {
 	damage := p.lostRunsError()
-	if report.DamagedTotal > 0 {
-		damage = errors.Join(&DamageError{Total: report.DamagedTotal, First: report.Damaged[0]}, damage)
+	if p.damagedTotal > 0 {
+		damage = errors.Join(p.damageError(ctx), damage)
+	} else if p.Recheck {
+		if err := p.deleteDamagedCheckpoints(ctx); err != nil {
+			return errors.Join(damage, err)
+		}
 	}
-	if damage != nil {
+	if p.damagedTotal+p.lostRuns() > 0 {
 		// An earlier backup may hold the only intact copy of some entries, so nothing is deleted.
-		return report, errors.Join(damage, incomplete, p.summarize(ctx, false, 0))
+		return errors.Join(damage, p.summarize(ctx, false, p.swept))
 	}
 	swept, err := p.sweep(ctx)
 	if err != nil {
-		return report, errors.Join(incomplete, fmt.Errorf("the backup is committed, but its garbage was not all deleted: %w", err))
+		return errors.Join(damage, fmt.Errorf("the backup is committed, but its garbage was not all deleted: %w", err))
 	}
-	if err := p.summarize(ctx, true, swept); err != nil {
-		return report, errors.Join(incomplete, err)
-	}
-	return report, incomplete
+	return errors.Join(damage, p.summarize(ctx, true, swept))
 }
 
 // state returns the first snapshot that another attempt would not improve, or else the last. Attempts that
@@ -256,6 +320,11 @@ func (c *Config) copy(ctx context.Context, state *fsm.State, begun *record, repo
 		}
 		p := &pass{Config: c, state: state, begun: begun, report: report}
 		err := p.run(ctx)
+		if errors.Is(err, errOpenAll) {
+			c.previous = nil
+			p = &pass{Config: c, state: state, begun: begun, report: report}
+			err = p.run(ctx)
+		}
 		switch {
 		case !errors.Is(err, checkpoint.ErrStale):
 			return p, err
@@ -281,19 +350,22 @@ func (p *pass) commit(ctx context.Context) error {
 	if err := p.begun.checkNewest(ctx, p.Target); err != nil {
 		return err
 	}
-	id, err := checkpoint.Write(ctx, p.Target, p.state)
-	if err != nil {
+	if err := p.writeCheckpoint(ctx); err != nil {
 		return err
 	}
-	if _, err := checkpoint.Read(ctx, p.Target, id); err != nil {
-		return fmt.Errorf("read back from the target: %w", err)
-	}
-	run := &contents{Index: id.Index, HighestEpoch: uint64(p.state.HighestEpoch()), Tails: p.tails, Run: p.facts()}
+	run := &contents{Index: p.state.AppliedIndex(), HighestEpoch: uint64(p.state.HighestEpoch()), Tails: p.tails, Run: p.facts()}
 	before, err := p.recounted(ctx)
 	if err != nil {
 		return err
 	}
+	if p.damagedTotal > 0 && p.shortens(before) && before.History.Runs < RunsMax {
+		p.Logger.Warn("the copy keeps its period, because an old run may have what the cluster has lost; give --keep again when that loss is repaired or accepted")
+		p.Keep = 0
+	}
 	if p.pruning, err = p.prune(ctx, before, run.Run, p.damagedTotal > 0 || p.lostRuns() > 0); err != nil {
+		return err
+	}
+	if err := p.mendOlderRuns(ctx); err != nil {
 		return err
 	}
 	if p.pruning.keepsPrevious {
@@ -330,7 +402,7 @@ func (p *pass) sweep(ctx context.Context) (swept uint64, err error) {
 	case hasPoint:
 		switch err := p.sweepAt(ctx, id); {
 		case errs.Damaged(err):
-			p.Logger.Warn("a later run deletes the copy's garbage, because the checkpoint of an earlier backup cannot be read", "err", err)
+			p.Logger.Warn("a later run deletes the copy's garbage, because a checkpoint or an index of an earlier backup cannot be read", "err", err)
 		case err != nil:
 			return 0, err
 		default:
@@ -344,39 +416,41 @@ func (p *pass) sweep(ctx context.Context) (swept uint64, err error) {
 	if err := p.deleteExpiredRuns(ctx); err != nil {
 		return 0, err
 	}
-	for key := range p.suspect {
-		if err := p.Target.Delete(ctx, damagedPrefix+key); err != nil {
-			return 0, err
-		}
-	}
 	return swept, deleteWhere(ctx, p.Target, recordsPrefix, func(key string) bool { return key < p.begun.key() })
 }
 
 // sweepAt deletes what is dead in one of the target's checkpoints. Unless the run rechecks, it looks only at
-// what has changed since the previous run's sweep.
-func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID) error {
-	load := func(id checkpoint.ID) (*fsm.State, error) {
-		if p.previous != nil && checkpoint.Of(p.previous.state) == id {
-			return p.previous.state, nil
-		}
-		return checkpoint.Read(ctx, p.Target, id)
+// what has changed since the previous run's sweep. Errors: lostSuccessor, and then nothing is deleted.
+func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID) (err error) {
+	var point *fsm.State
+	if p.previous != nil && checkpoint.Of(p.previous.state) == id {
+		point = p.previous.state
+	} else if point, err = checkpoint.Read(ctx, p.Target, id); err != nil {
+		return err
 	}
-	var collector collect.Collector
-	if p.previous != nil && p.previous.Swept > 0 {
-		switch swept, err := load(checkpoint.ID{Incarnation: id.Incarnation, Index: p.previous.Swept}); {
-		case err == nil:
-			collector.Resume(swept)
-		case !errs.Damaged(err): // a damaged one is garbage anyway, and only makes the sweep list more
-			return err
-		}
-	}
-	point, err := load(id)
+	swept, err := p.sweptState(ctx, point)
 	if err != nil {
 		return err
 	}
+	if !p.Recheck { // which has read all that the cluster keeps
+		check := successorCheck{store: p.Target, since: swept, at: point, now: p.state, marked: p.suspect, committed: true}
+		switch lost, err := check.firstLoss(ctx); {
+		case err != nil:
+			return err
+		case lost != "":
+			return lostSuccessor(lost)
+		}
+	}
+	var collector collect.Collector
+	if p.previous != nil && swept != nil && swept.AppliedIndex() == p.previous.Swept {
+		collector.Resume(swept)
+	}
 	deleted, err := collector.SweepChanges(ctx, upTo(p.Target, point), point, func(context.Context) error { return nil })
 	p.report.DeletedObjects, p.report.DeletedBytes = deleted.Objects, deleted.Bytes
-	return err
+	if err != nil {
+		return err
+	}
+	return p.deleteDeadMarks(ctx, point)
 }
 
 // upTo returns a target that lists nothing newer than a state. None of that is dead in the state, and in

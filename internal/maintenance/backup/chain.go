@@ -67,7 +67,7 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	if c.State != fsm.ChainSealed {
 		return nil
 	}
-	seal := object{epoch: c.Epoch, id: fragment.ObjectID{N: c.Seal.At}, kinds: []fragment.Kind{fragment.KindSeal}}
+	seal := object{epoch: c.Epoch, id: fragment.ObjectID{N: c.Seal.At}, kinds: []fragment.Kind{fragment.KindSeal}, optional: c.Retired}
 	// If the source lost the end of the chain before it was sealed, an earlier tail has taken the seal's key.
 	if last := p.begun.Backup; have.has(seal.id) && (last == nil || !last.sealed(c.Epoch)) {
 		l, err := p.load(ctx, p.Target, dataObject(c.Epoch, seal.id, nil))
@@ -99,7 +99,13 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 			p.reachInCut(l.Log, l.Attachment, r.End())
 		}
 	}
-	for _, o := range objectsOf(have.epoch, cuts[len(cuts)-1], x) {
+	cut := cuts[len(cuts)-1]
+	if p.ofCluster {
+		p.checkRows(have.epoch, cut, x)
+	}
+	for _, o := range objectsOf(have.epoch, cut, x) {
+		hasSlices := slices.ContainsFunc(o.rows, func(r row) bool { return !r.Lost })
+		o.mayBeGap = p.ofCluster && !unsealed && !cut.Compacted() && x.To > 0 && !hasSlices
 		if err := p.need(ctx, have, o); err != nil {
 			return 0, err
 		}

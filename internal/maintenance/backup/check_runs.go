@@ -23,6 +23,8 @@ type RunCheck struct {
 	// Damaged gets each object that cannot be used, once, with the newest run that needs it. run is zero if
 	// the object is about the history as a whole.
 	Damaged func(key string, err error, run RunInfo)
+	// Known gets those objects in place of Damaged that a run has reported, and that nothing can repair. It may be nil.
+	Known func(key string, err error, run RunInfo)
 }
 
 // CheckOlderRuns checks what the runs of a history need besides the objects of the last one. It reads each of those
@@ -44,7 +46,10 @@ func (v *View) CheckOlderRuns(ctx context.Context, out RunCheck) (runs int, err 
 	if n := newest.missingRuns(keys[0], len(keys)); n > 0 {
 		out.Damaged(runsPrefix, &MissingRunsError{n}, RunInfo{})
 	}
-	c := &runChecker{out: out, cuts: make(map[segment.Cut]bool), objects: make(map[objectGroup]uint64), parts: make(map[string]bool)}
+	c, err := newRunChecker(ctx, v.Store, out)
+	if err != nil {
+		return 0, err
+	}
 	for i, k := range slices.Backward(keys) {
 		c.onlyNotes = i == len(keys)-1
 		switch err := c.checkRun(ctx, v.Store, newest, k); {
@@ -66,13 +71,15 @@ func (e *MissingRunsError) Error() string {
 
 // runChecker walks the runs from the newest to the oldest. One goroutine walks, and hands the objects to workers.
 type runChecker struct {
-	out RunCheck
-	mu  sync.Mutex // held during the calls of out
+	out    RunCheck
+	mu     sync.Mutex      // held during the calls of out
+	marked map[string]bool // read-only
+	mender *pass           // replaces what is damaged; may be nil
 
 	// What was met in a newer run.
 	cuts    map[segment.Cut]bool
-	objects map[objectGroup]uint64 // a bit for each object
-	parts   map[string]bool        // by the key of the first copy
+	objects *objectSet
+	parts   map[string]bool // by the key of the first copy
 
 	// Of the run that is being walked.
 	onlyNotes bool // the caller checks its objects
@@ -82,11 +89,9 @@ type runChecker struct {
 	memory    *semaphore.Weighted
 }
 
-// objectGroup is 64 objects with consecutive numbers.
-type objectGroup struct {
-	epoch fragment.Epoch
-	job   fragment.Job
-	n     uint64
+func newRunChecker(ctx context.Context, store segment.Store, out RunCheck) (*runChecker, error) {
+	marked, err := readMarks(ctx, store)
+	return &runChecker{out: out, marked: marked, cuts: make(map[segment.Cut]bool), objects: &objectSet{}, parts: make(map[string]bool)}, err
 }
 
 func (c *runChecker) checkRun(ctx context.Context, store segment.Store, newest *record, k runKey) error {
@@ -146,6 +151,11 @@ func (c *runChecker) checkCut(ctx context.Context, e fragment.Epoch, cut segment
 		return nil
 	}
 	c.cuts[cut] = true
+	if c.mender != nil {
+		if err := c.mender.mendIndex(ctx, e, cut.Index); err != nil {
+			return err
+		}
+	}
 	x, root, err := indexstore.ReadRows(ctx, c.view, indexstore.Ref(cut.Index))
 	if err != nil {
 		if err := c.report(ctx, cut.Index.Key, err); err != nil {
@@ -173,11 +183,10 @@ func (c *runChecker) checkCut(ctx context.Context, e fragment.Epoch, cut segment
 
 func (c *runChecker) checkObjects(ctx context.Context, objects []object) error {
 	for _, o := range objects {
-		group, bit := objectGroup{o.epoch, o.id.Job, o.id.N / 64}, uint64(1)<<(o.id.N%64)
-		if o.optional || c.objects[group]&bit != 0 {
+		if o.optional || c.objects.has(o) {
 			continue
 		}
-		c.objects[group] |= bit
+		c.objects.add(o)
 		if c.onlyNotes {
 			continue
 		}
@@ -190,6 +199,11 @@ func (c *runChecker) checkObjects(ctx context.Context, objects []object) error {
 			l, err := load(ctx, c.view, c.cluster, o)
 			if l.bytes != nil {
 				c.count(int64(len(l.bytes)))
+			}
+			if l.damage != nil && c.mender != nil {
+				if mended, err := c.mender.mendObject(ctx, o); mended || err != nil {
+					return err
+				}
 			}
 			if err := errors.Join(err, l.damage); err != nil {
 				return c.report(ctx, o.key(), err)
@@ -218,8 +232,12 @@ func (c *runChecker) report(ctx context.Context, key string, err error) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.onlyNotes {
+	switch {
+	case c.onlyNotes:
+	case !c.marked[key]:
 		c.out.Damaged(key, err, c.view.Run())
+	case c.out.Known != nil:
+		c.out.Known(key, err, c.view.Run())
 	}
 	return nil
 }

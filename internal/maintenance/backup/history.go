@@ -180,21 +180,31 @@ func Preview(ctx context.Context, c Config) (Plan, error) {
 	return c.plan(ctx, last)
 }
 
+// shortens reports whether the run shortens or ends the period of a record.
+func (c *Config) shortens(r *record) bool { return c.keepAfter(r.History) < r.History.keep() }
+
+// approve refuses a run for which the history has no place, and asks once before it is shortened.
+func (c *Config) approve(ctx context.Context, last *record) error {
+	asks := c.shortens(last) && c.Approve != nil && !c.approved
+	mayBeFull := last.History != nil && last.History.Runs >= RunsMax
+	if !asks && !mayBeFull {
+		return nil
+	}
+	plan, err := c.plan(ctx, last)
+	if err == nil && asks {
+		err = c.Approve(plan)
+		c.approved = err == nil
+	}
+	return err
+}
+
 // begin admits the run to the history, and writes its first record.
 func (c *Config) begin(ctx context.Context, last *record, state *fsm.State) (*record, error) {
 	if c.Keep > 0 && state.Require(levelHistory) != nil {
 		return nil, fmt.Errorf("keep a history of runs: %w", &api.LevelError{Need: levelHistory, Have: state.Cluster().Feature})
 	}
-	shortens := c.keepAfter(last.History) < last.History.keep()
-	mayBeFull := last.History != nil && last.History.Runs >= RunsMax
-	if shortens || mayBeFull {
-		plan, err := c.plan(ctx, last)
-		if err == nil && shortens && c.Approve != nil {
-			err = c.Approve(plan)
-		}
-		if err != nil {
-			return nil, err
-		}
+	if err := c.approve(ctx, last); err != nil {
+		return nil, err
 	}
 	r := c.lengthened(last)
 	if last.lost != nil {
@@ -291,6 +301,11 @@ func (h *history) nextHold(keep time.Duration, previous, now time.Time) *hold {
 func (p *pass) recounted(ctx context.Context) (*record, error) {
 	if p.previous != nil || p.begun.History == nil {
 		return p.begun, nil
+	}
+	if p.Recheck {
+		if err := p.deleteDamagedRuns(ctx); err != nil {
+			return nil, err
+		}
 	}
 	var first runKey
 	found := 0

@@ -72,13 +72,17 @@ func (p *pass) copyParts(ctx context.Context, have *inventory, root *indexstore.
 			return errors.Join(copies.Wait(), err)
 		}
 		var lacking []string
-		for _, key := range part.ID.Keys(have.epoch) {
+		keys := part.ID.Keys(have.epoch)
+		for _, key := range keys {
 			if !have.keys[key] {
 				lacking = append(lacking, key)
 				have.keys[key] = true // later roots may share the part
 			}
 		}
-		if len(lacking) > 0 {
+		if doubted := p.Recheck || p.suspect[keys[0]]; doubted && !p.mendedParts[keys[0]] {
+			p.mendedParts[keys[0]] = true
+			copies.Go(func() error { return p.mendPart(ctx, have.epoch, part.ID) })
+		} else if len(lacking) > 0 {
 			copies.Go(func() error { return p.copyPart(ctx, have.epoch, part.ID, lacking) })
 		}
 	}
@@ -88,7 +92,7 @@ func (p *pass) copyParts(ctx context.Context, have *inventory, root *indexstore.
 func (p *pass) copyPart(ctx context.Context, e fragment.Epoch, id indexstore.PartID, keys []string) error {
 	b, err := indexstore.ReadPart(ctx, p.Source, e, id)
 	if errs.Damaged(err) {
-		return p.salvage(ctx, keys[0], nil, err, nil)
+		return p.mendPart(ctx, e, id)
 	}
 	if err != nil {
 		return err
@@ -99,6 +103,16 @@ func (p *pass) copyPart(ctx context.Context, e fragment.Epoch, id indexstore.Par
 		}
 	}
 	return nil
+}
+
+// mendPart replaces the copies of a part that are damaged or missing in the target.
+func (p *pass) mendPart(ctx context.Context, e fragment.Epoch, id indexstore.PartID) error {
+	keys := id.Keys(e)
+	err := p.mend(ctx, keys[:], id.Check)
+	if errs.Damaged(err) {
+		return p.salvage(ctx, keys[0], nil, err, nil)
+	}
+	return err
 }
 
 // readRows returns the rows of an index whose parts have been copied. Parts that the target has lost since
@@ -122,14 +136,8 @@ func (p *pass) readRows(ctx context.Context, x indexstore.Index, e fragment.Epoc
 
 func (p *pass) replaceParts(ctx context.Context, e fragment.Epoch, parts []indexstore.Part) error {
 	for _, part := range parts {
-		b, err := indexstore.ReadPart(ctx, p.Source, e, part.ID)
-		if err != nil {
+		if err := p.mendPart(ctx, e, part.ID); err != nil {
 			return err
-		}
-		for _, key := range part.ID.Keys(e) {
-			if err := p.store(ctx, key, b, true); err != nil {
-				return err
-			}
 		}
 	}
 	return nil

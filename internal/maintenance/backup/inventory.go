@@ -8,7 +8,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -42,10 +41,7 @@ func (p *pass) list(ctx context.Context, c *fsm.Chain) (*inventory, error) {
 			v.runs = [][2]uint64{{0, end}}
 			afterObject = fragment.ChainKey(c.Epoch, end-1)
 		}
-		v.firstJob = was.Compaction.Job
-		if v.firstJob.IsZero() {
-			v.firstJob = fragment.Job(checkpoint.Of(p.previous.state))
-		}
+		v.firstJob = firstJobAfter(p.previous.state, was)
 		afterPack = fragment.PackKey(c.Epoch, v.firstJob, 0)
 		beforeIndex = indexstore.PartsPrefix(c.Epoch, 0)
 		afterIndex = beforeIndex

@@ -70,14 +70,7 @@ func usableRecord(ctx context.Context, store segment.Store) (*record, error) {
 // summarizedRecord returns the number of the record that the summary names; 0 if that is not known. A run writes
 // its summary after that record, so an interrupted run leaves no summary of a record that does not exist.
 func (r *record) summarizedRecord(ctx context.Context, store segment.Store) (uint64, error) {
-	var s summary
-	b, err := read(ctx, store, summaryKey)
-	if err == nil {
-		s, err = decodeSummary(b)
-	}
-	if errs.Damaged(err) {
-		return 0, nil
-	}
+	s, err := readSummary(ctx, store)
 	// Without a history, an operator gets back to the last intact run by deleting the records of those that found damage.
 	if r.History == nil && !s.Whole {
 		return 0, err
@@ -119,7 +112,7 @@ func recordBeforeDamage(ctx context.Context, store segment.Store, damage error) 
 		r.lost = lost
 		return r, nil
 	}
-	return nil, fmt.Errorf("%w, and no earlier record is intact; if the bucket is a backup, put the record back or start a new copy", damage)
+	return nil, fmt.Errorf("%w, and %w", damage, errNoRecord)
 }
 
 // hasLaterIncarnation reports whether a recovery has claimed an incarnation after the record's.
@@ -216,6 +209,10 @@ func (p *pass) lostRunsError() error {
 	}
 	if p.missingRuns > 0 {
 		found = append(found, &MissingRunsError{p.missingRuns})
+	}
+	if lost := p.lostObjects; len(lost) > 0 {
+		found = append(found, fmt.Errorf("objects that only older runs need, and that the cluster's bucket no longer has, are damaged or missing: %d; "+
+			"the first is %s, of %s; those runs keep all else, and the loss is not reported again", len(lost), lost[0].key, lost[0].run))
 	}
 	if len(found) == 0 {
 		return nil

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -24,6 +25,7 @@ type object struct {
 	rows     []row
 	size     int  // about, in bytes
 	optional bool // the source need not have it intact
+	mayBeGap bool // the source may have a gap in its place, whatever the target has
 }
 
 type row struct {
@@ -63,16 +65,67 @@ func read(ctx context.Context, store segment.Store, key string) ([]byte, error) 
 
 // need has a worker copy an object, unless the target holds it.
 func (p *pass) need(ctx context.Context, have *inventory, o object) error {
-	if have.has(o.id) {
+	listed := have.has(o.id)
+	trusted := listed && (!p.Recheck || p.intact.has(o))
+	if trusted && !o.mayBeGap {
 		return nil
 	}
 	return p.spawn(ctx, o.size, func() error {
-		l, err := p.load(ctx, p.Source, o)
-		if err != nil {
+		if o.mayBeGap && (listed || p.suspect[o.key()]) {
+			switch l, err := p.load(ctx, p.Source, o); {
+			case err != nil:
+				return err
+			case l.damage == nil && l.head.Kind == fragment.KindGap:
+				l.replace = true
+				return p.keep(ctx, l)
+			case trusted:
+				return nil
+			}
+		}
+		return p.copyObject(ctx, o, listed || p.suspect[o.key()])
+	})
+}
+
+// copyObject copies an object from the source. If the target may have a version, it reads that first.
+func (p *pass) copyObject(ctx context.Context, o object, mayBeThere bool) (err error) {
+	var there loaded
+	if mayBeThere {
+		if there, err = p.load(ctx, p.Target, o); err != nil {
 			return err
 		}
-		return p.keep(ctx, l)
-	})
+		if there.damage == nil {
+			p.noteIntact(o)
+			return p.unmark(ctx, o.key())
+		}
+	}
+	l, err := p.load(ctx, p.Source, o)
+	if err != nil {
+		return err
+	}
+	l.replace = mayBeThere
+	if mayBeThere && l.damage != nil && !o.optional && p.hasAllOf(l, there) {
+		if err := p.Target.Delete(ctx, o.key()); err != nil {
+			return err
+		}
+	}
+	return p.keep(ctx, l)
+}
+
+// hasAllOf reports whether one damaged version of an object may take the place of another.
+func (p *pass) hasAllOf(l, other loaded) bool {
+	if len(l.bytes) == 0 || bytes.Equal(l.bytes, other.bytes) {
+		return false
+	}
+	onlyOtherHas := func(r row) bool { return other.checkRow(r) == nil && l.checkRow(r) != nil }
+	// A damaged slice may have intact batches, which only an operator can give up.
+	return len(other.bytes) == 0 || fsm.ObjectLossAccepted(p.state, l.key()) && !slices.ContainsFunc(l.rows, onlyOtherHas)
+}
+
+// noteIntact keeps a later pass from reading an object again.
+func (p *pass) noteIntact(o object) {
+	if p.Recheck {
+		p.intact.add(o)
+	}
 }
 
 func (p *pass) load(ctx context.Context, store segment.Store, o object) (loaded, error) {
@@ -145,8 +198,14 @@ func (p *pass) keep(ctx context.Context, l loaded) error {
 		}
 	}
 	switch {
+	case l.damage == nil && l.head.Kind == fragment.KindGap:
+		return p.keepGap(ctx, l)
 	case l.damage == nil:
-		return p.store(ctx, l.key(), l.bytes, l.replace || p.suspect[l.key()])
+		if err := p.store(ctx, l.key(), l.bytes, l.replace || p.suspect[l.key()]); err != nil {
+			return err
+		}
+		p.noteIntact(l.object)
+		return nil
 	case l.optional:
 		return nil
 	}
@@ -158,35 +217,62 @@ func (p *pass) keep(ctx context.Context, l loaded) error {
 			}})
 		}
 	}
-	var affected []Range
-	for _, r := range rows {
-		if l.checkRow(r) != nil {
-			affected = p.appendLive(affected, r.log, r.attachment, r.First, r.End())
-		}
+	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return l.checkRow(r) == nil })
+	affected, someAccepted := keptRanges(p.state, l.epoch, rows...)
+	if someAccepted && len(affected) == 0 {
+		return p.keepRemains(ctx, l.key(), l.bytes)
 	}
+	p.noteLost(l.epoch, rows...)
 	return p.salvage(ctx, l.key(), l.bytes, l.damage, affected)
 }
 
-// salvage reports an object of the source as damaged, unless collection explains it. It stores
-// what is left of it, because readers can use its intact slices. A mark, stored first, makes
-// every later run read the source again.
+// keepGap reports a gap, and stores it. It takes the place of the lost fragment only when that loss is accepted.
+func (p *pass) keepGap(ctx context.Context, l loaded) error {
+	affected, someAccepted := keptRanges(p.state, l.epoch, l.rows...)
+	accepted := len(affected) == 0 && (someAccepted || fsm.ObjectLossAccepted(p.state, l.key()))
+	if p.ofCluster && !accepted && !l.optional {
+		p.addDamage(Damage{Object: l.key(), Reason: reasonGap, Ranges: append([]Range{}, affected...)})
+	}
+	if !l.replace && !p.suspect[l.key()] {
+		return p.store(ctx, l.key(), l.bytes, false)
+	}
+	there, err := read(ctx, p.Target, l.key())
+	switch {
+	case err != nil && !errs.Damaged(err):
+		return err
+	case bytes.Equal(there, l.bytes):
+		return p.unmark(ctx, l.key())
+	case len(there) > 0 && !accepted:
+		return nil
+	}
+	return p.store(ctx, l.key(), l.bytes, true)
+}
+
+// salvage reports an object of the source as damaged, unless collection explains it or its loss is accepted.
 func (p *pass) salvage(ctx context.Context, key string, left []byte, damage error, affected []Range) error {
-	if err := p.checkFresh(ctx); err != nil {
+	if err := p.keepRemains(ctx, key, left); err != nil {
 		return err
 	}
 	reason := damage.Error()
 	if errors.Is(damage, fs.ErrNotExist) && !errors.Is(damage, fragment.ErrCorrupt) {
 		reason = "it is missing"
 	}
-	p.addDamage(Damage{Object: key, Reason: reason, Ranges: append([]Range{}, affected...)})
-	if left == nil {
-		return nil
+	if !fsm.ObjectLossAccepted(p.state, key) {
+		p.addDamage(Damage{Object: key, Reason: reason, Ranges: append([]Range{}, affected...)})
 	}
-	err := p.Target.Create(ctx, damagedPrefix+key, []byte("\n"))
-	if err == nil {
-		err = p.Target.Create(ctx, key, left)
+	return nil
+}
+
+// keepRemains marks a lost object, unless collection explains the loss. It then stores what is left, because
+// readers can use the intact slices. It replaces nothing.
+func (p *pass) keepRemains(ctx context.Context, key string, left []byte) error {
+	if err := p.checkFresh(ctx); err != nil || left == nil && !p.ofCluster {
+		return err
 	}
-	if err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := p.mark(ctx, key); err != nil || left == nil {
+		return err
+	}
+	if err := p.Target.Create(ctx, key, left); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("store what is left of %s: %w", key, err)
 	}
 	return nil
@@ -211,10 +297,8 @@ func (p *pass) store(ctx context.Context, key string, b []byte, replace bool) er
 	if err != nil {
 		return fmt.Errorf("read back from the target: %w", err)
 	}
-	if p.suspect[key] {
-		if err := p.Target.Delete(ctx, damagedPrefix+key); err != nil {
-			return err
-		}
+	if err := p.unmark(ctx, key); err != nil {
+		return err
 	}
 	if p.count(1, uint64(len(b)), 0)%fenceEvery == 0 {
 		return p.begun.checkNewest(ctx, p.Target)

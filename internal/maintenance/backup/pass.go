@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -8,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -39,10 +40,11 @@ type pass struct {
 	pruning   pruning // what the commit did to the history
 	// missingRuns is how many objects of kept runs the commit found missing.
 	missingRuns uint64
+	lostObjects []lostObject // that the commit has marked
 
 	workers *errgroup.Group
 	memory  *semaphore.Weighted
-	suspect map[string]bool // objects that an earlier pass stored damaged; read-only
+	suspect map[string]bool // the objects that an earlier pass has marked; read-only
 
 	// These belong to the goroutine that walks.
 	tails     map[uint64]uint64                    // see contents.Tails
@@ -53,11 +55,17 @@ type pass struct {
 	tailBytes uint64                               // of the entries in the tails
 	ahead     lookahead                            // for the tail or the indexes that are being copied
 
+	// So do these, which are for the search for damage.
+	covered     map[fragment.Attachment][]fsm.Range // the LSNs that have rows, if all cuts are opened
+	unindexed   map[fragment.Epoch]bool             // the chains with a lost index
+	mendedParts map[string]bool                     // by the key of the first copy
+
 	mu           sync.Mutex // guards what follows
 	report       *Report
 	cuts, ofCuts uint64
 	damaged      []Damage
 	damagedTotal uint64
+	lost         []LostEntries // at most damagedKept
 }
 
 type logOnChain struct {
@@ -66,9 +74,24 @@ type logOnChain struct {
 }
 
 // run returns checkpoint.ErrStale if collection has deleted something that the pass needs.
-func (p *pass) run(ctx context.Context) error {
+func (p *pass) run(ctx context.Context) (err error) {
+	if p.suspect, err = readMarks(ctx, p.Target); err != nil {
+		return err
+	}
+	if p.previous != nil {
+		switch repaired, err := p.someRepaired(ctx); {
+		case err != nil:
+			return err
+		case repaired:
+			return errOpenAll
+		}
+	}
 	p.memory = semaphore.NewWeighted(bytesAtOnce)
-	p.suspect, p.tails, p.ends = make(map[string]bool), make(map[uint64]uint64), make(map[fragment.Attachment]fragment.LSN)
+	p.tails = make(map[uint64]uint64)
+	p.ends = make(map[fragment.Attachment]fragment.LSN)
+	p.covered = make(map[fragment.Attachment][]fsm.Range)
+	p.unindexed = make(map[fragment.Epoch]bool)
+	p.mendedParts = make(map[string]bool)
 	p.latest = make(map[logOnChain]fragment.Attachment)
 	p.sizes = make(map[uint64][]uint64)
 	p.cutEnds = make(map[fragment.Attachment]fragment.LSN)
@@ -80,10 +103,6 @@ func (p *pass) run(ctx context.Context) error {
 	}
 	for c := range p.state.Chains() {
 		p.ofCuts += uint64(len(cutsOf(c)))
-	}
-	err := eachKey(ctx, p.Target, damagedPrefix, func(key string) { p.suspect[strings.TrimPrefix(key, damagedPrefix)] = true })
-	if err != nil {
-		return err
 	}
 	p.workers, ctx = errgroup.WithContext(ctx)
 	p.workers.SetLimit(requestsAtOnce + 1)
@@ -109,6 +128,11 @@ func (p *pass) walk(ctx context.Context) error {
 		}
 	}
 	p.checkEnds()
+	if p.ofCluster {
+		if err := p.checkHoles(); err != nil {
+			return err
+		}
+	}
 	return p.copyHistory(ctx)
 }
 
@@ -155,24 +179,52 @@ func (p *pass) copyHistory(ctx context.Context) error {
 		if n, err := fragment.ParseIncarnationKey(key); err == nil && n > p.state.Cluster().Incarnation {
 			return fmt.Errorf("the cluster is being restored or recovered (%s): run the backup when that is done", key)
 		}
-		if have[key] && !p.suspect[key] {
+		if have[key] && !p.suspect[key] && !p.Recheck {
 			continue
 		}
-		err := p.spawn(ctx, 0, func() error {
-			b, err := read(ctx, p.Source, key)
-			switch {
-			case err != nil:
-				return err
-			case !json.Valid(b):
-				return p.salvage(ctx, key, b, errors.New("it is not JSON"), nil)
-			}
-			return p.store(ctx, key, b, p.suspect[key] || key == fragment.ClusterKey)
-		})
-		if err != nil {
+		if err := p.spawn(ctx, 0, func() error { return p.copyJSON(ctx, key, have[key]) }); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// copyJSON copies one of the objects of copyHistory. listed says that the target has a version of it.
+func (p *pass) copyJSON(ctx context.Context, key string, listed bool) error {
+	var there []byte
+	if listed {
+		var err error
+		if there, err = read(ctx, p.Target, key); err != nil && !errs.Damaged(err) {
+			return err
+		}
+		if plausible(p.state.Cluster().ID, key, there) {
+			return p.unmark(ctx, key)
+		}
+	}
+	b, err := read(ctx, p.Source, key)
+	switch {
+	case err != nil:
+		return err
+	case !json.Valid(b) && p.ofCluster && isHistory(p.state, key):
+		if !p.suspect[key] {
+			p.Logger.Warn("an object is damaged in the cluster's bucket; no entry and no start depends on it", "object", key)
+		}
+		return p.keepRemains(ctx, key, b)
+	case !json.Valid(b):
+		return p.salvage(ctx, key, b, errors.New("it is not JSON"), nil)
+	case bytes.Equal(b, there):
+		return p.unmark(ctx, key)
+	}
+	return p.store(ctx, key, b, listed || key == fragment.ClusterKey)
+}
+
+// isHistory reports whether a key is that of a boot or of an earlier incarnation. Nothing can write such an object again.
+func isHistory(s *fsm.State, key string) bool {
+	if n, err := fragment.ParseIncarnationKey(key); err == nil {
+		return n < s.Cluster().Incarnation
+	}
+	_, _, err := fragment.ParseBootKey(key)
+	return err == nil
 }
 
 // historyAndKeyRecords is historyKeys with the records of cluster keys.
@@ -206,10 +258,14 @@ func (p *pass) checkEnds() {
 		n, unsealed := p.tails[uint64(e)]
 		if have := max(p.ends[a], first); unsealed && have < want {
 			d := Damage{Object: fragment.ChainKey(e, n), Reason: "the chain ends here, but the metadata know of later entries", Ranges: []Range{}}
+			accepted := fsm.ObjectLossAccepted(p.state, d.Object)
 			if want > l.First {
 				d.Ranges = append(d.Ranges, Range{Log: l.Name, First: max(have, l.First), End: want})
+				accepted = fsm.EntryLossAccepted(p.state, e, fsm.LostEntries{Attachment: a, From: max(have, l.First), To: want})
 			}
-			p.addDamage(d)
+			if !accepted {
+				p.addDamage(d)
+			}
 		}
 	}
 	for l := range p.state.Logs("") {
@@ -225,16 +281,6 @@ func (p *pass) checkEnds() {
 			check(l, x.Epoch, x.Attachment, x.First, cmp.Or(x.End, l.First))
 		}
 	}
-}
-
-// appendLive adds the part of a range of an extent that its log needs, that each fork does, and that only the trash does.
-func (p *pass) appendLive(all []Range, log fragment.LogID, a fragment.Attachment, first, end fragment.LSN) []Range {
-	for _, u := range trash.Uses(p.state, log, a) {
-		if u.Count(first, end) > 0 {
-			all = append(all, Range{Log: u.Log.Name, First: max(first, u.From), End: min(end, u.To)})
-		}
-	}
-	return all
 }
 
 // forBaseUsers replaces each range of a base by the cleaned parts of the logs that use it.
@@ -253,7 +299,17 @@ func (p *pass) addDamage(d Damage) {
 	d.Ranges = p.forBaseUsers(d.Ranges)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.damagedTotal++; len(p.damaged) < damagedKept {
+	if i := slices.IndexFunc(p.damaged, func(known Damage) bool { return known.Object == d.Object }); i >= 0 {
+		known := &p.damaged[i]
+		for _, r := range d.Ranges {
+			if len(known.Ranges) < damagedKept && !slices.Contains(known.Ranges, r) {
+				known.Ranges = append(known.Ranges, r)
+			}
+		}
+		return
+	}
+	p.damagedTotal++
+	if len(p.damaged) < damagedKept {
 		p.damaged = append(p.damaged, d)
 	}
 }

@@ -20,7 +20,7 @@ import (
 const (
 	Prefix        = "backup/"
 	recordsPrefix = Prefix + "records/"
-	// damagedPrefix + key marks an object that was stored although it is damaged.
+	// damagedPrefix + key marks an object of which a run has found no intact version.
 	damagedPrefix = Prefix + "damaged/"
 )
 
@@ -52,8 +52,9 @@ type record struct {
 	// Nonce comes just before the checksum, because a store tells its own object from another's by both ends.
 	Nonce string `json:"nonce"`
 
-	n    uint64
-	lost *lostRecord // a record after that of Backup; see usableRecord
+	n       uint64
+	lost    *lostRecord // a record after that of Backup; see usableRecord
+	rebuilt bool        // see rebuildRecord
 }
 
 // contents says what belongs to a committed backup.

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -93,10 +94,23 @@ func (d Damage) String() string {
 type DamageError struct {
 	Total uint64 // how many objects are damaged
 	First Damage
+
+	advice string
 }
 
 func (e *DamageError) Error() string {
-	return fmt.Sprintf("damaged or missing objects in the cluster's bucket: %d; the backup holds the rest; the first is %s", e.Total, e.First)
+	return fmt.Sprintf("damaged or missing objects in the cluster's bucket: %d; the backup holds the rest; the first is %s%s", e.Total, e.First, e.advice)
+}
+
+// damageError returns the error of a committed run that has found damage.
+func (p *pass) damageError(ctx context.Context) *DamageError {
+	e := &DamageError{Total: p.damagedTotal, First: p.report.Damaged[0]}
+	accept := "wpd cluster accept-loss"
+	if p.state.Require(fsm.LevelAcceptedLoss) != nil {
+		accept = "wpd cluster upgrade and then " + accept
+	}
+	e.advice = ". " + p.describeCopy(ctx) + ". Runs delete nothing from it, so it grows, until the loss is repaired, or accepted with " + accept
+	return e
 }
 
 func (p *pass) fill(r *Report) {

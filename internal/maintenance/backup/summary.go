@@ -50,11 +50,8 @@ type previous struct {
 }
 
 // loadPrevious returns the backup that last has committed, or nil if the run must recheck the whole copy.
-// copied are its metadata, and may be nil.
+// copied are its metadata, and may be nil. It sets c.swept.
 func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.State) (*previous, error) {
-	if c.Recheck || last.State != stateComplete || last.lost != nil || copied == nil {
-		return nil, nil
-	}
 	unusable := func(err error) (*previous, error) {
 		if !errs.Damaged(err) {
 			return nil, err
@@ -73,6 +70,10 @@ func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.Sta
 	if p.summary, err = decodeSummary(b); err != nil {
 		return unusable(err)
 	}
+	c.swept = max(c.swept, p.Swept)
+	if c.Recheck || last.State != stateComplete || last.lost != nil || copied == nil {
+		return nil, nil
+	}
 	age := c.now().Sub(p.Rechecked)
 	describesLastRun := p.Version == summaryVersion && p.Record == last.Nonce
 	recheckDue := age < 0 || age >= recheckEvery
@@ -88,6 +89,18 @@ func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.Sta
 		return nil, nil
 	}
 	return p, nil
+}
+
+// readSummary returns zeros if the copy's summary is damaged or missing.
+func readSummary(ctx context.Context, store segment.Store) (s summary, err error) {
+	b, err := read(ctx, store, summaryKey)
+	if err == nil {
+		s, err = decodeSummary(b)
+	}
+	if errs.Damaged(err) {
+		return summary{}, nil
+	}
+	return s, err
 }
 
 func decodeSummary(b []byte) (s summary, err error) {

@@ -125,7 +125,7 @@ func reachOf(ctx context.Context, source segment.Store, c *fsm.Chain) (last, dur
 
 // loadTail reads an object from the target if that has it, and otherwise from the source.
 func (p *pass) loadTail(ctx context.Context, have *inventory, o object) (loaded, error) {
-	listed := have.has(o.id)
+	listed := have.has(o.id) || p.suspect[o.key()]
 	if listed {
 		l, err := p.load(ctx, p.ahead.target, o)
 		if l.stored = true; err != nil || l.damage == nil {
@@ -193,8 +193,10 @@ func (p *pass) takeTail(ctx context.Context, l loaded) error {
 			p.tailBytes += uint64(s.Length)
 		}
 	}
-	if l.stored {
-		return nil
+	if l.stored && l.head.Kind != fragment.KindGap {
+		p.noteIntact(l.object)
+		return p.unmark(ctx, l.key())
 	}
+	l.replace = l.replace || l.stored
 	return p.spawn(ctx, len(l.bytes), func() error { return p.keep(ctx, l) })
 }

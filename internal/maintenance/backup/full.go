@@ -1,0 +1,285 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// fullPoll is how often a create that waits asks the bucket for the reason.
+const fullPoll = time.Second
+
+// FullError means that the target has no space for a run. The copy still has its last one.
+type FullError struct {
+	Err error // the store's; it matches syscall.ENOSPC or syscall.EDQUOT
+	// Damaged names an object whose loss kept the run from deleting older ones. It may be empty.
+	Damaged string
+}
+
+func (e *FullError) Error() string {
+	text := fmt.Sprintf("the backup's disk is full, or its bucket has reached its quota: %v; the copy keeps its last run", e.Err)
+	if e.Damaged != "" {
+		text += fmt.Sprintf(", and older objects too, because %s is lost and they may be the last copy of its entries", e.Damaged)
+	}
+	return text
+}
+
+func (e *FullError) Unwrap() error { return e.Err }
+
+func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
+// limitedTarget fails with a *FullError where a bucket would wait for space without end.
+type limitedTarget struct{ Target }
+
+func (t limitedTarget) Probe(ctx context.Context) error { return markFull(t.Target.Probe(ctx)) }
+
+func (t limitedTarget) Create(ctx context.Context, key string, parts ...[]byte) error {
+	bucket, retries := t.Target.(interface{ CreateFailure() error })
+	if !retries {
+		return markFull(t.Target.Create(ctx, key, parts...))
+	}
+	creating, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		tick := time.NewTicker(fullPoll)
+		defer tick.Stop()
+		for {
+			select {
+			case <-creating.Done():
+				return
+			case <-tick.C:
+				if err := bucket.CreateFailure(); isFull(err) {
+					cancel(&FullError{Err: err})
+				}
+			}
+		}
+	}()
+	err := t.Target.Create(creating, key, parts...)
+	if full, ok := errors.AsType[*FullError](context.Cause(creating)); ok && err != nil {
+		return full
+	}
+	return err
+}
+
+func markFull(err error) error {
+	if isFull(err) {
+		return &FullError{Err: err}
+	}
+	return err
+}
+
+// freed is what makeRoom has deleted.
+type freed struct {
+	collect.Result
+	runs    uint64
+	damaged string // see FullError.Damaged
+}
+
+func (f *freed) add(r collect.Result) {
+	f.Objects += r.Objects
+	f.Bytes += r.Bytes
+}
+
+// makeRoom deletes what a run would delete after its commit, except for the last run. It needs no free space.
+func (c *Config) makeRoom(ctx context.Context) (f freed, err error) {
+	last, err := usableRecord(ctx, c.Target)
+	if err != nil || !last.isCopy() {
+		return f, err
+	}
+	now, err := c.state(ctx)
+	if err != nil {
+		return f, err
+	}
+	if err := last.fits(now); err != nil {
+		return f, err
+	}
+	if err := c.approve(ctx, last); err != nil {
+		return f, err
+	}
+	if last.lost == nil { // otherwise they may be the objects of the lost run
+		if err := c.deleteLeftovers(ctx, last, now, &f); err != nil {
+			return f, err
+		}
+	}
+	if last.Backup == nil {
+		return f, nil
+	}
+	return f, c.deleteOldRuns(ctx, last, now, &f)
+}
+
+// deleteLeftovers deletes what runs have stored without a commit, and the cluster no longer needs.
+func (c *Config) deleteLeftovers(ctx context.Context, last *record, now *fsm.State, f *freed) error {
+	var dead []string
+	for o, err := range collect.Garbage(ctx, leftovers{c.Source, c.Target, last}, now) {
+		switch {
+		case errs.Has[*collect.IndexError](err): // the objects of that cut stay
+		case err != nil:
+			return err
+		case o.Reason != collect.Orphan: // the cluster may have lost an orphan before it sealed the chain
+			dead = append(dead, o.Key)
+		}
+	}
+	if len(dead) == 0 {
+		return nil
+	}
+	copied, err := c.copiedState(ctx, last)
+	if err != nil {
+		return err
+	}
+	check := successorCheck{store: c.Source, since: copied, at: now, now: now}
+	if f.damaged, err = check.firstLoss(ctx); err != nil || f.damaged != "" {
+		return err
+	}
+	sizes := make([]int64, len(dead))
+	g, deleting := errgroup.WithContext(ctx)
+	g.SetLimit(requestsAtOnce)
+	for i, key := range dead {
+		g.Go(func() error {
+			size, deletable, err := collect.Inspect(deleting, c.Target, now.Cluster().ID, key)
+			if err != nil || !deletable {
+				return err
+			}
+			sizes[i] = size
+			return c.Target.Delete(deleting, key)
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	for _, size := range sizes {
+		if size > 0 {
+			f.add(collect.Result{Objects: 1, Bytes: uint64(size)})
+		}
+	}
+	return nil
+}
+
+// leftovers lists the uncommitted objects of a copy. It reads the cluster's bucket, which has the indexes that judge them.
+type leftovers struct {
+	segment.Store
+	copy   segment.Store
+	record *record
+}
+
+func (l leftovers) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for key, err := range l.copy.List(ctx, prefix, after) {
+			committed := err == nil && l.record.Backup != nil && !l.record.uncommitted(key)
+			if !committed && !yield(key, err) {
+				return
+			}
+		}
+	}
+}
+
+// deleteOldRuns deletes the runs that have expired, and all that only earlier runs needed.
+func (c *Config) deleteOldRuns(ctx context.Context, last *record, now *fsm.State, f *freed) error {
+	var runs []runKey
+	for k, err := range last.keptRuns(ctx, c.Target) {
+		if err != nil {
+			return err
+		}
+		runs = append(runs, k)
+	}
+	plan, err := c.prune(ctx, last, &runFacts{Number: last.n + 1, Time: c.timeAfter(last.Backup)}, false)
+	if err != nil {
+		return err
+	}
+	expired := len(runs) - 1
+	if plan.keepsPrevious {
+		expired = max(slices.IndexFunc(runs, func(k runKey) bool { return k.number == plan.oldest.number }), 0)
+	}
+	expired, point, err := c.lastWholeRun(ctx, last, runs[:expired+1], now, f)
+	if err != nil || point == nil {
+		return err
+	}
+	// Readers must learn of the expiry first. Only if there is no space to tell them does it come last.
+	untold := false
+	if expired > 0 {
+		err := c.commitExpiry(ctx, last, runs, expired)
+		if untold = errs.Has[*FullError](err); err != nil && !untold {
+			return err
+		}
+		f.runs = uint64(expired)
+	}
+	if untold {
+		if err := last.checkNewest(ctx, c.Target); err != nil {
+			return err
+		}
+	}
+	oldest := runsBefore(runs[expired].number)
+	if err := deleteWhere(ctx, c.Target, runsPrefix, func(key string) bool { return key < oldest }); err != nil {
+		return err
+	}
+	deleted, err := new(collect.Collector).SweepChanges(ctx, upTo(c.Target, point), point, func(context.Context) error { return nil })
+	f.add(deleted)
+	if err != nil && !errs.Damaged(err) { // the objects of a lost index stay
+		return err
+	}
+	c.swept = point.AppliedIndex()
+	if untold {
+		return c.commitExpiry(ctx, last, runs, expired)
+	}
+	return nil
+}
+
+// lastWholeRun returns the place and the metadata of the newest of some runs that makes the older ones unnecessary.
+// The metadata are nil if there is none.
+func (c *Config) lastWholeRun(ctx context.Context, last *record, runs []runKey, now *fsm.State, f *freed) (int, *fsm.State, error) {
+	marked, err := readMarks(ctx, c.Target)
+	if err != nil {
+		return 0, nil, err
+	}
+	for i, k := range slices.Backward(runs) {
+		run, err := last.readRun(ctx, c.Target, k)
+		if errs.Damaged(err) {
+			continue
+		}
+		if err != nil {
+			return 0, nil, err
+		}
+		foundDamage := run.info().Damaged > 0
+		if foundDamage && f.damaged != "" {
+			continue // it would take as long to find the same loss
+		}
+		at, err := checkpoint.Read(ctx, c.Target, run.checkpoint())
+		if errs.Damaged(err) {
+			continue
+		}
+		if err != nil {
+			return 0, nil, err
+		}
+		check := successorCheck{store: c.Target, at: at, now: now, marked: marked, everything: foundDamage}
+		if check.since, err = c.sweptState(ctx, at); err != nil {
+			return 0, nil, err
+		}
+		lost, err := check.firstLoss(ctx)
+		if err != nil || lost == "" {
+			return i, at, err
+		}
+		f.damaged = lost
+	}
+	return 0, nil, nil
+}
+
+// commitExpiry writes a record without the first of its runs. The period stays until a run commits.
+func (c *Config) commitExpiry(ctx context.Context, last *record, runs []runKey, expired int) error {
+	h := *last.History
+	h.Oldest = runs[expired].number
+	h.Runs = uint64(len(runs) - expired)
+	h.Lost = last.lost
+	_, err := last.append(ctx, c.Target, stateCopying, last.Backup, &h)
+	return err
+}
