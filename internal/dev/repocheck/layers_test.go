@@ -31,7 +31,7 @@ var layers = []struct {
 	{"membership", []string{"internal/membership"}},
 	{"storage", []string{"internal/storage"}},
 	{"one chain", []string{"segment"}},
-	{"maintenance", []string{"internal/maintenance", "internal/maintenance/recovery/positions", "internal/maintenance/recovery/reindex"}},
+	{"maintenance", []string{"internal/maintenance", "internal/maintenance/recovery/positions", "internal/maintenance/recovery/reindex", "internal/maintenance/recovery/copies"}},
 	{"engine", []string{
 		"wal", "cluster", "rpc/server", "rpc/peer", "internal/service/router/engine",
 		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt",

@@ -63,7 +63,10 @@ func withRuns(ctx context.Context, store segment.Store, f func(*record, []runKey
 		return err
 	}
 	for {
-		var keys []runKey
+		keys, err := r.sparedRuns(ctx, store)
+		if err != nil {
+			return err
+		}
 		for k, err := range r.keptRuns(ctx, store) {
 			if err != nil {
 				return err
@@ -236,6 +239,9 @@ func (v *View) checkKept(ctx context.Context) error {
 	}
 	if newest.History != nil && run.Backup.key().number >= newest.History.Oldest {
 		return nil
+	}
+	if spared, err := newest.spares(ctx, v.Store, run); spared || err != nil {
+		return err
 	}
 	err = checkpoint.CheckFresh(ctx, v.Store, run.checkpoint())
 	if errors.Is(err, checkpoint.ErrStale) {

@@ -187,6 +187,11 @@ func (r *record) readRun(ctx context.Context, store segment.Store, k runKey) (*r
 	if k.number == r.Backup.key().number {
 		return run, nil
 	}
+	if r.History == nil {
+		var err error
+		run.Backup, err = readSparedRun(ctx, store, k)
+		return run, err
+	}
 	b, err := read(ctx, store, k.String())
 	if err != nil {
 		return nil, err
