@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
