@@ -56,6 +56,10 @@ func (r *restore) plan(ctx context.Context, run backup.RunInfo, existing *wpd.Lo
 		return err
 	}
 	r.noteDifferences()
+	if existing == nil || existing.Importing {
+		r.noteUnasked(ctx)
+	}
+	r.hasNamesake = r.As != r.origin.name
 	return importing.Retry(ctx, func() error { return r.noteDeleted(ctx) })
 }
 
@@ -65,6 +69,7 @@ func (r *restore) noteDeleted(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("look for %s in the trash: %w", r.As, err)
 		}
+		r.hasNamesake = true
 		if item.Name == r.As && item.Reason == wpd.TrashDeleted {
 			r.note("%s had other records before this restore: restart its Kafka consumers outside groups, or they go on at their offsets in those records", r.As)
 			break

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/wpd-io/wpd"
@@ -44,6 +45,49 @@ func (r *restore) bringPositions(ctx context.Context) error {
 		return r.bringCursors(ctx, partitionOf)
 	}
 	return nil
+}
+
+// noteUnasked names the groups and cursors that have positions in the backup, and that the restore was not asked to
+// bring. The restore needs nothing else of their tables, so it goes on if they cannot be read.
+func (r *restore) noteUnasked(ctx context.Context) {
+	restored := make(map[fragment.LogID]bool, len(r.logs))
+	for _, l := range r.logs {
+		restored[l.ID] = true
+	}
+	strict := *r
+	strict.SkipLost = false // or the report would count a loss in a table
+	note := func(kind string, read func(found func(log fragment.LogID, name string)) error) {
+		names := make(map[string]bool)
+		err := read(func(log fragment.LogID, name string) {
+			if restored[log] {
+				names[strconv.Quote(name)] = true
+			}
+		})
+		switch {
+		case err != nil:
+			r.note("the backup may have %s of %s, which are left out without --%[1]s; it cannot tell: %[3]v", kind, r.origin.name, err)
+		case len(names) > 0:
+			r.note("the backup has %s of %s, which are left out: %s; to get them, run the same command with --%[1]s",
+				kind, r.origin.name, someOf(slices.Sorted(maps.Keys(names))))
+		}
+	}
+	if r.Groups == nil {
+		note("groups", func(found func(fragment.LogID, string)) error {
+			if err := strict.loadDecisions(ctx); err != nil {
+				return err
+			}
+			return groups.BackedUp(ctx, tables{&strict, "groups"}, strict.decisions, func(group string, o groups.Offset) {
+				if o.Next >= 0 {
+					found(o.Log, group)
+				}
+			})
+		})
+	}
+	if !r.Cursors {
+		note("cursors", func(found func(fragment.LogID, string)) error {
+			return cursors.BackedUp(ctx, tables{&strict, "cursors"}, func(log fragment.LogID, c api.Cursor) { found(log, c.Name) })
+		})
+	}
 }
 
 // leftOut is why a consumer does not get its position. It does not end the restore.

@@ -78,6 +78,8 @@ type restore struct {
 	report  *Report
 
 	decisions decisions
+	// hasNamesake says that the cluster may know a later term: it has, or had, a log of the old or the new name.
+	hasNamesake bool
 }
 
 // Run restores a log or topic, or completes an earlier call's restore of it. It never changes any other log. After an error
@@ -144,6 +146,7 @@ func (r *restore) preview(ctx context.Context, existing *wpd.LogInfo) error {
 	if err := r.previewWriters(ctx); err != nil {
 		return err
 	}
+	r.previewTerms()
 	return r.bringPositions(ctx)
 }
 
@@ -252,7 +255,7 @@ func (r *restore) awaitPromotion(ctx context.Context, wait time.Duration) (promo
 
 // complete does all that is left to do. Each step can be repeated.
 func (r *restore) complete(ctx context.Context) error {
-	steps := []func(context.Context) error{r.bringHolds, r.copyEntries, r.bringValueSpans, r.bringSnapshots, r.bringWriters, r.bringPositions, r.checkAgain, r.endPause}
+	steps := []func(context.Context) error{r.bringHolds, r.copyEntries, r.bringValueSpans, r.bringSnapshots, r.bringWriters, r.raiseTerms, r.bringPositions, r.checkAgain, r.endPause}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
