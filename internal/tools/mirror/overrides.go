@@ -28,7 +28,7 @@ func overridesRetention(overrides topics.Values) bool {
 }
 
 // knownOverrides is what a run knows of the overrides of a topic's copy. It outlasts an attempt, so that a follower
-// gives them to a copy that it creates again, or that a recovery has left without a state.
+// gives them to a copy that it creates again, or that a recovery has left with an earlier state or none.
 type knownOverrides struct {
 	values        topics.Values // nil until an attempt has found them; never changed
 	copy, version uint64        // of the copy that they were read from or stored in
@@ -148,8 +148,9 @@ func (t *topic) storeOverrides(ctx context.Context, s sides, a *attachment) (*lo
 func (t *topic) wantedOverrides(s sides, a *attachment, copied *logv1.Topic) topics.Values {
 	known := t.knownOverrides()
 	want := make(topics.Values)
+	rolledBack := copied.GetId() == known.copy && copied.GetConfigVersion() < known.version // by a recovery
 	switch {
-	case copied.GetMirror() != nil && !known.unstored:
+	case copied.GetMirror() != nil && !known.unstored && !rolledBack:
 		want = storedOverrides(copied)
 	case known.values != nil:
 		maps.Copy(want, known.values)

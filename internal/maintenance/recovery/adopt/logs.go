@@ -143,7 +143,7 @@ func (a *adoption) remove(l *fsm.Log) error {
 	return a.do(fsm.NewDeletePartition(l.ID))
 }
 
-// put adopts a log with its holds.
+// put adopts a log with its holds and its mirror's state.
 func (a *adoption) put(l fsm.Log) error {
 	if err := a.do(fsm.NewAdoptLog(l)); err != nil {
 		return err
@@ -153,7 +153,10 @@ func (a *adoption) put(l fsm.Log) error {
 			return err
 		}
 	}
-	return nil
+	if l.Mirror == nil || !l.Import.Active() {
+		return nil
+	}
+	return a.do(fsm.NewSetMirrorState(l.ID, 1, *l.Mirror))
 }
 
 // contradicted reports whether the bucket has entries beyond the LSN at which the metadata
@@ -292,6 +295,9 @@ func (a *adoption) rebuild(known *fsm.Log, f foundLog, stays []offline.FoundStay
 	again.Generation = fencedGeneration(max(f.Generation, known.Generation))
 	again.Term64 = max(f.Term64, known.Term64)
 	again.Extents = keptExtents(extentsOf(all, fsm.Extent{}), again.OwnFirst())
+	if len(known.Extents) > 0 && known.Extents[0].Attachment == again.Extents[0].Attachment {
+		again.Extents[0].Previous = known.Extents[0].Previous // a copy in the trash may still have that extent
+	}
 	if err := a.remove(known); err != nil {
 		return err
 	}
