@@ -37,12 +37,12 @@ var table = map[string][4]fate{
 	"Log.ID":            {own, own, own, kept},
 	"Log.Name":          {own, kept, kept, kept},
 	"Log.Config":        {adapted, adapted, adapted, kept}, // see LogConfig
-	"Log.ConfigVersion": {own, own, own, kept},
+	"Log.ConfigVersion": {adapted, adapted, adapted, kept}, // a new log counts from 1
 	"Log.Generation":    {cleared, kept, adapted, adapted}, // the term stays, and the count within it does not
 	"Log.Term64":        {cleared, kept, kept, kept},       // both restores raise a term to the highest that the cluster knows
 	"Log.Released":      {cleared, kept, kept, cleared},    // the bucket does not tell whether an exclusive writer came since
-	"Log.Attachment":    {own, own, own, kept},
-	"Log.Extents":       {own, own, own, kept},
+	"Log.Attachment":    {own, own, own, adapted},          // the chains tell how the log went on
+	"Log.Extents":       {own, own, own, adapted},
 	"Log.packed":        {own, own, own, kept},
 	"Log.First":         {kept, kept, adapted, kept}, // a restore stores the cleaned part as entries
 	"Log.Created":       {own, own, own, kept},
@@ -72,15 +72,15 @@ var table = map[string][4]fate{
 	"LogConfig.ProducerExpiry": {kept, kept, kept, kept},
 
 	"LogState.Log":         {own, own, own, kept},
-	"LogState.Attachment":  {own, own, own, kept},
-	"LogState.End":         {cleared, kept, kept, kept},       // Log.Fork has the end of a fork
-	"LogState.Time":        {cleared, adapted, kept, kept},    // the deletion counts as the last change
+	"LogState.Attachment":  {own, own, own, adapted},
+	"LogState.End":         {kept, kept, kept, kept},          // Log.Fork has it until a chain does
+	"LogState.Time":        {cleared, adapted, adapted, kept}, // a restore leaves markers out, and a deletion counts as a change
 	"LogState.Dropped":     {cleared, kept, cleared, kept},    // a restore gives all producers new ids
 	"LogState.Producers":   {cleared, adapted, adapted, kept}, // the named ones, perhaps without checksums
 	"LogState.Stream":      {cleared, kept, kept, kept},
 	"LogState.Kafka":       {cleared, kept, kept, kept},
 	"LogState.Txns":        {cleared, own, cleared, kept},        // a restore leaves aborted records out, and forks ask the source
-	"LogState.RecordTimes": {cleared, own, adapted, kept},        // each log has those of the entries that it stored
+	"LogState.RecordTimes": {cleared, own, own, kept},            // they grow with the indexes of the entries that a log stores
 	"LogState.Deleted":     {cleared, cleared, cleared, cleared}, // only a fragment has them, as a change of Producers
 }
 
@@ -98,7 +98,7 @@ func Compare(o Operation, before, after any) (problems, unset []string) {
 		case was == "":
 			unset = append(unset, name)
 		case !fates[o].allows(was, is):
-			problems = append(problems, fmt.Sprintf("%s should be %s by a %s, but was %q and is %q", name, fates[o], o, was, is))
+			problems = append(problems, fmt.Sprintf("%s should be %s (%s), but was %q and is %q", name, fates[o], o, was, is))
 		}
 	}
 	return problems, unset
