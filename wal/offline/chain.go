@@ -76,7 +76,7 @@ func (c *chain) list(ctx context.Context, store segment.Store) (err error) {
 	if c.indexes, c.strays, err = listIndexes(ctx, store, c.epoch); err != nil {
 		return err
 	}
-	c.indexes = slices.DeleteFunc(c.indexes, c.mayBeCollected)
+	c.indexes = c.inUse(slices.DeleteFunc(c.indexes, c.mayBeCollected))
 	if c.listed, err = segment.ListChainFrom(ctx, store, c.epoch, c.start); err != nil {
 		return err
 	}
@@ -88,6 +88,18 @@ func (c *chain) list(ctx context.Context, store segment.Store) (err error) {
 func (c *chain) mayBeCollected(k indexKey) bool {
 	isSeal := c.meta != nil && k.key == c.meta.Seal.Index.Key
 	return k.from < c.start || k.to <= c.start && !isSeal
+}
+
+// inUse drops the indexes of a sealed chain that the metadata do not name. A merge or a recovery has replaced them.
+func (c *chain) inUse(indexes []indexKey) []indexKey {
+	if c.sealAt() == 0 {
+		return indexes
+	}
+	named := map[string]bool{c.meta.Seal.Index.Key: true}
+	for _, cut := range c.meta.Cuts {
+		named[cut.Index.Key] = true
+	}
+	return slices.DeleteFunc(indexes, func(k indexKey) bool { return !named[k.key] })
 }
 
 func listIndexes(ctx context.Context, store segment.Store, e fragment.Epoch) (all []indexKey, strays []string, err error) {

@@ -243,7 +243,7 @@ func (k *indexChecks) finish(ctx context.Context) error {
 	if k.broken {
 		return nil // an unreadable index may be the one that seems to be missing
 	}
-	now = slices.DeleteFunc(now, func(key indexKey) bool { return key.from < c.start })
+	now = c.inUse(slices.DeleteFunc(now, func(key indexKey) bool { return key.from < c.start }))
 	ends := map[uint64]bool{max(c.start, 1): true}
 	for _, key := range now {
 		ends[key.to] = true

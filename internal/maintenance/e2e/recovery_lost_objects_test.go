@@ -103,7 +103,8 @@ type damaged struct {
 
 	first, last *fsm.Chain // that hold the logs, as of the last collection
 	idle        fragment.LogID
-	fragment    string // has an entry, and is not compacted
+	uncollected *blobtest.Mem // the bucket before that collection
+	fragment    string        // has an entry, and is not compacted
 }
 
 var damagedLogs = []string{"idle", "a", "b"}
@@ -179,6 +180,7 @@ func (d *damaged) fill() {
 	d.restart()
 	d.round(damagedLogs)
 	d.round(damagedLogs)
+	d.uncollected = d.mem.Clone()
 	d.gc()
 	state, _, err := checkpoint.Newest(d.Context(), d.bucket())
 	require.NoError(d, err)

@@ -104,8 +104,7 @@ type adoption struct {
 	report       *Report
 }
 
-// Run returns the metadata of the next incarnation and a report. It does not change in.Base.
-// Its only write to the bucket puts back a missing seal, and a preview writes nothing.
+// Run returns the metadata of the next incarnation and a report. It changes neither in.Base nor the bucket.
 func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 	state, err := clone(in.Base)
 	if err != nil {

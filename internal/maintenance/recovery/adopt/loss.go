@@ -2,12 +2,9 @@ package adopt
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"sort"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -142,16 +139,13 @@ func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, there inventor
 	}
 	reader := segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes))
 	defer reader.Close()
-	view, before := a.view(c), len(a.report.Lost)
+	view := a.view(c)
 	for _, x := range extents {
 		if err := a.extentLosses(ctx, reader, view, there, x); err != nil {
 			return err
 		}
 	}
-	if a.in.Preview || len(a.report.Lost) == before || there.covers(c.Seal.At, c.Seal.At+1) {
-		return nil
-	}
-	return a.restoreSeal(ctx, c)
+	return nil
 }
 
 // whole reports whether the bucket lists every object that holds entries of a sealed chain.
@@ -218,21 +212,6 @@ func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v s
 			}
 			from = max(from, to)
 		}
-	}
-	return nil
-}
-
-// restoreSeal recreates a seal that the metadata has and the bucket lacks. Without it, the
-// chain would seem to end at its first missing object. The missing keys stay free, so that an
-// operator can still copy the objects there.
-func (a *adoption) restoreSeal(ctx context.Context, c *fsm.Chain) error {
-	o := fragment.Encode(fragment.Head{
-		Kind: fragment.KindSeal, Epoch: c.Epoch, N: c.Seal.At, Nonce: a.in.Node.Nonce, Cluster: a.in.Cluster,
-		Incarnation: a.in.Incarnation, Applied: a.in.Base.AppliedIndex(), Time: fragment.Micros(time.Now().UnixMicro()),
-	}, &fragment.Directory{Seal: &fragment.Seal{Node: a.in.Node.Identity, Boot: a.in.Node.Boot}})
-	key := fragment.ChainKey(c.Epoch, c.Seal.At)
-	if err := a.in.Bucket.Create(ctx, key, o.Parts...); err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("create %s: %w", key, err)
 	}
 	return nil
 }

@@ -53,24 +53,6 @@ func TestReportsLostEntries(t *testing.T) {
 	}
 }
 
-func TestRestoresTheSealBehindALoss(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		e := w.sealedChain()
-		last, seal := fragment.ChainKey(e, 7), fragment.ChainKey(e, 8)
-		w.mem.Lose(last)
-		w.mem.Lose(seal)
-		require.Len(t, w.run(w.preview()).Lost, 1)
-		require.NotContains(t, w.mem.Keys(""), seal)
-
-		w.recover()
-		b, _ := w.mem.Object(seal)
-		head, err := fragment.DecodeHead(b)
-		require.NoError(t, err)
-		require.Equal(t, fragment.KindSeal, head.Kind)
-		require.NotContains(t, w.mem.Keys(""), last, "an operator may still copy the fragment there")
-	})
-}
-
 func TestStoreFailureIsNoLoss(t *testing.T) {
 	for _, kind := range []blobtest.Kind{blobtest.List, blobtest.Read} {
 		t.Run(string(kind), func(t *testing.T) {
