@@ -29,6 +29,8 @@ type (
 	//		// JournalsLostSince is the time from which acknowledged entries may be lost for lack of
 	//		// journals, or 0 if none are.
 	//		JournalsLostSince fragment.Micros
+	//		// Collected is nil unless garbage collection has deleted objects that the metadata lead to.
+	//		Collected *collected.Changes
 	//	}
 	Found = adopt.Found
 	// RecoveryReport is what a recovery found and did, or would do.
@@ -77,7 +79,7 @@ type (
 	//		// FeatureLevel is the cluster's feature level after the recovery.
 	//		FeatureLevel uint64 `json:"feature_level"`
 	//		// CollectionPaused says that garbage collection is paused, either as before the recovery
-	//		// or because of conflicts.
+	//		// or because of conflicts or outdated metadata.
 	//		CollectionPaused bool `json:"collection_paused"`
 	//		// Expired names the logs that have entries beyond their age limit, or have expired as streams.
 	//		// RetentionPaused counts the logs that have api.RecoveryHold, from this recovery or an earlier one.
@@ -100,7 +102,7 @@ type (
 	//		CommitsInDoubt []string `json:"commits_in_doubt,omitempty"`
 	//		// JournalsMissing says for each chain with too few intact journals what is wrong with the others.
 	//		JournalsMissing []string `json:"journals_missing,omitempty"`
-	//		// ClusterObjectLost says that the bucket lacked cluster.json, which the recovery writes again.
+	//		// ClusterObjectLost says that the bucket lacked an intact cluster.json, which the recovery writes again.
 	//		ClusterObjectLost bool `json:"cluster_object_lost,omitempty"`
 	//		// TokensSuspended counts the tokens that are not valid until an admin resumes them.
 	//		TokensSuspended int `json:"tokens_suspended"`
@@ -108,6 +110,11 @@ type (
 	//		Keys map[string][]string `json:"keys,omitempty"`
 	//		// MetadataDamage says why the base may lack the last records of a stateless node.
 	//		MetadataDamage string `json:"metadata_damage,omitempty"`
+	//		// MetadataOutdated says that garbage collection has deleted objects that the base leads to, so that the recovery
+	//		// has taken compactions, trims and deletions from the bucket. Collected are the entries that count as trimmed
+	//		// for that reason. Nothing tells whether some of them were lost instead.
+	//		MetadataOutdated bool        `json:"metadata_outdated,omitempty"`
+	//		Collected        []LostRange `json:"collected,omitempty"`
 	//		// JournalsDropped names the logs and topics that get durability bucket, because the new node is stateless.
 	//		JournalsDropped []string `json:"journals_dropped,omitempty"`
 	//		// JournalDefaultDropped says that the defaults for new topics lose durability journal, for the same reason.
@@ -234,7 +241,7 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*fsm.State
 		level = max(level, metalog.Level)
 	}
 	return adopt.Run(ctx, adopt.Input{
-		Damage: r.base.Damage, Complete: r.config.Convert, Stateless: r.config.Stateless,
+		Damage: r.base.Damage, Unproven: r.base.Unproven, Complete: r.config.Convert, Stateless: r.config.Stateless,
 		Bucket: r.config.Bucket, Cluster: r.me.cluster, Found: f,
 		Base: r.base.State, BaseName: r.base.Name, BaseReason: r.base.Why, Fresh: r.Fresh(),
 		Local: r.local, RaftIndex: r.index, Level: level, PauseRetention: r.config.PauseRetention,

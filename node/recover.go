@@ -98,6 +98,10 @@ type (
 	//	// to the bucket. It misses an idle node on another machine that cannot be reached, and finds none
 	//	// unless the configuration has Alive.
 	//	func (r *Recovery) Running(ctx context.Context) ([]RunningNode, error)
+	//
+	//	// State returns the metadata that the recovery starts from. After Look, their chains have the compactions that
+	//	// have replaced collected objects. The caller must not change them.
+	//	func (r *Recovery) State() *fsm.State
 	Recovery = recovery.Recovery
 	// RecoveredBackup says which run a recovery takes from RecoverConfig.From, and what Recovery.Run has copied.
 	//

@@ -174,7 +174,8 @@ func TestRecoverCollectedBucket(t *testing.T) {
 		{name: "an old data directory", dir: c.oldDir, base: "checkpoint", reason: "replaces the data directory"},
 		{name: "the last data directory", dir: c.dir, base: "data directory", reason: "continues checkpoints/"},
 		{name: "a damaged newest checkpoint", snapshot: c.oldSnapshot, damaged: 1, base: "checkpoint", reason: "skipped: "},
-		{name: "two damaged checkpoints", snapshot: c.newSnapshot, damaged: 2, base: "snapshot", reason: "not older than the collection point"},
+		{name: "two damaged checkpoints", snapshot: c.newSnapshot, damaged: 2, base: "snapshot", reason: "no checkpoint can be read"},
+		{name: "the parts of two damaged checkpoints", snapshot: c.oldSnapshot, damaged: 2, base: "checkpoint", reason: "newest of all metadata"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -205,28 +206,6 @@ func copyDirFor(t, sub *testing.T, dir string) string {
 	to := filepath.Join(t.TempDir(), "copy")
 	require.NoError(sub, os.CopyFS(to, os.DirFS(dir)))
 	return to
-}
-
-// TestRecoveryNeedsCheckpointAfterCollection: without one, collected objects would count as lost.
-func TestRecoveryNeedsCheckpointAfterCollection(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newCollectedCluster(t)
-		refused := func(snapshot []byte, says string) {
-			t.Helper()
-			keys := c.mem.Keys("")
-			_, err := openRecovery(t, quietWorld(t, c.mem), snapshot)
-			requireAs[*cluster.BaseError](t, err)
-			require.ErrorContains(t, err, says)
-			require.Equal(t, keys, c.mem.Keys(""))
-		}
-		damageCheckpoints(c.mem, 2)
-		refused(nil, "no checkpoint can be read")
-		refused(c.oldSnapshot, "or restore a snapshot of incarnation 1, raft index")
-		for _, key := range c.mem.Keys(checkpoint.Prefix) {
-			require.True(t, c.mem.Lose(key))
-		}
-		refused(c.newSnapshot, "it has no checkpoint")
-	})
 }
 
 // TestCollectorPausesWhileRecoveryRuns: a recovery has looked at a bucket without checkpoints.

@@ -161,9 +161,9 @@ func TestRestoreNamesMissingRanges(t *testing.T) {
 		require.Equal(t, []cluster.LostRange{{Name: "loose", ID: 2, From: 5, To: 6}, {Name: "packed", ID: 1, From: 4, To: 11}},
 			recovered(t, quietWorld(t, mem), snapshot).Lost)
 
-		// The snapshot could read nothing of a copy from before the compaction.
-		_, err := openRecovery(t, quietWorld(t, beforeCompaction), snapshot)
-		requireAs[*cluster.BaseError](t, err)
-		require.ErrorContains(t, err, "the snapshot knows of more than")
+		// A copy from before the compaction has the packed entries in its fragments.
+		for _, lost := range recovered(t, quietWorld(t, beforeCompaction), snapshot).Lost {
+			require.Equal(t, "loose", lost.Name)
+		}
 	})
 }

@@ -54,8 +54,8 @@ its three. With fewer, the command refuses unless --accept-journal-loss is given
 The journals of a node that runs do not count, even with --force.
 If journals are lost, the command lists the cursors and groups that may be ahead of their results.
 
-The command also repairs a bucket that has lost cluster.json, or the last indexes of a
-chain. It rebuilds them, and lists the logs that lose their producers.
+The command also repairs a bucket that has lost cluster.json, indexes or checkpoints. It
+rebuilds them, and lists the logs that lose their producers, their names or entries.
 
 Cursors and holds that are beyond the end of their log are set back to it, and listed.
 
@@ -338,8 +338,6 @@ func recoverAdvice(err error) error {
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; a cluster that has a majority needs no recovery. --force goes on anyway, and stops them for good")
 	case errs.Has[*cluster.SnapshotError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "use the file and the bucket that belong together")
-	case errs.Has[*cluster.BaseError](err):
-		return exit.WithCode(exit.DataLoss, err)
 	case errs.Has[*cluster.DataDirError](err) && errors.Is(err, fs.ErrNotExist): // only --stateless creates none
 		return exit.Advise(err, "check --data-dir; with --stateless, leave it out if no data directory is left")
 	case errs.Has[*cluster.DataDirError](err):

@@ -83,6 +83,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	}
 	printJournalDefault(w, r)
 	printRepairs(w, ink, r)
+	printCollected(w, ink, r)
 	for _, l := range r.Dropped {
 		fmt.Fprintf(w, "not taken in: log %s (%d): %s\n", l.Name, l.ID, l.Reason)
 	}
@@ -115,6 +116,8 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	switch {
 	case r.CollectionPaused && len(r.Conflicts) > 0:
 		fmt.Fprintln(w, "garbage collection is paused because of the conflicts: check these logs, then run wpd gc resume")
+	case r.CollectionPaused && r.MetadataOutdated:
+		fmt.Fprintln(w, "garbage collection is paused because the metadata are outdated: check the logs, then run wpd gc resume")
 	case r.CollectionPaused:
 		fmt.Fprintln(w, "garbage collection is paused, as it was in these metadata: wpd gc resume lets it go on")
 	}
@@ -136,7 +139,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 // printRepairs names the lost objects and journals that the recovery goes on without.
 func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	if r.ClusterObjectLost {
-		fmt.Fprintln(w, "cluster.json is lost: the recovery writes it again, and nothing is given up with it")
+		fmt.Fprintln(w, "cluster.json is lost or damaged: the recovery writes it again, and nothing is given up with it")
 	}
 	for _, text := range r.JournalsMissing {
 		fmt.Fprintln(w, ink.Red("too few journals: ")+text)
@@ -158,6 +161,21 @@ func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	}
 	if len(r.CommitsInDoubt) > 0 {
 		fmt.Fprintln(w, "readers skip these entries. A Kafka consumer with read_uncommitted gets them: append those again that were committed")
+	}
+}
+
+// printCollected names what a recovery from outdated metadata takes for trimmed.
+func printCollected(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+	if !r.MetadataOutdated {
+		return
+	}
+	fmt.Fprintf(w, "%sgarbage was collected after them, so compactions, trims and deletions are taken from the bucket. "+
+		"A backup may have newer metadata, with more names and settings: give it as --from\n", ink.Red("outdated metadata: "))
+	for _, l := range r.Collected[:min(len(r.Collected), recoverLogsShown)] {
+		fmt.Fprintln(w, "collected or lost, and taken as trimmed: "+lostText(l))
+	}
+	if left := len(r.Collected) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more range"))
 	}
 }
 
@@ -240,6 +258,17 @@ func printRecoveredLogs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) 
 
 // cantKnow says what is lost with the metadata.
 func cantKnow(r *cluster.RecoveryReport) string {
+	if !r.MetadataOutdated {
+		return cantKnowChanges(r)
+	}
+	return cantKnowChanges(r) + `  - the names and settings of newer logs whose first fragments are collected: each is called recovered-ID. It may be a partition,
+    a snapshot, or wpd's own log of cursors, groups or transactions, which are then forgotten
+  - which of those logs are forks: their sources serve the shared entries
+  - whether entries before a log's first one were trimmed or lost
+`
+}
+
+func cantKnowChanges(r *cluster.RecoveryReport) string {
 	if r.RaftIndex == 0 {
 		return `without any metadata, the recovery cannot know:
   - which logs were deleted: all that have entries are back, unless another log has taken the name

@@ -6,6 +6,7 @@
 //
 //   - This package runs those steps, and copies a backup first if the recovery is from one.
 //   - Package base chooses the metadata to start from.
+//   - Package collected finds the compactions that have replaced the objects which those lead to.
 //   - Package reindex replaces the lost indexes at the end of a chain.
 //   - Package adopt adds what only the bucket knows, and writes the report.
 //   - [cluster.Recovery] calls those two. It reads and writes Raft's files, gives the new node its

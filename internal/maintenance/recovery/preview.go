@@ -45,7 +45,7 @@ func (s *sealing) findAgain(ctx context.Context, chains []*offline.FoundChain) (
 	if err != nil {
 		return nil, err
 	}
-	finder.SetBase(s.State())
+	finder.SetBase(s.collected.ForFinder(s.Recovery.Recovery.State()))
 	chains = slices.Clone(chains)
 	for i, x := range chains {
 		if _, sealed := s.seals[x.Epoch]; !sealed {
@@ -55,7 +55,7 @@ func (s *sealing) findAgain(ctx context.Context, chains []*offline.FoundChain) (
 		if err != nil {
 			return nil, err
 		}
-		chains[i] = again[0]
+		chains[i] = s.collected.Complete(again[0])
 	}
 	return chains, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/collected"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
@@ -112,6 +113,9 @@ type Recovery struct {
 	copied   backup.Report    // by transfer
 
 	backupState *fsm.State // see cluster.RecoveryConfig.Backup
+
+	collected *collected.Changes // nil unless the metadata lead to collected objects
+	caughtUp  *fsm.State         // the metadata with those changes
 }
 
 // Buckets opens and refuses buckets as a node does at its start. Package node implements it.
@@ -188,6 +192,9 @@ func (r *Recovery) Close() error {
 // nothing.
 func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 	var err error
+	if err := r.findCollected(ctx); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
+	}
 	if r.found, err = r.look(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
@@ -233,6 +240,9 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.Begin(ctx, r.found); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
+	if err := r.findCollected(ctx); err != nil { // before a sealer fills collected keys
+		return nil, fmt.Errorf("recover: %w", err)
+	}
 	// A node that opens a chain checks for a later incarnation before it writes entries there. So
 	// each chain with entries exists by now, and this look finds it.
 	found, err := r.look(ctx)
@@ -266,6 +276,34 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	}
 }
 
+// State returns the metadata that the recovery starts from. After Look, their chains have the compactions that
+// have replaced collected objects. The caller must not change them.
+func (r *Recovery) State() *fsm.State {
+	if r.collected == nil {
+		return r.Recovery.State()
+	}
+	return r.caughtUp
+}
+
+// findCollected compares the metadata with what garbage collection has left. A conversion has complete ones.
+func (r *Recovery) findCollected(ctx context.Context) error {
+	if r.convert {
+		return nil
+	}
+	earlier := r.collected
+	base := r.Recovery.State()
+	found, err := collected.Find(ctx, collected.Request{Store: r.bucket.Store, Base: base, Epochs: r.finder.Epochs, Unproven: r.Unproven()})
+	if err != nil {
+		return err
+	}
+	r.collected = found
+	r.caughtUp = found.Apply(base)
+	if earlier != nil || found != nil { // the Finder remembers sealed chains, with their earlier cuts
+		r.finder, err = offline.NewFinder(ctx, r.bucket.Store, offline.Options{Progress: r.cfg.Progress})
+	}
+	return err
+}
+
 // look looks at the chains that the metadata don't know, or don't know the seal
 // of, or may be wrong about; and at those where a log was that went on since.
 func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
@@ -274,7 +312,8 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 		return f, err
 	}
 	s := r.State()
-	r.finder.SetBase(s)
+	r.finder.SetBase(r.collected.ForFinder(r.Recovery.State()))
+	f.Collected = r.collected
 	for c := range s.Unsealed() { // the bucket may lack all of it
 		there = append(there, c.Epoch)
 	}
@@ -312,6 +351,9 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 		f.Chains = append(f.Chains, earlier...)
 		slices.SortFunc(f.Chains, func(a, b *offline.FoundChain) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	}
+	for i, x := range f.Chains {
+		f.Chains[i] = r.collected.Complete(x)
+	}
 	markShortChains(s, f.Chains)
 	if r.identities, err = r.Identities(ctx); err != nil { // after the chains, so that it has their members
 		return f, err
@@ -327,6 +369,9 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 			if n := len(c.Cuts); n > 0 {
 				from = c.Cuts[n-1].To
 			}
+		} else if compacted := r.collected.Cuts(x.Epoch); len(compacted) > 0 {
+			f.Cuts[x.Epoch] = compacted
+			from = compacted[len(compacted)-1].To
 		}
 		cuts, err := r.finder.Cuts(ctx, x, from)
 		if err != nil {

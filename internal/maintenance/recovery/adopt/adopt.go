@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/collected"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -48,6 +49,8 @@ type Found struct {
 	// JournalsLostSince is the time from which acknowledged entries may be lost for lack of
 	// journals, or 0 if none are.
 	JournalsLostSince fragment.Micros
+	// Collected is nil unless garbage collection has deleted objects that the metadata lead to.
+	Collected *collected.Changes
 }
 
 // Input is what an adoption starts from.
@@ -61,6 +64,8 @@ type Input struct {
 	BaseName, BaseReason string
 	// Fresh says that no metadata survived, so Base holds only the cluster's id.
 	Fresh bool
+	// Unproven says that Base may be older than the collection point.
+	Unproven bool
 	// Damage says why Base may lack the last records of a stateless node; nil if it lacks none.
 	Damage error
 	// Complete says that Base has every committed command. The chains are then only sealed, as
@@ -101,6 +106,7 @@ type adoption struct {
 	opened       map[fragment.Epoch]fragment.Micros // when the first object of each found chain was written
 	snapshotted  map[fragment.LogID]bool            // the logs whose trims may rely on a snapshot
 	predecessors visibility.Predecessors            // nil until a fork needs them
+	gaps         []LostRange                        // see reportGaps
 	report       *Report
 }
 
@@ -111,7 +117,7 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 		return nil, nil, err
 	}
 	a := &adoption{
-		state: state, in: in, index: max(in.RaftIndex, in.Base.AppliedIndex()),
+		state: in.Found.Collected.ForAdoption(state), in: in, index: max(in.RaftIndex, in.Base.AppliedIndex()),
 		stays: make(map[fragment.LogID][]offline.FoundStay), byAttachment: make(map[fragment.Attachment]offline.FoundStay),
 		opened: make(map[fragment.Epoch]fragment.Micros), report: newReport(in),
 	}
@@ -132,8 +138,10 @@ func (a *adoption) steps(ctx context.Context) []func() error {
 	}
 	setBack := func() error { return a.setBack(ctx) }
 	return []func() error{
-		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.replaceIndexes, a.findSnapshotLogs, a.logs, a.topics, a.imports,
-		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.dropJournalDefault, a.pause, a.state.Check, losses, setBack,
+		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.replaceIndexes, a.findSnapshotLogs, a.joinStays, a.logs,
+		func() error { return a.followCollection(ctx) }, a.topics, a.imports,
+		func() error { return a.snapshots(ctx) }, a.bases, a.retireCollected, a.dropJournals, a.dropJournalDefault, a.pause,
+		a.state.Check, losses, a.reportGaps, setBack,
 		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow, a.defaultTrashWindow,
 		func() error { return a.listStatesLost(ctx) }, func() error { return a.markUnknownValues(ctx) },
 	}
@@ -220,6 +228,9 @@ func (a *adoption) begin() error {
 		return fmt.Errorf("register node %s: %w", me, err)
 	}
 	level := a.in.Level
+	if a.outdated() {
+		level = max(level, fsm.LevelCollection)
+	}
 	for _, c := range a.in.Found.Chains {
 		level = max(level, c.Level)
 		if c.Opening != nil && c.Opening.Type == fragment.OpeningJournal {
@@ -286,9 +297,9 @@ func (a *adoption) begin() error {
 }
 
 // pause stops garbage collection after a conflict. A log that could not be adopted looks
-// deleted, and the collector would delete its entries.
+// deleted, and the collector would delete its entries. With outdated metadata, so may a lost range look trimmed.
 func (a *adoption) pause() error {
-	if len(a.report.Conflicts) == 0 || a.state.Require(fsm.LevelCollection) != nil {
+	if len(a.report.Conflicts) == 0 && !a.outdated() || a.state.Require(fsm.LevelCollection) != nil {
 		return nil
 	}
 	return a.do(fsm.NewPauseCollection(true))

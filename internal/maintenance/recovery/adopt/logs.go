@@ -229,8 +229,8 @@ func extentsOf(stays []offline.FoundStay, before fsm.Extent) (all []fsm.Extent) 
 // adoptLog adds a log that the metadata lacks. Of two logs with one name it keeps the newer.
 func (a *adoption) adoptLog(f foundLog, stays []offline.FoundStay) error {
 	if f.Name == "" {
-		f.Name = fmt.Sprintf("recovered-%d", f.ID)
-		a.report.conflict("the name of log %d is lost: it is called %s now", f.ID, f.Name)
+		f.Name = substituteName(f.ID)
+		a.report.Conflicts = append(a.report.Conflicts, nameLost(f.ID))
 	}
 	if other, ok := a.state.LogByName(f.Name); ok {
 		if other.ID > f.ID {
@@ -259,6 +259,13 @@ func (a *adoption) adoptLog(f foundLog, stays []offline.FoundStay) error {
 	}
 	a.reportLog(f, logAdopted)
 	return nil
+}
+
+// substituteName is the name of a log whose own is nowhere in the bucket.
+func substituteName(id fragment.LogID) string { return fmt.Sprintf("recovered-%d", id) }
+
+func nameLost(id fragment.LogID) string {
+	return fmt.Sprintf("the name of log %d is lost: it is called %s now", id, substituteName(id))
 }
 
 // keptExtents returns the extents that the metadata keeps: the last two, and all others that

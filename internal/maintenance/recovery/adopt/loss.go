@@ -120,7 +120,7 @@ func (a *adoption) losses(ctx context.Context) error {
 			}
 		}
 	}
-	if !a.in.Preview || len(a.report.Lost) == 0 {
+	if !a.in.Preview || a.in.Unproven || len(a.report.Lost) == 0 {
 		return nil
 	}
 	// Before Begin, a node that still runs may have collected what seems lost.

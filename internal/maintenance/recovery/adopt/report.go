@@ -54,7 +54,7 @@ type Report struct {
 	// FeatureLevel is the cluster's feature level after the recovery.
 	FeatureLevel uint64 `json:"feature_level"`
 	// CollectionPaused says that garbage collection is paused, either as before the recovery
-	// or because of conflicts.
+	// or because of conflicts or outdated metadata.
 	CollectionPaused bool `json:"collection_paused"`
 	// Expired names the logs that have entries beyond their age limit, or have expired as streams.
 	// RetentionPaused counts the logs that have api.RecoveryHold, from this recovery or an earlier one.
@@ -77,7 +77,7 @@ type Report struct {
 	CommitsInDoubt []string `json:"commits_in_doubt,omitempty"`
 	// JournalsMissing says for each chain with too few intact journals what is wrong with the others.
 	JournalsMissing []string `json:"journals_missing,omitempty"`
-	// ClusterObjectLost says that the bucket lacked cluster.json, which the recovery writes again.
+	// ClusterObjectLost says that the bucket lacked an intact cluster.json, which the recovery writes again.
 	ClusterObjectLost bool `json:"cluster_object_lost,omitempty"`
 	// TokensSuspended counts the tokens that are not valid until an admin resumes them.
 	TokensSuspended int `json:"tokens_suspended"`
@@ -85,6 +85,11 @@ type Report struct {
 	Keys map[string][]string `json:"keys,omitempty"`
 	// MetadataDamage says why the base may lack the last records of a stateless node.
 	MetadataDamage string `json:"metadata_damage,omitempty"`
+	// MetadataOutdated says that garbage collection has deleted objects that the base leads to, so that the recovery
+	// has taken compactions, trims and deletions from the bucket. Collected are the entries that count as trimmed
+	// for that reason. Nothing tells whether some of them were lost instead.
+	MetadataOutdated bool        `json:"metadata_outdated,omitempty"`
+	Collected        []LostRange `json:"collected,omitempty"`
 	// JournalsDropped names the logs and topics that get durability bucket, because the new node is stateless.
 	JournalsDropped []string `json:"journals_dropped,omitempty"`
 	// JournalDefaultDropped says that the defaults for new topics lose durability journal, for the same reason.
@@ -158,6 +163,14 @@ func (r *Report) conflict(format string, args ...any) {
 
 func (r *Report) drop(f foundLog, reason string) {
 	r.Dropped = append(r.Dropped, DroppedLog{Name: f.Name, ID: f.ID, Reason: reason})
+}
+
+// forget takes back what the adoption of a log has reported.
+func (r *Report) forget(l *fsm.Log) {
+	r.Logs = slices.DeleteFunc(r.Logs, func(x RecoveredLog) bool { return x.ID == l.ID })
+	if i := slices.Index(r.Conflicts, nameLost(l.ID)); i >= 0 {
+		r.Conflicts = slices.Delete(r.Conflicts, i, i+1)
+	}
 }
 
 // lose adds a lost range, or extends the last one.

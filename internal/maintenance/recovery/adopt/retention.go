@@ -34,7 +34,7 @@ func (a *adoption) pauseRetention(ctx context.Context) error {
 			a.report.Expired = append(a.report.Expired, l.Name)
 		}
 	}
-	wanted := a.in.PauseRetention || len(a.report.Expired) > 0
+	wanted := a.in.PauseRetention || a.outdated() || len(a.report.Expired) > 0
 	if wanted && len(limited) > 0 {
 		if err := a.holdAll(limited); err != nil {
 			return err

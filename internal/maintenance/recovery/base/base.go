@@ -97,7 +97,7 @@ func (b *Base) chooseState(ctx context.Context) error {
 	}
 	newest, damage, err := checkpoint.Newest(ctx, bucket)
 	if errs.Damaged(err) {
-		damage = err
+		damage, err = err, nil
 	} else if err != nil {
 		return err
 	}

@@ -1,0 +1,284 @@
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+)
+
+// These steps do nothing unless collection has deleted objects that the base needs: see package collected.
+// The trims, deletions and cleanings that freed those objects are then inferred from what is left.
+
+func (a *adoption) outdated() bool { return a.in.Found.Collected != nil }
+
+// joinStays makes each new stay begin where the one before it ends, because its first entries, or whole stays
+// between the two, may be collected. A chain's own indexes prove where a stay ends.
+func (a *adoption) joinStays() error {
+	if !a.outdated() {
+		return nil
+	}
+	for id, stays := range a.stays {
+		var last fsm.Extent
+		var end fragment.LSN // of the stay before; 0 if it is unknown
+		if l, known := a.state.Log(id); known {
+			var attached bool
+			last, attached = l.Last()
+			if end = last.End; !attached {
+				end = l.Origin()
+			}
+		}
+		for i, s := range stays {
+			if s.Attachment > last.Attachment && end != 0 {
+				stays[i].First = min(s.First, end)
+			}
+			if s.Attachment < last.Attachment || s.Attachment == last.Attachment && last.End != 0 {
+				continue
+			}
+			if end = s.End; s.Missing {
+				end = 0
+			}
+		}
+	}
+	return nil
+}
+
+// keptRange is LSNs of a log that collection has left.
+type keptRange struct {
+	fsm.Range
+	shared bool // a fork or the trash may be the reason
+}
+
+// remains is what collection has left of a log.
+type remains struct {
+	log *fsm.Log
+	// ranges are in order. The last has no end, unless the chain of the log's last extent is retired.
+	ranges   []keptRange
+	end      fragment.LSN // 0 if it is unknown
+	baseGone bool
+}
+
+func (a *adoption) remainsOf(l *fsm.Log) *remains {
+	r := &remains{log: l}
+	for _, x := range storedExtents(l) {
+		within := fsm.Range{From: max(x.First, l.First), To: cmp.Or(x.End, fsm.NoEnd)}
+		kept, certain := a.in.Found.Collected.Kept(x)
+		if s, found := a.byAttachment[x.Attachment]; found && certain { // the extent may span stays that are collected
+			within.From = max(within.From, s.First)
+			if x.End != 0 && !s.Missing {
+				within.To = min(within.To, s.End)
+			}
+		}
+		shared := len(a.state.Uses(x.Log, x.Attachment)) > 1
+		for _, k := range kept {
+			if k = (fsm.Range{From: max(k.From, within.From), To: min(k.To, within.To)}); k.From < k.To {
+				r.ranges = append(r.ranges, keptRange{k, shared})
+			}
+		}
+	}
+	last, attached := l.Last()
+	if !attached || last.End != 0 && !a.in.Found.Collected.IsRetired(last.Epoch) {
+		r.ranges = append(r.ranges, keptRange{Range: fsm.Range{From: max(l.OwnFirst(), last.End), To: fsm.NoEnd}})
+	}
+	return r
+}
+
+// gaps returns the LSNs that are gone, from the log's trim point up to its last range.
+func (r *remains) gaps() (gaps []fsm.Range) {
+	next := r.log.First
+	for _, k := range r.ranges {
+		if k.From > next {
+			gaps = append(gaps, fsm.Range{From: next, To: k.From})
+		}
+		next = k.To
+	}
+	return gaps
+}
+
+// whole returns the LSN after the last gap, or the trim point if there is none.
+func (r *remains) whole() fragment.LSN {
+	if gaps := r.gaps(); len(gaps) > 0 {
+		return gaps[len(gaps)-1].To
+	}
+	return r.log.First
+}
+
+// first returns the trim point that hides no entry, except those that another log keeps.
+func (r *remains) first() fragment.LSN {
+	whole := r.whole()
+	for _, k := range r.ranges {
+		if k.From < whole && !k.shared {
+			return k.From
+		}
+	}
+	return whole
+}
+
+// followCollection trims and deletes what collection has removed, and finds the bases of later cleanings.
+// All chains must be sealed.
+func (a *adoption) followCollection(ctx context.Context) error {
+	if !a.outdated() {
+		return nil
+	}
+	a.report.MetadataOutdated = true
+	if err := a.purgeCollectedItems(); err != nil {
+		return err
+	}
+	logs := a.sealedLogs()
+	defer logs.reader.Close()
+	var all []*remains
+	for _, l := range slices.Collect(a.state.Logs("")) {
+		r := a.remainsOf(l.Unpacked())
+		isData := fsm.IsBase(l.Name) || isSnapshotData(l.Name) // these are deleted, but never trimmed
+		if len(r.ranges) == 0 || isData && r.whole() > 1 {
+			if err := a.dropCollected(l); err != nil {
+				return err
+			}
+			continue
+		}
+		var err error
+		if r.end, err = logs.End(ctx, l); err != nil {
+			return err
+		}
+		all = append(all, r)
+	}
+	bases, err := a.findBases(ctx, logs, all)
+	if err != nil {
+		return err
+	}
+	trimmed := make(map[fragment.LogID]bool)
+	for _, r := range all {
+		if trimmed[r.log.ID], err = a.trimCollected(r, bases[r.log.ID]); err != nil {
+			return fmt.Errorf("log %s: follow its trims: %w", r.log.Name, err)
+		}
+	}
+	return a.nameDataLogs(bases, trimmed)
+}
+
+// purgeCollectedItems purges the items of the trash that have lost entries. Compaction would have kept those.
+func (a *adoption) purgeCollectedItems() error {
+	var purged []fragment.LogID
+	for item := range a.state.Trash() {
+		if slices.ContainsFunc(item.Logs, func(l fsm.TrashedLog) bool {
+			r := a.remainsOf(l.Log)
+			return len(r.ranges) == 0 || len(r.gaps()) > 0
+		}) {
+			purged = append(purged, item.ID)
+		}
+	}
+	if len(purged) == 0 {
+		return nil
+	}
+	return a.do(fsm.NewPurgeTrash(purged))
+}
+
+// dropCollected deletes a log of which nothing is left.
+func (a *adoption) dropCollected(l *fsm.Log) error {
+	if err := a.remove(l); err != nil {
+		return fmt.Errorf("delete log %s, which was collected: %w", l.Name, err)
+	}
+	a.report.forget(l)
+	a.report.drop(foundLog{Log: *l}, "has no entry left: it was deleted and collected, or its objects are lost")
+	return nil
+}
+
+// trimCollected moves a log's trim point over what is gone, and reports whether there is any such entry.
+// base is that of a later cleaning, or nil.
+func (a *adoption) trimCollected(r *remains, base *fragment.Base) (bool, error) {
+	current, ok := a.state.Log(r.log.ID)
+	if !ok { // a snapshot that has gone with a trim
+		return false, nil
+	}
+	l := current.Unpacked()
+	next := *l
+	next.First = r.first()
+	switch cleaned := l.Base != nil || l.Config.Compaction.Enabled; {
+	case base != nil:
+		next.Base = base.Trimmed(l.Start())
+		next.First = base.To
+	case l.Base != nil && !r.baseGone:
+		next.First = l.First // a trim would hide the base
+	case cleaned && next.First > l.First:
+		// Readers must not take the later entries for all keys. No log has this id, so they report a loss.
+		next.Base = &fragment.Base{Log: a.state.HighestLog(), Directory: 2, Tail: 3, From: l.Start(), Start: l.Start(), To: next.First}
+	case l.Name == substituteName(l.ID) && l.ID > a.in.Base.HighestLog() && next.First >= r.end && r.end != 0:
+		return false, a.dropCollected(l)
+	}
+	for _, gap := range r.gaps() {
+		if gap.To > next.First {
+			a.gaps = append(a.gaps, LostRange{Name: l.Name, ID: l.ID, From: max(gap.From, next.First), To: gap.To})
+		}
+	}
+	if next.Start() > l.Start() {
+		a.report.Collected = append(a.report.Collected, LostRange{Name: l.Name, ID: l.ID, From: l.Start(), To: next.Start()})
+	}
+	if i := slices.IndexFunc(a.report.Logs, func(x RecoveredLog) bool { return x.ID == l.ID }); i >= 0 {
+		a.report.Logs[i].First = next.Start()
+	}
+	return r.whole() > l.First, a.replace(l, next)
+}
+
+// replace gives a log the trim point and the base of next, and drops what lies before them.
+func (a *adoption) replace(l *fsm.Log, next fsm.Log) error {
+	for _, x := range l.Snapshots {
+		current, _ := a.state.Log(l.ID)
+		_, hasData := a.state.Log(x.Data)
+		if hasData && x.KeepFrom >= next.Start() || !slices.Contains(current.Snapshots, x) {
+			continue
+		}
+		if err := a.do(fsm.NewDeleteSnapshot(l.ID, x.Data)); err != nil {
+			return err
+		}
+	}
+	for _, h := range l.Holds {
+		if h.From >= next.Start() {
+			continue
+		}
+		if err := a.do(fsm.NewSetHold(l.ID, h.Name, next.Start())); err != nil {
+			return err
+		}
+	}
+	if len(next.Extents) > 0 {
+		next.Extents = keptExtents(next.Extents, next.OwnFirst())
+	}
+	onRetired := len(next.Extents) == 2 && next.Extents[0].End <= next.First && a.in.Found.Collected.IsRetired(next.Extents[0].Epoch)
+	if onRetired { // it was not among the log's last two
+		next.Extents = next.Extents[1:]
+	}
+	// That command keeps all other fields, but it neither sets a base nor drops one of the last two extents.
+	onlyTrims := next.Base == nil || next.Base == l.Base
+	if onlyTrims && !onRetired && (next.First == l.First || a.do(fsm.NewAdoptExtents(fsm.Log{ID: l.ID, First: next.First}, 0, false)) == nil) {
+		return nil
+	}
+	l, _ = a.state.Log(l.ID)
+	next.Holds, next.Snapshots = l.Holds, l.Snapshots
+	if err := a.remove(l); err != nil {
+		return err
+	}
+	return a.put(next)
+}
+
+// retireCollected retires the chains that collection has emptied, unless a log has lost entries there.
+func (a *adoption) retireCollected() error {
+	if !a.outdated() {
+		return nil
+	}
+	return a.do(fsm.NewRetireChains(a.in.Found.Collected.Retired()))
+}
+
+// reportGaps adds the gaps after intact entries to the losses, unless the search for those has found them.
+func (a *adoption) reportGaps() error {
+	found := make(map[fragment.LogID][]LostRange)
+	for _, x := range a.report.Lost {
+		found[x.ID] = append(found[x.ID], x)
+	}
+	for _, gap := range a.gaps {
+		if !slices.ContainsFunc(found[gap.ID], func(x LostRange) bool { return x.From < gap.To && gap.From < cmp.Or(x.To, fsm.NoEnd) }) {
+			a.report.Lost = append(a.report.Lost, gap)
+		}
+	}
+	return nil
+}

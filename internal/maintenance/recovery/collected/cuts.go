@@ -1,0 +1,311 @@
+package collected
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sort"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// compactedChain is a chain whose cuts in the base lead to objects that are gone.
+type compactedChain struct {
+	cuts      []fsm.Cut
+	lostIndex bool // so the stays may lack entries that were not dropped
+
+	stays map[fragment.Attachment]*stay        // in the cuts up to the last compacted one
+	last  map[fragment.LogID]fragment.LogState // the attachment and end of each log there
+}
+
+// examination finds the cuts of one chain.
+type examination struct {
+	Request
+	epoch fragment.Epoch
+	known *fsm.Chain // empty if the base lacks it
+
+	fragments []segment.Run
+	packs     map[fragment.ObjectID]bool // and compacted indexes, as number 0
+	indexes   []plainIndex               // by start, the longest first
+
+	whole   map[fsm.Ref]bool           // of the known cuts that were looked at
+	unnamed map[fragment.ObjectID]bool // objects of later jobs that no readable index accounts for
+}
+
+type plainIndex struct {
+	key      string
+	from, to uint64
+}
+
+// examine returns nil if the base leads to no object of the chain that a later job has replaced.
+func (r Request) examine(ctx context.Context, e fragment.Epoch) (*compactedChain, error) {
+	x := &examination{
+		Request: r, epoch: e, known: &fsm.Chain{},
+		packs: make(map[fragment.ObjectID]bool), whole: make(map[fsm.Ref]bool), unnamed: make(map[fragment.ObjectID]bool),
+	}
+	if c, ok := r.Base.Chain(e); ok {
+		x.known = c
+	}
+	if err := x.list(ctx); err != nil {
+		return nil, err
+	}
+	newest, err := x.newestCompactions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var taken []fsm.Cut
+	var end uint64
+	for _, cut := range slices.Backward(newest) {
+		intact, err := x.intact(ctx, cut.From, cut.To)
+		if err != nil {
+			return nil, err
+		}
+		if !intact {
+			end = max(end, cut.To)
+		}
+		// Cuts are consecutive, and the base has none beyond its last.
+		if !intact || end > 0 && cut.To > x.knownEnd() {
+			taken = append(taken, cut)
+		}
+	}
+	slices.Reverse(taken)
+	lostEnd, err := x.endOfLostCuts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if end = max(end, lostEnd); end == 0 {
+		return nil, nil
+	}
+	found := &compactedChain{}
+	if found.cuts, err = x.consecutive(ctx, taken, end); err != nil {
+		return nil, err
+	}
+	if err := x.findStays(ctx, found); err != nil {
+		return nil, err
+	}
+	return found, nil
+}
+
+func (x *examination) list(ctx context.Context) error {
+	for key, err := range x.Store.List(ctx, fragment.PackPrefix(x.epoch), "") {
+		if err != nil {
+			return err
+		}
+		if _, id, err := fragment.ParsePackKey(key); err == nil {
+			x.packs[id] = true
+		}
+	}
+	for key, err := range x.Store.List(ctx, fragment.IndexPrefix(x.epoch), "") {
+		if err != nil {
+			return err
+		}
+		if _, from, to, _, err := fragment.ParseIndexKey(key); err == nil {
+			x.indexes = append(x.indexes, plainIndex{key, from, to})
+		}
+	}
+	slices.SortFunc(x.indexes, func(a, b plainIndex) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(b.to, a.to)) })
+	listed, err := segment.ListChain(ctx, x.Store, x.epoch)
+	x.fragments = listed.Runs
+	return err
+}
+
+// newestCompactions returns the cuts of the later jobs that no newer job overlaps, in order. It sets x.unnamed.
+// A job that was never committed counts too: it has copied what its inputs had.
+func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, _ error) {
+	named := make(map[fragment.ObjectID]bool)
+	for _, id := range slices.Backward(slices.SortedFunc(maps.Keys(x.packs), fragment.ObjectID.Compare)) {
+		if id.N != 0 || !x.isLater(x.epoch, id.Job) {
+			continue
+		}
+		keys := fragment.CompactedIndexKeys(x.epoch, id.Job)
+		cut, index, err := x.readCut(ctx, keys[:]...)
+		if errs.Damaged(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		named[id] = true
+		i := sort.Search(len(newest), func(i int) bool { return newest[i].To > cut.From })
+		if i < len(newest) && newest[i].From < cut.To {
+			continue
+		}
+		newest = slices.Insert(newest, i, cut)
+		rows, err := index.ReadRows(ctx, x.Store)
+		if errs.Damaged(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, o := range rows.Objects {
+			named[o.ID] = true
+		}
+	}
+	for id := range x.packs {
+		if x.isLater(x.epoch, id.Job) && !named[id] {
+			x.unnamed[id] = true
+		}
+	}
+	return newest, nil
+}
+
+// readCut returns the cut of an index that has these copies.
+func (x *examination) readCut(ctx context.Context, keys ...string) (_ fsm.Cut, index indexstore.Index, err error) {
+	for _, key := range keys {
+		var data []byte
+		data, _, err = x.Store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
+		if err == nil {
+			index, err = indexstore.Decode(key, data)
+		}
+		if err == nil {
+			from, to, _ := index.Range()
+			return fsm.Cut{From: from, To: to, Index: fsm.Ref{Key: keys[0], Size: uint64(len(data)), Checksum: fragment.Checksum(data)}}, index, nil
+		}
+		if !errs.Damaged(err) {
+			break
+		}
+	}
+	return fsm.Cut{}, index, err
+}
+
+// knownEnd returns the fragment after the base's last cut.
+func (x *examination) knownEnd() uint64 {
+	if n := len(x.known.Cuts); n > 0 {
+		return x.known.Cuts[n-1].To
+	}
+	return 1
+}
+
+// knownFrom returns the base's cuts that end after fragment n.
+func (x *examination) knownFrom(n uint64) []fsm.Cut {
+	cuts := x.known.Cuts
+	return cuts[sort.Search(len(cuts), func(i int) bool { return cuts[i].To > n }):]
+}
+
+// intact reports whether the objects are all there that the base leads to for fragments [from, to).
+func (x *examination) intact(ctx context.Context, from, to uint64) (bool, error) {
+	for _, cut := range x.knownFrom(from) {
+		if cut.From >= to {
+			break
+		}
+		if whole, err := x.isWhole(ctx, cut); !whole {
+			return false, err
+		}
+	}
+	return covers(x.fragments, max(from, x.knownEnd()), to), nil
+}
+
+// isWhole reports whether the index and the objects of a cut are there.
+func (x *examination) isWhole(ctx context.Context, cut fsm.Cut) (bool, error) {
+	if !cut.Compacted() {
+		listed := slices.ContainsFunc(x.indexesFrom(cut.From), func(i plainIndex) bool { return i.key == cut.Index.Key })
+		return listed && covers(x.fragments, cut.From, cut.To), nil
+	}
+	if whole, ok := x.whole[cut.Index]; ok {
+		return whole, nil
+	}
+	rows, _, err := indexstore.ReadRows(ctx, x.Store, indexstore.Ref(cut.Index))
+	if err != nil && !errs.Damaged(err) {
+		return false, err
+	}
+	x.whole[cut.Index] = err == nil && !slices.ContainsFunc(rows.Objects, func(o fragment.IndexObject) bool {
+		return !x.packs[o.ID] && (!o.ID.Job.IsZero() || !covers(x.fragments, o.ID.N, o.ID.N+1))
+	})
+	return x.whole[cut.Index], nil
+}
+
+// indexesFrom returns the plain indexes that begin at a fragment.
+func (x *examination) indexesFrom(n uint64) []plainIndex {
+	first := sort.Search(len(x.indexes), func(i int) bool { return x.indexes[i].from >= n })
+	end := sort.Search(len(x.indexes), func(i int) bool { return x.indexes[i].from > n })
+	return x.indexes[first:end]
+}
+
+// endOfLostCuts returns how far a job whose index is lost may have reached: beyond the last fragment that is
+// gone. It is 0 if no such job has left an object.
+func (x *examination) endOfLostCuts(ctx context.Context) (uint64, error) {
+	if len(x.unnamed) == 0 {
+		return 0, nil
+	}
+	var indexed uint64 // later fragments may have been in flight, and none was compacted
+	for _, i := range x.indexes {
+		indexed = max(indexed, i.to)
+	}
+	for _, run := range slices.Backward(x.fragments) {
+		if run.From <= 1 || indexed > 0 && run.From > indexed {
+			continue
+		}
+		if intact, err := x.intact(ctx, run.From-1, run.From); !intact {
+			return run.From, err
+		}
+	}
+	return 0, nil
+}
+
+// consecutive returns the chain's cuts: the taken ones, what fills the rest up to end, and the base's later ones.
+func (x *examination) consecutive(ctx context.Context, taken []fsm.Cut, end uint64) (cuts []fsm.Cut, _ error) {
+	later := x.knownFrom(end)
+	switch {
+	case len(later) > 0 && later[0].From < end:
+		end = later[0].To
+		later = later[1:]
+	case x.known.State == fsm.ChainSealed && end > x.knownEnd(): // the seal's index begins there
+		end = max(end, x.known.Seal.At)
+	}
+	for next := uint64(1); next < end; next = cuts[len(cuts)-1].To {
+		if len(taken) > 0 && taken[0].From == next {
+			cuts = append(cuts, taken[0])
+			taken = taken[1:]
+			continue
+		}
+		limit := end
+		if len(taken) > 0 {
+			limit = taken[0].From
+		}
+		cut, err := x.filler(ctx, next, limit)
+		if err != nil {
+			return nil, err
+		}
+		cuts = append(cuts, cut)
+	}
+	return append(cuts, later...), nil
+}
+
+// filler returns a cut that begins at from and does not go beyond limit. If nothing describes those fragments, it
+// is a compacted cut with an index that the bucket lacks.
+func (x *examination) filler(ctx context.Context, from, limit uint64) (fsm.Cut, error) {
+	if known := x.knownFrom(from); len(known) > 0 && known[0].From == from && known[0].To <= limit {
+		if whole, err := x.isWhole(ctx, known[0]); whole || err != nil {
+			return known[0], err
+		}
+	}
+	for _, i := range x.indexesFrom(from) {
+		if i.to == from || i.to > limit || !covers(x.fragments, from, i.to) {
+			continue
+		}
+		if cut, _, err := x.readCut(ctx, i.key); !errs.Damaged(err) {
+			return cut, err
+		}
+	}
+	// The job is after all that have left a pack, because a rebuild uses no later one.
+	var job fragment.Job
+	for id := range x.packs {
+		if id.Job.Compare(job) > 0 {
+			job = id.Job
+		}
+	}
+	job.Index += from
+	return fsm.Cut{From: from, To: limit, Index: missingIndex(fragment.CompactedIndexKeys(x.epoch, job)[0])}, nil
+}
+
+// covers reports whether the objects [from, to) are all listed.
+func covers(runs []segment.Run, from, to uint64) bool {
+	i := sort.Search(len(runs), func(i int) bool { return runs[i].To > from })
+	return from >= to || i < len(runs) && runs[i].From <= from && to <= runs[i].To
+}
