@@ -149,8 +149,17 @@ type (
 	//		Snapshots []SnapshotInfo
 	//		// Term is the highest term that an exclusive Writer has given, or 0.
 	//		Term uint64
+	//		// AcceptedLosses are the first 100 ranges of entries whose loss an operator has accepted. A range before
+	//		// Cleaning.To may also have intact entries, and a key whose last entry was lost there has an earlier value or none.
+	//		AcceptedLosses []LostRange
 	//	}
 	LogInfo = api.LogInfo
+	// LostRange is the LSNs [From, To) of a log; see LogInfo.AcceptedLosses.
+	//
+	// Its definition:
+	//
+	//	type LostRange struct{ From, To LSN }
+	LostRange = api.LostRange
 	// Hold keeps a log's entries from an LSN on; see Log.Hold.
 	//
 	// Its definition:

@@ -57,6 +57,9 @@ func LogTo(l api.LogInfo) *logv1.Log {
 	for _, x := range l.Snapshots {
 		m.Snapshots = append(m.Snapshots, SnapshotTo(x))
 	}
+	for _, x := range l.AcceptedLosses {
+		m.AcceptedLosses = append(m.AcceptedLosses, &logv1.AcceptedLoss{FromLsn: uint64(x.From), ToLsn: uint64(x.To)})
+	}
 	for _, h := range l.Holds {
 		m.Holds = append(m.Holds, HoldTo(h))
 	}
@@ -93,6 +96,9 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 	}
 	for _, x := range m.GetSnapshots() {
 		l.Snapshots = append(l.Snapshots, SnapshotFrom(x))
+	}
+	for _, x := range m.GetAcceptedLosses() {
+		l.AcceptedLosses = append(l.AcceptedLosses, api.LostRange{From: fragment.LSN(x.GetFromLsn()), To: fragment.LSN(x.GetToLsn())})
 	}
 	for _, h := range m.GetHolds() {
 		l.Holds = append(l.Holds, HoldFrom(h))

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/logsettings"
+	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/storage/storedconfig"
@@ -115,6 +116,9 @@ func (s *Service) info(ctx context.Context, id fragment.LogID) (info api.LogInfo
 		}
 		return err
 	})
+	if err == nil {
+		s.meta.View(func(m *fsm.State) { info.AcceptedLosses = lost.Describe(m, id) })
+	}
 	return info, err
 }
 

@@ -152,7 +152,13 @@ type LogInfo struct {
 	Snapshots []SnapshotInfo
 	// Term is the highest term that an exclusive Writer has given, or 0.
 	Term uint64
+	// AcceptedLosses are the first 100 ranges of entries whose loss an operator has accepted. A range before
+	// Cleaning.To may also have intact entries, and a key whose last entry was lost there has an earlier value or none.
+	AcceptedLosses []LostRange
 }
+
+// LostRange is the LSNs [From, To) of a log.
+type LostRange struct{ From, To fragment.LSN }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
 type Extent struct {

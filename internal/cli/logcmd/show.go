@@ -182,7 +182,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, source sourceState)
 		{"created", output.Moment(info.Created)},
 		{"last append", output.Moment(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, logconfig.ImportFields(info.Importing, info.ImportSource), logconfig.MirrorFields(info.Importing, info.MirrorStopped, info.MirrorOverrides), streamFields(info), forkFields(info, source), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), logconfig.LabeledFields(info.Config), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, logconfig.ImportFields(info.Importing, info.ImportSource), logconfig.MirrorFields(info.Importing, info.MirrorStopped, info.MirrorOverrides), streamFields(info), forkFields(info, source), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), logconfig.LabeledFields(info.Config), logconfig.RetentionFields(info), snapshotFields(info), lossFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string
@@ -193,6 +193,21 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, source sourceState)
 		return err
 	}
 	return output.Table(w, ink, []output.Column{{Title: "chain"}, {Title: "attachment"}, {Title: "from"}, {Title: "to"}}, rows)
+}
+
+// lossFields are the lines of wpd log show about the losses that an operator has accepted.
+func lossFields(info wpd.LogInfo) (fields [][2]string) {
+	for _, x := range info.AcceptedLosses {
+		where := "LSNs"
+		if x.From < info.Cleaning.To {
+			where = "entries among the LSNs"
+		}
+		fields = append(fields, [2]string{"accepted loss", fmt.Sprintf("%s [%s, %s)", where, lsnText(x.From), lsnText(x.To))})
+	}
+	if byKey := info.Config.Compaction.Enabled || info.Cleaning.To != 0; byKey && len(fields) > 0 {
+		fields = append(fields, [2]string{"lost keys", "a key whose last entry is lost has an earlier value, or none"})
+	}
+	return fields
 }
 
 // streamFields are the lines of wpd log show about what the HTTP API sets.

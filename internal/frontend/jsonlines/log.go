@@ -64,6 +64,14 @@ type Log struct {
 	Cleaning   *Cleaning   `json:"cleaning,omitempty"`
 
 	Snapshots []Snapshot `json:"snapshots,omitempty"` // the newest last
+
+	AcceptedLosses []LostRange `json:"accepted_losses,omitempty"`
+}
+
+// LostRange is LSNs of a Log whose loss an operator has accepted.
+type LostRange struct {
+	FromLSN wpd.LSN `json:"from_lsn"`
+	ToLSN   wpd.LSN `json:"to_lsn"`
 }
 
 // Snapshot is a snapshot of a Log.
@@ -190,6 +198,9 @@ func LogOf(info wpd.LogInfo) Log {
 	}
 	for _, x := range info.Snapshots {
 		j.Snapshots = append(j.Snapshots, SnapshotOf(x))
+	}
+	for _, x := range info.AcceptedLosses {
+		j.AcceptedLosses = append(j.AcceptedLosses, LostRange{x.From, x.To})
 	}
 	for _, h := range info.Holds {
 		j.Holds = append(j.Holds, Hold{h.Name, h.From})
