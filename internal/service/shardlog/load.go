@@ -12,6 +12,9 @@ import (
 
 // catchUp makes the table show all that was stored before the call.
 func (sh *Shard) catchUp(ctx context.Context) error {
+	if err := sh.stillWaits(); err != nil {
+		return err
+	}
 	t := sh.table
 	tail, err := sh.set.cfg.Logs.Tail(ctx, sh.Log, api.Level{Linearizable: true})
 	if err != nil || tail <= t.progress().Tail() {
@@ -19,7 +22,10 @@ func (sh *Shard) catchUp(ctx context.Context) error {
 	}
 	var base fragment.LSN // stays 0 if the log's end is lost, or has parts that no snapshot precedes
 	lost := false
-	noteLoss := func(*api.DataLossError) { lost = true }
+	noteLoss := func(loss *api.DataLossError) error {
+		lost = true
+		return sh.admitLoss(loss, tail)
+	}
 	err = sh.read(ctx, api.FromLSN, tail-1, tail, sh.set.cfg.NewTable(), func(named fragment.LSN) { base = named }, noteLoss)
 	if err == nil && base != 0 {
 		err = sh.read(ctx, api.FromLSN, max(t.progress().Tail(), base), tail, t, nil, noteLoss)
@@ -35,14 +41,18 @@ func (sh *Shard) catchUp(ctx context.Context) error {
 }
 
 // salvage builds the table from all that can still be read. Positions may go back
-// or vanish. Refusing instead would leave the shard unusable for ever.
+// or vanish.
 func (sh *Shard) salvage(ctx context.Context, tail fragment.LSN) error {
 	sh.table = sh.set.cfg.NewTable()
 	t := sh.set.cfg.NewTable()
-	err := sh.read(ctx, api.FromEarliest, 0, tail, t, nil, func(loss *api.DataLossError) {
-		sh.set.cfg.Logger.Error(fmt.Sprintf("updates of %[1]ss are lost: check their positions with wpd %[1]s list", sh.set.cfg.Noun), "shard", sh.Name, "err", loss)
+	err := sh.read(ctx, api.FromEarliest, 0, tail, t, nil, func(loss *api.DataLossError) error {
+		if err := sh.admitLoss(loss, tail); err != nil {
+			return err
+		}
+		sh.set.cfg.Logger.Error(fmt.Sprintf("updates of %[1]ss are lost: check them with wpd %[1]s list", sh.set.cfg.Noun), "shard", sh.Name, "err", loss)
 		t.Lost(uint64(loss.To - loss.From))
 		t.progress().applied = min(loss.To, tail) - 1
+		return nil
 	})
 	if err == nil {
 		t.progress().last, t.progress().base = tail-1, 0
@@ -53,7 +63,7 @@ func (sh *Shard) salvage(ctx context.Context, tail fragment.LSN) error {
 
 // read replays the entries of the shard's log, up to an LSN that is durable, into a table. each,
 // unless nil, gets their bases.
-func (sh *Shard) read(ctx context.Context, from api.From, lsn, to fragment.LSN, t Table, each func(base fragment.LSN), lost func(*api.DataLossError)) error {
+func (sh *Shard) read(ctx context.Context, from api.From, lsn, to fragment.LSN, t Table, each func(base fragment.LSN), lost func(*api.DataLossError) error) error {
 	stream, err := sh.set.cfg.Logs.Read(ctx, api.ReadRequest{Log: sh.Log, From: from, Value: uint64(lsn), To: to, Level: api.Level{AtLeast: to - 1}})
 	if err != nil {
 		return err
@@ -63,7 +73,9 @@ func (sh *Shard) read(ctx context.Context, from api.From, lsn, to fragment.LSN, 
 		chunk, err := stream.Next(ctx)
 		switch loss, isLoss := errors.AsType[*api.DataLossError](err); {
 		case isLoss:
-			lost(loss)
+			if err := lost(loss); err != nil {
+				return err
+			}
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:

@@ -43,7 +43,8 @@ type Shard struct {
 
 	roundBegan atomic.Pointer[time.Time] // nil between rounds
 
-	table Table
+	table   Table
+	awaited awaitedLoss
 }
 
 type call struct {

@@ -36,6 +36,8 @@ type coordinator struct {
 	term    *shardlog.Term
 	ctx     context.Context // ends with the term
 
+	afterLoss bool // the rows were loaded without entries that an operator has given up
+
 	mu     sync.Mutex
 	ids    map[string]*transaction
 	active map[*transaction]bool // the ids that startDueWork looks at
@@ -70,10 +72,12 @@ func (c *coordinator) Load(from shardlog.TermTable) (start func()) {
 	stored := from.(*table)
 	firstEntry := stored.Tail()
 	rows := slices.Collect(maps.Values(stored.rows))
+	afterLoss := c.term.Shard().HasAcceptedLoss()
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.firstEntry = firstEntry
+		c.afterLoss = afterLoss
 		for _, r := range rows {
 			c.inherit(r)
 		}

@@ -127,7 +127,17 @@ func (c *coordinator) replaceRestored(ctx context.Context, t *transaction) error
 	if next.last.next == next.last.of { // the End of a later, lost transaction would look like its retry
 		next.last.next = txn.Producer{}
 	}
+	if t.isOpen() {
+		c.reportDoubt("id", t.row.id, "producer", t.row.producer.ID, "logs", t.row.participants)
+	}
 	return c.replaceProducer(ctx, t, next, byRecovery)
+}
+
+// reportDoubt logs the abort of a transaction whose decision may have been among lost entries.
+func (c *coordinator) reportDoubt(args ...any) {
+	if c.afterLoss {
+		c.service.cfg.Logger.Error("aborting a transaction whose commit may be lost: other logs may have committed their part of it", args...)
+	}
 }
 
 // idsOfProducer returns the ids whose present or last transaction is of a producer.

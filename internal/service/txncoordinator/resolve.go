@@ -39,6 +39,7 @@ func (c *coordinator) resolve(ctx context.Context, producer int64, serial uint64
 		}
 		return c.resolve(ctx, producer, serial, log)
 	}
+	c.reportDoubt("producer", producer, "serial", serial, "log", uint64(log))
 	return txn.Decision{Producer: producer, Serial: serial}, nil
 }
 
