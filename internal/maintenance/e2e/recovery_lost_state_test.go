@@ -108,7 +108,6 @@ func (d *damaged) countOffline(name string) (n int) {
 	return n
 }
 
-// It follows docs/operations/repair.md, "Go on past lost LSNs".
 func TestCompactedLogKeepsItsKeysPastSkippedLSNs(t *testing.T) {
 	inRestoreWorld(t, 1, func(w *restoreWorld) {
 		log := w.create("kv", wpd.LogConfig{Compaction: wpd.Compaction{Enabled: true}})
@@ -120,7 +119,7 @@ func TestCompactedLogKeepsItsKeysPastSkippedLSNs(t *testing.T) {
 		last := value(writer.AppendBatch(w.Context(), []wpd.Entry{wpd.Keyed([]byte("0"), []byte("new"))}))
 		require.NoError(w, writer.Close())
 		stuck := errorOf(w.Node(0).Client().RunGC(w.Context()))
-		require.ErrorContains(w, stuck, "wpd restore --skip-lost")
+		require.ErrorContains(w, stuck, "wpd verify")
 		code, _ := exit.Classify(exit.AdviseCycle(stuck))
 		require.Equal(w, exit.DataLoss, code)
 

@@ -184,9 +184,8 @@ func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) Stats {
 	case ctx.Err() != nil, errors.Is(err, api.ErrGCPaused), err == errBackoff, overtaken(err) && !p.Eager:
 		// This is no new failure, and a later pass tries again.
 	default:
-		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
-			err = fmt.Errorf("%w; put the object back if a backup has it. Otherwise run wpd backup, delete the log, and run wpd restore --skip-lost, which keeps all intact keys. "+
-				"Or give up all keys that were last written before LSN %d by trimming the log there", err, loss.To)
+		if errs.Has[*api.DataLossError](err) {
+			err = fmt.Errorf("%w; the log is cleaned again once that is repaired or accepted: wpd verify says how", err)
 		}
 		v.lacked = v.lackedBy(err)
 		v.err = fmt.Errorf("log %q: %w", v.log.Name, err)

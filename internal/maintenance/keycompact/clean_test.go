@@ -85,8 +85,8 @@ func TestDamageStopsARun(t *testing.T) {
 		w.once(stepNext, func(id fragment.LogID) error { return &api.DataLossError{Log: id, From: 1, To: 2} })
 		err := w.fail(eager)
 		require.ErrorAs(w, err, new(*api.DataLossError))
-		require.ErrorContains(w, err, "before LSN 2 by trimming")
-		require.ErrorContains(w, err, "wpd restore --skip-lost")
+		require.ErrorContains(w, err, "wpd verify")
+		require.NotContains(w, err.Error(), "trim", "that would delete a copy")
 
 		_, batches := w.node.find(w.id)
 		bytes := batches[1].Bytes()

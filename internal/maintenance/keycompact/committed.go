@@ -9,14 +9,14 @@ import (
 )
 
 // entriesEnd returns the LSN after the last committed entry in [v.log.First, end), or v.log.First if there
-// is none. A base ends with an entry, so markers and aborted entries behind that one stay uncleaned.
+// is none. A base ends with an entry, so markers, aborted and lost entries behind that one stay uncleaned.
 func (v *visit) entriesEnd(ctx context.Context, end fragment.LSN) (fragment.LSN, error) {
 	if v.log.Import != nil {
 		return v.importedEnd(ctx, end)
 	}
 	var skips bool
 	v.cfg.Meta.View(func(m *fsm.State) { skips = m.UsesTransactions() })
-	if !skips {
+	if !skips && len(v.losses.accepted) == 0 {
 		return end, nil
 	}
 	first := max(v.log.First, v.blank)

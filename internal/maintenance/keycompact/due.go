@@ -62,8 +62,10 @@ type visit struct {
 	log   *fsm.Log // as the current run began
 	now   fragment.Micros
 	stats Stats
-	old   *base.Directory // of log.Base
-	start fragment.LSN    // the uncleaned part has no entry before it, so those LSNs take no memory
+
+	losses losses
+	old    *base.Directory // of log.Base
+	start  fragment.LSN    // the uncleaned part has no entry before it, so those LSNs take no memory
 
 	// The background waits until there are so many bytes to clean, or they are so old.
 	enoughBytes uint64
@@ -89,6 +91,7 @@ func (v *visit) clean(ctx context.Context) error {
 		return nil
 	}
 	v.now = fragment.Micros(time.Now().UnixMicro())
+	v.loadLosses()
 	tail, err := v.tail(ctx)
 	if err == nil {
 		err = v.measure(ctx, tail)
@@ -211,9 +214,11 @@ func (v *visit) due(ctx context.Context, tail fragment.LSN) (end fragment.LSN, e
 		end = v.first
 	}
 	if end > v.first && v.oldest == 0 {
-		if v.oldest, err = v.timeAt(ctx, v.first); err != nil {
+		oldest, err := v.timeAt(ctx, v.first)
+		if err != nil {
 			return 0, err
 		}
+		v.oldest = oldest
 	}
 	if err := v.loadThresholds(); err != nil {
 		return 0, err
@@ -271,7 +276,7 @@ func (v *visit) timeAt(ctx context.Context, lsn fragment.LSN) (fragment.Micros, 
 	defer stream.Close()
 	chunk, err := stream.Next(ctx)
 	if err != nil {
-		return 0, err
+		return 1, v.passLoss(ctx, err) // a lost entry counts as old
 	}
 	return chunk.Batches[0].Time(), nil
 }
@@ -321,6 +326,9 @@ func (v *visit) baseOutdated() bool {
 	hasTrimmed := b.Start > b.From
 	hasExpired := b.Tombstones != 0 && v.expired(b.Tombstones)
 	if !hasTrimmed && !hasExpired {
+		return false
+	}
+	if len(v.losses.ofBase) > 0 { // its last entry may be lost, and the next base must end with one
 		return false
 	}
 	rest := micros(min(v.cfg.Interval, restMax)) * fragment.Micros(1+b.Bytes/smallBytes)

@@ -11,10 +11,10 @@ import (
 // The uncleaned part of an imported log has sparse batches, and its gaps can be longer than any memory has bits.
 
 // entriesStart returns the LSN from which on a run numbers the uncleaned part. For an imported log it is that of the
-// first entry before end.
+// first entry before end. So it is after a loss, which may have skipped as many LSNs.
 func (v *visit) entriesStart(ctx context.Context, end fragment.LSN) (fragment.LSN, error) {
 	start := v.log.First
-	if v.log.Import == nil {
+	if v.log.Import == nil && len(v.losses.accepted) == 0 {
 		return start, nil
 	}
 	err := v.eachLSN(ctx, v.log.First, end, func(lsn fragment.LSN) bool {
@@ -57,7 +57,8 @@ func (v *visit) eachLSN(ctx context.Context, from, to fragment.LSN, f func(fragm
 		chunk, err := stream.Next(ctx)
 		if err == io.EOF {
 			return nil
-		} else if err != nil {
+		}
+		if err := v.passLoss(ctx, err); err != nil {
 			return err
 		}
 		for _, b := range chunk.Batches {

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
+	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
@@ -33,6 +34,7 @@ var errChanged = errors.New("the log was changed during its cleaning")
 // run cleans the log towards end, and updates v.log. It goes only as far as the memory allows for
 // one bit per entry, or else far enough to pay for copying the base.
 func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
+	v.loadLosses()
 	v.old = &base.Directory{}
 	if v.log.Base != nil {
 		if v.old, err = base.OnNode(*v.log.Base, v.cfg.Logs.Read).ReadDirectory(ctx); err != nil {
@@ -83,6 +85,7 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 	defer space.release()
 	// On a full disk, the shared chain is held up by the appends that wait.
 	config := fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Key: v.log.Config.Key, Dedicated: v.pass.OnReserve}
+	config.Attributes = lost.BaseAttributes(v.losses.passed)
 	created, err := v.cfg.Meta.Propose(ctx, fsm.NewCreateInternalLog(fsm.BaseName(v.id, uint64(rand.Uint32())), config, v.now))
 	if err != nil {
 		return fmt.Errorf("create a base: %w", err)
@@ -93,6 +96,10 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 			return errChanged
 		}
 		return errors.Join(err, failed)
+	}
+	if config.Attributes != "" && len(v.losses.accepted)+len(v.losses.ofBase) > 0 {
+		v.cfg.Logger.Warn("cleaned past lost entries: a key whose last entry is lost has an earlier value, or none", "log", v.log.Name, "lsns", v.losses.passed)
+		entries = scanned
 	}
 	if v.log.Import != nil { // the LSNs that it skipped were never entries of this log
 		entries = scanned
@@ -113,12 +120,19 @@ func (v *visit) encode(ctx context.Context, id fragment.LogID, end fragment.LSN,
 		t.old = append(v.old.Marks, base.Mark{To: old.To, Time: old.Time})
 	}
 	w := base.NewWriter(id, v.log.Start(), store)
+	passed := len(v.losses.passed)
+	var last fragment.LSN
 	err := v.scan(ctx, end, replaced, func(e *entry) error {
 		if e.Tombstone() && !t.keep(e.lsn, e.lsn == end-1) {
 			return nil
 		}
+		last = e.lsn
 		return w.Add(e.batch, e.lsn, e.time, e.Entry)
 	})
+	lostMeanwhile := len(v.losses.passed) > passed || passed > 0 && last != end-1
+	if err == nil && lostMeanwhile {
+		err = errChanged
+	}
 	if err != nil {
 		return fragment.Base{}, nil, err
 	}
@@ -139,12 +153,12 @@ func (v *visit) replace(ctx context.Context, id fragment.LogID, end fragment.LSN
 	if err != nil {
 		return err
 	}
-	lost, _, err := base.OnNode(b, v.cfg.Logs.Read).Check(ctx, v.id)
+	missing, _, err := base.OnNode(b, v.cfg.Logs.Read).Check(ctx, v.id)
 	if err != nil {
 		return fmt.Errorf("read the new base back: %w", err)
 	}
-	if len(lost) > 0 {
-		return fmt.Errorf("read the new base back: %v", lost[0]) // not wrapped: the log has lost nothing
+	if len(missing) > 0 {
+		return fmt.Errorf("read the new base back: %v", missing[0]) // not wrapped: the log has lost nothing
 	}
 	b.Key = v.log.Config.Key
 	b.Dropped = t.dropped
@@ -225,8 +239,8 @@ func (v *visit) read(ctx context.Context, from, to fragment.LSN) (api.Stream, er
 	return v.cfg.Logs.Read(ctx, v.request(from, to))
 }
 
-// scan calls f with the log's entries before end, except those in skip. Any loss ends it: a base
-// would turn lost entries into removed ones.
+// scan calls f with the log's entries before end, except those in skip. A loss ends it, unless
+// that is accepted.
 func (v *visit) scan(ctx context.Context, end fragment.LSN, skip bitmap, f func(*entry) error) error {
 	for from := v.log.Start(); from < end; {
 		err := v.scanFrom(ctx, from, end, skip, f)
@@ -275,8 +289,11 @@ func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitma
 	var e entry
 	for stream.Position() < end {
 		chunk, err := stream.Next(ctx)
-		if err = cmp.Or(v.unchanged(), err); err != nil {
-			return fmt.Errorf("read the log: %w", err)
+		if failed := cmp.Or(v.unchanged(), v.passLoss(ctx, err)); failed != nil {
+			return fmt.Errorf("read the log: %w", failed)
+		}
+		if err != nil {
+			continue
 		}
 		if e.n, err = numbers.first(chunk); err != nil {
 			return err
