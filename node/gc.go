@@ -56,7 +56,7 @@ func (n *Node) openGC() error {
 		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, TopicSettings: engine.Of(n.logs).Topics.Settings, Logger: n.cfg.Logger,
 	})
 	n.gc = gc.New(gc.Config{
-		Retention: n.expire, Cleaner: cleaner, Restores: engine.Of(n.logs).Trash, Unsaved: n.saver.Err,
+		Retention: n.expire, Rows: n.logs.Rows, Cleaner: cleaner, Restores: engine.Of(n.logs).Trash, Unsaved: n.saver.Err,
 		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: repack.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace},
 	})

@@ -91,8 +91,9 @@ func (s *Service) collectionPoint(ctx context.Context) (*fsm.State, error) {
 	}
 	var mine fsm.Cluster
 	s.cfg.Meta.View(func(m *fsm.State) { mine = m.Cluster() })
-	i, _ := slices.BinarySearchFunc(all, s.recorded, checkpoint.ID.Compare)
-	found := i > 0 && all[i-1].Incarnation == mine.Incarnation
+	// If the new checkpoint is lost, the one before it is the newest, and needs its predecessor.
+	i, listed := slices.BinarySearchFunc(all, s.recorded, checkpoint.ID.Compare)
+	found := listed && i > 0 && all[i-1].Incarnation == mine.Incarnation
 	if found && !s.guarded {
 		if err := checkpoint.WriteGuard(ctx, s.cfg.Store, mine.ID); err != nil {
 			return nil, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
@@ -192,7 +193,8 @@ func (s *Service) makeRoom(ctx context.Context, r *Report, cycle logservice.Cycl
 		case full != nil && s.store.deletedFragments.Load() != deleted: // while appends go on, every round may delete some
 			continue
 		}
-		if s.recorded != recorded && s.TrashYields() { // without a new checkpoint, a purge would free nothing
+		// Without a new checkpoint, a purge would free nothing. Nor would it on a chain whose garbage is kept.
+		if s.recorded != recorded && !errs.Has[*collect.KeptError](err) && s.TrashYields() {
 			purged, failed := s.purgeForRoom(ctx, r, cycle, atOnce)
 			if purged > 0 {
 				atOnce = 2 * purged

@@ -30,6 +30,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
@@ -66,6 +67,8 @@ type Config struct {
 	// Retention trims logs to their limits: all logs, or this node's share. It returns the
 	// trims. nil: nothing is trimmed.
 	Retention func(ctx context.Context, all bool) ([]fsm.Expiry, error)
+	// Rows is that of collect.Guard.
+	Rows func(ctx context.Context, log fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error)
 	// Cleaner compacts logs by key; nil: none is.
 	Cleaner *keycompact.Cleaner
 	// Restores finishes interrupted restores before their items leave the trash; nil: none is finished.
@@ -131,10 +134,12 @@ func New(c Config) *Service {
 	if c.DeletesPerSec > 0 {
 		limit = rate.Limit(c.DeletesPerSec)
 	}
-	return &Service{
+	s := &Service{
 		cfg: c, deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(),
 		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1), compactor: repack.New(c.Compaction),
 	}
+	s.collector.Guard = &collect.Guard{View: c.Meta.View, Confirm: c.Meta.Confirm, Rows: c.Rows, Pace: s.compactor.Pace}
+	return s
 }
 
 // Collectors returns the metrics, for the caller to register.

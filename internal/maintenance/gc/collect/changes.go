@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -86,12 +87,12 @@ func (f *finder) listingsOf(ctx context.Context, chains []*fsm.Chain) []listing 
 	return slices.Concat(byChain...)
 }
 
-// firstJob returns the first compaction that may have ended since a chain was marked.
-func (f *finder) firstJob(was chainMark) fragment.Job {
-	if running := was.compaction.Job; !running.IsZero() {
+// firstJob returns the first compaction that may have ended since a chain was marked, at a point.
+func (m chainMark) firstJob(point checkpoint.ID) fragment.Job {
+	if running := m.compaction.Job; !running.IsZero() {
 		return running
 	}
-	return fragment.Job(f.point)
+	return fragment.Job(point)
 }
 
 // cutsSince returns the compacted cuts that a chain has gained and lost since it was marked.
@@ -100,7 +101,7 @@ func (f *finder) cutsSince(c *fsm.Chain, was chainMark) (added []fsm.Cut, replac
 	for _, cut := range c.Cuts {
 		switch job, compacted := jobOf(cut); {
 		case !compacted:
-		case job.Compare(f.firstJob(was)) >= 0:
+		case job.Compare(was.firstJob(f.point)) >= 0:
 			added = append(added, cut)
 		default:
 			stays[job] = true
@@ -162,7 +163,7 @@ func (f *finder) chainChanges(ctx context.Context, c *fsm.Chain, was chainMark) 
 	return append(all,
 		listing{given(inherited), f.index},
 		listing{given(packs), pack},
-		listing{f.store.List(ctx, fragment.PackPrefix(e), fragment.PackKey(e, f.firstJob(was), 0)), pack},
+		listing{f.store.List(ctx, fragment.PackPrefix(e), fragment.PackKey(e, was.firstJob(f.point), 0)), pack},
 	)
 }
 

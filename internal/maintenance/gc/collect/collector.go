@@ -29,11 +29,18 @@ var searchKeys = 1 << 20
 // has changed. What it remembers never condemns a fragment or a pack: each such deletion rests on reads of
 // the same sweep. The zero value is ready. One sweep may run at a time.
 type Collector struct {
+	Guard *Guard // nil: Sweep reads no replacements
+
 	cache indexCache
 	gaps  keySet // keys of gaps and seals that a state showed to be dead
 
 	point checkpoint.ID                // the last state whose garbage was all deleted
 	swept map[fragment.Epoch]chainMark // in that state; nil: there is none
+	// unfinished has the chains that swept lacks because their garbage is kept; see check.since.
+	unfinished map[fragment.Epoch]fragment.Job
+	listAll    bool // see SearchAll
+
+	intactBases map[fragment.LogID]time.Time // when each was last read; only those in use
 
 	search   search    // the one under way
 	searched time.Time // when the last one ended
@@ -53,6 +60,8 @@ func (c *Collector) Point() checkpoint.ID { return c.point }
 func (c *Collector) Resume(s *fsm.State) {
 	c.point = checkpoint.Of(s)
 	c.swept = make(map[fragment.Epoch]chainMark)
+	c.unfinished = nil
+	c.listAll = false
 	var named indexCache
 	for x := range s.Chains() {
 		c.swept[x.Epoch] = markOf(x)
@@ -70,7 +79,7 @@ func (c *Collector) Resume(s *fsm.State) {
 
 // SearchAll makes the next sweep list the whole bucket.
 func (c *Collector) SearchAll() {
-	c.swept = nil
+	c.listAll = true
 }
 
 // searchDue reports whether a sweep looks for strays. An eager one does whenever that takes few requests.

@@ -66,6 +66,7 @@ type finder struct {
 	*Collector
 	store segment.Store
 	state *fsm.State
+	check *check // nil: every dead object may go
 
 	read   map[fsm.Ref]bool // the indexes in the cache that this finder has read itself
 	unread int              // failed reads of indexes since the last that worked
@@ -388,6 +389,9 @@ func (f *finder) unreadIndex(ctx context.Context, err error, objects string) err
 		if f.unread++; f.unread >= unreadIndexesMax || ctx.Err() != nil {
 			return err
 		}
+	}
+	if errs.Damaged(err) {
+		err = fmt.Errorf("%w; wpd verify says what to do", err)
 	}
 	return &IndexError{fmt.Errorf("%s are not collected: %w", objects, err)}
 }

@@ -49,14 +49,18 @@ func Sweep(ctx context.Context, store Store, s *fsm.State, admit func(context.Co
 }
 
 // Sweep is the function [Sweep], but it looks only at what has changed since [Collector.Point].
-// Then it goes on with the search for strays, if that is due.
-func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, eager bool, admit func(context.Context) error) (Result, error) {
-	wholeBucket := !c.precedes(s)
-	r, err := c.SweepChanges(ctx, store, s, admit)
+// Then it goes on with the search for strays, if that is due. With a Guard, its errors may include a *KeptError.
+func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, eager bool, admit func(context.Context) error) (_ Result, err error) {
+	k := c.newCheck(store, s)
+	defer func() { err = errors.Join(err, c.finish(k)) }()
+	wholeBucket := c.listsAll(s)
+	r, err := c.sweepChanges(ctx, store, s, admit, k)
 	if err != nil || wholeBucket || !c.searchDue(eager) {
 		return r, err
 	}
 	f, at := c.finder(store, s), c.search
+	f.check = k
+	k.beginSearch()
 	strays, err := f.deleteAll(ctx, store, admit, f.searchFrom(&at, searchKeys))
 	if err == nil {
 		c.advance(at)
@@ -64,9 +68,14 @@ func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, eager 
 	return Result{Objects: r.Objects + strays.Objects, Bytes: r.Bytes + strays.Bytes}, err
 }
 
-// SweepChanges is [Collector.Sweep] without the search. Without an earlier point, it lists the whole bucket.
+// SweepChanges is [Collector.Sweep] without the search and the Guard. Without an earlier point, it lists the whole bucket.
 func (c *Collector) SweepChanges(ctx context.Context, store Store, s *fsm.State, admit func(context.Context) error) (Result, error) {
-	f, wholeBucket := c.finder(store, s), !c.precedes(s)
+	return c.sweepChanges(ctx, store, s, admit, nil)
+}
+
+func (c *Collector) sweepChanges(ctx context.Context, store Store, s *fsm.State, admit func(context.Context) error, k *check) (Result, error) {
+	f, wholeBucket := c.finder(store, s), c.listsAll(s)
+	f.check = k
 	var at search
 	chains, records := f.changes(), f.recordsAfter(c.point)
 	if wholeBucket {
@@ -82,6 +91,8 @@ func (c *Collector) SweepChanges(ctx context.Context, store Store, s *fsm.State,
 	c.Resume(s)
 	return r, nil
 }
+
+func (c *Collector) listsAll(s *fsm.State) bool { return c.listAll || !c.precedes(s) }
 
 // precedes reports whether the collector has swept s or an earlier state of its incarnation.
 func (c *Collector) precedes(s *fsm.State) bool {
@@ -111,10 +122,12 @@ func (f *finder) deleteAll(ctx context.Context, store Store, admit func(context.
 			break
 		}
 		if err != nil {
-			errs = append(errs, err)
+			if !f.check.postpones(o.Key, err) {
+				errs = append(errs, err)
+			}
 			continue
 		}
-		if unread.skips(o.Key) || failed.skips(o.Key) {
+		if f.check.keeps(o.Key) || unread.skips(o.Key) || failed.skips(o.Key) {
 			continue
 		}
 		slots <- struct{}{}
@@ -131,6 +144,9 @@ func (f *finder) deleteAll(ctx context.Context, store Store, admit func(context.
 				if size > 0 {
 					f.noteGap(sweeping, store, o.Key)
 				}
+				return nil
+			}
+			if !f.check.allows(sweeping, o) {
 				return nil
 			}
 			if err := store.Delete(sweeping, o.Key); err != nil {

@@ -181,6 +181,9 @@ func (c *Compactor) look(e fragment.Epoch) (chain *fsm.Chain, f fingerprint, ok 
 	return chain, f, ok
 }
 
+// Pace charges another reader's request to the rate limit. It may run beside any method.
+func (c *Compactor) Pace(ctx context.Context, bytes int) error { return c.wait(ctx, bytes) }
+
 // wait charges a request to the rate limit.
 func (c *Compactor) wait(ctx context.Context, bytes int) error {
 	return c.limiter.WaitN(ctx, min(max(bytes, requestBytes), fragment.ObjectBytesMax))

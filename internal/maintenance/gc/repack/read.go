@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
@@ -46,7 +47,9 @@ func (j *job) read(ctx context.Context) error {
 			j.stats.ReadBytes += uint64(to - from)
 			switch {
 			case errs.Damaged(err):
-				damage = append(damage, err)
+				if !j.lossAccepted(o) {
+					damage = append(damage, err)
+				}
 			case err != nil:
 				return err
 			case j.policy.decide(o) == copySmall || j.policy.sparse(o, live):
@@ -66,8 +69,13 @@ func (j *job) read(ctx context.Context) error {
 	if err := j.overtaken(ctx, j.run.chain); err != nil {
 		return err
 	}
-	j.cfg.Logger.Error("compaction keeps objects that it cannot read", "chain", j.epoch, "objects", len(damage), "err", damage[0])
+	j.cfg.Logger.Error("compaction keeps objects that it cannot read: wpd verify says what to do", "chain", j.epoch, "objects", len(damage), "err", damage[0])
 	return nil
+}
+
+func (j *job) lossAccepted(o *object) (accepted bool) {
+	j.cfg.Meta.View(func(s *fsm.State) { accepted = fsm.ObjectLossAccepted(s, o.id.Key(j.epoch)) })
+	return accepted
 }
 
 // span returns the range of bytes that covers the object's parts.
