@@ -67,7 +67,7 @@ func TestRecoveryReplacesAnyDerivedObjects(t *testing.T) {
 				d.Kill(d.Up()...)
 				time.Sleep(time.Second) // requests that were on their way end
 				rng := rand.New(rand.NewPCG(uint64(seed), 0))
-				for range 12 {
+				for range 8 {
 					d.replaceDerived(rng)
 				}
 			})

@@ -3,11 +3,13 @@ package recovery
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
+	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -16,7 +18,7 @@ import (
 func (r *Recovery) preview(ctx context.Context) (*cluster.RecoveryReport, error) {
 	bucket := r.bucket.Store
 	defer func() { r.bucket.Store = bucket }()
-	overlay := reindex.NewOverlay(bucket)
+	overlay := reindex.NewOverlay(r.asFound(bucket))
 	r.bucket.Store = overlay
 
 	s := &sealing{Recovery: r, store: overlay, preview: true}
@@ -34,6 +36,31 @@ func (r *Recovery) preview(ctx context.Context) (*cluster.RecoveryReport, error)
 	report, err := r.Preview(ctx, f)
 	s.addTo(report)
 	return report, err
+}
+
+// asFound hides what was added to the open chains after they were found. Nothing has fenced their writers yet, so a
+// sealer might never catch up with one. The sealer of a chain that needs journals must see beyond its first hole.
+func (r *Recovery) asFound(bucket segment.Store) segment.Store {
+	ends := make(map[fragment.Epoch]uint64)
+	for _, x := range r.found.Chains {
+		if !x.Sealed && !r.needsJournals(x, r.found) {
+			ends[x.Epoch] = max(x.End, 1)
+		}
+	}
+	return shortChains{bucket, ends}
+}
+
+// shortChains is a store in which the objects of some chains cannot be read from a number on.
+type shortChains struct {
+	segment.Store
+	ends map[fragment.Epoch]uint64
+}
+
+func (s shortChains) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+	if e, n, err := fragment.ParseChainKey(key); err == nil && s.ends[e] != 0 && n >= s.ends[e] {
+		return nil, 0, fmt.Errorf("read %s: %w", key, fs.ErrNotExist)
+	}
+	return s.Store.ReadRange(ctx, key, offset, length)
 }
 
 // findAgain returns the chains as they are after the seals. The recovery's own Finder would remember them as sealed.
