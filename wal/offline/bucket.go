@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
@@ -35,6 +36,8 @@ type Bucket struct {
 	chains     []*chain // by epoch
 	logs       []*Log   // by id
 	strays     []string // keys found on the way that are not wpd's
+
+	copies *copies.Reader // nil: reads take no entries from other objects
 
 	recordDamage error         // why a stateless node cannot read its metadata
 	recorded     checkpoint.ID // where its records ended; zero if it has none, or they are damaged
@@ -75,7 +78,7 @@ const progressEvery = 64
 
 // Open finds the chains and logs in a bucket. It starts from the newest readable checkpoint, if there is one. It reads
 // the directory of every uncompacted fragment, but no entries. Damage is not an error here: it is reported by Read and
-// Verify. For a backup copy it shows the run that Options.At chooses.
+// Verify. A chain that has lost its last indexes is rebuilt in memory. For a backup copy it shows the run that Options.At chooses.
 // Errors: ErrNoCheckpoint; with Options.At also ErrNotBackup, ErrNoRun and ErrRunGone; the store's.
 func Open(ctx context.Context, store segment.Store, o Options) (*Bucket, error) {
 	store, err := o.view(ctx, store)
@@ -83,7 +86,10 @@ func Open(ctx context.Context, store segment.Store, o Options) (*Bucket, error) 
 		return nil, fmt.Errorf("open bucket offline: %w", err)
 	}
 	b := &Bucket{store: store, opts: o}
-	if err := b.open(ctx); err != nil {
+	if err = b.open(ctx); err == nil {
+		err = b.useCopies(ctx)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("open bucket offline: %w", err)
 	}
 	return b, nil

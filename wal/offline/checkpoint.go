@@ -67,6 +67,7 @@ func (b *Bucket) loadCheckpoint(ctx context.Context) error {
 		return err
 	}
 	b.cluster, b.meta = s.Cluster().ID, metadataOf(s)
+	b.meta.state = s
 	b.checkpoint = Checkpoint{Key: b.meta.id.Key(), Damage: skipped}
 	return nil
 }

@@ -15,7 +15,7 @@
 // # Guarantees
 //
 //   - A lost range is reported as an *api.DataLossError for exactly that range, and
-//     reading continues after it.
+//     reading continues after it. An entry that is intact in any object is not lost.
 //   - Entries are never returned from beyond a seal, from beyond the first hole of an
 //     unsealed chain, or from an older chain at or past the LSN where the log continued
 //     on a newer one.

@@ -17,6 +17,7 @@ import (
 // The zero value knows nothing, so that every chain and log counts as newer.
 type metadata struct {
 	id                checkpoint.ID
+	state             *fsm.State // nil if it is a node's, which changes
 	chains            map[fragment.Epoch]*fsm.Chain
 	logs              map[fragment.LogID]*fsm.Log
 	extents           map[fragment.Attachment]fsm.Extent

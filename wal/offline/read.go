@@ -50,7 +50,8 @@ func (l *Log) start(o ReadOptions) (fragment.LSN, error) {
 	return o.From, nil
 }
 
-// Read yields the committed entries of a log in order, up to Stable.
+// Read yields the committed entries of a log in order, up to Stable. If their object is lost, it takes them from any
+// other that still has them, such as the fragments that a lost pack has replaced.
 // After an *api.DataLossError it continues past the lost range [From, To).
 // If the number of lost entries at the end of a log is unknown, To is only an upper bound. Any other error ends the
 // read: *api.TrimmedError, *api.BeyondTailError, *fragment.VersionError, api.ErrKey, or the store's.
@@ -93,6 +94,7 @@ func (b *Bucket) Read(ctx context.Context, l *Log, o ReadOptions) iter.Seq2[Entr
 func (r *reading) run(o ReadOptions) error {
 	l := r.log
 	r.halted = nil
+	r.learnedFrom = 0
 	defer r.closeScout()
 	if err := r.cleaned(o); err != nil {
 		return err
@@ -159,6 +161,8 @@ type reading struct {
 	storedBy  fragment.LogID // the log that stored the place being read
 	key       fragment.KeyID // of that log
 	decrypter fragment.Decrypter
+
+	learnedFrom fragment.Epoch // see learnTransactions
 
 	scout scout
 	seen  *visibility.Lookahead // of a scout, which yields no entries
@@ -277,11 +281,11 @@ func (r *reading) batch(b fragment.Batch) (fragment.LSN, error) {
 func (r *reading) lost(st *position, from, to fragment.LSN, at []*loss) {
 	switch {
 	case len(at) > 0:
-		r.lose(from, to, at[0].key, at[0].err)
+		r.loseStored(st, from, to, at[0].key, at[0].err)
 	case to == st.limit:
-		r.lose(from, to, fragment.ChainKey(r.chain.epoch, r.chain.end), errShort)
+		r.loseStored(st, from, to, fragment.ChainKey(r.chain.epoch, r.chain.end), errShort)
 	default:
-		r.lose(from, to, fragment.ChainPrefix(r.chain.epoch), errHole)
+		r.loseStored(st, from, to, fragment.ChainPrefix(r.chain.epoch), errHole)
 	}
 }
 

@@ -65,7 +65,7 @@ func (r *reading) compacted(ctx context.Context, g *ledger, st *position, cut fs
 		}
 		row := rows[0]
 		g.advanceTo(st, row.First, cut.From-1)
-		r.slice(row.Object().Key(r.chain.epoch), s)
+		r.slice(st, row.Object().Key(r.chain.epoch), s)
 		if rows, st.next = rows[1:], row.End(); r.over() {
 			return nil
 		}
@@ -81,11 +81,11 @@ func (r *reading) compacted(ctx context.Context, g *ledger, st *position, cut fs
 }
 
 // slice yields the entries and the losses of a slice, in order.
-func (r *reading) slice(key string, s segment.Slice) {
+func (r *reading) slice(st *position, key string, s segment.Slice) {
 	loseBefore := func(lsn fragment.LSN) {
 		for ; len(s.Damage) > 0 && s.Damage[0].From < lsn; s.Damage = s.Damage[1:] {
 			d := s.Damage[0]
-			r.lose(d.From, d.To, d.Object, d.Err)
+			r.loseStored(st, d.From, d.To, d.Object, d.Err)
 		}
 	}
 	for _, b := range s.Batches {

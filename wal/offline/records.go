@@ -39,6 +39,7 @@ func (b *Bucket) loadRecords(ctx context.Context) error {
 	case checkpoint.Of(s).Compare(b.meta.id) > 0:
 		b.cluster = s.Cluster().ID
 		b.meta = metadataOf(s)
+		b.meta.state = s
 		b.checkpoint.Key = metalog.Prefix
 	}
 	return nil

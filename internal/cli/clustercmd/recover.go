@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
@@ -79,6 +78,9 @@ data directory, the command rebuilds the metadata from the bucket alone.
 With --from, the command copies one run of a backup into --bucket, and recovers the cluster
 there. It only reads the backup. The bucket must be empty, and the data directory new. --at
 chooses the run. If the command is interrupted, it goes on with what it has copied.
+If --bucket is the bucket that was backed up, the command reads all of it, and copies back
+only what it has lost. Everything newer than the backup stays, and the data directory and
+journals are used as without --from.
 Without --from, a backup given as --bucket becomes the cluster's bucket, and is no backup
 any more. That is refused if it keeps a history.
 
@@ -168,9 +170,8 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (er
 		return recoverAdvice(err)
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	if b := r.Backup(); b != nil {
-		connect.SayRun(cmd, b.Run)
-	}
+	sayBackup(cmd, r.Backup())
+	defer func() { err = adviseIntactRun(ctx, err, probe, r.Backup()) }()
 	found, err := r.Look(ctx)
 	say.Clear()
 	if err != nil {
@@ -198,9 +199,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (er
 		}
 	}
 	what := fmt.Sprintf("This begins incarnation %d of the cluster, with node %s alone; no node of an earlier one starts again", found.Incarnation, found.Node)
-	if b := r.Backup(); b != nil {
-		what = fmt.Sprintf("This copies %s into %s, and makes it the bucket of a cluster with node %s alone", b.Run, blobstore.Redact(c.Bucket), found.Node)
-	}
+	what = withBackup(what, r.Backup(), c.Bucket, found.Node)
 	if len(found.Lost) > 0 {
 		what += ". It gives up the entries that the bucket lacks"
 	}

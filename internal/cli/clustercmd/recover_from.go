@@ -1,17 +1,20 @@
 package clustercmd
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment"
 )
 
 // chooseBackup puts --from and --at into c, if the command has them.
@@ -41,14 +44,67 @@ func copyProgress(say *output.Progress) func(node.BackupProgress) {
 	return func(p node.BackupProgress) {
 		if time.Since(said) >= output.ProgressEvery {
 			said = time.Now()
+			if p.Of == 0 { // the cluster's own bucket gets single objects
+				say.Say("copying from the backup: %s objects, %s", output.Count(p.Objects), output.Size(int64(p.Bytes)))
+				return
+			}
 			say.Say("copying the backup: %s of %s cuts; copied %s objects, %s", output.Count(p.Cuts), output.Count(p.Of), output.Count(p.Objects), output.Size(int64(p.Bytes)))
 		}
 	}
 }
 
-// printCopied says what was copied from a backup. b may be nil, here and in damageError.
+// sayBackup tells on stderr which run a recovery uses. b may be nil, here and below.
+func sayBackup(cmd *cobra.Command, b *node.RecoveredBackup) {
+	if b != nil && !b.OwnBucket {
+		connect.SayRun(cmd, b.Run)
+	}
+}
+
+// printTaken says what the cluster's own bucket gets from its backup.
+func printTaken(w io.Writer, b *node.RecoveredBackup) {
+	if b == nil || !b.OwnBucket {
+		return
+	}
+	fmt.Fprintln(w, "this is the cluster's own bucket: it keeps everything that is newer than the backup, and does not go back in time")
+	if b.TakenTotal == 0 {
+		fmt.Fprintln(w, "the backup has nothing that the bucket has lost")
+	}
+	shown := b.Taken[:min(len(b.Taken), recoverLogsShown)]
+	for _, key := range shown {
+		fmt.Fprintln(w, "from the backup:", key)
+	}
+	if left := int(b.TakenTotal) - len(shown); left > 0 {
+		fmt.Fprintf(w, "… and %s\n", output.Plural(left, "more object"))
+	}
+}
+
+// withBackup returns what the confirmation says, given what it would say without a backup.
+func withBackup(what string, b *node.RecoveredBackup, bucket, member string) string {
+	switch {
+	case b == nil:
+		return what
+	case b.OwnBucket:
+		return fmt.Sprintf("%s. It first copies %s back from the backup. It does not go back in time: everything newer than the backup stays",
+			what, output.Plural(int(b.TakenTotal), "object"))
+	}
+	return fmt.Sprintf("This copies %s into %s, and makes it the bucket of a cluster with node %s alone", b.Run, blobstore.Redact(bucket), member)
+}
+
+// adviseIntactRun is connect.AdviseIntactRun for the recovery of one run into an empty bucket.
+func adviseIntactRun(ctx context.Context, err error, from segment.Store, b *node.RecoveredBackup) error {
+	if b == nil || b.OwnBucket {
+		return err
+	}
+	return connect.AdviseIntactRun(ctx, err, from, b.Run, ", into an empty bucket")
+}
+
+// printCopied says what was copied from a backup.
 func printCopied(w io.Writer, b *node.RecoveredBackup) {
 	if b == nil {
+		return
+	}
+	if b.OwnBucket {
+		fmt.Fprintf(w, "copied %s, %s, back from the backup\n", output.Plural(int(b.CopiedObjects), "object"), output.Size(int64(b.CopiedBytes)))
 		return
 	}
 	fmt.Fprintf(w, "copied %s, %s, of %s\n", output.Plural(int(b.CopiedObjects), "object"), output.Size(int64(b.CopiedBytes)), b.Run)
@@ -59,10 +115,13 @@ func printCopied(w io.Writer, b *node.RecoveredBackup) {
 	if left := int(b.DamagedTotal) - len(shown); left > 0 {
 		fmt.Fprintf(w, "… and %s\n", output.Plural(left, "more damaged object"))
 	}
+	if b.Replaced > 0 {
+		fmt.Fprintf(w, "other objects of the backup have made up for %s\n", output.Plural(int(b.Replaced), "damaged object"))
+	}
 }
 
 func damageError(b *node.RecoveredBackup, advice string) error {
-	if b == nil || b.DamagedTotal == 0 {
+	if b == nil || b.DamagedTotal == b.Replaced {
 		return nil
 	}
 	err := fmt.Errorf("data loss: damaged or missing objects in the backup: %d; the first is %s", b.DamagedTotal, b.Damaged[0])

@@ -41,7 +41,10 @@ type recoveryJSON struct {
 
 // tellRecovery prints what was found, and what was or would be done with it.
 func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, from *node.RecoveredBackup, c node.RecoverConfig, done bool, running ...string) error {
-	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, c.Stateless, running, from}, func(w io.Writer, ink output.Ink) error { return printRecovery(w, ink, r, c) })
+	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, c.Stateless, running, from}, func(w io.Writer, ink output.Ink) error {
+		printTaken(w, from)
+		return printRecovery(w, ink, r, c)
+	})
 }
 
 func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {

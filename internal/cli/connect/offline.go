@@ -56,8 +56,9 @@ func WithOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f f
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", damage)
 	}
 	err = f(ctx, b)
-	if _, isCopy := b.BackupRun(); isCopy && errors.Is(err, api.ErrNotFound) {
+	used, isCopy := b.BackupRun()
+	if isCopy && errors.Is(err, api.ErrNotFound) {
 		return exit.Advise(err, "another run of the backup may have it: wpd backup list shows the runs, and --at chooses one")
 	}
-	return RunError(err)
+	return AdviseIntactRun(ctx, RunError(err), store, used, "")
 }

@@ -151,7 +151,12 @@ func (c *command) restore(ctx context.Context, cmd *cobra.Command) error {
 	say := output.NewProgress(cmd)
 	began := time.Now()
 	c.Logger = output.Warnings(cmd.ErrOrStderr())
-	c.Chosen = func(run backup.RunInfo) { connect.SayRun(cmd, run) }
+	var chosen backup.RunInfo
+	c.Chosen = func(run backup.RunInfo) {
+		chosen = run
+		connect.SayRun(cmd, run)
+	}
+	withIntactRun := func(err error) error { return connect.AdviseIntactRun(ctx, err, c.Copy, chosen, " --as NEW") }
 	c.Progress = func(p restore.Progress) {
 		rate := output.PerSecond(float64(p.Bytes), time.Since(began))
 		say.Say("restoring: %s of %s LSNs; sent %s, %s/s", output.Count(p.LSNs), output.Count(p.Of), output.Size(int64(p.Bytes)), output.Size(int64(rate)))
@@ -159,10 +164,10 @@ func (c *command) restore(ctx context.Context, cmd *cobra.Command) error {
 	r, err := restore.Run(ctx, c.Config)
 	say.Clear()
 	if err != nil {
-		return explain(err)
+		return withIntactRun(explain(err))
 	}
 	printErr := output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printReport(w, ink, r) })
-	return errors.Join(shortfall(r), printErr)
+	return errors.Join(withIntactRun(shortfall(r)), printErr)
 }
 
 // explain adds the exit code and advice to an error of a restore.

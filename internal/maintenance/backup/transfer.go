@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
@@ -48,6 +49,15 @@ type TransferConfig struct {
 	Target   Target
 	Progress func(Progress) // may be nil; calls do not overlap
 	Logger   *slog.Logger
+	// Mend is called if objects of some chains are damaged or missing in the copy. It gives the target the other
+	// objects that have their entries.
+	Mend func(ctx context.Context, run *View, s *fsm.State, target Target, damaged []fragment.Epoch) (Mended, error)
+}
+
+// Mended is the result of TransferConfig.Mend.
+type Mended struct {
+	Copied Progress
+	Whole  []fragment.Epoch // the chains of which the target has all entries that are known
 }
 
 // Transfer copies one run of a backup into another bucket.
@@ -56,6 +66,8 @@ type Transfer struct {
 	view *View           // the run in the copy, or the target once that has all of it
 	last *record         // the target's newest; nil if it is empty
 	own  map[string]bool // the identities of earlier attempts to recover the target
+
+	replaced uint64
 }
 
 // OpenTransfer chooses the run and checks the target, which must be empty or the unfinished work of a transfer
@@ -92,6 +104,9 @@ func (t *Transfer) View() *View { return t.view }
 
 // Owns reports whether an earlier attempt to recover the target has made a node's identity.
 func (t *Transfer) Owns(identity string) bool { return t.own[identity] }
+
+// Replaced returns for how many of the damaged objects that Run has reported the target has got others with their entries.
+func (t *Transfer) Replaced() uint64 { return t.replaced }
 
 // copied reports whether the target has all of a run.
 func (t *Transfer) copied() bool {
@@ -240,6 +255,9 @@ func (t *Transfer) copy(ctx context.Context, report *Report) error {
 			return err
 		}
 	}
+	if err := t.mend(ctx, state, report); err != nil {
+		return err
+	}
 	id, err := checkpoint.Write(ctx, t.Target, state)
 	if err != nil {
 		return err
@@ -249,6 +267,48 @@ func (t *Transfer) copy(ctx context.Context, report *Report) error {
 	}
 	t.last, err = begun.append(ctx, t.Target, stateRecovered, run.Backup, nil)
 	return err
+}
+
+// mend calls Mend for the chains with damage.
+func (t *Transfer) mend(ctx context.Context, state *fsm.State, report *Report) error {
+	if report.DamagedTotal == 0 {
+		return nil
+	}
+	counts := make(map[fragment.Epoch]uint64)
+	for _, d := range report.Damaged {
+		if e, ok := chainOf(d.Object); ok {
+			counts[e]++
+		}
+	}
+	allNamed := uint64(len(report.Damaged)) == report.DamagedTotal
+	var damaged []fragment.Epoch
+	for c := range state.Chains() {
+		if counts[c.Epoch] > 0 || !allNamed {
+			damaged = append(damaged, c.Epoch)
+		}
+	}
+	mended, err := t.Mend(ctx, t.view, state, t.Target, damaged)
+	if err != nil {
+		return err
+	}
+	report.CopiedObjects += mended.Copied.Objects
+	report.CopiedBytes += mended.Copied.Bytes
+	t.replaced = 0
+	for _, e := range mended.Whole {
+		t.replaced += counts[e]
+	}
+	if !allNamed && len(mended.Whole) == len(damaged) {
+		t.replaced = report.DamagedTotal
+	}
+	return t.view.checkKept(ctx)
+}
+
+// chainOf returns the chain of a fragment, pack or index.
+func chainOf(key string) (fragment.Epoch, bool) {
+	_, rest, _ := strings.Cut(key, "/")
+	dir, _, _ := strings.Cut(rest, "/")
+	e, err := fragment.ParseEpoch(dir)
+	return e, err == nil && !strings.HasPrefix(key, fragment.IncarnationsPrefix())
 }
 
 // begin writes the record that keeps everything but this transfer off the target.

@@ -308,7 +308,7 @@ func TestRefusalsOfARecoveryFromABackup(t *testing.T) {
 		}
 		foreign := blobtest.NewMem()
 		foreign.Put("photo", []byte("x"))
-		for says, mem := range map[string]*blobtest.Mem{"is not empty": foreign, "belongs to cluster": w.source, "holds a backup": w.target} {
+		for says, mem := range map[string]*blobtest.Mem{"is not empty": foreign, "holds a backup": w.target} {
 			d := into(mem)
 			d.requireRefused(d.from(time.Time{}), says)
 		}

@@ -9,9 +9,11 @@ import (
 	"syscall"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -29,16 +31,29 @@ type RecoveredBackup struct {
 	// in spite of them.
 	Damaged      []backup.Damage `json:"damaged,omitempty"`
 	DamagedTotal uint64          `json:"damaged_total"`
+	// Replaced is how many of those have lost no known entry, because other objects of the backup make up for them.
+	Replaced uint64 `json:"replaced,omitempty"`
+	// OwnBucket says that the bucket is the one that was backed up. It then gets only what it has lost, from any run,
+	// and keeps all that is newer. Run is the backup's last.
+	OwnBucket bool `json:"own_bucket,omitempty"`
+	// Taken are the keys of the objects that the own bucket gets; at most 1,000.
+	Taken      []string `json:"taken,omitempty"`
+	TakenTotal uint64   `json:"taken_total,omitempty"`
 }
 
-// Backup returns nil unless the recovery is from a backup into another bucket.
+// Backup returns nil unless the recovery has [Config.From].
 func (r *Recovery) Backup() *RecoveredBackup {
+	if r.repair != nil {
+		repaired := r.repaired
+		return &repaired
+	}
 	if r.transfer == nil {
 		return nil
 	}
 	c := &r.copied
 	return &RecoveredBackup{
 		Run: r.transfer.View().Run(), CopiedObjects: c.CopiedObjects, CopiedBytes: c.CopiedBytes, Damaged: c.Damaged, DamagedTotal: c.DamagedTotal,
+		Replaced: r.transfer.Replaced(),
 	}
 }
 
@@ -57,8 +72,6 @@ func (c *Config) checkFrom() error {
 		return fmt.Errorf("%w: a recovery of a chosen run on the backup's own bucket would destroy the other runs; %s", api.ErrInvalid, recoverElsewhere)
 	case !c.fromBackup():
 		return nil
-	case c.Snapshot != nil || len(c.JournalDirs) > 0:
-		return fmt.Errorf("%w: a recovery from a backup takes nothing but the backup, so it uses no saved metadata and no journals", api.ErrInvalid)
 	case c.Store == nil && strings.HasPrefix(to, "mem:"):
 		return fmt.Errorf("%w: a recovery into mem:// would be gone at once; want file:///path, s3://, gs:// or azblob://", api.ErrInvalid)
 	case byURLs && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)):
@@ -81,6 +94,16 @@ func (r *Recovery) openView(ctx context.Context) error {
 		}
 		r.closers = append(r.closers, from.Close)
 	}
+	var own fragment.ClusterID
+	if from != nil {
+		var err error
+		if own, err = r.ownBucket(ctx, from); err != nil {
+			return err
+		}
+		if own.IsZero() && (c.Snapshot != nil || len(c.JournalDirs) > 0) {
+			return fmt.Errorf("%w: a recovery from a backup into another bucket takes nothing but the backup, so it uses no saved metadata and no journals", api.ErrInvalid)
+		}
+	}
 	conf := *c
 	store, closeStore, err := r.buckets.Open(ctx, conf)
 	missingDir := errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(c.Bucket, "file:")
@@ -100,8 +123,12 @@ func (r *Recovery) openView(ctx context.Context) error {
 	if from == nil {
 		return r.openInPlace(ctx)
 	}
+	if !own.IsZero() {
+		return r.openRepair(ctx, from, own)
+	}
 	r.transfer, err = backup.OpenTransfer(ctx, backup.TransferConfig{
 		Copy: from, CopyURL: from.URL(), At: c.At, Target: r.buckets.Checked(store), Progress: c.CopyProgress, Logger: c.Logger,
+		Mend: copies.MendTransfer,
 	})
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
@@ -152,7 +179,7 @@ func (r *Recovery) takeBucket(ctx context.Context) error {
 	if isCopy {
 		return v.TakeOver(ctx, r.store)
 	}
-	return nil
+	return r.runRepair(ctx)
 }
 
 // checkWritable fails for a bucket that refuses writes, because the recovery's creates are retried for ever.

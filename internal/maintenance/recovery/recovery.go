@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/collected"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
@@ -32,6 +33,9 @@ type Config struct {
 	// From is the URL of a backup, which is only read. Run copies one of its runs into Bucket, and recovers the
 	// cluster there. Bucket must then be empty, or hold what an interrupted recovery from that backup has left.
 	// DataDir must be new, and Snapshot and JournalDirs empty. See [Recovery.Backup].
+	//
+	// If Bucket is the one that was backed up, Run copies only what that has lost. It keeps all that is newer than
+	// the backup, and is otherwise a recovery without From. At must then be zero.
 	From string
 	// FromStore is used in place of From; the caller closes it.
 	FromStore *blobstore.Bucket
@@ -112,6 +116,8 @@ type Recovery struct {
 	transfer *backup.Transfer // nil unless the recovery is from a backup into another bucket
 	copied   backup.Report    // by transfer
 
+	repair      *copies.Repair // nil unless the recovery is from a backup into the cluster's own bucket
+	repaired    RecoveredBackup
 	backupState *fsm.State // see cluster.RecoveryConfig.Backup
 
 	collected *collected.Changes // nil unless the metadata lead to collected objects
@@ -168,6 +174,9 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	}
 	if err := r.openOldJournals(); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
+	}
+	if err := r.planRepair(ctx); err != nil {
+		return nil, err
 	}
 	r.finder, err = offline.NewFinder(ctx, r.bucket.Store, offline.Options{Progress: c.Progress})
 	return r, err

@@ -46,6 +46,9 @@ func (r *restore) plan(ctx context.Context, run backup.RunInfo, existing *wpd.Lo
 		return err
 	}
 	for p, l := range r.logs {
+		if l.ProducersLost {
+			r.Logger.Warn("the backup has lost the producers of a log, so resume them from what the restored log holds", "log", l.Name)
+		}
 		if l.LostEnd != nil {
 			if err := r.lose(p, l.LostEnd); err != nil {
 				return err

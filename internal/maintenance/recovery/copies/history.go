@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -108,11 +109,29 @@ func (b *Backup) compareChain(ctx context.Context, e fragment.Epoch) (same bool,
 	case err != nil:
 		return false, err
 	case ours.Kind != fragment.KindOpening || ours.Damage != nil:
+		if err := b.checkGranted(ctx, e); err != nil {
+			return false, err
+		}
 		return b.compareBoot(ctx, theirs)
 	case ours.Head.Nonce != theirs.Head.Nonce:
 		return false, otherHistory("another start of a node has written its %s, so it is of a clone, or the cluster's disks were rolled back", ours.Key)
 	}
 	return true, nil
+}
+
+// checkGranted refuses a chain that a recovery of the bucket has passed over, because the bucket had nothing of it.
+func (b *Backup) checkGranted(ctx context.Context, e fragment.Epoch) error {
+	s, _, err := checkpoint.Newest(ctx, b.bucket)
+	if err != nil && !errs.Damaged(err) {
+		return err
+	}
+	if s == nil || e > s.HighestEpoch() {
+		return nil
+	}
+	if _, known := s.Chain(e); !known {
+		return otherHistory("it has chain %d, and the cluster has gone on without that chain: were its disks rolled back?", uint64(e))
+	}
+	return nil
 }
 
 // compareBoot is compareChain for an opening that only the backup has.

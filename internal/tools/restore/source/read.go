@@ -58,6 +58,12 @@ func (r *Run) eachPart(ctx context.Context, log fragment.LogID, p *piece, f func
 			return err
 		}
 	}
+	take := func(part Part) error {
+		if part.Lost != nil && p.extent.Epoch != 0 {
+			return r.eachCopy(ctx, p, part, f)
+		}
+		return f(part)
+	}
 	for next := p.from; next < p.to; {
 		part := Part{From: next}
 		switch {
@@ -76,7 +82,7 @@ func (r *Run) eachPart(ctx context.Context, log fragment.LogID, p *piece, f func
 		if part.To <= next {
 			continue
 		}
-		if err := f(part); err != nil {
+		if err := take(part); err != nil {
 			return err
 		}
 		next = part.To

@@ -96,6 +96,9 @@ func (c *cursor) takeRow(read int) *piece {
 func (c *cursor) takeHole(read int) *piece {
 	h := c.hole
 	p := &piece{read: read, from: h.From, to: h.To}
+	if len(c.extents) > 0 && c.extents[0].First <= h.From {
+		p.extent = c.extents[0]
+	}
 	p.Slice.Damage = []segment.Damage{{From: h.From, To: h.To, Object: h.Object, Err: h.Err}}
 	c.next = h.To
 	c.hole = nil

@@ -2,6 +2,7 @@
 //
 // It finds slices through the indexes, as a node does, so its requests follow the logs that it reads and not the size
 // of the backup. It reads many logs at once: the slices that they have side by side in an object cost one request.
+// Only a read that meets damage has the chain rebuilt in memory, and takes the entries from any object that has them.
 package source
 
 import (
@@ -20,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -49,6 +51,7 @@ type Run struct {
 	cfg     Config
 	indexes *segment.Reader
 	slices  *segment.Reader // it has no cache, because each slice is read once
+	copies  *copies.Reader  // for what those two find damaged
 	chains  map[fragment.Epoch]*chain
 	memory  *semaphore.Weighted // of aheadBytes
 }
@@ -68,6 +71,7 @@ func Open(c Config) *Run {
 		cfg:     c,
 		indexes: segment.NewReader(c.Store, segment.NewCache(indexCacheBytes)),
 		slices:  segment.NewReader(c.Store, nil),
+		copies:  copies.NewReader(c.Store, c.Metadata.Cluster().ID, c.Metadata),
 		chains:  make(map[fragment.Epoch]*chain),
 		memory:  semaphore.NewWeighted(aheadBytes),
 	}
@@ -147,6 +151,8 @@ type Log struct {
 	LostEnd *api.DataLossError
 	// State has its producers and its stream as of End, or earlier with a LostEnd.
 	State fragment.LogState
+	// ProducersLost says that State lacks them, because only lost objects had them.
+	ProducersLost bool
 
 	txns      *fragment.TxnState
 	committed []fragment.LSN // the first LSNs of the open transactions that Commit has named
@@ -183,24 +189,16 @@ func (r *Run) describe(ctx context.Context, meta *fsm.Log) (*Log, error) {
 	l := &Log{Log: meta, End: max(meta.OwnFirst(), last.First, last.End)}
 	lostObject := ""
 	for _, x := range slices.Backward(meta.AllExtents()) {
-		var state fragment.LogState
-		found := false
-		c, err := r.chain(ctx, x.Epoch)
-		if err == nil {
-			lostObject = cmp.Or(lostObject, c.lost)
-			state, found, err = r.indexes.State(ctx, *c.view, meta.ID)
-		}
-		if errs.Damaged(err) {
-			lostObject = cmp.Or(lostObject, objectOf(err, x.Epoch))
-			err = r.cfg.Check(ctx)
-		}
+		end, found, lost, err := r.endOn(ctx, x.Epoch, meta.ID)
 		if err != nil {
 			return nil, err
 		}
-		if found && state.Attachment == x.Attachment {
-			l.End = max(l.End, state.End)
-			l.State = state
-			l.txns = state.Txns
+		lostObject = cmp.Or(lostObject, lost)
+		if found && end.Attachment == x.Attachment {
+			l.End = max(l.End, end.End)
+			l.State = end.LogState
+			l.ProducersLost = end.ProducersLost
+			l.txns = end.Txns
 			break
 		}
 	}
@@ -208,6 +206,30 @@ func (r *Run) describe(ctx context.Context, meta *fsm.Log) (*Log, error) {
 		l.LostEnd = &api.DataLossError{Log: meta.ID, From: l.End, To: l.End + visibility.LostUnknown, Object: lostObject, Err: errUnknownEnd}
 	}
 	return l, nil
+}
+
+// endOn returns the state of a log at the end of a chain. lost is an object that may have had later entries, or "".
+func (r *Run) endOn(ctx context.Context, e fragment.Epoch, log fragment.LogID) (end copies.End, found bool, lost string, _ error) {
+	c, err := r.chain(ctx, e)
+	if err == nil {
+		lost = c.lost
+		end.LogState, found, err = r.indexes.State(ctx, *c.view, log)
+	}
+	if errs.Damaged(err) {
+		lost = cmp.Or(lost, objectOf(err, e))
+		err = r.cfg.Check(ctx)
+	}
+	if err != nil || lost == "" {
+		return end, found, lost, err
+	}
+	rebuilt, known, err := r.copies.End(ctx, e, log)
+	if err != nil || !known {
+		return end, found, lost, err
+	}
+	if !rebuilt.Unproven {
+		lost = ""
+	}
+	return rebuilt, true, lost, nil
 }
 
 // objectOf returns the object that an error about a chain blames, or else the chain's prefix.

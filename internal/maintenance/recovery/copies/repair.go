@@ -1,0 +1,212 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
+	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// Repair is the objects that a bucket is to get from its backup. It holds their keys, and no content.
+//
+// As a store, it is the bucket as it will be with them.
+type Repair struct {
+	backup   *Backup
+	progress func(objects uint64) // may be nil
+	checked  uint64
+
+	mu    sync.Mutex
+	taken map[string]bool
+}
+
+// NewRepair returns a repair with the JSON objects that the bucket has lost, such as cluster.json. A recovery
+// needs those to find the metadata for AddChains.
+func (b *Backup) NewRepair(ctx context.Context) (*Repair, error) {
+	r := &Repair{backup: b, taken: make(map[string]bool)}
+	records := []string{fragment.ClusterKey}
+	for _, prefix := range []string{fragment.NodesPrefix(), fragment.IncarnationsPrefix(), keys.InUsePrefix} {
+		listed, err := list(ctx, b.store, prefix, "")
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, slices.DeleteFunc(listed, func(key string) bool { return !isRecord(key) })...)
+	}
+	_, err := r.takeLost(ctx, records)
+	return r, err
+}
+
+// Metadata returns those of the backup's newest run; nil if they are damaged.
+func (b *Backup) Metadata(ctx context.Context) (*fsm.State, error) {
+	s, err := b.view.Metadata(ctx)
+	if errs.Damaged(err) {
+		return nil, nil
+	}
+	return s, err
+}
+
+// takeLost takes those of some objects that are intact only in the backup. It returns those that are intact in neither.
+func (r *Repair) takeLost(ctx context.Context, keys []string) (left []string, _ error) {
+	b := r.backup
+	_, lost, err := splitIntact(ctx, r, b.cluster, keys)
+	if err != nil {
+		return nil, err
+	}
+	r.checked += uint64(len(keys))
+	if r.progress != nil {
+		r.progress(r.checked)
+	}
+	intact, left, err := splitIntact(ctx, b.store, b.cluster, lost)
+	if err != nil {
+		return nil, fmt.Errorf("search the backup: %w", err)
+	}
+	r.take(intact...)
+	return left, nil
+}
+
+func (r *Repair) take(keys ...string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, key := range keys {
+		r.taken[key] = true
+	}
+}
+
+// Keys returns those of the objects that are not copied yet, in order.
+func (r *Repair) Keys() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Sorted(maps.Keys(r.taken))
+}
+
+func (r *Repair) takes(key string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.taken[key]
+}
+
+// Run copies the objects into the bucket, in place of damaged ones, and reads them back. The backup keeps them, so
+// another repair completes an interrupted one. progress may be nil; its calls do not overlap.
+func (r *Repair) Run(ctx context.Context, bucket collect.Store, progress func(backup.Progress)) (backup.Progress, error) {
+	var copied backup.Progress
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(objectsAtOnce)
+	for _, key := range r.Keys() {
+		g.Go(func() error {
+			size, err := r.copy(ctx, bucket, key)
+			if err != nil {
+				return err
+			}
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			delete(r.taken, key)
+			copied.Objects++
+			copied.Bytes += uint64(size)
+			if progress != nil {
+				progress(copied)
+			}
+			return nil
+		})
+	}
+	err := g.Wait()
+	return copied, err
+}
+
+func (r *Repair) copy(ctx context.Context, bucket collect.Store, key string) (size int, _ error) {
+	b := r.backup
+	data, err := readIntact(ctx, b.store, b.cluster, key)
+	if err != nil {
+		return 0, fmt.Errorf("read the backup: %w", err)
+	}
+	intact := data != nil
+	if !intact { // some of its slices may be
+		if data, err = read(ctx, b.store, key); err != nil {
+			return 0, fmt.Errorf("read the backup: %w", err)
+		}
+	}
+	if data == nil {
+		return 0, fmt.Errorf("%s has left the backup since it was found there", key)
+	}
+	if intact { // only that may replace another
+		if err := bucket.Delete(ctx, key); err != nil {
+			return 0, errs.Object("delete the damaged", key, err)
+		}
+	}
+	if err := bucket.Create(ctx, key, data); err != nil {
+		return 0, errs.Object("create", key, err)
+	}
+	back, err := read(ctx, bucket, key)
+	if err == nil && !slices.Equal(back, data) {
+		err = errors.New("it has other bytes than were stored")
+	}
+	if err != nil {
+		return 0, errs.Object("read back", key, err)
+	}
+	return len(data), nil
+}
+
+// Create implements segment.Store.
+func (r *Repair) Create(ctx context.Context, key string, parts ...[]byte) error {
+	return r.backup.bucket.Create(ctx, key, parts...)
+}
+
+// ReadRange implements segment.Store.
+func (r *Repair) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+	if r.takes(key) {
+		return r.backup.store.ReadRange(ctx, key, offset, length)
+	}
+	return r.backup.bucket.ReadRange(ctx, key, offset, length)
+}
+
+// List implements segment.Store.
+func (r *Repair) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		var own []string
+		r.mu.Lock()
+		for key := range r.taken {
+			if strings.HasPrefix(key, prefix) && key > after {
+				own = append(own, key)
+			}
+		}
+		r.mu.Unlock()
+		slices.Sort(own)
+		for key, err := range r.backup.bucket.List(ctx, prefix, after) {
+			for ; err == nil && len(own) > 0 && own[0] <= key; own = own[1:] {
+				if own[0] != key && !yield(own[0], nil) {
+					return
+				}
+			}
+			if !yield(key, err) || err != nil {
+				return
+			}
+		}
+		for _, key := range own {
+			if !yield(key, nil) {
+				return
+			}
+		}
+	}
+}
+
+func list(ctx context.Context, store segment.Store, prefix, after string) (keys []string, _ error) {
+	for key, err := range store.List(ctx, prefix, after) {
+		if err != nil {
+			return nil, errs.Object("list", prefix, err)
+		}
+		keys = append(keys, key)
+	}
+	return keys, nil
+}

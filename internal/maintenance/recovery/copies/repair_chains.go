@@ -1,0 +1,287 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// AddChains reads every object of the chains that the metadata need, and takes from the backup what makes up for
+// the damaged and missing ones. progress gets the count of the objects that were checked; it may be nil.
+func (r *Repair) AddChains(ctx context.Context, s *fsm.State, progress func(objects uint64)) error {
+	epochs, err := r.backup.epochs(ctx)
+	if err != nil {
+		return err
+	}
+	for c := range s.Chains() {
+		epochs = append(epochs, c.Epoch)
+	}
+	slices.Sort(epochs)
+	r.progress = progress
+	for _, e := range slices.Compact(epochs) {
+		if _, err := r.addChain(ctx, s, e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// MendTransfer implements backup.TransferConfig.Mend.
+func MendTransfer(ctx context.Context, run *backup.View, s *fsm.State, target backup.Target, damaged []fragment.Epoch) (backup.Mended, error) {
+	b := &Backup{store: backup.AllObjects(run), view: run, bucket: target, cluster: s.Cluster().ID}
+	r := &Repair{backup: b, taken: make(map[string]bool)}
+	var mended backup.Mended
+	for _, e := range damaged {
+		whole, err := r.addChain(ctx, s, e)
+		if err != nil {
+			return mended, err
+		}
+		if whole {
+			mended.Whole = append(mended.Whole, e)
+		}
+	}
+	var err error
+	mended.Copied, err = r.Run(ctx, target, nil)
+	return mended, err
+}
+
+// chainRepair finds what one chain needs of the backup.
+type chainRepair struct {
+	*Repair
+	state *fsm.State
+	meta  *fsm.Chain
+
+	lost        []Entries // that an index names, and whose object is intact nowhere
+	indexLost   bool      // no index tells which objects a compacted cut has
+	unknownLost bool      // no index tells the entries of a lost fragment
+}
+
+// addChain reports whether the bucket will have every entry that the chain is known to have had.
+func (r *Repair) addChain(ctx context.Context, s *fsm.State, e fragment.Epoch) (whole bool, err error) {
+	meta, known := s.Chain(e)
+	if !known && e <= s.HighestEpoch() { // the cluster has gone on without it
+		return false, nil
+	}
+	if !known {
+		meta = &fsm.Chain{Epoch: e}
+	}
+	c := &chainRepair{Repair: r, state: s, meta: meta}
+	if err = c.addObjects(ctx); err == nil {
+		whole, err = c.addHolders(ctx)
+	}
+	if err != nil {
+		return false, fmt.Errorf("compare chain %d with the backup: %w", uint64(e), err)
+	}
+	return whole, nil
+}
+
+// addObjects takes the lost objects that the backup has under the same keys.
+func (c *chainRepair) addObjects(ctx context.Context) error {
+	e := c.meta.Epoch
+	markers := []string{fragment.ChainKey(e, 0)}
+	if c.meta.State == fsm.ChainSealed {
+		markers = append(markers, fragment.ChainKey(e, c.meta.Seal.At))
+	}
+	if _, err := c.takeLost(ctx, markers); err != nil || c.meta.Retired {
+		return err
+	}
+	cuts := chainmeta.Cuts(c.meta.Cuts)
+	if c.meta.State == fsm.ChainSealed {
+		cuts = append(cuts, *chainmeta.Sealed(c.meta))
+	}
+	seenParts := make(map[string]bool)
+	end := uint64(1)
+	for _, cut := range cuts {
+		if err := c.addCut(ctx, cut, seenParts); err != nil {
+			return err
+		}
+		end = cut.To
+	}
+	if c.meta.State == fsm.ChainSealed {
+		return nil
+	}
+	return c.addTail(ctx, end)
+}
+
+// addTail takes what the backup has of an unsealed chain from an object on. Nothing else may show that the bucket had it.
+func (c *chainRepair) addTail(ctx context.Context, from uint64) error {
+	e, view := c.meta.Epoch, c.backup.view
+	keys, err := list(ctx, view, fragment.ChainPrefix(e), fragment.ChainKey(e, from-1))
+	if err != nil {
+		return err
+	}
+	for n := from; n < view.Tails()[e]; n++ {
+		keys = append(keys, fragment.ChainKey(e, n))
+	}
+	slices.Sort(keys)
+	left, err := c.takeLost(ctx, slices.Compact(keys))
+	c.unknownLost = c.unknownLost || len(left) > 0
+	return err
+}
+
+func (c *chainRepair) addCut(ctx context.Context, cut segment.Cut, seenParts map[string]bool) error {
+	e := c.meta.Epoch
+	x, err := c.addIndex(ctx, indexstore.Ref(cut.Index), seenParts)
+	if err != nil {
+		return err
+	}
+	keys := make(map[string]bool)
+	switch {
+	case !cut.Compacted():
+		for n := cut.From; n < cut.To; n++ {
+			keys[fragment.ChainKey(e, n)] = true
+		}
+	case x == nil:
+		c.indexLost = true
+		return nil
+	default:
+		for _, o := range x.Objects {
+			keys[o.ID.Key(e)] = true
+		}
+	}
+	left, err := c.takeLost(ctx, slices.Sorted(maps.Keys(keys)))
+	if err != nil || x == nil {
+		c.unknownLost = c.unknownLost || len(left) > 0
+		return err
+	}
+	for _, l := range x.Logs {
+		for _, row := range l.Rows {
+			_, objectLost := slices.BinarySearch(left, row.Object().Key(e))
+			// The seal's index keeps its rows when its range is compacted.
+			if ofCut := cut.Compacted() || row.N >= cut.From; ofCut && (row.Lost || objectLost) {
+				c.lose(l.Log, l.Attachment, row)
+			}
+		}
+	}
+	return nil
+}
+
+// addIndex takes the lost objects of an index, and returns its rows; nil if they are lost.
+func (c *chainRepair) addIndex(ctx context.Context, ref indexstore.Ref, seenParts map[string]bool) (*fragment.Index, error) {
+	if _, err := c.takeLost(ctx, ref.Keys()); err != nil {
+		return nil, err
+	}
+	x, err := indexstore.Open(ctx, c.Repair, ref)
+	if errs.Damaged(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var parts []string
+	for part := range x.Root.Copies() {
+		if !seenParts[part.Key] {
+			seenParts[part.Key] = true
+			parts = append(parts, part.Key)
+		}
+	}
+	if _, err := c.takeLost(ctx, parts); err != nil {
+		return nil, err
+	}
+	rows, err := x.ReadRows(ctx, c.Repair)
+	if errs.Damaged(err) {
+		return nil, nil
+	}
+	return rows, err
+}
+
+// lose notes the entries of a row that any log still needs.
+func (c *chainRepair) lose(log fragment.LogID, a fragment.Attachment, row fragment.Row) {
+	for _, needed := range fsm.Union(c.state.Uses(log, a)) {
+		if from, to := max(needed.From, row.First), min(needed.To, row.End()); from < to {
+			c.lost = append(c.lost, Entries{Epoch: c.meta.Epoch, Log: log, Attachment: a, From: from, To: to})
+		}
+	}
+}
+
+// addHolders takes the objects that have entries which no object of the bucket has.
+func (c *chainRepair) addHolders(ctx context.Context) (whole bool, _ error) {
+	b := c.backup
+	if c.indexLost || c.unknownLost {
+		// These ranges may have no end, so the objects of later runs are left out.
+		if _, err := c.takeHolders(ctx, b.view, c.neededEntries()); err != nil {
+			return false, err
+		}
+	}
+	left, err := c.takeHolders(ctx, b.store, c.lost)
+	return len(left) == 0 && !c.unknownLost, err
+}
+
+// takeHolders takes what a store has of some entries, unless the bucket has them. It returns the rest.
+func (c *chainRepair) takeHolders(ctx context.Context, from segment.Store, wanted []Entries) ([]Entries, error) {
+	b := c.backup
+	there, err := Holders(ctx, c.Repair, b.cluster, wanted)
+	if err != nil {
+		return nil, err
+	}
+	wanted = without(wanted, there)
+	holders, err := Holders(ctx, from, b.cluster, wanted)
+	if err != nil {
+		return nil, err
+	}
+	usable := make(map[string]bool)
+	for _, h := range holders {
+		if _, asked := usable[h.Key]; asked {
+			continue
+		}
+		if usable[h.Key], err = c.canTake(ctx, h.Key); err != nil {
+			return nil, err
+		}
+		if usable[h.Key] {
+			c.take(h.Key)
+		}
+	}
+	return without(wanted, slices.DeleteFunc(holders, func(h Holder) bool { return !usable[h.Key] })), nil
+}
+
+// canTake reports whether the bucket loses nothing by getting an object of the backup. A damaged one needs a free key.
+// An intact fragment may also replace the gap that a sealer has put in its place.
+func (c *chainRepair) canTake(ctx context.Context, key string) (bool, error) {
+	b := c.backup
+	if _, n, err := fragment.ParseChainKey(key); err == nil && c.meta.State == fsm.ChainSealed && n >= c.meta.Seal.At {
+		return false, nil
+	}
+	there, err := read(ctx, b.bucket, key)
+	if err != nil || there == nil {
+		return err == nil, err
+	}
+	if h, err := fragment.DecodeHead(there); err == nil && h.Kind == fragment.KindSeal {
+		return false, nil
+	}
+	intact, err := readIntact(ctx, b.store, b.cluster, key)
+	return intact != nil, err
+}
+
+// neededEntries returns all that the logs, their forks and the trash need of the chain.
+func (c *chainRepair) neededEntries() (all []Entries) {
+	add := func(l *fsm.Log) {
+		extents := slices.Clone(l.Shared())
+		for _, x := range l.AllExtents() {
+			extents = append(extents, fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, fsm.NoEnd)})
+		}
+		for _, x := range extents {
+			if from := max(x.First, l.First); x.Epoch == c.meta.Epoch && from < x.End {
+				all = append(all, Entries{Epoch: x.Epoch, Log: x.Log, Attachment: x.Attachment, From: from, To: x.End})
+			}
+		}
+	}
+	for l := range c.state.Logs("") {
+		add(l)
+	}
+	for item := range c.state.Trash() {
+		for _, l := range item.Logs {
+			add(l.Log)
+		}
+	}
+	return all
+}
