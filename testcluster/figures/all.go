@@ -66,6 +66,9 @@ var (
 	StatelessFollowerReads    = Figure{Name: "stateless: linearizable reads at read-only instances", Min: 2000, Test: stateless}
 	StatelessRestores         = Figure{Name: "stateless: restores from a snapshot", Min: 2000, Test: stateless}
 
+	Lives         = Figure{Name: "an operator's life: seeds", Min: 1000, Test: life}
+	LivesRepaired = Figure{Name: "an operator's life: seeds that needed a repair", Min: 500, Test: life}
+
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
 	Undecided = Figure{Name: "linearizability: undecided", Zero: true, Test: linear}
@@ -113,6 +116,7 @@ const (
 	corruption = "./testcluster/internal/faults TestMutants"
 	schedules  = "./blobstore TestSchedules"
 	chaos      = "./testcluster/chaos TestChaos"
+	life       = "./internal/dev/life TestLife"
 )
 
 // All returns the figures of docs/internals/testing.md, in its order.
@@ -124,6 +128,7 @@ func All() []Figure {
 		SimWithJournals, SimWithoutJournals, SimGivenUp, SimBackups,
 		QuietRecoveries, QuietFiveNodes, QuietOneJournal, QuietNoCheckpoint, QuietIdleMoves,
 		StatelessSeeds, StatelessSuperseded, StatelessSupersededStarts, StatelessStrayFences, StatelessFollowerReads, StatelessRestores,
+		Lives, LivesRepaired,
 		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
 		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered, ChaosKafka, ChaosKafkaRepeated, ChaosCommits,

@@ -1,0 +1,113 @@
+package life
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/testcluster/second"
+)
+
+// fate is what the damage has left of an entry. It is zero if the bucket has an intact copy, or the entry is newer.
+type fate struct {
+	onlyInBackup bool
+	lost         bool // no intact object has it at its LSN
+	inBase       bool // an intact object of a cleaned part has its data
+	untraceable  bool // see [life.untraceable]
+}
+
+// place is an LSN of the log that stored it.
+type place struct {
+	log wpd.LogID
+	lsn wpd.LSN
+}
+
+// placesIn returns the LSNs that the objects hold. It uses the second decoder, and so no code that repairs.
+func placesIn(objects []*object) map[place]bool {
+	places := map[place]bool{}
+	for _, o := range filter(objects, holdsEntries) {
+		for _, s := range o.decoded.Slices {
+			for i := range s.Count {
+				places[place{wpd.LogID(s.Log), wpd.LSN(s.First + i)}] = true
+			}
+		}
+	}
+	return places
+}
+
+// findCopies sets the fate of each entry. A damaged object counts as lost whole.
+func (l *life) findCopies(all []*object) {
+	intact := filter(all, func(o *object) bool { return !o.damaged })
+	anywhere := placesIn(intact)
+	inBucket := placesIn(filter(intact, func(o *object) bool { return o.dir == l.bucket }))
+	untraceable := placesIn(filter(all, func(o *object) bool { return l.untraceable(o, all) }))
+	l.lostForGood = len(untraceable) > 0
+	for p := range placesIn(all) {
+		l.lostForGood = l.lostForGood || !anywhere[p]
+	}
+	internal := l.internalData(intact)
+	for _, e := range l.entries {
+		e.fate.inBase = bytes.Contains(internal, []byte(e.data))
+		for _, lsn := range []wpd.LSN{e.lsn, max(e.lsn, e.marker)} { // without its marker, it may not be committed
+			p := place{e.origin, lsn}
+			e.fate.lost = e.fate.lost || !anywhere[p]
+			e.fate.onlyInBackup = e.fate.onlyInBackup || anywhere[p] && !inBucket[p]
+			e.fate.untraceable = e.fate.untraceable || untraceable[p]
+		}
+	}
+	if l.lostForGood {
+		l.note("some entries have no intact copy")
+	}
+}
+
+// hasCopy reports whether the damage has left an intact copy of an entry of t.
+func (l *life) hasCopy(t *topic, e *entry) bool {
+	return !l.lostForGood || !e.fate.untraceable && (!e.fate.lost || t.compacted && e.fate.inBase)
+}
+
+// internalData returns the entries of all logs that the model does not know, which include the cleaned parts.
+func (l *life) internalData(objects []*object) (data []byte) {
+	known := map[wpd.LogID]bool{}
+	for _, e := range l.entries {
+		known[e.origin] = true
+	}
+	for _, o := range filter(objects, holdsEntries) {
+		for _, s := range o.decoded.Slices {
+			if !known[wpd.LogID(s.Log)] {
+				data = append(data, o.data[s.Offset:s.Offset+s.Length]...)
+			}
+		}
+	}
+	return data
+}
+
+// untraceable reports whether the loss of an object is one that docs/use/guarantees.md says cannot be detected: it is
+// among the last fragments of a killed node's chain, they are all deleted, and no index refers to it.
+func (l *life) untraceable(o *object, all []*object) bool {
+	if !l.killed || !o.deleted || o.dir != l.bucket || !isKind(second.Fragment)(o) {
+		return false
+	}
+	epoch := fmt.Sprintf("%016x/", o.decoded.Epoch)
+	return !slices.ContainsFunc(all, func(other *object) bool {
+		if other.deleted || other.dir != l.bucket {
+			return false
+		}
+		if strings.HasPrefix(other.key, "index/"+epoch) || strings.HasPrefix(other.key, "packs/"+epoch) {
+			index, err := second.Decode(other.data)
+			return err == nil && index.Kind != second.Pack && index.N > o.decoded.N
+		}
+		return strings.HasPrefix(other.key, "chains/"+epoch) && other.key > o.key
+	})
+}
+
+// contents says which LSNs an object holds.
+func contents(o *object) (text string) {
+	if holdsEntries(o) {
+		for _, s := range o.decoded.Slices {
+			text += fmt.Sprintf("; it had [%d, %d) of log %d", s.First, s.First+s.Count, s.Log)
+		}
+	}
+	return text
+}

@@ -1,0 +1,216 @@
+package life
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing/synctest"
+
+	"github.com/wpd-io/wpd/testcluster/second"
+)
+
+// harm is what the damage has done, as far as it excuses a result. The operator does not look at it.
+type harm struct {
+	damaged      bool
+	killed       bool // the node had no time to record where its chains end
+	lostDataDir  bool
+	lostMetadata bool // a checkpoint or a record in the bucket
+	lostForGood  bool // entries of some log, perhaps an internal one, have no intact copy or no trace
+}
+
+// object is a file of the bucket or of a backup, as it was before the damage.
+type object struct {
+	dir, key string
+	data     []byte
+	decoded  *second.Object // nil unless it is a fragment, an opening, a seal or a pack
+	damaged  bool
+	deleted  bool
+}
+
+func (o *object) path() string { return filepath.Join(o.dir, filepath.FromSlash(o.key)) }
+
+// damageKind chooses what to damage. Kinds are drawn, and not objects, so that rare objects come up.
+type damageKind struct {
+	name     string
+	weight   int
+	inBackup bool
+	choose   func(l *life, all []*object) []*object // nil for the data directory
+}
+
+var damageKinds = []damageKind{
+	{"fragment", 4, false, oneOf(isKind(second.Fragment))},
+	{"last fragment", 2, false, lastOf(1, isKind(second.Fragment))},
+	{"opening", 1, false, oneOf(isKind(second.Opening))},
+	{"seal", 2, false, oneOf(isKind(second.Seal))},
+	{"index", 2, false, oneOf(hasKey(`^index/\w+/\w{16}-`))},
+	{"newest index", 1, false, lastOf(1, hasKey(`^index/\w+/\w{16}-`))},
+	{"index part", 1, false, oneOf(hasKey(`^index/.*-[ab]$`))},
+	{"both copies of a part", 2, false, withTwin(hasKey(`^index/.*-a$`))},
+	{"pack", 6, false, oneOf(isKind(second.Pack))},
+	{"compacted index", 1, false, oneOf(hasKey(`^packs/.*-[ab]$`))},
+	{"both compacted indexes", 4, false, withTwin(hasKey(`^packs/.*-a$`))},
+	{"checkpoint", 1, false, oneOf(hasKey(`^checkpoint`))},
+	{"newest checkpoint", 1, false, lastOf(1, hasKey(`^checkpoints/`))},
+	{"all checkpoints", 3, false, lastOf(100, hasKey(`^checkpoints/`))},
+	{"interim checkpoint", 1, false, oneOf(hasKey(`^interim/`))},
+	{"metadata record", 2, false, oneOf(hasKey(`^metadata/`))},
+	{"last metadata records", 3, false, lastOf(2, hasKey(`^metadata/`))},
+	{"node record", 1, false, oneOf(hasKey(`^nodes/\w.*/\w{16}$`))},
+	{"incarnation", 3, false, oneOf(hasKey(`^incarnations/`))},
+	{"cluster.json", 1, false, oneOf(hasKey(`^cluster\.json$`))},
+	{"data directory", 5, false, nil},
+	{"backup's entries", 2, true, oneOf(holdsEntries)},
+	{"backup's index", 1, true, oneOf(hasKey(`^index/|-[ab]$`))},
+	{"backup's checkpoint", 1, true, oneOf(hasKey(`^checkpoint`))},
+	{"backup's own record", 1, true, oneOf(hasKey(`^backup/`))},
+	{"backup's other object", 1, true, oneOf(hasKey(`^(cluster\.json|nodes/|incarnations/|chains/\w+/0{16})`))},
+}
+
+func isKind(kind byte) func(*object) bool {
+	return func(o *object) bool { return o.decoded != nil && o.decoded.Kind == kind }
+}
+
+func holdsEntries(o *object) bool { return o.decoded != nil && len(o.decoded.Slices) > 0 }
+
+func hasKey(pattern string) func(*object) bool {
+	re := regexp.MustCompile(pattern)
+	return func(o *object) bool { return re.MatchString(o.key) }
+}
+
+func filter(all []*object, keep func(*object) bool) []*object {
+	return slices.DeleteFunc(slices.Clone(all), func(o *object) bool { return !keep(o) })
+}
+
+func oneOf(fits func(*object) bool) func(*life, []*object) []*object {
+	return func(l *life, all []*object) []*object {
+		fitting := filter(all, fits)
+		if len(fitting) == 0 {
+			return nil
+		}
+		return []*object{pick(l, fitting)}
+	}
+}
+
+func lastOf(count int, fits func(*object) bool) func(*life, []*object) []*object {
+	return func(_ *life, all []*object) []*object {
+		fitting := filter(all, fits)
+		return fitting[max(len(fitting)-count, 0):]
+	}
+}
+
+// withTwin chooses an object whose key ends with -a, and the one with -b.
+func withTwin(fits func(*object) bool) func(*life, []*object) []*object {
+	return func(l *life, all []*object) []*object {
+		one := oneOf(fits)(l, all)
+		if one == nil {
+			return nil
+		}
+		return append(one, filter(all, func(o *object) bool { return o.key == strings.TrimSuffix(one[0].key, "a")+"b" })...)
+	}
+}
+
+// damage does one to three kinds of damage, with the node running, stopped or killed.
+func (l *life) damage() {
+	l.doing = "the damage"
+	var deck []damageKind
+	for _, kind := range damageKinds {
+		deck = append(deck, slices.Repeat([]damageKind{kind}, kind.weight)...)
+	}
+	state := pick(l, []string{"running", "stopped", "killed"})
+	l.note("damaged while " + state)
+	switch state {
+	case "stopped":
+		l.must(l.stop())
+	case "killed":
+		l.killed = true
+		l.kill()
+	}
+	synctest.Wait() // the node does nothing more until time passes
+	all := l.objects()
+	for left := pick(l, []int{1, 1, 2, 3}); left > 0; {
+		if kind := pick(l, deck); l.inflict(kind, all) {
+			l.note("damage: " + kind.name)
+			left--
+		}
+	}
+	if l.lostDataDir {
+		l.killed = l.killed || l.server != nil
+		l.kill()
+		l.must(os.RemoveAll(l.config.DataDir))
+		l.logf("DAMAGE: the data directory is lost")
+	}
+	l.damaged = true
+	l.findCopies(all)
+}
+
+// inflict reports whether there was anything of the kind to damage.
+func (l *life) inflict(kind damageKind, all []*object) bool {
+	if kind.choose == nil {
+		possible := !l.config.Stateless && !l.lostDataDir
+		l.lostDataDir = l.lostDataDir || possible
+		return possible
+	}
+	victims := kind.choose(l, filter(all, func(o *object) bool { return !o.damaged && kind.inBackup == (o.dir != l.bucket) }))
+	how := pick(l, []string{"deleted", "deleted", "changed in one byte", "truncated to nothing"})
+	for _, o := range victims {
+		l.logf("DAMAGE: %s: %s is %s%s", kind.name, o.path(), how, contents(o))
+		o.damaged = true
+		switch how {
+		case "deleted":
+			o.deleted = true
+			l.must(os.Remove(o.path()))
+		case "changed in one byte":
+			changed := bytes.Clone(o.data)
+			changed[l.rnd.IntN(len(changed))] ^= 0xff
+			l.must(replaceFile(o.path(), changed))
+		default:
+			l.must(replaceFile(o.path(), nil))
+		}
+		if now, err := os.ReadFile(o.path()); !errors.Is(err, fs.ErrNotExist) && (err != nil || bytes.Equal(now, o.data)) {
+			l.fatalf("the damage has not taken effect", "%s: %v", o.path(), err)
+		}
+		l.lostMetadata = l.lostMetadata || !kind.inBackup && isMetadata(o)
+	}
+	return len(victims) > 0
+}
+
+var isMetadata = hasKey(`^(checkpoint|interim/|metadata/)`)
+
+// replaceFile writes a file, even if it is read-only.
+func replaceFile(path string, data []byte) error {
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(path, data, 0o600)
+}
+
+// objects reads the bucket and the backups, each in the order of its keys.
+func (l *life) objects() (all []*object) {
+	for _, dir := range append([]string{l.bucket}, l.backups...) {
+		err := fs.WalkDir(os.DirFS(dir), ".", func(key string, d fs.DirEntry, err error) error {
+			if err != nil || d.IsDir() || strings.HasPrefix(key, ".") || strings.HasPrefix(d.Name(), ".") {
+				return err
+			}
+			o := &object{dir: dir, key: key}
+			if o.data, err = os.ReadFile(o.path()); err == nil && isChainOrPack(o) {
+				o.decoded, err = second.Decode(o.data)
+			}
+			all = append(all, o)
+			return err
+		})
+		if dir == l.bucket || !errors.Is(err, fs.ErrNotExist) { // the first backup may be still to come
+			l.must(err)
+		}
+	}
+	return all
+}
+
+var isChainOrPack = hasKey(`^chains/|^packs/.*-\w{16}$`)

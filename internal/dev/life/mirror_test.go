@@ -1,0 +1,108 @@
+package life
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"path/filepath"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/tools/mirror"
+	"github.com/wpd-io/wpd/internal/tools/mirror/source"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
+)
+
+// mirrorSource is a second cluster with one topic, which is never damaged. It runs only while the mirror does.
+type mirrorSource struct {
+	copy       *topic
+	pending    []*entry // not yet copied
+	overridden bool     // the copy has retention.ms=-1, and so keeps what the source trims
+}
+
+const mirroredTopic = "mirrored"
+
+func (l *life) mirror(*topic) { l.must(l.mirrorMore(l.oneIn(2), l.oneIn(2))) }
+
+// mirrorMore appends to the source, and runs the mirror once. It may first trim what was copied, and give the copy an override.
+func (l *life) mirrorMore(trim, override bool) (err error) {
+	from, err := l.open(node.Config{Bucket: connect.FileURL(filepath.Join(l.dir, "source")), Stateless: true})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, from.close()) }()
+	if l.source == nil {
+		l.source = &mirrorSource{copy: &topic{name: mirroredTopic, logs: []*log{newLog()}, mirrored: true}}
+	}
+	s := l.source
+	g := s.copy.logs[0]
+	h, err := from.Client().CreateOrOpen(l.ctx(), mirroredTopic, wpd.LogConfig{})
+	l.must(err)
+	l.must(l.appendToSource(h))
+	var settings topics.Values
+	if override {
+		settings = topics.Values{"retention.ms": "-1"}
+		s.overridden = true
+	}
+	if trim && len(g.entries) > 0 {
+		l.must(h.Trim(l.ctx(), g.end()))
+	}
+	info, err := h.Info(l.ctx())
+	l.must(err)
+	if !s.overridden {
+		g.from = info.First
+	}
+	l.logf("  the source has LSNs %d to %d, override: %t", info.First, info.Tail-1, override)
+	if err := l.runMirror(from, settings); err != nil {
+		return err
+	}
+	if g.id == 0 {
+		l.add(s.copy)
+	}
+	l.stored(g, s.pending[0].lsn, s.pending)
+	s.pending = nil
+	return nil
+}
+
+func (l *life) appendToSource(h *wpd.Log) error {
+	w, err := h.Writer(l.ctx())
+	if err != nil {
+		return err
+	}
+	entries, batch := l.newEntries()
+	ack, err := w.AppendBatch(l.ctx(), batch)
+	for i, e := range entries {
+		e.lsn = ack.From + wpd.LSN(i)
+		l.uncertain[e.data] = true
+	}
+	l.source.pending = append(l.source.pending, entries...)
+	return errors.Join(err, w.Close())
+}
+
+// runMirror is wpd mirror, whose Kafka client cannot be given the network in memory.
+func (l *life) runMirror(from *instance, settings topics.Values) (err error) {
+	admin, err := client.DialAdmin(l.ctx(), client.Config{Addrs: []string{l.server.Addr().String()}, Dialer: l.base.DialContext})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, admin.Close()) }()
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return l.base.DialContext(ctx, addr) }
+	m, err := mirror.New(mirror.Config{
+		Source: []kgo.Opt{kgo.SeedBrokers(from.KafkaAddr().String()), kgo.Dialer(dial)}, Topics: source.Patterns{mirroredTopic},
+		Client: l.server.Client(), Admin: admin, Settings: settings, NoGroups: true,
+		Logger: slog.New(slog.NewTextHandler(l.history, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	})
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	if err := m.Run(l.ctx()); err != nil {
+		return err
+	}
+	return m.Status().Topics[0].Err
+}
