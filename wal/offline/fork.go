@@ -119,7 +119,7 @@ func (v *verifier) sharedEnds(l *Log) {
 		if p.endsShort() {
 			v.lost(Problem{
 				Kind: KindMissing, Object: fragment.ChainPrefix(p.chain.epoch), Log: l.ID, Name: l.Name, From: max(p.next, l.uncleaned()), To: p.end,
-				Attachment: p.attachment, Repair: RepairAccept,
+				Attachment: p.attachment, StoredBy: p.log, Repair: RepairAccept,
 				Detail: fmt.Sprintf("does not hold these entries, which the log shares with log %d", p.log),
 			})
 		}

@@ -56,8 +56,10 @@ type Problem struct {
 	Detail  string         `json:"detail"`
 
 	Chain fragment.Epoch `json:"chain,omitempty"` // 0: of no chain
-	// Attachment is the one under which the chain stores the lost entries. It is 0 if the problem loses none.
+	// The chain has the lost entries from the log StoredBy, under Attachment. For a fork or a cleaned part, that is another
+	// log than Log. Both are 0 if the problem loses no entries.
 	Attachment fragment.Attachment `json:"attachment,omitempty"`
+	StoredBy   fragment.LogID      `json:"stored_by,omitempty"`
 	// [PiecesFrom, PiecesTo) is what the chain stores in place of [From, To) if the loss is in a log's cleaned part.
 	PiecesFrom fragment.LSN `json:"pieces_from,omitempty"`
 	PiecesTo   fragment.LSN `json:"pieces_to,omitempty"`
@@ -111,6 +113,8 @@ type Report struct {
 	AcceptedTotal uint64 `json:"accepted_total"`
 	AcceptedLost  uint64 `json:"accepted_lost"`
 
+	// Intact are the entries of the listed problems that other objects still have.
+	Intact []Intact `json:"intact,omitempty"`
 	// Next is nil if there is no problem.
 	Next *Step `json:"next,omitempty"`
 	// Backups and the cluster's FeatureLevel are set if a cluster's own bucket is damaged, because Next depends on them.
@@ -119,6 +123,7 @@ type Report struct {
 
 	keep        int
 	unlisted    []Problem // beyond keep, the first problem of each repair
+	fromBackups []Copy
 	lostObjects []fsm.LostObjects
 	lostEntries []fsm.LostEntries
 }

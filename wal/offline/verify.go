@@ -67,6 +67,9 @@ func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report,
 	}
 	v.r.listEachRepair()
 	v.r.sort()
+	if err := v.searchBucket(ctx); err != nil {
+		return nil, fmt.Errorf("verify: %w", err)
+	}
 	v.advise()
 	return v.r, nil
 }

@@ -46,7 +46,8 @@ func (p Problem) keys() []string {
 
 // Losses returns the arguments of fsm.NewAcceptLoss that end the problems which no recovery repairs, also those
 // beyond VerifyOptions.Keep. They name the objects of lost entries too, which stay damaged when those are trimmed.
-// Only a report for one VerifyOptions.Chain has them, and they are not part of its JSON.
+// Only a report for one VerifyOptions.Chain has them, and they are not part of its JSON. There are none while the
+// bucket has Intact entries, which a recovery must take first.
 func (r *Report) Losses() ([]fsm.LostObjects, []fsm.LostEntries) { return r.lostObjects, r.lostEntries }
 
 // problem reports a problem, or a note if its loss is accepted. at are the objects that may have held its entries.

@@ -82,7 +82,7 @@ func (cc *chainCheck) entries(x *segment.Scanned) {
 			cc.verifier.lacking[e.key] = e.cause
 		}
 	}
-	for _, e := range f.bad {
+	for _, e := range f.bad { // without StoredBy, so that no copy of the same batch passes for a repair
 		cc.verifier.lost(Problem{Kind: KindCorrupt, Object: x.Key, Log: e.log, Name: cc.name(e.log), Attachment: e.attachment,
 			From: e.from, To: e.to, Detail: fmt.Sprintf("the batch is whole, its entries are not: %v", e.err)})
 	}

@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -53,7 +54,8 @@ type Backup struct {
 	Time     time.Time `json:"time,omitzero"` // of its last good run, if the metadata record one
 	Searched bool      `json:"searched"`
 	// Skipped means that the operator has named other backups, so that no step waits for a search of this one.
-	Skipped bool `json:"skipped,omitempty"`
+	Skipped bool   `json:"skipped,omitempty"`
+	Error   string `json:"error,omitempty"` // why it could not be searched
 }
 
 // chainOf returns the chain that a key or prefix belongs to, or 0.
@@ -175,15 +177,15 @@ func (r *Report) recheckStep() *Step {
 }
 
 func (r *Report) copyStep() *Step {
-	var copies []Copy
-	seen := make(map[string]bool)
+	copies := slices.Clone(r.fromBackups)
 	for _, p := range r.needing(RepairCopy) {
-		if !seen[p.Object] {
-			seen[p.Object] = true
+		if p.CopyFrom.Bucket == r.Bucket { // its twin
 			copies = append(copies, Copy{From: p.CopyFrom, To: Location{r.Bucket, p.Object}})
 		}
 	}
-	if copies == nil {
+	slices.SortStableFunc(copies, func(a, b Copy) int { return cmp.Compare(a.To.Key, b.To.Key) })
+	copies = slices.CompactFunc(copies, func(a, b Copy) bool { return a.To == b.To })
+	if len(copies) == 0 {
 		return nil
 	}
 	return &Step{Repair: RepairCopy, Copies: copies, Text: "Put the intact copies in place. The cluster can keep running."}
@@ -203,10 +205,22 @@ func (r *Report) recoverStep() *Step {
 	if len(r.needing(RepairRecover)) == 0 {
 		return nil
 	}
-	return &Step{
+	step := &Step{
 		Repair: RepairRecover, Args: []string{"cluster", "recover"},
 		Text: "Stop all nodes, and rebuild what is lost from the other objects. Give the bucket, and a node's --data-dir or --stateless. --dry-run shows the result first.",
 	}
+	if i := slices.IndexFunc(r.Intact, func(x Intact) bool { return x.In.Bucket != r.Bucket }); i >= 0 {
+		step.Args = append(step.Args, "--from", r.Intact[i].In.Bucket)
+		step.Text += " The recovery takes only what is lost from the backup, and keeps everything newer."
+	} else if r.awaitsSearch() {
+		step.Text += " A copy from a backup that was not searched could spare you that: wpd verify --backup URL searches it."
+	}
+	return step
+}
+
+// awaitsSearch reports whether a backup may have what is lost.
+func (r *Report) awaitsSearch() bool {
+	return slices.ContainsFunc(r.Backups, func(b Backup) bool { return !b.Searched && !b.Skipped })
 }
 
 func (r *Report) acceptStep() *Step {
@@ -214,12 +228,12 @@ func (r *Report) acceptStep() *Step {
 	if len(problems) == 0 {
 		return nil
 	}
-	if slices.ContainsFunc(r.Backups, func(b Backup) bool { return !b.Searched && !b.Skipped }) {
+	if r.awaitsSearch() {
 		args := []string{"verify"}
 		for _, b := range r.Backups {
 			args = append(args, "--backup", b.URL)
 		}
-		return &Step{Args: args, Text: "A backup that was not searched may have what is lost. Search it before you accept any loss."}
+		return &Step{Args: args, Text: "A backup that was not searched may have what is lost. Search it before you accept any loss. If it is gone, wpd backup forget removes it from the list."}
 	}
 	if r.FeatureLevel != 0 && r.FeatureLevel < fsm.LevelAcceptedLoss {
 		return &Step{Args: []string{"cluster", "upgrade"}, Text: fmt.Sprintf(

@@ -130,3 +130,42 @@ func TestStepsGiveUpNoCopyEarly(t *testing.T) {
 	w.mem.Put(key(2, 0), opening)
 	require.Equal(t, []string{"verify", "--backup", "s3://copy"}, next().Args)
 }
+
+func TestEntriesInOtherObjectsAreNotGivenUp(t *testing.T) {
+	w := newManaged(t)
+	a := w.log("a")
+	w.write(5, a)
+	w.end()
+	w.compact()
+	w.checkpoint()
+	w.remove(packOf(t, w.meta(1).Cuts[0]), a.where[5])
+	r := w.reportOf(1)
+	require.Equal(t, []offline.Intact{
+		{Log: a.id, Name: "a", From: 1, To: 5, In: offline.Location{Key: a.where[1]}, Objects: 2},
+		{Log: a.id, Name: "a", From: 7, To: 11, In: offline.Location{Key: a.where[7]}, Objects: 2},
+	}, r.Intact)
+	require.Equal(t, []string{"cluster", "recover"}, r.Next.Args)
+	objects, entries := r.Losses()
+	require.Empty(t, objects)
+	require.Empty(t, entries)
+}
+
+func TestFragmentBehindTheSealIsNoCopy(t *testing.T) {
+	w := newWorld(t)
+	c := w.chain(1)
+	m := w.attach(c, 1, "a")
+	for range 6 {
+		w.fragment(c, 2, m)
+	}
+	w.fragment(c, 2, m)
+	late, _ := w.mem.Object(key(1, 8))
+	for n := uint64(6); n <= 8; n++ {
+		w.mem.Lose(key(1, n))
+	}
+	w.sealAs(c.Chain(), 6)
+	w.mem.Put(key(1, 8), late)
+	r := w.report()
+	require.Equal(t, offline.KindGap, r.Problems[0].Kind)
+	require.Empty(t, r.Intact)
+	require.Equal(t, offline.RepairAccept, r.Next.Repair)
+}

@@ -30,7 +30,7 @@ func (cc *chainCheck) ordered(st *position, key string, all []fragment.Batch) {
 // lost implements sink. Entries that neither their log nor a fork needs are not lost.
 func (cc *chainCheck) lost(st *position, from, to fragment.LSN, at []*loss) {
 	floor := cc.meta.floor(st.log, st.attachment)
-	p := Problem{Object: cc.at, Log: st.log, Name: cc.name(st.log), From: max(from, floor), To: to, Chain: cc.c.epoch, Attachment: st.attachment}
+	p := Problem{Object: cc.at, Log: st.log, Name: cc.name(st.log), From: max(from, floor), To: to, Chain: cc.c.epoch, Attachment: st.attachment, StoredBy: st.log}
 	needed := cc.meta.needed(st.log, st.attachment).Count(from, to) > 0
 	switch {
 	case len(at) > 0 && !needed:
@@ -60,7 +60,7 @@ func (cc *chainCheck) lost(st *position, from, to fragment.LSN, at []*loss) {
 			return
 		}
 		p.From, p.To = 0, 0
-		p.Attachment = 0
+		p.Attachment, p.StoredBy = 0, 0
 		p.Detail += fmt.Sprintf("; LSNs [%d, %d) are trimmed or deleted, so no entry is lost", from, to)
 	}
 	cc.verifier.lost(p, at...)

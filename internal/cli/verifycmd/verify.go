@@ -10,16 +10,25 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
+// searchedMin is for how many problems copies are searched, even if --keep prints fewer.
+const searchedMin = 1000
+
+type options struct {
+	bucket  string
+	backups []string
+	keep    int
+}
+
 // NewCommand returns wpd verify.
 func NewCommand() *cobra.Command {
-	var bucket string
-	var keep int
+	var o options
 	cmd := &cobra.Command{
 		Use:   "verify [--bucket URL | --addr HOST:PORT]",
 		Short: "Check every byte of a bucket",
@@ -40,40 +49,59 @@ Of a backup with a history, the command verifies the last run in this way, and c
 object that only older runs need, once. --at verifies one run in full, and no other.
 
 Each problem is one line: what is wrong, where, and which entries are lost. Notes
-report findings that are not damage. The exit code is 7 if anything is lost or
-damaged, and 3 if the key store lacks a key that a log needs.`,
+report findings that are not damage, and losses that were accepted. The exit code is 7 if
+anything else is lost or damaged, and 3 if the key store lacks a key that a log needs.
+
+The report says where intact copies are, and ends with the next step: a copy, a checkpoint,
+a recovery or, if no copy is known, wpd cluster accept-loss. Take that step, and verify
+again. Copies are searched in the bucket itself and in each --backup. Without that flag, they
+are searched in the cluster's backups that are directories on this machine. This process
+searches the backups, also with --addr, and for that it reads the cluster's bucket too.`,
 		Example: `  wpd verify --bucket file:///var/lib/wpd/objects
-  wpd verify --addr 127.0.0.1:7070
+  wpd verify --addr 127.0.0.1:7070 --backup s3://wpd-backup
   wpd verify --bucket s3://wpd -o json | jq '.problems[].object'`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runVerify(cmd, bucket, keep) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return runVerify(cmd, o) },
 	}
 	connect.AddServerFlags(cmd)
 	connect.AddKeyFlags(cmd)
 	connect.AddBucketAtFlag(cmd)
-	cmd.Flags().StringVar(&bucket, "bucket", "", "the bucket: a directory, or file:///path, s3://, gs://, azblob://")
-	cmd.Flags().IntVar(&keep, "keep", 1000, "maximum number of problems, and of notes, to print; all are counted")
+	cmd.Flags().StringVar(&o.bucket, "bucket", "", "the bucket: a directory, or file:///path, s3://, gs://, azblob://")
+	cmd.Flags().StringArrayVar(&o.backups, "backup", nil, "directory or `URL` of a backup to search for what is lost; may be repeated")
+	cmd.Flags().IntVar(&o.keep, "keep", 1000, "maximum number of problems, and of notes, to print; all are counted")
 	return cmd
 }
 
-func runVerify(cmd *cobra.Command, bucket string, keep int) error {
-	if keep <= 0 {
-		return exit.Usagef(cmd, "--keep is %d; want at least 1", keep)
+func runVerify(cmd *cobra.Command, o options) error {
+	if o.keep <= 0 {
+		return exit.Usagef(cmd, "--keep is %d; want at least 1", o.keep)
+	}
+	for i, given := range o.backups {
+		url, err := cmdline.DirURL(given)
+		if err != nil {
+			return exit.Usagef(cmd, "--backup: %w", err)
+		}
+		o.backups[i] = url
 	}
 	start := time.Now()
-	verify, where, again := verifyServer, "the server's bucket", "wpd inspect KEY --addr HOST:PORT"
-	if bucket != "" {
-		where, again = bucket, "wpd inspect KEY --bucket URL"
-		verify = func(cmd *cobra.Command, keep int, say *output.Progress) (*offline.Report, error) {
-			return verifyBucket(cmd, bucket, keep, say)
+	verify, where := verifyServer, "the server's bucket"
+	if o.bucket != "" {
+		where = o.bucket
+		verify = func(cmd *cobra.Command, say *output.Progress) (*offline.Report, error) {
+			return verifyBucket(cmd, o.bucket, max(o.keep, searchedMin), say)
 		}
 	}
 	say := output.NewProgress(cmd)
-	r, err := verify(cmd, keep, say)
-	say.Clear()
+	r, err := verify(cmd, say)
 	if err != nil {
+		say.Clear()
 		return connect.RunError(err)
 	}
+	unsearched := searchBackups(cmd, o, r, say)
+	say.Clear()
+	r.Problems = r.Problems[:min(len(r.Problems), o.keep)]
+	r.Notes = r.Notes[:min(len(r.Notes), o.keep)]
+	r.Intact = r.Intact[:min(len(r.Intact), o.keep)]
 	if r.Cluster == "" && r.Chains == 0 && r.OK() {
 		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("%s holds no wpd cluster: no cluster.json, and no chain", where)),
 			"check the URL, and the prefix in it: an empty bucket must not pass for a whole one")
@@ -87,9 +115,10 @@ func runVerify(cmd *cobra.Command, bucket string, keep int) error {
 	switch {
 	case err != nil:
 		return err
+	case unsearched != nil:
+		return exit.WithCode(exit.DataLoss, fmt.Errorf("%s in the bucket; %w", output.Plural(int(r.ProblemsTotal), "problem"), unsearched))
 	case r.Damaged():
-		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s in the bucket", output.Plural(int(r.ProblemsTotal), "problem"))),
-			again+" shows what is left of an object; restore it from a copy")
+		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s in the bucket", output.Plural(int(r.ProblemsTotal), "problem"))), advice(r))
 	case r.KeysTotal > 0:
 		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("the key store lacks %s that logs need", output.Plural(int(r.KeysTotal), "key"))),
 			"if this key store is a copy, bring it up to date with wpd key backup; wpd key status checks the cluster's own; delete a log whose key was erased")
@@ -121,7 +150,7 @@ func verifyBucket(cmd *cobra.Command, url string, keep int, say *output.Progress
 }
 
 // verifyServer lets a server read its bucket, and takes its report.
-func verifyServer(cmd *cobra.Command, keep int, say *output.Progress) (*offline.Report, error) {
+func verifyServer(cmd *cobra.Command, say *output.Progress) (*offline.Report, error) {
 	if err := connect.RefuseKeyFlags(cmd); err != nil {
 		return nil, err
 	}
@@ -140,8 +169,6 @@ func verifyServer(cmd *cobra.Command, keep int, say *output.Progress) (*offline.
 	if err := json.Unmarshal(raw, &r); err != nil {
 		return nil, fmt.Errorf("report of the server: %w", err)
 	}
-	r.Problems = r.Problems[:min(len(r.Problems), keep)]
-	r.Notes = r.Notes[:min(len(r.Notes), keep)]
 	return &r, nil
 }
 
@@ -152,6 +179,7 @@ func printReport(w io.Writer, ink output.Ink, r *offline.Report, took time.Durat
 	if left := int(r.ProblemsTotal) - len(r.Problems); left > 0 {
 		fmt.Fprintf(w, "… and %s\n", output.Plural(left, "more problem"))
 	}
+	printCopies(w, ink, r)
 	for _, p := range r.Notes {
 		fmt.Fprintln(w, ink.Dim("note: "+p.String()))
 	}
@@ -173,6 +201,12 @@ func printReport(w io.Writer, ink output.Ink, r *offline.Report, took time.Durat
 	case !r.OK():
 		verdict = "not all of it could be checked"
 	}
+	if r.AcceptedTotal > 0 {
+		verdict += "; accepted: " + output.Plural(int(r.AcceptedTotal), "problem")
+	}
+	if r.AcceptedLost > 0 {
+		verdict += ", " + output.Entries(r.AcceptedLost) + " lost"
+	}
 	rate := ""
 	if s := took.Seconds(); s > 0 {
 		rate = ", " + output.Size(int64(float64(r.Bytes)/s)) + "/s"
@@ -188,6 +222,9 @@ func printReport(w io.Writer, ink output.Ink, r *offline.Report, took time.Durat
 	}
 	if err == nil && r.Runs > 0 {
 		_, err = fmt.Fprintf(w, "%s  %s; the chains and logs above are those of the last\n", ink.Dim("runs   "), output.Count(r.Runs))
+	}
+	if err == nil && r.Next != nil && r.Damaged() {
+		printNext(w, ink, r.Next)
 	}
 	return err
 }
