@@ -43,7 +43,11 @@ type recoveryJSON struct {
 func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, from *node.RecoveredBackup, c node.RecoverConfig, done bool, running ...string) error {
 	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, c.Stateless, running, from}, func(w io.Writer, ink output.Ink) error {
 		printTaken(w, from)
-		return printRecovery(w, ink, r, c)
+		err := printRecovery(w, ink, r, c)
+		if err == nil && from != nil && r.Fenced > 0 {
+			fmt.Fprintln(w, "terms: a backup lacks those that were given out after it. Open each exclusive log with its present term before a deposed primary can reach it")
+		}
+		return err
 	})
 }
 
