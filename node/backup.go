@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -217,6 +218,7 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	defer func() { err = errors.Join(err, closeTarget()) }()
 	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
 	run.URL = shownTarget(targetStore.URL())
+	run.CountIntact = copies.CountIntact
 	run.Keep = c.Keep
 	run.Approve = c.Approve
 	admin, lacks := adminservice.Adapt(from)

@@ -74,8 +74,8 @@ type Config struct {
 	URL string
 	// Recheck reads all that the target's runs need, and replaces what is damaged or missing.
 	Recheck bool
-	// CountIntact returns how many of some entries are intact in any object of the target. It may be nil.
-	CountIntact func(ctx context.Context, cluster fragment.ClusterID, lost []LostEntries) (uint64, error)
+	// CountIntact returns how many of some entries are intact in any object of a bucket. It may be nil.
+	CountIntact func(ctx context.Context, store segment.Store, cluster fragment.ClusterID, lost []LostEntries) (uint64, error)
 	// Keep is for how long the copy keeps its runs from now on. 0 leaves the copy's rule as it is; see also KeepNone.
 	Keep time.Duration
 	// Approve is called before anything is changed if Keep shortens or ends the rule. If it returns an error, the run

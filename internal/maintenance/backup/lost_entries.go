@@ -120,7 +120,7 @@ func (p *pass) describeCopy(ctx context.Context) string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
-	intact, err := p.CountIntact(ctx, p.state.Cluster().ID, p.lost)
+	intact, err := p.CountIntact(ctx, p.Target, p.state.Cluster().ID, p.lost)
 	if err != nil {
 		return fmt.Sprintf("%s (%v)", unknown, err)
 	}

@@ -86,7 +86,7 @@ func TestFullTargetEndsTheRunAndShrinksFirst(t *testing.T) {
 		_, err = w.runInto(w.withQuota(0), backup.KeepNone)
 		require.ErrorAs(w, err, new(*backup.FullError))
 		require.Equal(w, []time.Time{last.Time}, w.times())
-		requireRestores(w.T, w.target, last.Logs)
+		w.requireRun(last)
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -137,6 +138,20 @@ func TestAcceptedLossOfAPack(t *testing.T) {
 		requireWhole(w.T, w.target)
 		w.fill(2, backup.KeepNone)
 		require.Empty(w, w.target.Keys("backup/damaged/"))
+	})
+}
+
+func TestDamageSaysWhetherTheCopyHasTheEntries(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newBackupWorld(t)
+		w.append("a", 4)
+		w.backUp()
+		w.collect()
+		require.True(t, w.source.Lose(holding(t, w.source, "packs/", "a", 2)))
+		for says, target := range map[string]*blobtest.Mem{"has all of": w.target, "has none of": blobtest.NewMem()} {
+			_, err := node.Backup(t.Context(), w.proc.Node, node.BackupConfig{ToStore: open(target)})
+			require.ErrorContains(t, err, "This copy "+says+" the lost entries")
+		}
 	})
 }
 
