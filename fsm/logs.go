@@ -91,7 +91,7 @@ func (s *State) configureLog(c *fsmpb.ConfigureLog) (Result, error) {
 	next.Config = config
 	next.ConfigVersion++
 	s.putLog(&next)
-	return Result{Log: &next, Trash: s.keepInTrash(c.GetKeep(), releaseReason(s, config, old), old)}, nil
+	return Result{Log: &next, Trash: s.keepInTrash(c.GetKeep(), releaseReason(config, old), old)}, nil
 }
 
 // planConfigureLog returns a log and its next configuration. It accepts the repeat of the log's last change.

@@ -151,7 +151,7 @@ func (s *State) configureTopic(c *fsmpb.ConfigureTopic) (Result, error) {
 	if s.cluster.Feature >= levelCompleteTrash {
 		kept = withAddedPartitions(before, s.partitionsOf(r.Log.ID))
 	}
-	r.Trash = s.keepInTrash(c.GetKeep(), releaseReason(s, r.Log.Config, before...), kept...)
+	r.Trash = s.keepInTrash(c.GetKeep(), releaseReason(r.Log.Config, before...), kept...)
 	if !growTrashedTopic(s, r.Log.ID) {
 		r.Trash = cmp.Or(r.Trash, &TrashChange{})
 		r.Trash.Full = true

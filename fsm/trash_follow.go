@@ -15,8 +15,8 @@ import (
 const LevelExactRestores uint64 = 7
 
 // levelCompleteTrash is the feature level at which the trash keeps all that a change of the configuration releases: also
-// of logs that were not written yet, of partitions that are added later, and after any recovery. From it on, a restore
-// from the trash also takes the highest term that the cluster knows.
+// of partitions that are added later, and after any recovery. From it on, a restore from the trash
+// also takes the highest term that the cluster knows.
 const levelCompleteTrash uint64 = 8
 
 // updateTrashedLogs brings the copies of a log up to date with its next record.

@@ -71,16 +71,16 @@ func (s *State) Releases(c *fsmpb.Command) []*Log {
 		config = c.GetConfigureLog().GetConfig()
 		logs = []*Log{l}
 	}
-	if releaseReason(s, configOf(config), logs...) == 0 {
+	if releaseReason(configOf(config), logs...) == 0 {
 		return nil
 	}
 	return logs
 }
 
-// releaseReason says how a new configuration releases entries of a topic's logs; 0 if it does not. From
-// levelCompleteTrash on that includes logs that were never written, because the item gets their later entries.
-func releaseReason(s *State, next LogConfig, logs ...*Log) TrashReason {
-	if len(logs) == 0 || s.cluster.Feature < levelCompleteTrash && !slices.ContainsFunc(logs, (*Log).Written) {
+// releaseReason says how a new configuration releases entries of a topic's logs; 0 if it does not. Logs that were
+// never written have none, so a tool that creates a topic and then configures it leaves nothing in the trash.
+func releaseReason(next LogConfig, logs ...*Log) TrashReason {
+	if !slices.ContainsFunc(logs, (*Log).Written) {
 		return 0
 	}
 	return next.Releases(logs[0].Config)
@@ -143,9 +143,6 @@ func (s *State) keepInTrash(keep *fsmpb.KeepInTrash, reason TrashReason, logs ..
 	}
 	item := &TrashItem{ID: s.highestLog + 1, Reason: reason, Time: fragment.Micros(keep.GetTimeMicros()), Owner: keep.GetOwner()}
 	evicted, fits := s.makeRoomInTrash(item.Owner, len(logs))
-	if s.cluster.Feature >= levelCompleteTrash && awaitsEntries(reason, logs...) {
-		fits = fits && !slices.ContainsFunc(evicted, (*TrashItem).matters)
-	}
 	if !fits || len(item.Owner) > NameBytesMax || s.highestLog > highestMax-PartitionsMax {
 		return &TrashChange{Full: true}
 	}
@@ -167,17 +164,6 @@ func (s *State) keepInTrash(keep *fsmpb.KeepInTrash, reason TrashReason, logs ..
 	return &TrashChange{Kept: item, Removed: evicted}
 }
 
-// awaitsEntries reports whether an item is only there for entries that its logs may get later.
-func awaitsEntries(reason TrashReason, logs ...*Log) bool {
-	return reason != TrashDeleted && !slices.ContainsFunc(logs, (*Log).Written)
-}
-
-// matters reports whether an item is more than one that awaitsEntries. A tool that creates thousands of topics and then
-// configures them must not push such items out.
-func (t *TrashItem) matters() bool {
-	return slices.ContainsFunc(t.Logs, func(l TrashedLog) bool { return !awaitsEntries(t.Reason, l.Log) })
-}
-
 // trashSize is what counts against the limits of the trash.
 type trashSize struct{ items, logs int }
 
@@ -190,20 +176,14 @@ func (z *trashSize) add(items, logs int) {
 func (s *State) makeRoomInTrash(owner string, logs int) (evicted []*TrashItem, fits bool) {
 	own := trashSize{1, logs}
 	all := own
-	var empty, candidates []*TrashItem
+	var candidates []*TrashItem
 	for item := range s.Trash() {
 		all.add(1, len(item.Logs))
-		if item.Owner != owner {
-			continue
-		}
-		own.add(1, len(item.Logs))
-		if s.cluster.Feature >= levelCompleteTrash && !item.matters() {
-			empty = append(empty, item)
-		} else {
+		if item.Owner == owner {
+			own.add(1, len(item.Logs))
 			candidates = append(candidates, item)
 		}
 	}
-	candidates = append(empty, candidates...)
 	for n := 0; ; n++ {
 		ownFit := own.items <= TrashOwnerItemsMax && own.logs <= TrashOwnerLogsMax
 		allFit := all.items <= TrashItemsMax && all.logs <= TrashLogsMax

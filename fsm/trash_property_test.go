@@ -118,7 +118,9 @@ func (c *changing) configure(topic string) {
 	}
 	r := c.try(kept(command, "ann"))
 	require.NoError(c.t, r.Err)
-	if config.Releases(first.Config) == 0 {
+	// Tools create a topic and then give it its limits. Those count as its first ones, or they would free no space for a window.
+	isNew := !slices.ContainsFunc(logs, (*fsm.Log).Written)
+	if config.Releases(first.Config) == 0 || isNew {
 		return
 	}
 	p := promise{topic: topic, starts: map[fragment.LogID]fragment.LSN{}, before: first.Config}
@@ -300,28 +302,8 @@ func TestTrashKeepsAllThatAChangeReleases(t *testing.T) {
 func TestTrashKeepsLessAtLevel7(t *testing.T) {
 	kinds := brokenPromises(t, 7)
 	t.Log(kinds)
-	require.Positive(t, kinds["no item"])
+	require.Positive(t, kinds["entries are missing"])
 	require.Positive(t, kinds["a partition is missing"])
-}
-
-func TestItemsOfUnwrittenLogsPushOutNoOthers(t *testing.T) {
-	c := newChanging(t, 8, 0)
-	tighten := func(name string, partitions uint32) fsm.Result {
-		first := c.do(fsm.NewCreateTopic(name, topicOf(partitions), 1, ""))
-		config := first.Config
-		config.RetentionAge = 1
-		return c.try(kept(fsm.NewConfigureTopic(first.ID, 1, config, 1, ""), "ann"))
-	}
-	remove := func(name string) fsm.Result {
-		first := c.do(fsm.NewCreateTopic(name, topicOf(fsm.PartitionsMax), 1, ""))
-		return c.try(kept(fsm.NewDeleteTopic(first.ID), "ann"))
-	}
-	for i := range fsm.TrashOwnerLogsMax/fsm.PartitionsMax - 1 {
-		remove(fmt.Sprint("deleted", i))
-	}
-	empty := tighten("empty", 2).Trash.Kept
-	require.Equal(t, []*fsm.TrashItem{empty}, remove("last").Trash.Removed, "it goes before older ones")
-	require.Equal(t, &fsm.TrashChange{Full: true}, tighten("other", 2).Trash)
 }
 
 func TestTrashRestoreTakesTheHighestKnownTerm(t *testing.T) {

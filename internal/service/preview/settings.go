@@ -83,7 +83,7 @@ func (s *Service) settings(ctx context.Context, t target, before, after api.LogC
 		return end, err
 	})
 	answer.Tightening = tightening
-	if slices.ContainsFunc(t.logs, (*fsm.Log).Written) || s.keepsUnwritten(ctx, t) {
+	if slices.ContainsFunc(t.logs, (*fsm.Log).Written) { // the trash takes no other for its settings
 		s.addKeeping(ctx, answer, t)
 	}
 	if tightening.Compaction {

@@ -30,21 +30,6 @@ func (s *Service) addKeeping(ctx context.Context, answer *logv1.PreviewChangeRes
 	}
 }
 
-// levelUnwrittenItems is the feature level from which a change of settings leaves an item of logs that were never written.
-const levelUnwrittenItems uint64 = 8
-
-// keepsUnwritten reports whether the trash would take such an item. That pushes out only others of its kind.
-func (s *Service) keepsUnwritten(ctx context.Context, t target) (keeps bool) {
-	matters := func(item *fsm.TrashItem) bool {
-		return item.Reason == fsm.TrashDeleted || slices.ContainsFunc(item.Logs, fsm.TrashedLog.Written)
-	}
-	s.Meta.View(func(m *fsm.State) {
-		evicted := m.TrashWouldEvict(auth.From(ctx).Creator(), len(t.logs))
-		keeps = m.Require(levelUnwrittenItems) == nil && !slices.ContainsFunc(evicted, matters)
-	})
-	return keeps
-}
-
 // addErasure says which items of the trash would go with the key of the logs, and which entries would stay readable.
 func (s *Service) addErasure(ctx context.Context, answer *logv1.PreviewChangeResponse, t target) {
 	caller := auth.From(ctx)
