@@ -143,6 +143,8 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		// They have unpacked logs.
 		"internal/maintenance/recovery/adopt/logs.go", "internal/maintenance/recovery/recovery.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
 		"wal/offline/logs.go", "wal/offline/metadata.go",
+		// It only names the field.
+		"internal/dev/logfields/logfields.go",
 		// The field is that of another type.
 		"internal/cli/demo/demo.go", "internal/cli/logcmd/show.go", "internal/frontend/jsonlines/log.go",
 		"rpc/convert.go", "wal/offline/fork.go", "wal/offline/info.go", "wal/offline/read.go", "wal/offline/verify.go",
