@@ -1,5 +1,5 @@
 // Package buildtags names the build tags that leave parts out of a program that embeds a node.
-// docs/reference/details/build-tags.md describes them for users.
+// docs/reference/details/clients.md#build-tags describes them for users.
 package buildtags
 
 import (

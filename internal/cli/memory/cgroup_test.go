@@ -42,7 +42,7 @@ func TestGoStaysBelowTheNodesLimit(t *testing.T) {
 }
 
 func TestFullCacheIsNoShortage(t *testing.T) {
-	require.EqualValues(t, 348, inUseMax(wal.Config{}, 512<<20-outsideHeap)>>20, "the figures of docs/reference/details/memory-limit.md")
+	require.EqualValues(t, 348, inUseMax(wal.Config{}, 512<<20-outsideHeap)>>20, "the figures of docs/reference/details/clusters.md")
 	require.EqualValues(t, 732, inUseMax(wal.Config{}, 1<<30-outsideHeap)>>20)
 
 	const total = 16 << 30
