@@ -92,7 +92,7 @@ func (a *aged) write(name string, entries int) (last wpd.LSN) {
 func (a *aged) step() {
 	i := a.rand.IntN(len(a.logs))
 	l := a.logs[i]
-	switch a.rand.IntN(12) {
+	switch a.rand.IntN(13) {
 	case 0:
 		a.add(a.rand.IntN(3) == 0)
 	case 1:
@@ -113,6 +113,9 @@ func (a *aged) step() {
 		a.Start(0)
 	case 5:
 		a.gc()
+	case 6:
+		_, err := a.openAt0(l.name).SetCursor(a.Context(), "reader", wpd.Tail)
+		require.NoError(a, err)
 	default:
 		a.write(l.name, 1+a.rand.IntN(3))
 	}
@@ -336,6 +339,42 @@ func TestRecoveryFromAnyMetadata(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The old metadata have a hold and a snapshot before the entries that are left.
+func TestRecoveryFromOldMetadataMovesHoldsAndSnapshots(t *testing.T) {
+	inAged(t, true, 1, func(a *aged) {
+		a.add(false)
+		log := a.openAt0("log1")
+		save := func(next wpd.LSN) {
+			_, err := log.SaveSnapshot(a.Context(), wpd.Before(next), strings.NewReader(fmt.Sprint("state ", next)), wpd.SnapshotOptions{})
+			require.NoError(a, err)
+		}
+		a.hold(log, "h", 1)
+		save(2)
+		a.gc()
+		a.oldBucket = a.mem.Clone()
+		last := a.write("log1", 3)
+		a.hold(log, "h", last)
+		save(last - 1)
+		save(last)
+		require.NoError(a, log.Trim(a.Context(), last))
+		a.gc()
+		a.crash()
+		a.loseCheckpoints()
+		a.putBackOld("")
+
+		report := a.recoverAndStart(node.RecoverConfig{})
+		require.Equal(a, []cluster.LostRange{{Name: "log1", ID: log.ID(), From: report.Collected[0].From, To: last}}, report.Collected)
+		require.Equal(a, []wpd.Hold{{Name: "h", From: last}}, a.infos()["log1"].Holds)
+		var states []string
+		for name := range a.infos() {
+			entries, _ := a.read(name)
+			states = append(states, entries[1])
+		}
+		require.Contains(a, states, fmt.Sprint("state ", last), "the newest snapshot is served as a log")
+		a.goOn(report)
+	})
 }
 
 // The packs alone show that a chain was compacted.

@@ -155,7 +155,27 @@ func (a *adoption) followCollection(ctx context.Context) error {
 			return fmt.Errorf("log %s: follow its trims: %w", r.log.Name, err)
 		}
 	}
-	return a.nameDataLogs(bases, trimmed)
+	if err := a.nameDataLogs(bases, trimmed); err != nil {
+		return err
+	}
+	a.reportAgain()
+	return nil
+}
+
+// reportAgain corrects what the adoption has reported of the logs that were trimmed, deleted or renamed since.
+func (a *adoption) reportAgain() {
+	var logs []RecoveredLog
+	void := make(map[string]bool)
+	for _, x := range a.report.Logs {
+		if l, ok := a.state.Log(x.ID); ok && l.Name == x.Name {
+			x.First = l.Start()
+			logs = append(logs, x)
+		} else {
+			void[nameLost(x.ID)] = true
+		}
+	}
+	a.report.Logs = append(a.report.Logs[:0], logs...)
+	a.report.Conflicts = slices.DeleteFunc(a.report.Conflicts, func(text string) bool { return void[text] })
 }
 
 // purgeCollectedItems purges the items of the trash that have lost entries. Compaction would have kept those.
@@ -180,7 +200,6 @@ func (a *adoption) dropCollected(l *fsm.Log) error {
 	if err := a.remove(l); err != nil {
 		return fmt.Errorf("delete log %s, which was collected: %w", l.Name, err)
 	}
-	a.report.forget(l)
 	a.report.drop(foundLog{Log: *l}, "has no entry left: it was deleted and collected, or its objects are lost")
 	return nil
 }
@@ -214,9 +233,6 @@ func (a *adoption) trimCollected(r *remains, base *fragment.Base) (bool, error) 
 	}
 	if next.Start() > l.Start() {
 		a.report.Collected = append(a.report.Collected, LostRange{Name: l.Name, ID: l.ID, From: l.Start(), To: next.Start()})
-	}
-	if i := slices.IndexFunc(a.report.Logs, func(x RecoveredLog) bool { return x.ID == l.ID }); i >= 0 {
-		a.report.Logs[i].First = next.Start()
 	}
 	return r.whole() > l.First, a.replace(l, next)
 }

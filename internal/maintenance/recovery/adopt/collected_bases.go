@@ -18,9 +18,14 @@ import (
 // findBases returns, by log, the bases of the cleanings whose input is collected. Only the metadata and its name say
 // whose a base is. One without a name counts if it fits exactly one log. Encrypted ones cannot be read here.
 func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remains) (map[fragment.LogID]*fragment.Base, error) {
+	needed := false
 	for _, r := range all {
 		_, there := a.state.Log(r.log.Base.ID())
 		r.baseGone = r.log.Base != nil && !there
+		needed = needed || r.baseGone || r.whole() > r.log.First
+	}
+	if !needed {
+		return nil, nil
 	}
 	found := make(map[fragment.LogID]*fragment.Base)
 	for _, r := range all {
@@ -104,7 +109,6 @@ func dataOwner(name string) (fragment.LogID, bool) {
 func (a *adoption) nameDataLogs(bases map[fragment.LogID]*fragment.Base, trimmed map[fragment.LogID]bool) error {
 	for owner, b := range bases {
 		if l, _ := a.state.Log(b.Log); !fsm.IsBase(l.Name) {
-			a.report.forget(l)
 			if err := a.rename(l, fsm.BaseName(owner, uint64(l.ID))); err != nil {
 				return err
 			}

@@ -165,14 +165,6 @@ func (r *Report) drop(f foundLog, reason string) {
 	r.Dropped = append(r.Dropped, DroppedLog{Name: f.Name, ID: f.ID, Reason: reason})
 }
 
-// forget takes back what the adoption of a log has reported.
-func (r *Report) forget(l *fsm.Log) {
-	r.Logs = slices.DeleteFunc(r.Logs, func(x RecoveredLog) bool { return x.ID == l.ID })
-	if i := slices.Index(r.Conflicts, nameLost(l.ID)); i >= 0 {
-		r.Conflicts = slices.Delete(r.Conflicts, i, i+1)
-	}
-}
-
 // lose adds a lost range, or extends the last one.
 func (r *Report) lose(l *fsm.Log, from, to fragment.LSN) {
 	if n := len(r.Lost); n > 0 && r.Lost[n-1].ID == l.ID && r.Lost[n-1].Name == l.Name && r.Lost[n-1].To == from {
