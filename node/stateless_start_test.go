@@ -195,7 +195,7 @@ func TestStatelessStartExplainsBucket(t *testing.T) {
 		b.mem.Lose(fragment.ClusterKey)
 		code, try := exit.Classify(b.open(b.connect()))
 		require.Equal(t, exit.DataLoss, code)
-		require.Contains(t, try, "back from a backup")
+		require.Contains(t, try, "wpd cluster recover")
 
 		b.mem = whole.Clone()
 		b.mem.Put(fragment.IncarnationKey(2), []byte(`{"version":1,"incarnation":2,"conversion":true}`))

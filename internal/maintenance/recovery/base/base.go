@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -92,13 +94,27 @@ func (b *Base) chooseState(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if b.Level, err = checkpoint.Level(ctx, bucket); err != nil {
+	var newest *fsm.State
+	var damage error
+	var listed []checkpoint.ID
+	g, reading := errgroup.WithContext(ctx)
+	g.Go(func() (err error) {
+		b.Level, err = checkpoint.Level(reading, bucket)
 		return err
+	})
+	g.Go(func() (err error) {
+		if newest, damage, err = checkpoint.Newest(reading, bucket); errs.Damaged(err) {
+			damage, err = err, nil
+		}
+		return err
+	})
+	if collected {
+		g.Go(func() (err error) {
+			listed, err = checkpoint.ListWithParts(reading, bucket)
+			return err
+		})
 	}
-	newest, damage, err := checkpoint.Newest(ctx, bucket)
-	if errs.Damaged(err) {
-		damage, err = err, nil
-	} else if err != nil {
+	if err := g.Wait(); err != nil {
 		return err
 	}
 	switch {
@@ -134,7 +150,7 @@ func (b *Base) chooseState(ctx context.Context) error {
 	b.Unproven = false
 	if collected {
 		b.Level = max(b.Level, fsm.LevelCollection)
-		if err := b.reachPoint(ctx); err != nil {
+		if err := b.reachPoint(ctx, listed); err != nil {
 			return err
 		}
 	}
@@ -221,11 +237,10 @@ func (b *Base) preferNewer(s *fsm.State, name string) error {
 
 // reachPoint sets Unproven, for a bucket that was collected. If the base may be older than the collection point,
 // it tries every newer checkpoint of which the parts are left.
-func (b *Base) reachPoint(ctx context.Context) error {
-	all, err := checkpoint.ListWithParts(ctx, b.Bucket)
-	if err != nil || len(all) == 0 {
+func (b *Base) reachPoint(ctx context.Context, all []checkpoint.ID) error {
+	if len(all) == 0 {
 		b.Unproven = true
-		return err
+		return nil
 	}
 	point := all[max(len(all)-2, 0)]
 	for _, id := range slices.Backward(all) {
