@@ -19,6 +19,9 @@ type (
 	//		// From is the URL of a backup, which is only read. Run copies one of its runs into Bucket, and recovers the
 	//		// cluster there. Bucket must then be empty, or hold what an interrupted recovery from that backup has left.
 	//		// DataDir must be new, and Snapshot and JournalDirs empty. See [Recovery.Backup].
+	//		//
+	//		// If Bucket is the one that was backed up, Run copies only what that has lost. It keeps all that is newer than
+	//		// the backup, and is otherwise a recovery without From. At must then be zero.
 	//		From string
 	//		// FromStore is used in place of From; the caller closes it.
 	//		FromStore *blobstore.Bucket
@@ -75,7 +78,7 @@ type (
 	//		*cluster.Recovery
 	//	}
 	//
-	//	// Backup returns nil unless the recovery is from a backup into another bucket.
+	//	// Backup returns nil unless the recovery has [Config.From].
 	//	func (r *Recovery) Backup() *RecoveredBackup
 	//
 	//	// Close unlocks the data directory.
@@ -115,6 +118,14 @@ type (
 	//		// in spite of them.
 	//		Damaged      []BackupDamage `json:"damaged,omitempty"`
 	//		DamagedTotal uint64         `json:"damaged_total"`
+	//		// Replaced is how many of those have lost no known entry, because other objects of the backup make up for them.
+	//		Replaced uint64 `json:"replaced,omitempty"`
+	//		// OwnBucket says that the bucket is the one that was backed up. It then gets only what it has lost, from any run,
+	//		// and keeps all that is newer. Run is the backup's last.
+	//		OwnBucket bool `json:"own_bucket,omitempty"`
+	//		// Taken are the keys of the objects that the own bucket gets; at most 1,000.
+	//		Taken      []string `json:"taken,omitempty"`
+	//		TakenTotal uint64   `json:"taken_total,omitempty"`
 	//	}
 	RecoveredBackup = recovery.RecoveredBackup
 	// RunningNode is a node that is still running although its cluster is about to be recovered.

@@ -219,12 +219,12 @@ func TestLossAfterCollection(t *testing.T) {
 			keys := copiesOf(t, w.meta(1).Cuts[0])
 			w.remove(keys...)
 			return strings.TrimSuffix(keys[0], "a")
-		}, "lost [4, 23) [23, 39)", "lost [1, 21)", []string{"missing @a", "corrupt @a log 1 [4, 23)", "corrupt @a log 2 [1, 21)", "missing @b"}},
+		}, whole, "[1, 21)", []string{"missing @a", "corrupt @a log 1 [4, 23)", "corrupt @a log 2 [1, 21)", "missing @b"}},
 		"both copies, open chain": {func(w *managed, _ string, _ checkpoint.ID) string {
 			keys := copiesOf(t, w.meta(2).Cuts[0])
 			w.remove(keys...)
 			return strings.TrimSuffix(keys[0], "a")
-		}, "[4, 23) lost [23, 31) [31, 39)", "[1, 21)", []string{"missing @a", "corrupt @a log 1 [23, 31)", "missing @b"}},
+		}, whole, "[1, 21)", []string{"missing @a", "corrupt @a log 1 [23, 31)", "missing @b"}},
 		"seal index": {func(w *managed, _ string, _ checkpoint.ID) string {
 			w.remove(w.meta(1).Seal.Index.Key)
 			return w.meta(1).Seal.Index.Key

@@ -399,6 +399,7 @@ func (w *copiesWorld) lookAt(c node.RecoverConfig) (*cluster.RecoveryReport, *no
 func (w *copiesWorld) requireWholeAgain() {
 	w.Helper()
 	w.start()
+	require.NoError(w, w.proc.Client().SetGCPaused(w.Context(), false)) // outdated metadata pause it
 	w.collect()
 	w.collect()
 	for log, end := range w.ends {
@@ -446,6 +447,33 @@ func TestOwnBucketGetsWhatItHasLostFromItsBackup(t *testing.T) {
 				_, planned = w.lookAt(w.ownRecovery())
 				require.NotContains(w, strings.Join(planned.Taken, " "), fragment.PacksPrefix())
 			})
+		})
+	}
+}
+
+func TestRecoveryOfTheOwnBucketTakesJournalsAndStateless(t *testing.T) {
+	for _, stateless := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			w := &copiesWorld{backupWorld: newBackupWorld(t)}
+			w.home.Config.Log.UploadInterval = time.Hour
+			require.True(t, w.source.Lose(w.backUpAndCompact()))
+			value(w.proc.Client().Create(t.Context(), "journaled", journalLog))
+			w.append("journaled", 2)
+			w.proc.Crash()
+
+			c := w.ownRecovery()
+			c.Stateless = stateless
+			if !stateless {
+				c.JournalDirs = []string{filepath.Join(w.home.Dir, "journal")}
+				c.DataDir = filepath.Join(t.TempDir(), "new")
+			}
+			value(recoverWith(t.Context(), c))
+			w.home.Dir = c.DataDir
+			if stateless {
+				w.home.Dir = ""
+				w.home.Config.Stateless = true
+			}
+			w.requireWholeAgain()
 		})
 	}
 }
