@@ -96,15 +96,15 @@ type (
 	//	// For those in journals, see [JournalLossError].
 	//	func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error)
 	//
+	//	// State returns the metadata that the recovery starts from. After Look, their chains have the compactions that
+	//	// have replaced collected objects. The caller must not change them.
+	//	func (r *Recovery) State() *fsm.State
+	//
 	//	// Running returns the nodes that answer at an address that the metadata or the bucket record, or
 	//	// that have locked their data directory on this machine. After Look it also finds those that write
 	//	// to the bucket. It misses an idle node on another machine that cannot be reached, and finds none
 	//	// unless the configuration has Alive.
 	//	func (r *Recovery) Running(ctx context.Context) ([]RunningNode, error)
-	//
-	//	// State returns the metadata that the recovery starts from. After Look, their chains have the compactions that
-	//	// have replaced collected objects. The caller must not change them.
-	//	func (r *Recovery) State() *fsm.State
 	Recovery = recovery.Recovery
 	// RecoveredBackup says which run a recovery takes from RecoverConfig.From, and what Recovery.Run has copied.
 	//

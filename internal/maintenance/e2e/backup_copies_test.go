@@ -451,31 +451,42 @@ func TestOwnBucketGetsWhatItHasLostFromItsBackup(t *testing.T) {
 	}
 }
 
-func TestRecoveryOfTheOwnBucketTakesJournalsAndStateless(t *testing.T) {
-	for _, stateless := range []bool{false, true} {
-		bubble.Test(t, func(t *testing.T) {
-			w := &copiesWorld{backupWorld: newBackupWorld(t)}
-			w.home.Config.Log.UploadInterval = time.Hour
-			require.True(t, w.source.Lose(w.backUpAndCompact()))
-			value(w.proc.Client().Create(t.Context(), "journaled", journalLog))
-			w.append("journaled", 2)
-			w.proc.Crash()
+func TestRecoveryOfTheOwnBucketToAStatelessNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := &copiesWorld{backupWorld: newBackupWorld(t)}
+		require.True(t, w.source.Lose(w.backUpAndCompact()))
+		w.proc.Crash()
+		w.home.Dir = ""
+		w.home.Config.Stateless = true
+		value(recoverWith(t.Context(), w.ownRecovery()))
+		w.requireWholeAgain()
+	})
+}
 
-			c := w.ownRecovery()
-			c.Stateless = stateless
-			if !stateless {
-				c.JournalDirs = []string{filepath.Join(w.home.Dir, "journal")}
-				c.DataDir = filepath.Join(t.TempDir(), "new")
+func TestRecoveryOfTheOwnBucketTakesJournalsAndWaitsForTheNodes(t *testing.T) {
+	inWorld(t, 3, nil, func(w *world) {
+		log := w.create("a", wpd.LogConfig{})
+		w.append(log)
+		w.append(log)
+		copied := open(keepOpen{blobtest.NewMem()})
+		value(node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: copied}))
+		w.gc()
+		packs := 0
+		for key, err := range w.bucket().List(w.Context(), fragment.PacksPrefix(), "") {
+			require.NoError(w, err)
+			if !strings.Contains(key, "index") {
+				require.NoError(w, w.bucket().Delete(w.Context(), key))
+				packs++
 			}
-			value(recoverWith(t.Context(), c))
-			w.home.Dir = c.DataDir
-			if stateless {
-				w.home.Dir = ""
-				w.home.Config.Stateless = true
-			}
-			w.requireWholeAgain()
-		})
-	}
+		}
+		require.NotZero(w, packs)
+		w.append(w.create("journaled", journalLog))
+
+		alive := func(context.Context, string, string) bool { return true }
+		_, err := node.OpenRecovery(w.Context(), node.RecoverConfig{FromStore: copied, Store: w.bucket(), Stateless: true, Alive: alive})
+		require.ErrorAs(w, err, new(*node.AliveError))
+		w.recoverWhole(node.RecoverConfig{FromStore: copied, JournalDirs: w.loseAll()})
+	})
 }
 
 func TestRecoveryOfTheOwnBucketCanBeRepeated(t *testing.T) {
