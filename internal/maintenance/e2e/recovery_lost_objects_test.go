@@ -69,7 +69,7 @@ var lostKinds = []lostKind{
 	{name: "last record", statelessOnly: true, recovers: true, keys: newest(metalog.Prefix)},
 	{name: "record", statelessOnly: true, recovers: true, keys: func(d *damaged) []string {
 		all := d.mem.Keys(metalog.Prefix)
-		return all[len(all)-2:][:1]
+		return append(d.mem.Keys(checkpoint.InterimPrefix), all[len(all)-2]) // such a checkpoint may replace the record
 	}},
 }
 
