@@ -82,7 +82,7 @@ func ObjectLossAccepted(s *State, key string) bool {
 
 // EntryLossAccepted reports whether an operator has accepted the loss of all of x, which is on the chain e.
 func EntryLossAccepted(s *State, e fragment.Epoch, x LostEntries) bool {
-	found := s.acceptedWithin(e, x)
+	found := acceptedWithin(s, e, x)
 	return len(found) == 1 && found[0] == x
 }
 
@@ -90,16 +90,16 @@ func EntryLossAccepted(s *State, e fragment.Epoch, x LostEntries) bool {
 // what a fork shares with its source. The base of a cleaned log is a log of its own.
 func AcceptedLosses(s *State, l *Log) (all []LostEntries) {
 	for _, x := range l.Shared() {
-		all = append(all, s.acceptedWithin(x.Epoch, LostEntries{x.Attachment, max(x.First, l.First), x.End})...)
+		all = append(all, acceptedWithin(s, x.Epoch, LostEntries{x.Attachment, max(x.First, l.First), x.End})...)
 	}
 	for _, x := range l.AllExtents() {
-		all = append(all, s.acceptedWithin(x.Epoch, LostEntries{x.Attachment, max(x.First, l.First), cmp.Or(x.End, lsnMax)})...)
+		all = append(all, acceptedWithin(s, x.Epoch, LostEntries{x.Attachment, max(x.First, l.First), cmp.Or(x.End, lsnMax)})...)
 	}
 	return all
 }
 
 // acceptedWithin returns the parts of x whose loss is accepted.
-func (s *State) acceptedWithin(e fragment.Epoch, x LostEntries) (found []LostEntries) {
+func acceptedWithin(s *State, e fragment.Epoch, x LostEntries) (found []LostEntries) {
 	c, ok := s.Chain(e)
 	if !ok || x.From >= x.To {
 		return nil
@@ -207,7 +207,7 @@ func epochOfKey(key string) (fragment.Epoch, bool) {
 }
 
 // checkAccepted checks the accepted loss of a chain.
-func (s *State) checkAccepted(c *Chain) error {
+func checkAccepted(s *State, c *Chain) error {
 	a := c.accepted
 	if len(a.objects)+len(a.entries) == 0 {
 		return nil

@@ -142,12 +142,12 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		"wal/attach.go", "wal/fork.go", "wal/internal/reading/committed.go",
 		// They have unpacked logs.
 		"internal/maintenance/recovery/adopt/logs.go", "internal/maintenance/recovery/recovery.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
-		"internal/maintenance/recovery/adopt/collected.go", "wal/offline/logs.go", "wal/offline/metadata.go",
+		"internal/maintenance/recovery/adopt/collected.go", "internal/maintenance/recovery/adopt/collected.go", "wal/offline/logs.go", "wal/offline/metadata.go",
 		// It only names the field.
 		"internal/dev/logfields/logfields.go",
 		// The field is that of another type.
 		"internal/cli/demo/demo.go", "internal/cli/logcmd/show.go", "internal/frontend/jsonlines/log.go",
-		"rpc/convert.go", "wal/offline/fork.go", "wal/offline/info.go", "wal/offline/read.go", "wal/offline/verify.go",
+		"rpc/convert.go", "wal/offline/fork.go", "wal/offline/info.go", "wal/offline/read.go", "wal/offline/read_copies.go", "wal/offline/verify.go",
 	}
 	use := regexp.MustCompile(`(?m)^[^/\n]*\.Extents([^\w(]|$)`) // a call is not the field
 	module := os.DirFS("..")

@@ -86,7 +86,7 @@ func (s *State) checkChain(c *Chain) error {
 	case (c.State == ChainSealed) != (c.Seal != Seal{}):
 		return fmt.Errorf("it is %s with seal %+v", c.State, c.Seal)
 	}
-	return cmp.Or(s.checkGrant(c), s.checkWriter(c), s.checkSealer(c), c.checkSegments(), c.checkCompaction(), s.checkAccepted(c))
+	return cmp.Or(s.checkGrant(c), s.checkWriter(c), s.checkSealer(c), c.checkSegments(), c.checkCompaction(), checkAccepted(s, c))
 }
 
 // checkGrant checks what never changes about a chain. Its node and boot may be

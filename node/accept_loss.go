@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -30,14 +31,14 @@ func (n *Node) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*a
 		return nil, err
 	}
 	e := fragment.Epoch(r.GetChainEpoch())
-	chain, tooLow, err := n.chainForLoss(ctx, e)
+	chain, tooLow, err := chainForLoss(ctx, n.member, e)
 	if err != nil {
 		return nil, err
 	}
 	if chain.Kind == fsm.KindJournal && chain.State == fsm.ChainSealing {
 		return &adminv1.AcceptLossResponse{WaitsForJournals: true}, nil
 	}
-	report, err := n.verify(ctx, offline.VerifyOptions{Chain: e, Keep: lossesNamedMax})
+	report, err := verifyOwnBucket(ctx, n, offline.VerifyOptions{Chain: e, Keep: lossesNamedMax})
 	if err != nil {
 		return nil, err
 	}
@@ -59,16 +60,22 @@ func (n *Node) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*a
 	if shown := r.GetDigest(); len(shown) > 0 && !bytes.Equal(shown, loss.GetDigest()) {
 		return nil, fmt.Errorf("%w: the loss of chain %d has changed since it was listed, so nothing was accepted", api.ErrForbidden, uint64(e))
 	}
-	return loss, n.recordLoss(ctx, e, objects, entries)
+	if err := recordLoss(ctx, n.member, e, objects, entries); err != nil {
+		return nil, err
+	}
+	if err := n.checkpoint(ctx); err != nil { // wpd verify --bucket looks for the record there
+		return nil, notNow("the loss is accepted, but no checkpoint has that yet", err)
+	}
+	return loss, nil
 }
 
 // chainForLoss returns a chain of the current metadata, and an error if their feature level cannot record a loss.
-func (n *Node) chainForLoss(ctx context.Context, e fragment.Epoch) (chain *fsm.Chain, tooLow, err error) {
-	if err := n.member.Confirm(ctx); err != nil {
+func chainForLoss(ctx context.Context, m *cluster.Member, e fragment.Epoch) (chain *fsm.Chain, tooLow, err error) {
+	if err := m.Confirm(ctx); err != nil {
 		return nil, nil, notNow("read the metadata", err)
 	}
 	found := false
-	n.member.View(func(s *fsm.State) {
+	m.View(func(s *fsm.State) {
 		chain, found = s.Chain(e)
 		tooLow = s.Require(fsm.LevelAcceptedLoss)
 	})
@@ -106,19 +113,15 @@ func appendListed[T any](list []T, item T) []T {
 	return append(list, item)
 }
 
-// recordLoss commits an accepted loss, and writes it to the bucket, where wpd verify --bucket looks for it.
-func (n *Node) recordLoss(ctx context.Context, e fragment.Epoch, objects []fsm.LostObjects, entries []fsm.LostEntries) error {
+func recordLoss(ctx context.Context, m *cluster.Member, e fragment.Epoch, objects []fsm.LostObjects, entries []fsm.LostEntries) error {
 	for _, c := range fsm.NewAcceptLosses(e, objects, entries) {
-		_, err := n.member.Propose(ctx, c)
+		_, err := m.Propose(ctx, c)
 		if errs.Has[*fsm.InvalidError](err) {
 			return fmt.Errorf("%w: accept the loss: %v", api.ErrForbidden, err)
 		}
 		if err != nil {
 			return refusal("accept the loss", err)
 		}
-	}
-	if err := n.checkpoint(ctx); err != nil {
-		return notNow("the loss is accepted, but no checkpoint has that yet", err)
 	}
 	return nil
 }

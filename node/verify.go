@@ -19,15 +19,15 @@ func (n *Node) Verify(ctx context.Context, progress func(objects, bytes uint64))
 	start := time.Now()
 	var o offline.VerifyOptions
 	o.Progress = func(p offline.Progress) { progress(p.Objects, p.Bytes) }
-	r, err := n.verify(ctx, o)
+	r, err := verifyOwnBucket(ctx, n, o)
 	if err != nil {
 		return nil, err
 	}
 	return r.JSON(time.Since(start))
 }
 
-// verify checks the node's bucket against its metadata and its keys.
-func (n *Node) verify(ctx context.Context, o offline.VerifyOptions) (*offline.Report, error) {
+// verifyOwnBucket checks a node's bucket against its metadata and its keys.
+func verifyOwnBucket(ctx context.Context, n *Node, o offline.VerifyOptions) (*offline.Report, error) {
 	ctx, done, err := n.job.begin(ctx, "another verification of the bucket is running")
 	if err != nil {
 		return nil, err
