@@ -22,11 +22,18 @@ const (
 	lossesNamedMax = 1 << 17
 )
 
-// AcceptLoss implements the call of the same name in wpd.admin.v1.ClusterService. It reads one chain, and records that
+// clusterCalls is a Node with the calls of wpd.admin.v1.ClusterService that are not its methods.
+type clusterCalls struct{ *Node }
+
+func (c clusterCalls) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error) {
+	return AcceptLoss(ctx, c.Node, r)
+}
+
+// AcceptLoss is wpd cluster accept-loss for a loss in the bucket. It reads one chain at a node, and records that
 // what the chain has lost is given up, unless the bucket has another copy. It returns once a checkpoint has the record.
 // Errors: api.ErrNotFound, *api.LevelError, *api.BusyError, api.ErrUnavailable, api.ErrUncertain; api.ErrForbidden if the
 // loss is not that of the digest, or is too large to record.
-func (n *Node) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error) {
+func AcceptLoss(ctx context.Context, n *Node, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error) {
 	if err := n.writable(); err != nil {
 		return nil, err
 	}

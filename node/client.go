@@ -24,7 +24,7 @@ type cursorCalls = api.Cursors // as a field named Cursors, it would hide its ow
 
 var (
 	_ logservice.Service = clientService{}
-	_ adminservice.Admin = (*Node)(nil)
+	_ adminservice.Admin = clusterCalls{}
 )
 
 // Embedded implements logservice.Service.

@@ -22,7 +22,7 @@ func (n *Node) serveGRPC() (err error) {
 	}
 	m := n.member
 	c := server.Config{
-		Logs: n.router, Admin: n, Cluster: n, Collector: &n.collector, Tokens: tokenstore.New(m), Auth: n.auth, Health: n.Ready,
+		Logs: n.router, Admin: n, Cluster: clusterCalls{n}, Collector: &n.collector, Tokens: tokenstore.New(m), Auth: n.auth, Health: n.Ready,
 		ClusterID: m.ClusterID().String(), NodeID: m.Name(), Version: n.cfg.Version, Zone: n.cfg.Cluster.Zone, Zones: n.otherZones,
 		Reflection: n.cfg.Reflection, Limits: n.cfg.Limits, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer,
 		Cursors: n.cursors, Groups: n.groups.Admin(), Topics: n.router.Topics(), Keys: &n.keyStore, Internal: n.isInternal, TracerProvider: n.cfg.TracerProvider,

@@ -4496,11 +4496,11 @@ func (x *AdoptChain) GetCuts() []*Cut {
 	return nil
 }
 
-// ReplaceIndexes gives a sealed chain new indexes at its end, in place of lost ones.
+// ReplaceIndexes gives a sealed chain new indexes, in place of lost ones.
 type ReplaceIndexes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cut           *Cut                   `protobuf:"bytes,1,opt,name=cut,proto3" json:"cut,omitempty"`   // a compacted one; it replaces all cuts from its beginning on
-	Seal          *Seal                  `protobuf:"bytes,2,opt,name=seal,proto3" json:"seal,omitempty"` // where the chain is sealed already, with the index of what follows that cut
+	Cut           *Cut                   `protobuf:"bytes,1,opt,name=cut,proto3" json:"cut,omitempty"`   // it replaces the cuts in its range; may be absent
+	Seal          *Seal                  `protobuf:"bytes,2,opt,name=seal,proto3" json:"seal,omitempty"` // where the chain is sealed already, with the index of what follows the last cut
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-// Admin is the operator's calls that server.Cluster and node.BackupSource lack. A node.Node and a client.Admin have
+// Admin is the operator's calls that server.Cluster and node.BackupSource lack. A node and a client.Admin have
 // them. Their contracts are those of the RPCs.
 type Admin interface {
 	SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)

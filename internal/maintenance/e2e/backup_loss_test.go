@@ -28,7 +28,7 @@ func (w *backupWorld) acceptLoss(key string) {
 	w.Helper()
 	e, err := fragment.ParseEpoch(strings.Split(key, "/")[1])
 	require.NoError(w, err)
-	_, err = w.proc.Node.AcceptLoss(w.Context(), &adminv1.AcceptLossRequest{ChainEpoch: uint64(e)})
+	_, err = node.AcceptLoss(w.Context(), w.proc.Node, &adminv1.AcceptLossRequest{ChainEpoch: uint64(e)})
 	require.NoError(w, err)
 }
 

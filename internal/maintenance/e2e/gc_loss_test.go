@@ -110,7 +110,7 @@ func (w *lossWorld) endLoss(accept bool) {
 		}
 		e, err := fragment.ParseEpoch(strings.Split(key, "/")[1])
 		require.NoError(w, err)
-		_, err = w.node.AcceptLoss(w.Context(), &adminv1.AcceptLossRequest{ChainEpoch: uint64(e)})
+		_, err = node.AcceptLoss(w.Context(), w.node, &adminv1.AcceptLossRequest{ChainEpoch: uint64(e)})
 		require.NoError(w, err)
 	}
 	clear(w.gone)
