@@ -43,9 +43,11 @@ func (l *life) check() {
 	}
 }
 
-// forgetful reports whether a recovery had to do without the newest metadata. Its report says what it cannot know then.
+// forgetful reports whether the cluster may have had to do without its newest metadata. A recovery then says what it
+// cannot know. A stateless node that has lost its last records and their checkpoint cannot even notice.
 func (l *life) forgetful() bool {
-	return l.recovered && l.lostMetadata && (l.config.Stateless || l.lostDataDir)
+	recoveredFromBucket := l.recovered && (l.config.Stateless || l.lostDataDir)
+	return l.lostCheckpoint && (recoveredFromBucket || l.deletedRecord)
 }
 
 // findLogs finds each log by its id, because a recovery renames one whose name it has found twice. It takes the logs
@@ -73,6 +75,7 @@ func (l *life) findLogs() {
 		if slices.ContainsFunc(t.logs, func(g *log) bool { return g.name == "" }) {
 			l.remove(t)
 		}
+		t.name, _ = partitionOf(t.logs[0])
 	}
 }
 
@@ -179,7 +182,7 @@ func (l *life) checkEntries(where string, t *topic, v verification) {
 			l.errorf(where+"a log cannot be read", "%s: %v", g.name, err)
 			continue
 		}
-		l.logf("read %s: LSNs %v, lost %v", g.name, slices.Sorted(maps.Keys(r.entries)), r.lost)
+		l.logf("read %s from LSN %d: %v, lost %v", g.name, r.first, slices.Sorted(maps.Keys(r.entries)), r.lost)
 		l.checkBytes(where, g, r)
 		for _, note := range v.Notes {
 			if note.Log == g.id {
@@ -190,6 +193,8 @@ func (l *life) checkEntries(where string, t *topic, v verification) {
 			named := slices.ContainsFunc(r.lost, func(lost [2]wpd.LSN) bool { return lost[0] <= e.lsn && e.lsn < lost[1] })
 			switch {
 			case r.entries[e.lsn] == e.data || e.fate.untraceable:
+			case !named && l.forgetful() && !l.hasCopy(t, e) && e.lsn < r.first:
+				l.note("a lost first entry passes for a trimmed one") // docs/use/guarantees.md allows that
 			case !named:
 				l.errorf(where+"an entry is skipped in silence", "LSN %d of %s, %+v", e.lsn, g.name, e.fate)
 			case l.hasCopy(t, e):

@@ -16,11 +16,12 @@ import (
 
 // harm is what the damage has done, as far as it excuses a result. The operator does not look at it.
 type harm struct {
-	damaged      bool
-	killed       bool // the node had no time to record where its chains end
-	lostDataDir  bool
-	lostMetadata bool // a checkpoint or a record in the bucket
-	lostForGood  bool // entries of some log, perhaps an internal one, have no intact copy or no trace
+	damaged        bool
+	killed         bool // the node had no time to record where its chains end
+	lostDataDir    bool
+	lostCheckpoint bool // of any kind, in the bucket
+	deletedRecord  bool // of a stateless node's metadata
+	lostForGood    bool // entries of some log, perhaps an internal one, have no intact copy or no trace
 }
 
 // object is a file of the bucket or of a backup, as it was before the damage.
@@ -174,12 +175,13 @@ func (l *life) inflict(kind damageKind, all []*object) bool {
 		if now, err := os.ReadFile(o.path()); !errors.Is(err, fs.ErrNotExist) && (err != nil || bytes.Equal(now, o.data)) {
 			l.fatalf("the damage has not taken effect", "%s: %v", o.path(), err)
 		}
-		l.lostMetadata = l.lostMetadata || !kind.inBackup && isMetadata(o)
+		l.lostCheckpoint = l.lostCheckpoint || !kind.inBackup && isCheckpoint(o)
+		l.deletedRecord = l.deletedRecord || o.deleted && strings.HasPrefix(o.key, "metadata/")
 	}
 	return len(victims) > 0
 }
 
-var isMetadata = hasKey(`^(checkpoint|interim/|metadata/)`)
+var isCheckpoint = hasKey(`^(checkpoint|interim/)`)
 
 // replaceFile writes a file, even if it is read-only.
 func replaceFile(path string, data []byte) error {

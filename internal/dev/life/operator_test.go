@@ -337,6 +337,7 @@ func (l *life) recoverArgs(args ...string) []string {
 
 // reading is what a read of a whole log returned.
 type reading struct {
+	first   wpd.LSN
 	entries map[wpd.LSN]string
 	lost    [][2]wpd.LSN
 }
@@ -348,6 +349,11 @@ func (l *life) read(name string) (reading, error) {
 	if err != nil {
 		return r, err
 	}
+	info, err := h.Info(l.ctx())
+	if err != nil {
+		return r, err
+	}
+	r.first = info.First
 	for e, err := range h.Read(l.ctx(), wpd.Earliest, wpd.Linearizable()) {
 		switch loss, isLoss := errors.AsType[*wpd.DataLossError](err); {
 		case isLoss && len(r.lost) < 1000:
