@@ -18,6 +18,9 @@ func (l *life) check() {
 	l.must(errors.Join(l.stop(), l.start()))
 	l.doing = "the check"
 	notes := parseVerification(l.command("verify"))
+	if l.forgetful() {
+		l.note("the newest metadata are lost")
+	}
 	l.findLogs()
 	for _, t := range l.topics {
 		for _, g := range t.logs {
@@ -101,15 +104,17 @@ func (l *life) checkSettings(t *topic, g *log) {
 	}
 }
 
-// checkPositions checks the cursors and groups of a log. They may only fall back if entries are lost, which may be theirs.
+// checkPositions checks the cursors and groups of a log. They may only fall back if their commits may be lost, or the
+// log's end is.
 func (l *life) checkPositions(g *log) {
+	setBack := slices.ContainsFunc(g.entries, func(e *entry) bool { return e.fate.untraceable })
 	compare := func(kind, name string, got, committed wpd.LSN, err error) {
 		switch {
 		case err != nil:
 			l.errorf("a "+kind+" cannot be read", "%s of %s: %v", name, g.name, err)
 		case got > committed:
 			l.errorf("a "+kind+" is ahead of its commit", "%s of %s is at LSN %d, want %d", name, g.name, got, committed)
-		case got < committed && !l.lostForGood:
+		case got < committed && !l.lostInternal && !setBack:
 			l.errorf("a "+kind+" has lost its commit", "%s of %s is at LSN %d, want %d", name, g.name, got, committed)
 		}
 	}
@@ -137,7 +142,7 @@ func (l *life) checkSnapshot(g *log) {
 		err = errors.Join(err, s.Close())
 	}
 	switch {
-	case l.lostForGood && errs.Has[*wpd.DataLossError](err), l.forgetful() && errors.Is(err, wpd.ErrNotFound):
+	case l.lostInternal && errs.Has[*wpd.DataLossError](err), l.forgetful() && errors.Is(err, wpd.ErrNotFound):
 	case err != nil:
 		l.errorf("a snapshot cannot be read", "%s: %v", g.name, err)
 	case string(data) != g.snapshots[s.Info().Next]:
@@ -192,7 +197,12 @@ func (l *life) checkEntries(where string, t *topic, v verification) {
 		for _, e := range g.kept(t.settings) {
 			named := slices.ContainsFunc(r.lost, func(lost [2]wpd.LSN) bool { return lost[0] <= e.lsn && e.lsn < lost[1] })
 			switch {
-			case r.entries[e.lsn] == e.data || e.fate.untraceable:
+			case e.fate.untraceable:
+				l.note("an entry is lost without a trace")
+			case r.entries[e.lsn] == e.data:
+				if e.fate.onlyInBackup && !t.compacted {
+					l.note("an entry has come back from the backup")
+				}
 			case !named && l.forgetful() && !l.hasCopy(t, e) && e.lsn < r.first:
 				l.note("a lost first entry passes for a trimmed one") // docs/use/guarantees.md allows that
 			case !named:

@@ -43,13 +43,21 @@ func (l *life) findCopies(all []*object) {
 	anywhere := placesIn(intact)
 	inBucket := placesIn(filter(intact, func(o *object) bool { return o.dir == l.bucket }))
 	untraceable := placesIn(filter(all, func(o *object) bool { return l.untraceable(o, all) }))
-	l.lostForGood = len(untraceable) > 0
-	for p := range placesIn(all) {
-		l.lostForGood = l.lostForGood || !anywhere[p]
-	}
-	internal := l.internalData(intact)
+	users := map[wpd.LogID]bool{}
 	for _, e := range l.entries {
-		e.fate.inBase = bytes.Contains(internal, []byte(e.data))
+		users[e.origin] = true
+	}
+	before := placesIn(all)
+	for p := range before {
+		if !anywhere[p] || untraceable[p] {
+			l.lostForGood = true
+			l.lostInternal = l.lostInternal || !users[p.log]
+		}
+	}
+	internal := internalData(intact, users)
+	for _, e := range l.entries {
+		onlyCleaned := !before[place{e.origin, e.lsn}] // if it is encrypted, no search finds it
+		e.fate.inBase = bytes.Contains(internal, []byte(e.data)) || onlyCleaned && !l.lostInternal
 		for _, lsn := range []wpd.LSN{e.lsn, max(e.lsn, e.marker)} { // without its marker, it may not be committed
 			p := place{e.origin, lsn}
 			e.fate.lost = e.fate.lost || !anywhere[p]
@@ -67,15 +75,11 @@ func (l *life) hasCopy(t *topic, e *entry) bool {
 	return !l.lostForGood || !e.fate.untraceable && (!e.fate.lost || t.compacted && e.fate.inBase)
 }
 
-// internalData returns the entries of all logs that the model does not know, which include the cleaned parts.
-func (l *life) internalData(objects []*object) (data []byte) {
-	known := map[wpd.LogID]bool{}
-	for _, e := range l.entries {
-		known[e.origin] = true
-	}
+// internalData returns the slices of the logs that are not the users', which include the cleaned parts.
+func internalData(objects []*object, users map[wpd.LogID]bool) (data []byte) {
 	for _, o := range filter(objects, holdsEntries) {
 		for _, s := range o.decoded.Slices {
-			if !known[wpd.LogID(s.Log)] {
+			if !users[wpd.LogID(s.Log)] {
 				data = append(data, o.data[s.Offset:s.Offset+s.Length]...)
 			}
 		}

@@ -19,9 +19,10 @@ type harm struct {
 	damaged        bool
 	killed         bool // the node had no time to record where its chains end
 	lostDataDir    bool
-	lostCheckpoint bool // of any kind, in the bucket
+	lostCheckpoint bool // the newest in the bucket, interim or not
 	deletedRecord  bool // of a stateless node's metadata
 	lostForGood    bool // entries of some log, perhaps an internal one, have no intact copy or no trace
+	lostInternal   bool // such entries include positions, transactions, snapshots or cleaned parts
 }
 
 // object is a file of the bucket or of a backup, as it was before the damage.
@@ -146,6 +147,7 @@ func (l *life) damage() {
 		l.logf("DAMAGE: the data directory is lost")
 	}
 	l.damaged = true
+	l.lostCheckpoint = slices.ContainsFunc(l.newestCheckpoint(all), func(o *object) bool { return o.damaged })
 	l.findCopies(all)
 }
 
@@ -175,13 +177,28 @@ func (l *life) inflict(kind damageKind, all []*object) bool {
 		if now, err := os.ReadFile(o.path()); !errors.Is(err, fs.ErrNotExist) && (err != nil || bytes.Equal(now, o.data)) {
 			l.fatalf("the damage has not taken effect", "%s: %v", o.path(), err)
 		}
-		l.lostCheckpoint = l.lostCheckpoint || !kind.inBackup && isCheckpoint(o)
 		l.deletedRecord = l.deletedRecord || o.deleted && strings.HasPrefix(o.key, "metadata/")
 	}
 	return len(victims) > 0
 }
 
-var isCheckpoint = hasKey(`^(checkpoint|interim/)`)
+var checkpointID = regexp.MustCompile(`checkpoint(?:s|-parts)/(\w+-\w+)`)
+
+// newestCheckpoint returns the manifest and the parts of the bucket's newest checkpoint.
+func (l *life) newestCheckpoint(all []*object) (objects []*object) {
+	newest := ""
+	for _, o := range all {
+		switch id := checkpointID.FindStringSubmatch(o.key); {
+		case id == nil || o.dir != l.bucket || id[1] < newest:
+		case id[1] == newest:
+			objects = append(objects, o)
+		default:
+			newest = id[1]
+			objects = []*object{o}
+		}
+	}
+	return objects
+}
 
 // replaceFile writes a file, even if it is read-only.
 func replaceFile(path string, data []byte) error {

@@ -316,6 +316,9 @@ func (l *life) execute(args ...string) bool {
 }
 
 func (l *life) recover(args []string) result {
+	if slices.Contains(args, "--from") {
+		l.note("repair: cluster recover --from")
+	}
 	_ = l.stop() // the recovery says what is wrong
 	r := l.run(l.recoverArgs(args...)...)
 	var report struct{ Done bool }
