@@ -31,6 +31,10 @@ type (
 	//		JournalsLostSince fragment.Micros
 	//		// Collected is nil unless garbage collection has deleted objects that the metadata lead to.
 	//		Collected *collected.Changes
+	//		// Store is the bucket, for the indexes of a cleaning that is undone; nil: none is. A preview does not use it.
+	//		Store reindex.Store
+	//		// Backup has the objects of all runs of the backup that the recovery takes from; nil if there is none.
+	//		Backup segment.Store
 	//	}
 	Found = adopt.Found
 	// RecoveryReport is what a recovery found and did, or would do.
@@ -95,6 +99,8 @@ type (
 	//		TrashWindowReset bool `json:"trash_window_reset,omitempty"`
 	//		// ChainsReindexed are the chains whose last indexes were lost, and are rebuilt.
 	//		ChainsReindexed []uint64 `json:"chains_reindexed,omitempty"`
+	//		// CleaningsUndone names the logs whose cleaned part was damaged, and that get back what it had replaced.
+	//		CleaningsUndone []string `json:"cleanings_undone,omitempty"`
 	//		// StatesLost names the logs that have lost their state with those indexes: their producers, the state
 	//		// of their HTTP stream, and their open transactions.
 	//		StatesLost []string `json:"states_lost,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -97,7 +98,7 @@ func (v *verifier) base(ctx context.Context, l *Log) error {
 		v.r.note(Problem{Kind: NoteOpen, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, Detail: "its base was collected or moved meanwhile, and was not compared with its directory"})
 		return nil
 	case errors.Is(err, fragment.ErrCorrupt):
-		v.problem(Problem{Kind: KindMismatch, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, Detail: err.Error()})
+		v.problem(v.directoryProblem(l, err))
 		return nil
 	}
 	v.counting(entries, func() {
@@ -113,9 +114,32 @@ func (v *verifier) base(ctx context.Context, l *Log) error {
 	return err
 }
 
+// directoryProblem blames a base's directory for disagreeing with the blocks. The blocks describe themselves, so an
+// operator who accepts the directory's loss gives up no entry.
+func (v *verifier) directoryProblem(l *Log, err error) Problem {
+	p := Problem{Kind: KindMismatch, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, Detail: err.Error()}
+	v.meta.inState(func(s *fsm.State) {
+		stored, ok := s.Log(l.Base.Log)
+		if !ok {
+			return
+		}
+		if x, ok := stored.ExtentAt(l.Base.Directory); ok {
+			p.Object = fragment.ChainPrefix(x.Epoch)
+			p.Attachment = x.Attachment
+			p.PiecesFrom, p.PiecesTo = l.Base.Directory, min(l.Base.Tail, cmp.Or(x.End, fsm.NoEnd))
+			p.Detail += "; only the base's directory is given up if you accept this"
+		}
+	})
+	return p
+}
+
 // lostToCleaned reports LSNs of a log that are lost with pieces of its base. An operator accepts the loss of the
 // pieces, so these are accepted if all of those are.
 func (v *verifier) lostToCleaned(l *Log, p Problem) {
+	// Without an object, only the problem of the pieces tells the repair.
+	if i := slices.IndexFunc(v.r.Problems, func(x Problem) bool { return x.StoredBy == l.Base.Log }); i >= 0 && !holdsEntries(p.Object) {
+		p.Chain, p.Repair = v.r.Problems[i].Chain, v.r.Problems[i].Repair
+	}
 	p = p.classified()
 	piecesAccepted := false
 	v.meta.inState(func(s *fsm.State) {

@@ -42,6 +42,9 @@ func (v *verifier) searchBucket(ctx context.Context) error {
 		return fmt.Errorf("search for lost entries in other objects: %w", err)
 	}
 	v.r.addIntact(v.r.Bucket, slices.DeleteFunc(holders, v.neverAcknowledged))
+	if err := v.searchOriginals(ctx); err != nil {
+		return err
+	}
 	if len(v.r.Intact) > 0 { // the collector would delete these objects once a loss in the object that replaced them is accepted
 		v.r.lostObjects, v.r.lostEntries = nil, nil
 	}
@@ -85,6 +88,9 @@ func (r *Report) SearchBackup(ctx context.Context, url string, store, bucket seg
 	}
 	r.addCopies(url, keys)
 	r.addIntact(url, found.Holders)
+	if err := r.searchOriginals(ctx, url, store, bucket); err != nil {
+		return err
+	}
 	i := slices.IndexFunc(r.Backups, func(known Backup) bool { return bucketurl.Equal(known.URL, url) })
 	if i < 0 {
 		i = len(r.Backups)

@@ -151,6 +151,12 @@ func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	for _, text := range r.JournalsMissing {
 		fmt.Fprintln(w, ink.Red("too few journals: ")+text)
 	}
+	for _, name := range r.CleaningsUndone[:min(len(r.CleaningsUndone), recoverLogsShown)] {
+		fmt.Fprintf(w, "cleaning undone: log %s gets back the entries that its damaged cleaned part had replaced\n", name)
+	}
+	if left := len(r.CleaningsUndone) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
+	}
 	for _, chain := range r.ChainsReindexed {
 		fmt.Fprintf(w, "%sthe recovery rebuilds those of chain %d from the objects that are left. If a backup has them, put them back instead\n", ink.Red("lost indexes: "), chain)
 	}

@@ -46,7 +46,8 @@ func union(all []fsm.Range) fsm.Ranges {
 
 // baseAttributes are the attributes of a base's log. Its blocks cannot tell lost entries from replaced ones.
 type baseAttributes struct {
-	Lost [][2]fragment.LSN `json:"lost"`
+	Lost    [][2]fragment.LSN `json:"lost,omitempty"`
+	Earlier *earlierBase      `json:"earlier,omitempty"`
 }
 
 // BaseAttributes returns the attributes of a base that lacks lost entries in some ranges; "" if there are none.
@@ -72,7 +73,7 @@ func BaseAttributes(ranges []fsm.Range) string {
 func Cleaned(m *fsm.State, l *fsm.Log) (all []fsm.Range) {
 	stored, ok := m.Log(l.Base.ID())
 	var a baseAttributes
-	if !ok || json.Unmarshal([]byte(stored.Config.Attributes), &a) != nil { // most bases have no attributes
+	if !ok || json.Unmarshal([]byte(stored.Config.Attributes), &a) != nil { // a first base usually has no attributes
 		return nil
 	}
 	for _, r := range a.Lost {

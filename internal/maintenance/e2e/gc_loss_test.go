@@ -182,6 +182,9 @@ func TestOriginalsOutliveALostBase(t *testing.T) {
 		}
 		require.Empty(w, w.holding("x=other-chain"))
 
+		if accept { // while all originals are there, only a recovery ends the loss
+			require.True(w, w.mem.Lose(w.holding("b=last")[0]))
+		}
 		w.endLoss(accept)
 		w.requireRepaired()
 		require.Empty(w, w.holding("a=replaced"))

@@ -31,6 +31,26 @@ func (v *visit) loadLosses() {
 	})
 }
 
+// baseAttributes returns those of the new base's log.
+func (v *visit) baseAttributes() string {
+	attributes := lost.BaseAttributes(v.losses.passed)
+	v.cfg.Meta.View(func(m *fsm.State) {
+		if m.Require(fsm.LevelAcceptedLoss) == nil {
+			attributes = lost.WithEarlierBase(attributes, v.log.Base)
+		}
+	})
+	return attributes
+}
+
+// readDirectory returns that of the log's base. One whose loss is accepted may be readable, and still wrong.
+func (v *visit) readDirectory(ctx context.Context) (*base.Directory, error) {
+	b := base.OnNode(*v.log.Base, v.cfg.Logs.Read)
+	if v.losses.ofBase.Count(b.Directory, b.Tail) > 0 {
+		return b.RebuildDirectory(ctx)
+	}
+	return b.ReadDirectory(ctx)
+}
+
 // passLoss returns nil for an error of a read that is an accepted loss. The stream goes on after that.
 func (v *visit) passLoss(ctx context.Context, err error) error {
 	loss, isLoss := errors.AsType[*api.DataLossError](err)

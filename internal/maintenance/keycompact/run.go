@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
@@ -37,14 +36,14 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 	v.loadLosses()
 	v.old = &base.Directory{}
 	if v.log.Base != nil {
-		if v.old, err = base.OnNode(*v.log.Base, v.cfg.Logs.Read).ReadDirectory(ctx); err != nil {
+		if v.old, err = v.readDirectory(ctx); err != nil {
 			return err
 		}
 	}
 	if v.start, err = v.entriesStart(ctx, end); err != nil {
 		return err
 	}
-	kept := v.base().Entries
+	kept := max(v.base().Entries, v.old.Entries())
 	if most := v.start + fragment.LSN(max(2*uint64(v.cfg.MemoryBytes), kept)); most < end {
 		last, err := v.entriesEnd(ctx, most)
 		if err != nil {
@@ -85,7 +84,8 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 	defer space.release()
 	// On a full disk, the shared chain is held up by the appends that wait.
 	config := fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Key: v.log.Config.Key, Dedicated: v.pass.OnReserve}
-	config.Attributes = lost.BaseAttributes(v.losses.passed)
+	config.Attributes = v.baseAttributes()
+	passesLoss := len(v.losses.passed) > 0
 	created, err := v.cfg.Meta.Propose(ctx, fsm.NewCreateInternalLog(fsm.BaseName(v.id, uint64(rand.Uint32())), config, v.now))
 	if err != nil {
 		return fmt.Errorf("create a base: %w", err)
@@ -97,7 +97,7 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 		}
 		return errors.Join(err, failed)
 	}
-	if config.Attributes != "" && len(v.losses.accepted)+len(v.losses.ofBase) > 0 {
+	if passesLoss && len(v.losses.accepted)+len(v.losses.ofBase) > 0 {
 		v.cfg.Logger.Warn("cleaned past lost entries: a key whose last entry is lost has an earlier value, or none", "log", v.log.Name, "lsns", v.losses.passed)
 		entries = scanned
 	}

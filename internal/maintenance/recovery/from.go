@@ -96,6 +96,7 @@ func (r *Recovery) openView(ctx context.Context) error {
 	}
 	var own fragment.ClusterID
 	if from != nil {
+		r.from = from
 		var err error
 		if own, err = r.ownBucket(ctx, from); err != nil {
 			return err

@@ -113,6 +113,7 @@ type Recovery struct {
 
 	identities []string // see cluster.Recovery.Identities
 
+	from     segment.Store    // the backup, with the objects of all runs; nil if there is none
 	transfer *backup.Transfer // nil unless the recovery is from a backup into another bucket
 	copied   backup.Report    // by transfer
 
@@ -323,6 +324,8 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 	s := r.State()
 	r.finder.SetBase(r.collected.ForFinder(r.Recovery.State()))
 	f.Collected = r.collected
+	f.Store = r.store
+	f.Backup = r.from
 	for c := range s.Unsealed() { // the bucket may lack all of it
 		there = append(there, c.Epoch)
 	}

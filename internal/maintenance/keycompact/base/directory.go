@@ -131,12 +131,17 @@ func (b *Base) ReadDirectory(ctx context.Context) (*Directory, error) {
 	}
 	d, err := b.storedDirectory(ctx)
 	if err == errDirectory || errs.Has[*api.DataLossError](err) {
-		d, err = b.scan(ctx, b.Log, func(*api.DataLossError) {}) // it has them as lost blocks
+		d, err = b.RebuildDirectory(ctx)
 	}
 	if err == nil {
 		kept.Store(d)
 	}
 	return d, err
+}
+
+// RebuildDirectory describes the blocks without the stored directory.
+func (b *Base) RebuildDirectory(ctx context.Context) (*Directory, error) {
+	return b.scan(ctx, b.Log, func(*api.DataLossError) {}) // it has them as lost blocks
 }
 
 func (b *Base) storedDirectory(ctx context.Context) (*Directory, error) {
@@ -208,6 +213,12 @@ func (b *Base) compare(ctx context.Context, found *Directory) error {
 			entries, len(found.Blocks), len(stored.Blocks), b.Entries, fragment.ErrCorrupt)
 	}
 	return nil
+}
+
+// Entries returns how many the blocks have.
+func (d *Directory) Entries() uint64 {
+	entries, _ := d.sums()
+	return entries
 }
 
 func (d *Directory) sums() (entries, bytes uint64) {

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/collected"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -51,6 +52,10 @@ type Found struct {
 	JournalsLostSince fragment.Micros
 	// Collected is nil unless garbage collection has deleted objects that the metadata lead to.
 	Collected *collected.Changes
+	// Store is the bucket, for the indexes of a cleaning that is undone; nil: none is. A preview does not use it.
+	Store reindex.Store
+	// Backup has the objects of all runs of the backup that the recovery takes from; nil if there is none.
+	Backup segment.Store
 }
 
 // Input is what an adoption starts from.
@@ -107,6 +112,7 @@ type adoption struct {
 	snapshotted  map[fragment.LogID]bool            // the logs whose trims may rely on a snapshot
 	predecessors visibility.Predecessors            // nil until a fork needs them
 	gaps         []LostRange                        // see reportGaps
+	previewed    []copies.Undo                      // see undoCleanings
 	report       *Report
 }
 
@@ -128,6 +134,7 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 		}
 	}
 	a.report.finish(a.state)
+	a.dropUndoneLosses()
 	return a.state, a.report, nil
 }
 
@@ -140,8 +147,9 @@ func (a *adoption) steps(ctx context.Context) []func() error {
 	return []func() error{
 		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.replaceIndexes, a.findSnapshotLogs, a.joinStays, a.logs,
 		func() error { return a.followCollection(ctx) }, a.topics, a.imports,
-		func() error { return a.snapshots(ctx) }, a.bases, a.retireCollected, a.dropJournals, a.dropJournalDefault, a.pause,
-		a.state.Check, losses, a.reportGaps, setBack,
+		func() error { return a.snapshots(ctx) }, func() error { return a.undoCleanings(ctx) },
+		a.bases, a.retireCollected, a.dropJournals, a.dropJournalDefault, a.pause,
+		a.state.Check, losses, a.reportGaps, func() error { return a.addMissingBases(ctx) }, setBack,
 		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow, a.defaultTrashWindow,
 		func() error { return a.listStatesLost(ctx) }, func() error { return a.markUnknownValues(ctx) },
 	}

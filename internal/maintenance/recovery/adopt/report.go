@@ -70,6 +70,8 @@ type Report struct {
 	TrashWindowReset bool `json:"trash_window_reset,omitempty"`
 	// ChainsReindexed are the chains whose last indexes were lost, and are rebuilt.
 	ChainsReindexed []uint64 `json:"chains_reindexed,omitempty"`
+	// CleaningsUndone names the logs whose cleaned part was damaged, and that get back what it had replaced.
+	CleaningsUndone []string `json:"cleanings_undone,omitempty"`
 	// StatesLost names the logs that have lost their state with those indexes: their producers, the state
 	// of their HTTP stream, and their open transactions.
 	StatesLost []string `json:"states_lost,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"iter"
 	"maps"
 	"slices"
@@ -123,6 +124,22 @@ func (r *Repair) Run(ctx context.Context, bucket collect.Store, progress func(ba
 	}
 	err := g.Wait()
 	return copied, err
+}
+
+// Take copies objects of a backup into a bucket, as a Repair does. A damaged one is left out if its key is taken.
+func Take(ctx context.Context, from segment.Store, bucket collect.Store, cluster fragment.ClusterID, keys []string) error {
+	r := &Repair{backup: &Backup{store: from, cluster: cluster}}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(objectsAtOnce)
+	for _, key := range keys {
+		g.Go(func() error {
+			if _, err := r.copy(ctx, bucket, key); !errors.Is(err, fs.ErrExist) {
+				return err
+			}
+			return nil
+		})
+	}
+	return g.Wait()
 }
 
 func (r *Repair) copy(ctx context.Context, bucket collect.Store, key string) (size int, _ error) {

@@ -1,0 +1,211 @@
+package adopt
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// undoCleanings gives the logs whose base is damaged its originals back, if those are all intact. The cleaner then
+// makes a new base. A preview only reports that.
+//
+// Outdated metadata do not tell which chains are retired. They pause collection, so the next recovery can do it.
+func (a *adoption) undoCleanings(ctx context.Context) error {
+	if a.outdated() || a.in.Found.Store == nil {
+		return nil
+	}
+	damaged, err := a.damagedBases(ctx)
+	if err != nil {
+		return err
+	}
+	undos, err := copies.NewOriginals(a.state, damaged).Find(ctx, a.in.Bucket, a.in.Found.Backup)
+	if err != nil || len(undos) == 0 {
+		return err
+	}
+	undone := withUndos(a.state, undos)
+	if err := undone.Check(); err != nil {
+		a.report.conflict("the originals of a damaged base do not fit the metadata, so it stays: %v", err)
+		return nil
+	}
+	for _, u := range undos {
+		name := u.Log.Name
+		if u.Item != 0 {
+			name += trash.Mark
+		}
+		a.report.CleaningsUndone = append(a.report.CleaningsUndone, name)
+	}
+	a.report.CleaningsUndone = slices.Compact(slices.Sorted(slices.Values(a.report.CleaningsUndone)))
+	if a.in.Preview {
+		a.previewed = undos
+		return nil
+	}
+	a.state = undone
+	return a.indexOriginals(ctx, undos)
+}
+
+// usedBases returns the oldest user of each base, which may be in the trash.
+func (a *adoption) usedBases() map[fragment.LogID]*fsm.Log {
+	users := make(map[fragment.LogID]*fsm.Log)
+	add := func(l *fsm.Log) {
+		if other := users[l.Base.ID()]; l.Base != nil && (other == nil || l.ID < other.ID) {
+			users[l.Base.Log] = l
+		}
+	}
+	for l := range a.state.Logs("") {
+		add(l)
+	}
+	for item := range a.state.Trash() {
+		for _, l := range item.Logs {
+			add(l.Log)
+		}
+	}
+	return users
+}
+
+// damagedBases reads every base, and returns those that lack a piece.
+func (a *adoption) damagedBases(ctx context.Context) (damaged []fragment.LogID, _ error) {
+	logs := a.sealedLogs()
+	defer logs.reader.Close()
+	for id, user := range a.usedBases() {
+		next := fragment.LSN(1)
+		if l, ok := a.state.Log(id); ok {
+			for b, err := range logs.batches(ctx, l, next) {
+				if err != nil {
+					return nil, fmt.Errorf("read the base of log %s: %w", user.Name, err)
+				}
+				if b.from > next {
+					break
+				}
+				next = b.to
+			}
+		}
+		if next < user.Base.Tail {
+			damaged = append(damaged, id)
+		}
+	}
+	return damaged, nil
+}
+
+// withUndos returns a state with the records of undos. Their retired chains are in use again, as chains that were
+// compacted and have lost all indexes.
+func withUndos(s *fsm.State, undos []copies.Undo) *fsm.State {
+	var chains []fsm.Chain
+	for _, e := range chainsOf(undos) {
+		old, ok := s.Chain(e)
+		if !ok || !old.Retired {
+			continue
+		}
+		c := *old
+		c.Retired = false
+		c.Cuts = []fsm.Cut{{From: 1, To: c.Seal.At, Index: fsm.Ref{Key: fragment.CompactedIndexKeys(e, noJob)[0], Size: 1}}}
+		c.Seal.Index = fsm.Ref{Key: fragment.IndexKey(e, c.Seal.At, c.Seal.At, 0), Size: 1}
+		chains = append(chains, c)
+	}
+	records := make(map[fragment.LogID][]*fsm.Log)
+	for _, u := range undos {
+		records[u.Item] = append(records[u.Item], u.Log)
+		if u.Earlier != nil {
+			records[0] = append(records[0], u.Earlier)
+		}
+	}
+	return fsm.WithLogs(fsm.WithChains(s, chains), records)
+}
+
+// noJob is older than any compaction.
+var noJob = fragment.Job{Incarnation: 1, Index: 1}
+
+// dropUndoneLosses takes from a preview's report the cleaned parts that the recovery will get back.
+func (a *adoption) dropUndoneLosses() {
+	a.report.Lost = slices.DeleteFunc(a.report.Lost, func(x LostRange) bool {
+		return slices.ContainsFunc(a.previewed, func(u copies.Undo) bool {
+			return x.ID == u.Log.ID && x.From == u.Log.Start() && x.To == u.Damaged.To
+		})
+	})
+}
+
+func chainsOf(undos []copies.Undo) (epochs []fragment.Epoch) {
+	for _, u := range undos {
+		for _, x := range u.Entries {
+			epochs = append(epochs, x.Epoch)
+		}
+	}
+	slices.Sort(epochs)
+	return slices.Compact(epochs)
+}
+
+// indexOriginals takes the objects that only the backup has, and gives the originals rows. Until the metadata are
+// stored, all that it writes is garbage.
+func (a *adoption) indexOriginals(ctx context.Context, undos []copies.Undo) error {
+	var keys []string
+	for _, u := range undos {
+		keys = append(keys, u.InBackup...)
+	}
+	slices.Sort(keys)
+	if err := copies.Take(ctx, a.in.Found.Backup, a.in.Found.Store, a.in.Cluster, slices.Compact(keys)); err != nil {
+		return fmt.Errorf("copy the originals of a base from the backup: %w", err)
+	}
+	for _, e := range chainsOf(undos) {
+		if err := a.reindex(ctx, e); err != nil {
+			return fmt.Errorf("undo a cleaning: %w", err)
+		}
+	}
+	return nil
+}
+
+// reindex gives a sealed chain rows for all that the metadata need of it.
+func (a *adoption) reindex(ctx context.Context, e fragment.Epoch) error {
+	c, _ := a.state.Chain(e)
+	q := reindex.ForReading(a.state, c)
+	q.InMemory = false
+	q.Incarnation = a.in.Incarnation
+	q.Sealer = segment.Chain{Cluster: a.in.Cluster, Incarnation: a.in.Incarnation, Node: a.in.Node.Identity, Boot: 1, Nonce: a.in.Node.Nonce}
+	rebuilt, _, err := reindex.Run(ctx, a.in.Found.Store, q)
+	if err != nil {
+		return err
+	}
+	for _, command := range rebuilt.Commands(c) {
+		if err := a.do(command); err != nil {
+			return fmt.Errorf("replace the indexes of chain %d: %w", uint64(e), err)
+		}
+	}
+	return nil
+}
+
+// addMissingBases gives each base that has no log one whose entries are all lost. An operator can accept only a loss
+// on a chain, so those logs are on a new one that has lost its only fragment.
+func (a *adoption) addMissingBases(ctx context.Context) error {
+	users := a.usedBases()
+	maps.DeleteFunc(users, func(id fragment.LogID, _ *fsm.Log) bool {
+		_, there := a.state.Log(id)
+		return there
+	})
+	if len(users) == 0 || a.in.Preview || a.in.Found.Store == nil {
+		return nil
+	}
+	e := a.state.HighestEpoch() + 1
+	a.state = fsm.WithChains(a.state, []fsm.Chain{{
+		Epoch: e, Node: a.in.Node.Identity, Boot: a.in.Node.Boot, Incarnation: a.in.Incarnation, Window: 1, Kind: fsm.KindObjects,
+		State: fsm.ChainSealed, Seal: fsm.Seal{At: 2, Index: fsm.Ref{Key: fragment.IndexKey(e, 1, 2, 0), Size: 1}},
+	}})
+	for i, id := range slices.Sorted(maps.Keys(users)) {
+		b := users[id].Base
+		unused := a.state.HighestAttachment() - fragment.Attachment(i) // see attachmentsLeap
+		l := fsm.Log{
+			ID: id, Name: fsm.BaseName(users[id].ID, uint64(id)), First: 1, Created: b.Time,
+			Extents: []fsm.Extent{{Epoch: e, Attachment: unused, First: 1, End: b.Tail}},
+			Config:  fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Key: b.Key},
+		}
+		if err := a.do(fsm.NewAdoptLog(l)); err != nil {
+			a.report.conflict("the base of log %s is lost, and only a trim can end that loss: %v", users[id].Name, err)
+		}
+	}
+	return a.reindex(ctx, e)
+}

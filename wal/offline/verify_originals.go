@@ -1,0 +1,85 @@
+package offline
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// A recovery undoes a cleaning whose base is damaged, if its originals are all intact. Verification makes the same
+// search, and so advises a recovery only if that helps.
+
+// damagedBases returns the logs that store the lost pieces of some problems.
+func (r *Report) damagedBases(chosen func(Problem) bool) (ids []fragment.LogID) {
+	for _, p := range r.Problems {
+		if p.PiecesTo != 0 && p.StoredBy != 0 && chosen(p) {
+			ids = append(ids, p.StoredBy)
+		}
+	}
+	return ids
+}
+
+// searchOriginals looks in the verified bucket for the originals of the bases that have no other repair.
+func (v *verifier) searchOriginals(ctx context.Context) error {
+	damaged := v.r.damagedBases(func(p Problem) bool { return p.Repair == RepairAccept })
+	if len(damaged) == 0 || v.Bucket.run != nil { // a backup copy is mended from its cluster
+		return nil
+	}
+	originals := new(copies.Originals)
+	v.meta.inState(func(s *fsm.State) { originals = copies.NewOriginals(s, damaged) })
+	undos, err := originals.Find(ctx, v.store, nil)
+	for _, u := range undos {
+		v.r.addOriginals(u, v.r.Bucket, u.InBucket)
+	}
+	return err
+}
+
+// searchOriginals looks for the originals of damaged bases that the bucket has only together with a backup. The report
+// may come from another process, so the metadata are the bucket's. Nothing is collected before those have a base.
+func (r *Report) searchOriginals(ctx context.Context, url string, backup, bucket segment.Store) error {
+	damaged := r.damagedBases(Problem.lacksCopy)
+	if len(damaged) == 0 {
+		return nil
+	}
+	s, _, err := checkpoint.Newest(ctx, bucket)
+	if err != nil && !errs.Damaged(err) {
+		return err
+	}
+	if s == nil { // that is a problem of its own, whose step comes first
+		return nil
+	}
+	undos, err := copies.NewOriginals(s, damaged).Find(ctx, bucket, backup)
+	for _, u := range undos {
+		r.addOriginals(u, url, u.InBackup)
+	}
+	return err
+}
+
+// addOriginals makes a recovery the repair of a base, if a bucket has any of its originals.
+func (r *Report) addOriginals(u copies.Undo, url string, keys []string) {
+	if len(keys) == 0 {
+		return
+	}
+	x := Intact{Log: u.Log.ID, Name: u.Log.Name, In: Location{url, keys[0]}, Objects: uint64(len(keys))}
+	if u.Item != 0 {
+		x.Name += trash.Mark
+	}
+	r.Intact = append(r.Intact, x)
+	objects := make(map[string]bool)
+	for _, p := range r.Problems {
+		objects[p.Object] = objects[p.Object] || p.StoredBy == u.Damaged.Log
+	}
+	for i := range r.Problems {
+		p := &r.Problems[i]
+		ofCleanedPart := p.Log == u.Log.ID && p.Attachment == 0 && objects[p.Object]
+		if p.lacksCopy() && (p.StoredBy == u.Damaged.Log || ofCleanedPart) {
+			p.Repair = RepairRecover
+		}
+	}
+}
