@@ -26,11 +26,12 @@ type SharedFlags struct {
 
 // Pages returns the text of each page by its file name.
 func Pages(root *cobra.Command, shared []SharedFlags) map[string]string {
-	pages := map[string]string{indexPage: index(root, shared)}
+	common := commonFlags(root, shared)
+	pages := map[string]string{indexPage: index(root, shared, common)}
 	for _, cmd := range documented(root) {
 		var b strings.Builder
 		fmt.Fprintf(&b, "# %s\n\n%s\n", cmd.CommandPath(), generated)
-		describe(&b, cmd, shared)
+		describe(&b, cmd, newFlagWriter(shared, common))
 		fmt.Fprintf(&b, "\nThe [list of commands](%s) has the exit codes and the flags that every command takes.\n", indexPage)
 		pages[pageOf(cmd)] = b.String()
 	}
@@ -50,7 +51,7 @@ func anchor(heading string) string {
 	return "#" + strings.ReplaceAll(strings.ToLower(heading), " ", "-")
 }
 
-func index(root *cobra.Command, shared []SharedFlags) string {
+func index(root *cobra.Command, shared []SharedFlags, common []flagHelp) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Commands\n\n%s\n\n", generated)
 	b.WriteString("These pages have the text of `wpd COMMAND --help`. [Configuration](../configuration.md) has the syntax of sizes, durations and times.\n" +
@@ -77,11 +78,15 @@ func index(root *cobra.Command, shared []SharedFlags) string {
 			writeFlags(&b, visible(s.Flags))
 		}
 	}
+	if len(common) > 0 {
+		fmt.Fprintf(&b, "\n## %s\n", commonTitle)
+		writeFlags(&b, common)
+	}
 	return b.String()
 }
 
 // describe writes the help of a command, and then a section for each of its subcommands.
-func describe(b *strings.Builder, cmd *cobra.Command, shared []SharedFlags) {
+func describe(b *strings.Builder, cmd *cobra.Command, flags *flagWriter) {
 	fmt.Fprintf(b, "\n%s.\n", prose(cmd.Short))
 	subcommands := documented(cmd)
 	b.WriteString("\n" + codeBlock(usage(cmd)))
@@ -94,7 +99,7 @@ func describe(b *strings.Builder, cmd *cobra.Command, shared []SharedFlags) {
 	if cmd.HasExample() {
 		b.WriteString("\nExamples:\n\n" + codeBlock(strings.Split(cmd.Example, "\n")))
 	}
-	describeFlags(b, cmd, shared)
+	flags.write(b, cmd)
 	if len(subcommands) > 0 {
 		b.WriteString("\n| command | purpose |\n|---|---|\n")
 	}
@@ -103,7 +108,7 @@ func describe(b *strings.Builder, cmd *cobra.Command, shared []SharedFlags) {
 	}
 	for _, sub := range subcommands {
 		fmt.Fprintf(b, "\n## %s\n", sub.CommandPath())
-		describe(b, sub, shared)
+		describe(b, sub, flags)
 	}
 }
 
@@ -116,60 +121,6 @@ func usage(cmd *cobra.Command) (lines []string) {
 		lines = append(lines, cmd.CommandPath()+" COMMAND")
 	}
 	return lines
-}
-
-// describeFlags lists a command's flags. It refers to a set of shared flags if the command has all of them, with the same help.
-func describeFlags(b *strings.Builder, cmd *cobra.Command, shared []SharedFlags) {
-	ofEveryCommand := visible(cmd.Root().PersistentFlags())
-	own := without(slices.Concat(visible(cmd.LocalFlags()), visible(cmd.InheritedFlags())), ofEveryCommand)
-	var links []string
-	for _, s := range shared {
-		set := visible(s.Flags)
-		rest := without(own, set)
-		if len(own)-len(rest) < len(set) {
-			continue
-		}
-		own = rest
-		target := s.Page
-		if target == "" {
-			target = indexPage + anchor(s.Title)
-		}
-		links = append(links, fmt.Sprintf("the [%s](%s)", s.Title, target))
-	}
-	writeFlags(b, own)
-	if len(links) > 0 {
-		fmt.Fprintf(b, "\nIt takes %s.\n", strings.Join(links, " and "))
-	}
-}
-
-// flagHelp is the two columns of a flag in help.
-type flagHelp struct{ syntax, meaning string }
-
-// visible returns the flags that help shows, in its words. Only pflag knows which defaults it leaves out.
-func visible(flags *pflag.FlagSet) (all []flagHelp) {
-	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Hidden {
-			return
-		}
-		one := pflag.NewFlagSet("", pflag.ContinueOnError)
-		one.AddFlag(f)
-		syntax, meaning, _ := strings.Cut(strings.TrimSpace(one.FlagUsages()), "  ")
-		all = append(all, flagHelp{syntax, strings.Join(strings.Fields(meaning), " ")})
-	})
-	return all
-}
-
-func without(flags, others []flagHelp) []flagHelp {
-	return slices.DeleteFunc(slices.Clone(flags), func(f flagHelp) bool { return slices.Contains(others, f) })
-}
-
-func writeFlags(b *strings.Builder, flags []flagHelp) {
-	if len(flags) > 0 {
-		b.WriteString("\n| flag | meaning |\n|---|---|\n")
-	}
-	for _, f := range flags {
-		fmt.Fprintf(b, "| `%s` | %s |\n", strings.ReplaceAll(f.syntax, "|", `\|`), cell(f.meaning))
-	}
 }
 
 // KeepLines makes blocks that Markdown leaves alone of indented lines.

@@ -281,13 +281,21 @@ func TestConfigDocs(t *testing.T) {
 	have, err := os.ReadFile("../../../docs/reference/configuration.md")
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(want, have), "docs/reference/configuration.md is not current: go generate ./cmd/wpd")
+}
 
-	// The file in it is one that works, and changes nothing.
-	_, file, _ := strings.Cut(string(want), "```yaml\n")
-	file, _, _ = strings.Cut(file, "```")
+// TestFileOfDefaults: a file that states every default works, and changes nothing.
+func TestFileOfDefaults(t *testing.T) {
+	defaults := New()
+	file := "bucket: file:///var/lib/wpd/objects\ndata_dir: /var/lib/wpd/node\n"
+	for _, group := range defaults.groups {
+		for _, k := range group.settings {
+			if value := k.value.String(); value != "" {
+				file += k.key + ": " + value + "\n"
+			}
+		}
+	}
 	s, err := loadSettings(t, words("--config %FILE%"), nil, file)
 	require.NoError(t, err)
-	defaults := New()
 	for i, x := range s.effective() {
 		if x.Key != "bucket" && x.Key != "data_dir" {
 			require.Equal(t, defaults.effective()[i].Value, x.Value, x.Key)

@@ -19,9 +19,8 @@ func Docs() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := New()
 	var b bytes.Buffer
-	err = page.Execute(&b, map[string]string{"Settings": s.tables(), "File": s.example()})
+	err = page.Execute(&b, map[string]string{"Settings": New().tables()})
 	return b.Bytes(), err
 }
 
@@ -48,28 +47,4 @@ func (k *setting) defaultText() string {
 		return "none"
 	}
 	return "`" + k.def + "`"
-}
-
-// example is a file that has every default.
-func (s *Settings) example() string {
-	var b strings.Builder
-	for i, r := range s.groups {
-		if i > 0 {
-			b.WriteString("\n")
-		}
-		fmt.Fprintf(&b, "# %s\n", r.name)
-		for _, k := range r.settings {
-			switch def := k.value.String(); {
-			case k.key == "bucket":
-				b.WriteString("bucket: file:///var/lib/wpd/objects\n")
-			case k.key == "data_dir":
-				b.WriteString("data_dir: /var/lib/wpd/node\n")
-			case def == "":
-				fmt.Fprintf(&b, "# %s:\n", k.key)
-			default:
-				fmt.Fprintf(&b, "%s: %s\n", k.key, def)
-			}
-		}
-	}
-	return strings.TrimSpace(b.String())
 }
