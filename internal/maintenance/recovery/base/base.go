@@ -106,6 +106,9 @@ func (b *Base) chooseState(ctx context.Context) error {
 		if newest, damage, err = checkpoint.Newest(reading, bucket); errs.Damaged(err) {
 			damage, err = err, nil
 		}
+		if err == nil && (newest == nil || damage != nil) {
+			err = checkpoint.CheckFormat(reading, bucket)
+		}
 		return err
 	})
 	if collected {
@@ -204,10 +207,15 @@ func (b *Base) preferInterim(ctx context.Context, ordinary *fsm.State) error {
 	if ordinary != nil && checkpoint.Of(ordinary).Compare(known) > 0 {
 		known = checkpoint.Of(ordinary)
 	}
-	interim, damage, err := checkpoint.Newest(ctx, checkpoint.InterimAfter(b.Bucket, known))
+	store := checkpoint.InterimAfter(b.Bucket, known)
+	interim, damage, err := checkpoint.Newest(ctx, store)
 	if errs.Damaged(err) {
-		damage = err
-	} else if err != nil {
+		damage, err = err, nil
+	}
+	if err == nil && damage != nil {
+		err = checkpoint.CheckFormat(ctx, store)
+	}
+	if err != nil {
 		return err
 	}
 	if interim != nil {
