@@ -187,6 +187,9 @@ func (a *adoption) purgeCollectedItems() error {
 			return len(r.ranges) == 0 || len(r.gaps()) > 0
 		}) {
 			purged = append(purged, item.ID)
+			for _, l := range item.Logs {
+				a.report.drop(foundLog{Log: *l.Log}, "is purged from the trash, because entries of its item are collected or lost")
+			}
 		}
 	}
 	if len(purged) == 0 {

@@ -84,7 +84,7 @@ type logExtent struct {
 	from fragment.LSN
 }
 
-// losses reports the entries that the base knows of and the bucket lacks. It runs after all
+// losses reports the entries that the metadata or the indexes know of and the bucket lacks. It runs after all
 // chains are sealed, and looks entries up the way a node will.
 func (a *adoption) losses(ctx context.Context) error {
 	extents := make(map[fragment.Epoch][]logExtent)
@@ -100,12 +100,14 @@ func (a *adoption) losses(ctx context.Context) error {
 	}
 	var chains []*fsm.Chain
 	gaps := make(map[fragment.Epoch]bool)
-	for known := range a.in.Base.Chains() {
-		if c, _ := a.state.Chain(known.Epoch); len(extents[c.Epoch]) > 0 {
+	for c := range a.state.Chains() {
+		if len(extents[c.Epoch]) > 0 {
 			chains = append(chains, c)
 			// A sealer fills holes with gaps, which a listing does not show. Nor does it show what a rebuilt index lacks.
 			_, rebuilt := a.in.Found.Rebuilt[c.Epoch]
-			gaps[c.Epoch] = rebuilt || known.State != fsm.ChainSealed && damaged[c.Epoch]
+			before, known := a.in.Base.Chain(c.Epoch)
+			gaps[c.Epoch] = rebuilt || (!known || before.State != fsm.ChainSealed) && damaged[c.Epoch] ||
+				slices.ContainsFunc(extents[c.Epoch], a.spansLostChain)
 		}
 	}
 	for some := range slices.Chunk(chains, listingsAtOnce) {
@@ -131,6 +133,11 @@ func (a *adoption) losses(ctx context.Context) error {
 		return fmt.Errorf("look for a node that still collects garbage: %w", err)
 	}
 	return nil
+}
+
+// spansLostChain reports whether an extent was extended over entries of a chain that is gone, and was not collected.
+func (a *adoption) spansLostChain(x logExtent) bool {
+	return !a.outdated() && x.from < a.byAttachment[x.Attachment].First
 }
 
 func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, there inventory, extents []logExtent, gaps bool) error {

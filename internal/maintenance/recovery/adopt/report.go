@@ -68,7 +68,7 @@ type Report struct {
 	// TrashWindowReset says that no metadata were left to tell the window of the trash. So the trash is
 	// empty and has the default window, also if the cluster had it off.
 	TrashWindowReset bool `json:"trash_window_reset,omitempty"`
-	// ChainsReindexed are the chains whose last indexes were lost, and are rebuilt.
+	// ChainsReindexed are the chains that get new indexes, in place of lost or incomplete ones.
 	ChainsReindexed []uint64 `json:"chains_reindexed,omitempty"`
 	// CleaningsUndone names the logs whose cleaned part was damaged, and that get back what it had replaced.
 	CleaningsUndone []string `json:"cleanings_undone,omitempty"`

@@ -47,7 +47,8 @@ type Request struct {
 // base, it only lists the packs. Errors: the store's.
 func Find(ctx context.Context, r Request) (*Changes, error) {
 	compacted, err := r.compactedChains(ctx)
-	if err == nil && !r.Unproven && len(compacted) > 0 {
+	swept := slices.ContainsFunc(slices.Collect(maps.Values(compacted)), func(c *compactedChain) bool { return c.swept })
+	if err == nil && !r.Unproven && swept {
 		r.Unproven = true // the checkpoints are old ones that were put back
 		compacted, err = r.compactedChains(ctx)
 	}

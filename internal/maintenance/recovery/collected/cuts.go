@@ -18,6 +18,7 @@ import (
 type compactedChain struct {
 	cuts      []fsm.Cut
 	lostIndex bool // so the stays may lack entries that were not dropped
+	swept     bool // all that some later job has replaced is gone, which no loss of a few objects explains
 
 	stays map[fragment.Attachment]*stay        // in the cuts up to the last compacted one
 	last  map[fragment.LogID]fragment.LogState // the attachment and end of each log there
@@ -34,6 +35,7 @@ type examination struct {
 	indexes   []plainIndex               // by start, the longest first
 
 	whole   map[fsm.Ref]bool           // of the known cuts that were looked at
+	named   map[fragment.ObjectID]bool // the indexes of later jobs, and the objects that the newest of them keep
 	unnamed map[fragment.ObjectID]bool // objects of later jobs that no readable index accounts for
 }
 
@@ -60,6 +62,7 @@ func (r Request) examine(ctx context.Context, e fragment.Epoch) (*compactedChain
 	}
 	var taken []fsm.Cut
 	var end uint64
+	found := &compactedChain{}
 	for _, cut := range slices.Backward(newest) {
 		intact, err := x.intact(ctx, cut.From, cut.To)
 		if err != nil {
@@ -67,6 +70,7 @@ func (r Request) examine(ctx context.Context, e fragment.Epoch) (*compactedChain
 		}
 		if !intact {
 			end = max(end, cut.To)
+			found.swept = found.swept || x.isSwept(cut)
 		}
 		// Cuts are consecutive, and the base has none beyond its last.
 		if !intact || end > 0 && cut.To > x.knownEnd() {
@@ -81,7 +85,6 @@ func (r Request) examine(ctx context.Context, e fragment.Epoch) (*compactedChain
 	if end = max(end, lostEnd); end == 0 {
 		return nil, nil
 	}
-	found := &compactedChain{}
 	if found.cuts, err = x.consecutive(ctx, taken, end); err != nil {
 		return nil, err
 	}
@@ -114,10 +117,10 @@ func (x *examination) list(ctx context.Context) error {
 	return err
 }
 
-// newestCompactions returns the cuts of the later jobs that no newer job overlaps, in order. It sets x.unnamed.
+// newestCompactions returns the cuts of the later jobs that no newer job overlaps, in order. It sets x.named and x.unnamed.
 // A job that was never committed counts too: it has copied what its inputs had.
 func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, _ error) {
-	named := make(map[fragment.ObjectID]bool)
+	x.named = make(map[fragment.ObjectID]bool)
 	for _, id := range slices.Backward(slices.SortedFunc(maps.Keys(x.packs), fragment.ObjectID.Compare)) {
 		if id.N != 0 || !x.isLater(x.epoch, id.Job) {
 			continue
@@ -130,7 +133,7 @@ func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, 
 		if err != nil {
 			return nil, err
 		}
-		named[id] = true
+		x.named[id] = true
 		i := sort.Search(len(newest), func(i int) bool { return newest[i].To > cut.From })
 		if i < len(newest) && newest[i].From < cut.To {
 			continue
@@ -144,11 +147,11 @@ func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, 
 			return nil, err
 		}
 		for _, o := range rows.Objects {
-			named[o.ID] = true
+			x.named[o.ID] = true
 		}
 	}
 	for id := range x.packs {
-		if x.isLater(x.epoch, id.Job) && !named[id] {
+		if x.isLater(x.epoch, id.Job) && !x.named[id] {
 			x.unnamed[id] = true
 		}
 	}
@@ -201,11 +204,35 @@ func (x *examination) intact(ctx context.Context, from, to uint64) (bool, error)
 	return covers(x.fragments, max(from, x.knownEnd()), to), nil
 }
 
+// isSwept reports whether the indexes of the base and the fragments that a later cut replaces are all gone.
+func (x *examination) isSwept(later fsm.Cut) bool {
+	for _, cut := range x.knownFrom(later.From) {
+		if cut.From < later.To && x.hasIndex(cut) {
+			return false
+		}
+	}
+	for _, run := range x.fragments {
+		for n := max(run.From, later.From); n < min(run.To, later.To); n++ {
+			if !x.named[fragment.ObjectID{N: n}] {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// hasIndex reports whether the index of a cut is listed.
+func (x *examination) hasIndex(cut fsm.Cut) bool {
+	if _, id, err := fragment.ParsePackKey(cut.Index.Key); err == nil {
+		return x.packs[id]
+	}
+	return slices.ContainsFunc(x.indexesFrom(cut.From), func(i plainIndex) bool { return i.key == cut.Index.Key })
+}
+
 // isWhole reports whether the index and the objects of a cut are there.
 func (x *examination) isWhole(ctx context.Context, cut fsm.Cut) (bool, error) {
 	if !cut.Compacted() {
-		listed := slices.ContainsFunc(x.indexesFrom(cut.From), func(i plainIndex) bool { return i.key == cut.Index.Key })
-		return listed && covers(x.fragments, cut.From, cut.To), nil
+		return x.hasIndex(cut) && covers(x.fragments, cut.From, cut.To), nil
 	}
 	if whole, ok := x.whole[cut.Index]; ok {
 		return whole, nil
