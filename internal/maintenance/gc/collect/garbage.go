@@ -76,6 +76,7 @@ type finder struct {
 	fresh  bool      // kept comes from indexes that this finder has read
 
 	parts chainParts
+	lost  lostRows
 
 	upcoming []fsm.Cut // cuts whose indexes the plans are going to need: see readUpcoming
 }
@@ -239,6 +240,9 @@ func (f *finder) chainObject(ctx context.Context, key string) (Reason, error) {
 	if kept, err := f.keeps(ctx, scope{e, c.Cuts[i].From}, c.Cuts[i:i+1], fragment.ObjectID{N: n}); kept {
 		return "", err
 	}
+	if kept, err := f.fillsLostRow(ctx, e, c.Cuts[i], n); kept {
+		return "", err
+	}
 	return Compacted, nil
 }
 
@@ -372,7 +376,7 @@ func (f *finder) noteIndex(c fsm.Cut, index fragment.ObjectID, x *fragment.Index
 	for _, l := range x.Logs {
 		for _, r := range l.Rows {
 			if r.Lost {
-				ids = append(ids, r.Object())
+				ids = append(ids, r.Object(), hasLostRows)
 			}
 		}
 	}
