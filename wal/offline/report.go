@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -124,6 +125,7 @@ type Report struct {
 	keep        int
 	unlisted    []Problem // beyond keep, the first problem of each repair
 	fromBackups []Copy
+	unusable    []copies.Holder // of the bucket, with lost entries that no recovery takes
 	lostObjects []fsm.LostObjects
 	lostEntries []fsm.LostEntries
 }
@@ -214,7 +216,7 @@ func kindOf(err error) Kind {
 	if _, ok := errors.AsType[*segment.MisplacedError](err); ok {
 		return KindMisplaced
 	}
-	if _, ok := errors.AsType[*segment.LostError](err); ok {
+	if _, ok := errors.AsType[*segment.LostError](err); ok || errors.Is(err, errGivenUp) {
 		return KindGap
 	}
 	if _, ok := errors.AsType[*fragment.VersionError](err); ok {

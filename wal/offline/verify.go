@@ -10,6 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/bootnonce"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -55,8 +57,8 @@ func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report,
 	}
 	v := &verifier{
 		Bucket: b, opts: o, logs: make(map[fragment.LogID]*logCheck), lacking: make(map[fragment.KeyID]error),
-		unaccepted: make(map[fragment.LogID]bool),
-		r:          &Report{Bucket: o.URL, Chains: uint64(len(b.chains)), Logs: uint64(len(b.logs)), keep: o.Keep, Problems: []Problem{}, Notes: []Problem{}},
+		unaccepted: make(map[fragment.LogID]bool), boots: make(map[string]string), identity: b.clusterErr == nil,
+		r: &Report{Bucket: o.URL, Chains: uint64(len(b.chains)), Logs: uint64(len(b.logs)), keep: o.Keep, Problems: []Problem{}, Notes: []Problem{}},
 	}
 	if undescribed != nil {
 		v.r.problem(Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: undescribed.Error() + "; no chain was checked"})
@@ -80,8 +82,7 @@ type verifier struct {
 	opts     VerifyOptions
 	r        *Report
 	logs     map[fragment.LogID]*logCheck
-	boots    map[string]string // nonces by key
-	noBoot   map[string]bool   // keys that were reported as missing
+	boots    map[string]string // nonces by key; empty for a record that is missing or damaged
 	identity bool              // the bucket has cluster.json or boot objects
 	progress Progress
 
@@ -191,10 +192,17 @@ func (v *verifier) bounds(l *Log) {
 			from = l.uncleaned()
 		}
 		if from = max(from, l.Fork.Start()); p.first > from {
-			v.lost(Problem{
+			gone := Problem{
 				Kind: KindMissing, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name,
 				From: from, To: p.first, Detail: "the chain that held these entries is gone",
-			})
+			}
+			// A recovery extends the log's first extent over such entries, so their loss can be accepted on its chain.
+			if x, known := v.meta.extents[p.attachment]; known && x.First <= from {
+				gone.Chain = p.chain.epoch
+				gone.Attachment = p.attachment
+				gone.Repair = RepairAccept
+			}
+			v.lost(gone, &loss{key: fragment.ChainPrefix(gone.Chain)})
 		}
 	}
 	if x := l.Extents[len(l.Extents)-1]; x.To < l.uncleaned() {
@@ -205,7 +213,6 @@ func (v *verifier) bounds(l *Log) {
 
 // own checks the cluster's JSON objects, and looks for keys that are not wpd's.
 func (v *verifier) own(ctx context.Context) error {
-	v.boots, v.noBoot = make(map[string]string), make(map[string]bool)
 	var history []string
 	for after, more := "", true; more; {
 		more = false
@@ -290,7 +297,7 @@ func (v *verifier) boot(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
-	v.boots[key] = o.Nonce
+	v.boots[key] = v.nonceOf(key, o)
 	switch {
 	case !ok:
 	case fragment.ProbeKey(o.Identity) == key:
@@ -341,27 +348,41 @@ func (v *verifier) ofCluster(key, cluster string) {
 	}
 }
 
+// nonceOf returns "" for the record of another boot than its key says.
+func (v *verifier) nonceOf(key string, o bootObject) string {
+	if fragment.BootKey(o.Identity, o.Boot) != key || !v.cluster.IsZero() && o.Cluster != v.cluster.String() {
+		return ""
+	}
+	return o.Nonce
+}
+
 // written checks that the boot that wrote an object has a boot object with the same nonce.
 func (v *verifier) written(ctx context.Context, object, node string, boot uint64, nonce fragment.Nonce) error {
 	key := fragment.BootKey(node, boot)
-	if !v.identity || v.noBoot[key] {
+	if !v.identity {
 		return nil
 	}
 	have, ok := v.boots[key]
 	if !ok {
 		var o bootObject
-		if _, err := readJSON(ctx, v.store, key, &o); errors.Is(err, fs.ErrNotExist) {
-			v.noBoot[key] = true
+		switch _, err := readJSON(ctx, v.store, key, &o); {
+		case err == nil:
+			have = v.nonceOf(key, o)
+		case errors.Is(err, fs.ErrNotExist):
 			v.problem(Problem{Kind: KindMissing, Object: key, Detail: "is not there, though that boot wrote " + object})
-			return nil
-		} else if err != nil {
+		case !errs.Has[*jsonError](err):
 			return err
 		}
-		have = o.Nonce
 		v.boots[key] = have
 	}
-	if have != "" && have != nonce.String() {
-		v.problem(Problem{Kind: KindMismatch, Object: key, Detail: fmt.Sprintf("has nonce %s, and %s of that boot has %s", have, object, nonce)})
+	switch {
+	case have == "" || have == nonce.String() || nonce == fragment.Nonce{}: // a rebuilt opening may have none
+	case bootnonce.OfTwoBoots(have, nonce.String()):
+		v.problem(Problem{Kind: KindMismatch, Object: object, Detail: fmt.Sprintf(
+			"has nonce %s, its boot %s has %s: a clone wrote one of them, or the node's disk was rolled back", nonce, key, have)})
+	default:
+		v.boots[key] = ""
+		v.problem(Problem{Kind: KindCorrupt, Object: key, Detail: fmt.Sprintf("has nonce %q, and %s of that boot has %s", have, object, nonce)})
 	}
 	return nil
 }

@@ -189,8 +189,7 @@ func (cc *chainCheck) account(x *fragment.Index) {
 		for _, row := range l.Rows {
 			cc.advance(st, row.First, x.From-1)
 			if row.Lost {
-				key := row.Object().Key(cc.c.epoch)
-				cc.lost(st, st.next, row.End(), []*loss{{count: 1, key: key, err: &segment.LostError{Object: key, Epoch: cc.c.epoch, N: row.N}}})
+				cc.lostRow(st, row)
 			}
 			if !st.within(row.End()) {
 				cc.mismatch(cc.at, fmt.Sprintf("has entries of log %d up to LSN %d, its extent ends at %d", l.Log, row.End(), st.limit))
@@ -213,6 +212,12 @@ func (cc *chainCheck) account(x *fragment.Index) {
 		}
 	}
 	cc.g.settle(0)
+}
+
+// lostRow reports what the ledger has not passed of a lost row.
+func (cc *chainCheck) lostRow(st *position, row fragment.Row) {
+	key := row.Object().Key(cc.c.epoch)
+	cc.lost(st, st.next, row.End(), []*loss{{count: 1, key: key, err: &segment.LostError{Object: key, Epoch: cc.c.epoch, N: row.N}}})
 }
 
 // advance records that an attachment had reached lsn at the end of object n. Ranges that no log needs have no rows, and

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
@@ -41,7 +42,14 @@ func (v *verifier) searchBucket(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("search for lost entries in other objects: %w", err)
 	}
-	v.r.addIntact(v.r.Bucket, slices.DeleteFunc(holders, v.neverAcknowledged))
+	holders = slices.DeleteFunc(holders, v.neverAcknowledged)
+	if !isCopy && len(holders) > 0 {
+		if holders, v.r.unusable, err = v.splitByRecovery(ctx, holders); err != nil {
+			return fmt.Errorf("rebuild the chains with lost entries in memory: %w", err)
+		}
+	}
+	v.r.addIntact(v.r.Bucket, holders)
+	v.r.explainUnusable()
 	if err := v.searchOriginals(ctx); err != nil {
 		return err
 	}
@@ -49,6 +57,42 @@ func (v *verifier) searchBucket(ctx context.Context) error {
 		v.r.lostObjects, v.r.lostEntries = nil, nil
 	}
 	return nil
+}
+
+// splitByRecovery divides the entries of some holders into those that a recovery takes, and the rest.
+func (v *verifier) splitByRecovery(ctx context.Context, holders []copies.Holder) (taken, rest []copies.Holder, err error) {
+	var snapshot bytes.Buffer // a node's metadata change meanwhile
+	v.meta.inState(func(s *fsm.State) { err = s.Snapshot(&snapshot) })
+	state := fsm.New()
+	if err == nil && snapshot.Len() > 0 {
+		state, err = fsm.RestorePacked(&snapshot)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return copies.NewReader(v.store, v.cluster, state).Split(ctx, holders)
+}
+
+// explainUnusable says of each problem why an object that has its entries does not help.
+func (r *Report) explainUnusable() {
+	for i := range r.Problems {
+		p := &r.Problems[i]
+		lost, ok := p.stored()
+		j := slices.IndexFunc(r.unusable, func(h copies.Holder) bool { return overlap(h.Entries, lost) })
+		if ok && j >= 0 {
+			p.Detail += fmt.Sprintf("; no recovery can use the entries from LSN %d in %s, because the log has gone on without knowing of them, or whether their transaction was committed",
+				max(r.unusable[j].From, lost.From), r.unusable[j].Key)
+		}
+	}
+}
+
+// isUnusable reports whether a backup's holder is one that the bucket has too, and that no recovery takes.
+func (r *Report) isUnusable(h copies.Holder) bool {
+	return slices.ContainsFunc(r.unusable, func(own copies.Holder) bool { return own.Key == h.Key && overlap(own.Entries, h.Entries) })
+}
+
+func overlap(a, b copies.Entries) bool {
+	return a.Attachment == b.Attachment && a.From < b.To && b.From < a.To
 }
 
 // neverAcknowledged reports whether a holder is a fragment beyond the end of its chain. Its LSNs may be among those
@@ -87,7 +131,7 @@ func (r *Report) SearchBackup(ctx context.Context, url string, store, bucket seg
 		return err
 	}
 	r.addCopies(url, keys)
-	r.addIntact(url, found.Holders)
+	r.addIntact(url, slices.DeleteFunc(found.Holders, r.isUnusable))
 	if err := r.searchOriginals(ctx, url, store, bucket); err != nil {
 		return err
 	}

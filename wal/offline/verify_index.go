@@ -2,6 +2,7 @@ package offline
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -120,9 +121,10 @@ func (k *indexChecks) named(ctx context.Context) (final *fragment.Index, err err
 // object compares the next object of the chain with the indexes that cover it.
 func (k *indexChecks) object(x *segment.Scanned) {
 	kept := k.active[:0]
+	reported := make(map[fragment.Attachment]bool)
 	for _, c := range k.active {
 		if x.Directory != nil && x.N < c.key.to {
-			c.slices(k.cc, x)
+			c.slices(k.cc, x, reported)
 		}
 		if x.N+1 >= c.key.to {
 			k.end(c)
@@ -134,21 +136,55 @@ func (k *indexChecks) object(x *segment.Scanned) {
 	k.active = kept
 }
 
-// slices compares the rows of an index with the slices of an object.
-func (c *indexCheck) slices(cc *chainCheck, x *segment.Scanned) {
+// errGivenUp is why the entries of an intact fragment are lost to readers.
+var errGivenUp = errors.New("the index was made while this fragment was lost, so nodes do not read it")
+
+// slices compares the rows of an index with the slices of an object. reported has the attachments whose slice an
+// earlier index has given up.
+func (c *indexCheck) slices(cc *chainCheck, x *segment.Scanned, reported map[fragment.Attachment]bool) {
 	for _, s := range x.Directory.Slices {
 		r := c.rows[s.Attachment]
-		if r == nil || r.log != s.Log {
-			c.mismatch(cc, fmt.Sprintf("does not know the entries of log %d in %s", s.Log, x.Key))
-			continue
+		known := r != nil && r.log == s.Log
+		if known {
+			r.skipLost(cc, x.N)
 		}
-		r.skipLost(cc, x.N)
-		want := s.Row(fragment.ObjectID{N: x.N})
-		if len(r.rows) == 0 || r.rows[0] != want {
+		switch {
+		case known && len(r.rows) > 0 && r.rows[0] == s.Row(fragment.ObjectID{N: x.N}):
+			r.rows = r.rows[1:]
+		case c.hasGivenUp(s):
+			if st := cc.g.stay(s.Log, s.Attachment); st != nil && !reported[s.Attachment] {
+				reported[s.Attachment] = true
+				cc.lost(st, s.First, s.End(), []*loss{{count: 1, key: x.Key, err: errGivenUp}})
+			}
+		case known:
 			c.mismatch(cc, fmt.Sprintf("says otherwise where the entries of log %d in %s are", s.Log, x.Key))
-			continue
+		default:
+			c.mismatch(cc, fmt.Sprintf("does not know the entries of log %d in %s", s.Log, x.Key))
 		}
-		r.rows = r.rows[1:]
+	}
+}
+
+// hasGivenUp reports whether the index has a lost row in the place of a slice, or ends the log before it.
+func (c *indexCheck) hasGivenUp(s fragment.Slice) bool {
+	if end, ok := c.x.State(s.Log); ok && end.Attachment == s.Attachment && end.End <= s.First {
+		return true
+	}
+	return slices.ContainsFunc(c.x.Find(s.Log, s.Attachment), func(row fragment.Row) bool {
+		return row.Lost && row.First < s.End() && s.First < row.End()
+	})
+}
+
+// lastLostRows reports the lost rows that the ledger has not reached. The LSNs that a sealer has skipped stay lost when
+// the fragments are put back.
+func (c *indexCheck) lastLostRows(cc *chainCheck) {
+	for _, l := range c.x.Logs {
+		st := cc.g.stays[l.Attachment]
+		for _, row := range l.Rows {
+			if row.Lost && st != nil && st.log == l.Log && row.First <= st.next && st.next < row.End() && st.within(row.End()) {
+				cc.lostRow(st, row)
+				st.next = row.End()
+			}
+		}
 	}
 }
 
@@ -167,6 +203,7 @@ func (k *indexChecks) end(c *indexCheck) {
 		cc.g.advanceStates(c.x)
 		cc.g.settle(0)
 	}
+	c.lastLostRows(cc)
 	for _, r := range c.rows {
 		if r.skipLost(cc, c.key.to); len(r.rows) > 0 {
 			c.mismatch(cc, fmt.Sprintf("knows entries [%d, %d) of log %d in object %d, which are not there", r.rows[0].First, r.rows[0].End(), r.log, r.rows[0].N))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/bootnonce"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/segment"
@@ -234,7 +235,7 @@ func (c *Config) checkNoClone(ctx context.Context, theirs, ours map[string]strin
 		if err := errors.Join(errCopied, errSame, errNewest); err != nil {
 			return err
 		}
-		if copied.Nonce != "" && same.Nonce != "" && copied.Nonce != same.Nonce {
+		if bootnonce.OfTwoBoots(copied.Nonce, same.Nonce) {
 			return refuse("the target and the cluster's bucket differ in %s, so one belongs to a clone of the other's cluster"+elsewhere, key)
 		}
 		hasDataDir := newest.Process.Dir != "" // any copy of a stateless node's bucket can be started

@@ -3,7 +3,6 @@ package recovery
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"slices"
 
 	"github.com/wpd-io/wpd/cluster"
@@ -47,20 +46,7 @@ func (r *Recovery) asFound(bucket segment.Store) segment.Store {
 			ends[x.Epoch] = max(x.End, 1)
 		}
 	}
-	return shortChains{bucket, ends}
-}
-
-// shortChains is a store in which the objects of some chains cannot be read from a number on.
-type shortChains struct {
-	segment.Store
-	ends map[fragment.Epoch]uint64
-}
-
-func (s shortChains) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	if e, n, err := fragment.ParseChainKey(key); err == nil && s.ends[e] != 0 && n >= s.ends[e] {
-		return nil, 0, fmt.Errorf("read %s: %w", key, fs.ErrNotExist)
-	}
-	return s.Store.ReadRange(ctx, key, offset, length)
+	return reindex.Shortened(bucket, ends)
 }
 
 // findAgain returns the chains as they are after the seals. The recovery's own Finder would remember them as sealed.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/bootnonce"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -144,7 +145,7 @@ func (b *Backup) compareBoot(ctx context.Context, opening *segment.Scanned) (sam
 		return false, err
 	case ours.Nonce == opening.Head.Nonce.String():
 		return true, nil
-	case ours.Nonce != "":
+	case bootnonce.OfTwoBoots(ours.Nonce, opening.Head.Nonce.String()):
 		return false, otherHistory("another start of a node has written its %s, so it is of a clone, or the cluster's disks were rolled back", key)
 	}
 	// The bucket has lost both objects, or that start was a clone's, which names another bucket.

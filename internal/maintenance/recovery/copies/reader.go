@@ -89,6 +89,17 @@ func (r *Reader) rebuild(ctx context.Context, e fragment.Epoch) (*rebuilt, error
 		q.Durable = max(q.Durable, max(view.Tails()[e], 1)-1)
 	}
 	below := &withPacks{Store: r.store, packs: r.store}
+	if !isCopy && q.Seal == nil {
+		listed, err := segment.ListChain(ctx, r.store, e)
+		if err != nil {
+			return nil, err
+		}
+		end := uint64(1)
+		for _, run := range listed.Runs {
+			end = run.To
+		}
+		below.Store = reindex.Shortened(r.store, map[fragment.Epoch]uint64{e: end})
+	}
 	overlay := reindex.NewOverlay(below)
 	result, _, err := reindex.Run(ctx, overlay, q)
 	if err != nil {
@@ -188,6 +199,39 @@ func (r *Reader) eachBatch(ctx context.Context, c *rebuilt, x Entries, visit fun
 		}
 	}
 	return nil
+}
+
+// Split divides the entries of some holders into those that a recovery takes, and the rest. It asks the rebuild, so
+// the two cannot disagree. All count as taken on a chain that cannot be rebuilt here. Errors: the store's.
+func (r *Reader) Split(ctx context.Context, holders []Holder) (taken, rest []Holder, _ error) {
+	for _, h := range holders {
+		c, err := r.chain(ctx, h.Epoch)
+		if err != nil {
+			return nil, nil, err
+		}
+		if c == nil {
+			taken = append(taken, h)
+			continue
+		}
+		var given []Holder
+		for b, err := range r.Batches(ctx, h.Entries) {
+			if err != nil {
+				return nil, nil, err
+			}
+			part := h
+			part.From, part.To = max(b.From(), h.From), min(b.To(), h.To)
+			if n := len(given); n > 0 && given[n-1].To == part.From {
+				given[n-1].To = part.To
+			} else {
+				given = append(given, part)
+			}
+		}
+		taken = append(taken, given...)
+		for _, x := range without([]Entries{h.Entries}, given) {
+			rest = append(rest, Holder{Key: h.Key, Entries: x})
+		}
+	}
+	return taken, rest, nil
 }
 
 // End is the state of a log at the end of a rebuilt chain.

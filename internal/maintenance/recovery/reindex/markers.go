@@ -25,9 +25,9 @@ func (r *rebuild) mendOpeningAndSeal(ctx context.Context) error {
 	at := r.result.Seal.To
 	return scan(ctx, r.store, r.Chain, []fragment.ObjectID{{N: 0}, {N: at}}, segment.ScanOptions{Whole: true}, func(id fragment.ObjectID, x *segment.Scanned) error {
 		switch {
-		case x.Damage == nil:
+		case x.Damage == nil && (id.N == 0 || x.Kind == fragment.KindSeal):
 			return nil
-		case id.N > 0:
+		case id.N > 0: // no log has the entries of a fragment that is there
 			return r.putMarker(ctx, fragment.KindSeal, at)
 		case at <= 1 && errors.Is(x.Damage, fs.ErrNotExist): // it was sealed before its writer opened it
 			return nil

@@ -124,7 +124,8 @@ type rebuild struct {
 	listed  inventory
 	checked *survey
 	spares  *spares
-	jobs    uint64 // the highest Job.Index of Incarnation
+	atSeal  *producers // see transactionsAtSeal
+	jobs    uint64     // the highest Job.Index of Incarnation
 
 	before      *fragment.Index   // of the last cut that is done; its states may lack the producers
 	beforeParts []indexstore.Part // its state parts

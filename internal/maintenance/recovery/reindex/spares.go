@@ -156,10 +156,8 @@ func (r *rebuild) findSpares(ctx context.Context) (*spares, error) {
 	ids := slices.DeleteFunc(r.listed.all(), func(id fragment.ObjectID) bool { return r.checked.used[id] })
 	err := scan(ctx, r.store, r.Chain, ids, segment.ScanOptions{}, func(id fragment.ObjectID, x *segment.Scanned) error {
 		switch {
-		case x.Damage == nil && r.unseen(id):
-			p.add(id, x.Size, withoutTransactionChanges(x.Directory), r.needs.of)
 		case x.Damage == nil:
-			p.add(id, x.Size, x.Directory.Slices, r.needs.of)
+			return r.addSpare(ctx, p, id, x)
 		case x.Kind == fragment.KindGap:
 			return r.putMarker(ctx, fragment.KindGap, id.N)
 		default:
@@ -189,30 +187,14 @@ func (r *rebuild) salvageAll(ctx context.Context, p *spares, ids []fragment.Obje
 		logs[k.Attachment] = k.Log
 	}
 	for _, id := range ids {
-		take := func(b fragment.Batch) bool { return b.Txn() == 0 || !r.unseen(id) }
+		take := func(b fragment.Batch) bool {
+			return b.Txn() == 0 || !r.unseen(id, stay{logs[b.Attachment()], b.Attachment()}, fsm.Range{From: b.From(), To: b.To()})
+		}
 		if err := p.salvage(ctx, r.store, r.Chain.Epoch, id, logs, r.needs.of, take); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// unseen reports whether the states of the logs may have been made without a fragment. A transaction that began or
-// ended in it is unknown to them, and readers would take its entries as committed.
-func (r *rebuild) unseen(id fragment.ObjectID) bool {
-	if !id.Job.IsZero() {
-		return false
-	}
-	i := sort.Search(len(r.Cuts), func(i int) bool { return r.Cuts[i].To > id.N })
-	return r.checked.givenUp[id] || i == len(r.Cuts) || !r.Cuts[i].Compacted()
-}
-
-func withoutTransactionChanges(d *fragment.Directory) []fragment.Slice {
-	states := fragment.Index{States: d.States}
-	return slices.DeleteFunc(d.Slices, func(s fragment.Slice) bool {
-		state, _ := states.State(s.Log)
-		return state.Txns != nil
-	})
 }
 
 // readRow returns the intact batches of a row.

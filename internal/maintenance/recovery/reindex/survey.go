@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
@@ -23,7 +24,7 @@ type survey struct {
 	seenParts map[indexstore.PartID]bool
 	lostParts map[indexstore.PartID]bool
 	used      map[fragment.ObjectID]bool // the objects that a row is in
-	givenUp   map[fragment.ObjectID]bool // the fragments that a lost row names
+	givenUp   map[stay][]fsm.Range       // the lost rows
 	rowsLost  map[segment.Cut]bool
 }
 
@@ -31,7 +32,7 @@ type survey struct {
 func (r *rebuild) survey(ctx context.Context, cuts []segment.Cut) (*survey, error) {
 	s := &survey{
 		seenParts: make(map[indexstore.PartID]bool), lostParts: make(map[indexstore.PartID]bool),
-		used: make(map[fragment.ObjectID]bool), givenUp: make(map[fragment.ObjectID]bool), rowsLost: make(map[segment.Cut]bool),
+		used: make(map[fragment.ObjectID]bool), givenUp: make(map[stay][]fsm.Range), rowsLost: make(map[segment.Cut]bool),
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(indexesAtOnce)
@@ -68,7 +69,8 @@ func (s *survey) add(cut segment.Cut, x stored) (parts []indexstore.PartID) {
 	for _, l := range x.index.Logs {
 		for _, row := range l.Rows {
 			if row.Lost {
-				s.givenUp[row.Object()] = true
+				k := stay{l.Log, l.Attachment}
+				s.givenUp[k] = append(s.givenUp[k], rangeOf(row))
 			} else {
 				s.used[row.Object()] = true
 			}
