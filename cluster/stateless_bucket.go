@@ -86,7 +86,7 @@ func (b bucketMode) admits(s *fsm.State, bucketURL string) error {
 	case !have.ID.IsZero() && have.ID != b.cluster:
 		return &BucketError{Key: fragment.ClusterKey, Reason: fmt.Sprintf("is damaged: it names cluster %s, but the metadata in the bucket are of cluster %s", b.cluster, have.ID)}
 	case have.Incarnation > b.incarnation: // a recovery creates that object before any metadata
-		lost := &BucketError{Key: fragment.IncarnationKey(have.Incarnation), Reason: "is lost: put it back, or run wpd cluster recover --stateless"}
+		lost := &BucketError{Key: fragment.IncarnationKey(have.Incarnation), Reason: "is lost: wpd verify says whether a backup has it; otherwise run wpd cluster recover --stateless"}
 		return fmt.Errorf("%w: %w", lost, fs.ErrNotExist)
 	case max(have.Incarnation, 1) != b.incarnation:
 		return &BucketError{Key: fragment.IncarnationKey(b.incarnation), Reason: "belongs to a recovery or conversion that is still running or was cut off: let it end, or run it again"}

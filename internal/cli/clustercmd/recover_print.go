@@ -158,7 +158,7 @@ func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
 	}
 	for _, chain := range r.ChainsReindexed {
-		fmt.Fprintf(w, "%sthe recovery rebuilds those of chain %d from the objects that are left. If a backup has them, put them back instead\n", ink.Red("lost indexes: "), chain)
+		fmt.Fprintf(w, "%sthe recovery rebuilds those of chain %d from the objects that are left. wpd verify says whether a backup has them\n", ink.Red("lost indexes: "), chain)
 	}
 	for _, name := range r.StatesLost[:min(len(r.StatesLost), recoverLogsShown)] {
 		fmt.Fprintf(w, "%slog %s\n", ink.Red("state lost: "), name)

@@ -66,14 +66,16 @@ func (r *Recovery) restoreClusterObject(ctx context.Context) error {
 // removeDamagedKeyStoreObject deletes the bucket's copy of the key store's root if it names no store. The next
 // start writes it again, after it has checked that the store has the logs' keys.
 func (r *Recovery) removeDamagedKeyStoreObject(ctx context.Context) error {
-	data, _, err := r.store.ReadRange(ctx, keys.StoreObject, 0, fragment.OwnBytesMax)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
-		return errs.Object("read", keys.StoreObject, err)
-	case !keystore.DamagedRoot(data):
-		return nil
+	for range 2 { // the bytes may have been damaged only in transit
+		data, _, err := r.store.ReadRange(ctx, keys.StoreObject, 0, fragment.OwnBytesMax)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil
+		case err != nil:
+			return errs.Object("read", keys.StoreObject, err)
+		case !keystore.DamagedRoot(data):
+			return nil
+		}
 	}
 	r.cfg.Logger.Warn("deleting a damaged object, which the next start writes again", "key", keys.StoreObject)
 	if err := r.store.Delete(ctx, keys.StoreObject); err != nil {
@@ -107,7 +109,7 @@ func clusterOfChains(ctx context.Context, store segment.Store) (id fragment.Clus
 		}
 		if h, err := fragment.DecodeHead(b); err == nil {
 			if !id.IsZero() && h.Cluster != id {
-				return id, fmt.Errorf("%s is lost, and the chains are of two clusters, %s and %s: put it back from a copy", fragment.ClusterKey, id, h.Cluster)
+				return id, fmt.Errorf("%s is lost, and the chains are of two clusters, %s and %s: wpd verify names the objects that do not belong", fragment.ClusterKey, id, h.Cluster)
 			}
 			id = h.Cluster
 		}

@@ -18,7 +18,7 @@ func (s *Service) LostObject() error {
 	for _, f := range s.follows.chains {
 		for _, lost := range f.chain.Losses() {
 			if !s.indexed(lost) {
-				return fmt.Errorf("%w: the store has lost or damaged %s; put it back, or wait for the writer's next index", api.ErrUnavailable, lost.Object)
+				return fmt.Errorf("%w: the store has lost or damaged %s; wait for the writer's next index, or run wpd verify, which says where a copy is", api.ErrUnavailable, lost.Object)
 			}
 		}
 	}
