@@ -22,7 +22,6 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // aged is a single node that has gone on, and collected garbage, since some copies of its metadata were made.
@@ -246,14 +245,14 @@ func (a *aged) requireEntries() (names []string) {
 	return names
 }
 
-// requireVerified requires that a verification finds nothing but the losses of a report.
-func (a *aged) requireVerified(report *cluster.RecoveryReport) {
-	verified, err := offline.Verify(a.Context(), a.bucket(), offline.VerifyOptions{})
-	require.NoError(a, err)
-	for _, p := range verified.Problems {
+// acceptReported requires that a verification finds nothing but the losses of a report, and that their acceptance
+// ends those.
+func (a *aged) acceptReported(report *cluster.RecoveryReport) {
+	for _, p := range a.verify().Problems {
 		reported := slices.ContainsFunc(report.Lost, func(l cluster.LostRange) bool { return l.ID == p.Log })
 		require.True(a, reported, "%+v is not among %+v", p, report.Lost)
 	}
+	a.followVerify(func() { a.Fatal("verify advises another recovery") })
 }
 
 // goOn requires that the recovered node keeps its entries through appends, a collection and a restart.
@@ -262,7 +261,7 @@ func (a *aged) goOn(report *cluster.RecoveryReport) {
 		a.logs = slices.DeleteFunc(a.logs, func(l *agedLog) bool { return l.cleaned })
 	}
 	names := a.requireEntries()
-	a.requireVerified(report)
+	a.acceptReported(report)
 	for i, name := range names {
 		l := a.logs[i]
 		require.Greater(a, a.write(name, 1), slices.Max(slices.Collect(maps.Keys(l.entries))))
@@ -270,15 +269,12 @@ func (a *aged) goOn(report *cluster.RecoveryReport) {
 			l.entries = nil
 		}
 	}
-	if len(report.Lost) > 0 { // a collection reports them
-		return
-	}
 	require.NoError(a, a.Node(0).Client().SetGCPaused(a.Context(), false))
 	a.gc()
 	a.Stop(0)
 	a.Start(0)
 	a.requireEntries()
-	a.requireVerified(report)
+	require.Empty(a, a.verify().Problems)
 }
 
 // metadataLeft are the ways in which a recovery can lack current metadata. Each leaves what its name says.
