@@ -18,6 +18,9 @@ const LevelAcceptedLoss uint64 = 8
 // acceptedLossesMax bounds the runs of objects and the ranges of entries that one chain records, together.
 const acceptedLossesMax = 1 << 16
 
+// skippedLSNs is how many LSNs a log skips if its sealer cannot know where it ends.
+const skippedLSNs = 1 << 32
+
 // LostObjects names objects of one chain: Count consecutive keys under chains/, or one pack or index.
 type LostObjects struct {
 	Key   string // of the first
@@ -81,7 +84,11 @@ func ObjectLossAccepted(s *State, key string) bool {
 }
 
 // EntryLossAccepted reports whether an operator has accepted the loss of all of x, which is on the chain e.
+// At any feature level, that includes the LSNs that a log has skipped because the loss of journals was accepted.
 func EntryLossAccepted(s *State, e fragment.Epoch, x LostEntries) bool {
+	if c, ok := s.Chain(e); ok && c.LossAccepted && x.From+skippedLSNs <= x.To {
+		return true
+	}
 	found := acceptedWithin(s, e, x)
 	return len(found) == 1 && found[0] == x
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -74,8 +75,12 @@ func (s *Service) AcceptJournalLoss(ctx context.Context, e fragment.Epoch) ([]ap
 	var gaps []fsm.LostObjects
 	for _, l := range x.Logs {
 		for _, r := range l.Rows {
-			if r.Lost {
-				lost = append(lost, api.DataLossError{Log: l.Log, From: r.First, To: r.End(), Object: fragment.ChainKey(e, r.N)})
+			if !r.Lost {
+				continue
+			}
+			lost = append(lost, api.DataLossError{Log: l.Log, From: r.First, To: r.End(), Object: fragment.ChainKey(e, r.N)})
+			// The bucket may have lost any other gap, and a backup may have that fragment.
+			if r.Count >= visibility.LostUnknown && r.N+1 == v.Sealed.To {
 				skipped = append(skipped, fsm.LostEntries{Attachment: l.Attachment, From: r.First, To: r.End()})
 				gaps = append(gaps, fsm.LostObjects{Key: fragment.ChainKey(e, r.N), Count: 1})
 			}
@@ -83,7 +88,7 @@ func (s *Service) AcceptJournalLoss(ctx context.Context, e fragment.Epoch) ([]ap
 	}
 	for _, c := range fsm.NewAcceptLosses(e, slices.Compact(gaps), skipped) {
 		_, err := s.meta.ProposeAtLevel(ctx, c)
-		if err != nil && !errs.Has[*fsm.LevelError](err) { // at a lower level, wpd verify asks for an upgrade
+		if err != nil && !errs.Has[*fsm.LevelError](err) { // a lower level has only Chain.LossAccepted
 			return nil, metadata.Refusal(err)
 		}
 	}

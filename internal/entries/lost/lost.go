@@ -30,6 +30,20 @@ func Accepted(m *fsm.State, log fragment.LogID) (all fsm.Ranges) {
 	return union(all)
 }
 
+// IsAccepted reports whether the loss of a range of a log's own entries is accepted. Unlike Accepted, it knows
+// of journals whose loss was accepted below fsm.LevelAcceptedLoss.
+func IsAccepted(m *fsm.State, log fragment.LogID, r fsm.Range) bool {
+	if Covers(Accepted(m, log), r.From, r.To) {
+		return true
+	}
+	l, ok := m.Log(log)
+	if !ok {
+		return false
+	}
+	x, ok := l.ExtentAt(r.From)
+	return ok && fsm.EntryLossAccepted(m, x.Epoch, fsm.LostEntries{Attachment: x.Attachment, From: r.From, To: r.To})
+}
+
 // Covers reports whether all of the LSNs [from, to) lie in the ranges.
 func Covers(all fsm.Ranges, from, to fragment.LSN) bool {
 	return all.Count(from, to) == uint64(to-min(from, to))

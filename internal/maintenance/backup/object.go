@@ -227,9 +227,12 @@ func (p *pass) keep(ctx context.Context, l loaded) error {
 }
 
 // keepGap reports a gap, and stores it. It takes the place of the lost fragment only when that loss is accepted.
+// An accepted loss of journals does not give up a fragment that was in the bucket.
 func (p *pass) keepGap(ctx context.Context, l loaded) error {
 	affected, someAccepted := keptRanges(p.state, l.epoch, l.rows...)
-	accepted := len(affected) == 0 && (someAccepted || fsm.ObjectLossAccepted(p.state, l.key()))
+	chain, known := p.state.Chain(l.epoch)
+	forJournals := known && chain.LossAccepted && l.id.N+1 == chain.Seal.At
+	accepted := len(affected) == 0 && (someAccepted || forJournals || fsm.ObjectLossAccepted(p.state, l.key()))
 	if p.ofCluster && !accepted && !l.optional {
 		p.addDamage(Damage{Object: l.key(), Reason: reasonGap, Ranges: append([]Range{}, affected...)})
 	}
@@ -243,6 +246,10 @@ func (p *pass) keepGap(ctx context.Context, l loaded) error {
 	case bytes.Equal(there, l.bytes):
 		return p.unmark(ctx, l.key())
 	case len(there) > 0 && !accepted:
+		return nil
+	}
+	if f, err := fragment.Decode(there); forJournals && err == nil && f.Head.Kind == fragment.KindFragment {
+		p.Logger.Warn("the copy keeps a fragment that the cluster has lost together with its journals", "object", l.key())
 		return nil
 	}
 	return p.store(ctx, l.key(), l.bytes, true)

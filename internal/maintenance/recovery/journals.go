@@ -16,7 +16,9 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -184,6 +186,7 @@ func (s *sealing) withJournals(ctx context.Context, q *segment.SealRequest, x *o
 			s.missing = append(s.missing, err.Error())
 		}
 		q.Tail = segment.TailOf(held)
+		q.Durable = max(q.Durable, held.Uploaded)
 	}
 	// Also for a chain that has its seal already: every run must arrive at the same index.
 	exposed := s.exposed(x, f)
@@ -207,6 +210,48 @@ func (r *Recovery) journalsLostSince(f cluster.Found) (since fragment.Micros) {
 		}
 	}
 	return since
+}
+
+// noteJournalGaps finds what the flag AcceptJournalLoss gives up of a sealed chain: the gaps in places that were
+// never durable. The bucket has lost any other object, and a backup may have it.
+func (s *sealing) noteJournalGaps(ctx context.Context, q segment.SealRequest, sealed segment.Sealed) error {
+	if len(sealed.Lost) == 0 {
+		return nil
+	}
+	var gaps adopt.Gaps
+	isGap := make(map[uint64]bool)
+	for n, durable := sealed.At-1, q.Durable; n > durable && n >= sealed.Content.From; n-- {
+		key := fragment.ChainKey(q.Chain.Epoch, n)
+		b, _, err := s.store.ReadRange(ctx, key, 0, fragment.HeadLen)
+		if err != nil && !errs.Damaged(err) {
+			return errs.Object("read", key, err)
+		}
+		switch h, damage := fragment.DecodeHead(b); {
+		case damage != nil:
+		case h.Kind == fragment.KindGap:
+			isGap[n] = true
+			gaps.Objects = append(gaps.Objects, fsm.LostObjects{Key: key, Count: 1})
+		default:
+			durable = max(durable, h.Durable)
+		}
+	}
+	if len(isGap) == 0 {
+		return nil
+	}
+	for _, l := range sealed.Content.Logs {
+		for _, row := range l.Rows {
+			if row.Lost && isGap[row.N] {
+				gaps.Entries = append(gaps.Entries, fsm.LostEntries{Attachment: l.Attachment, From: row.First, To: row.End()})
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.journalGaps == nil {
+		s.journalGaps = make(map[fragment.Epoch]adopt.Gaps)
+	}
+	s.journalGaps[q.Chain.Epoch] = gaps
+	return nil
 }
 
 // skippedIn lists where the seal of a journal chain made logs skip LSNs: at their ends, and in

@@ -274,6 +274,7 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 		found.Cuts = cuts
 		found.Seals = s.seals
 		found.Rebuilt = s.rebuilt
+		found.JournalGaps = s.journalGaps
 		if !slices.ContainsFunc(found.Chains, func(x *offline.FoundChain) bool {
 			_, known := r.State().Chain(x.Epoch)
 			_, sealed := s.seals[x.Epoch]

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -32,6 +33,8 @@ type sealing struct {
 	rebuilt map[fragment.Epoch]reindex.Result
 	skipped []cluster.LostRange // for lack of journals, in all runs
 	missing []string            // why journals were lacking, in all runs
+
+	journalGaps map[fragment.Epoch]adopt.Gaps // of all runs
 }
 
 // chainToSeal is a chain that may need a seal or new indexes.
@@ -102,6 +105,11 @@ func (s *sealing) seal(ctx context.Context, c *chainToSeal, f cluster.Found, las
 	rebuilt, sealed, err := s.write(ctx, q)
 	if err != nil {
 		return err
+	}
+	if s.cfg.AcceptJournalLoss && !s.preview && c.seal == nil && s.journaled(c.found) {
+		if err := s.noteJournalGaps(ctx, q.SealRequest, sealed); err != nil {
+			return err
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -50,6 +50,8 @@ type Found struct {
 	// JournalsLostSince is the time from which acknowledged entries may be lost for lack of
 	// journals, or 0 if none are.
 	JournalsLostSince fragment.Micros
+	// JournalGaps has what the operator has given up with the journals of each chain.
+	JournalGaps map[fragment.Epoch]Gaps
 	// Collected is nil unless garbage collection has deleted objects that the metadata lead to.
 	Collected *collected.Changes
 	// Store is the bucket, for the indexes of a cleaning that is undone; nil: none is. A preview does not use it.
@@ -141,11 +143,11 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 func (a *adoption) steps(ctx context.Context) []func() error {
 	losses := func() error { return a.losses(ctx) }
 	if a.in.Complete {
-		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.resumeTokens, a.dropJournalDefault, a.state.Check, losses}
+		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.acceptJournalGaps, a.resumeTokens, a.dropJournalDefault, a.state.Check, losses}
 	}
 	setBack := func() error { return a.setBack(ctx) }
 	return []func() error{
-		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.replaceIndexes, a.findSnapshotLogs, a.joinStays, a.logs,
+		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.acceptJournalGaps, a.replaceIndexes, a.findSnapshotLogs, a.joinStays, a.logs,
 		func() error { return a.followCollection(ctx) }, a.topics, a.imports,
 		func() error { return a.snapshots(ctx) }, func() error { return a.undoCleanings(ctx) },
 		a.bases, a.retireCollected, a.dropJournals, a.dropJournalDefault, a.pause,
