@@ -112,9 +112,16 @@ An id is listed only if you have the permission transaction on it; describe is n
 			}
 		}
 		var rows [][]string
+		printRows := func() error {
+			columns := []output.Column{{Title: "ID", Left: true}, {Title: "STATE", Left: true}, {Title: "OPEN FOR"}, {Title: "TIMEOUT"}, {Title: "PRODUCER"}, {Title: "EPOCH"}}
+			return output.Table(cmd.OutOrStdout(), output.InkFor(cmd, cmd.OutOrStdout()), columns, rows)
+		}
 		restricted := false
 		for more := true; more; {
 			page, err := a.ListTransactions(ctx, r)
+			if err != nil && len(rows) > 0 { // a shard may wait at a loss
+				return errors.Join(err, printRows())
+			}
 			if err != nil {
 				return err
 			}
@@ -139,8 +146,7 @@ An id is listed only if you have the permission transaction on it; describe is n
 			_, err = fmt.Fprintln(cmd.ErrOrStderr(), "no transactions")
 			return err
 		}
-		columns := []output.Column{{Title: "ID", Left: true}, {Title: "STATE", Left: true}, {Title: "OPEN FOR"}, {Title: "TIMEOUT"}, {Title: "PRODUCER"}, {Title: "EPOCH"}}
-		return output.Table(cmd.OutOrStdout(), output.InkFor(cmd, cmd.OutOrStdout()), columns, rows)
+		return printRows()
 	})
 }
 

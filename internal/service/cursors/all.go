@@ -2,12 +2,15 @@ package cursors
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -27,7 +30,7 @@ func (s *Service) Positions(ctx context.Context, wanted func(fragment.LogID) boo
 		all []OfLog
 		g   errgroup.Group
 	)
-	for _, sh := range s.shards.Choose(true) {
+	for i, sh := range s.shards.Choose(true) {
 		g.Go(func() error {
 			some, err := shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (some []OfLog, _ error) {
 				for log, records := range t.logs {
@@ -40,6 +43,9 @@ func (s *Service) Positions(ctx context.Context, wanted func(fragment.LogID) boo
 				}
 				return some, nil
 			})
+			if errors.Is(err, shardlog.ErrAwaitsLoss) && !s.hasAny(i, wanted) {
+				return nil
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, some...)
@@ -50,6 +56,19 @@ func (s *Service) Positions(ctx context.Context, wanted func(fragment.LogID) boo
 		return nil, err
 	}
 	return all, nil
+}
+
+// hasAny reports whether a shard has the cursors of any wanted log.
+func (s *Service) hasAny(shard int, wanted func(fragment.LogID) bool) bool {
+	var logs []fragment.LogID
+	s.cfg.Meta.View(func(m *fsm.State) {
+		for l := range m.Logs("") {
+			if shardOf(l.ID) == shard {
+				logs = append(logs, l.ID)
+			}
+		}
+	})
+	return slices.ContainsFunc(logs, wanted)
 }
 
 // All is Positions for all logs, with the lag.

@@ -54,6 +54,7 @@ func atCoordinator[Q, A any](ctx context.Context, s *Service, log fragment.LogID
 	if s.cfg.ReadOnly {
 		return local(ctx, q)
 	}
+	var atLoss error // not retried, so that the caller learns the reason before its deadline
 	err = s.shards.Retry(ctx, repeatable, func() error {
 		if _, err := s.shards.Place(ctx, log); err != nil {
 			return err
@@ -66,12 +67,16 @@ func atCoordinator[Q, A any](ctx context.Context, s *Service, log fragment.LogID
 			}
 			return err
 		})
+		if errors.Is(err, shardlog.ErrAwaitsLoss) {
+			atLoss = err
+			return nil
+		}
 		if errors.Is(err, api.ErrMoved) && !rpc.Forwarded(ctx) {
 			return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
 		}
 		return err
 	})
-	return a, err
+	return a, cmp.Or(err, atLoss)
 }
 
 // find checks the permission on a group with allow, and returns the log of its shard.

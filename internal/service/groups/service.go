@@ -3,6 +3,7 @@ package groups
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"log/slog"
@@ -121,14 +122,14 @@ func (s *Service) coordinator(ctx context.Context, shard int) (*coordinator, err
 	return c, err
 }
 
-// List returns the groups that this node coordinates, without their offsets.
+// List returns the groups that this node coordinates, without their offsets. A shard that waits at a loss has no coordinator.
 func (s *Service) List(ctx context.Context) ([]Description, error) {
 	if err := s.shards.Confirm(ctx); err != nil {
 		return nil, err
 	}
 	return eachShard(s, func(shard int) ([]Description, error) {
 		some, err := s.listShard(ctx, shard, false)
-		if err == errNotCoordinator {
+		if err == errNotCoordinator || errors.Is(err, shardlog.ErrAwaitsLoss) {
 			return nil, nil
 		}
 		return some, err

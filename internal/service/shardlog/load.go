@@ -22,9 +22,9 @@ func (sh *Shard) catchUp(ctx context.Context) error {
 	}
 	var base fragment.LSN // stays 0 if the log's end is lost, or has parts that no snapshot precedes
 	lost := false
-	noteLoss := func(loss *api.DataLossError) error {
+	noteLoss := func(*api.DataLossError) error { // salvage judges it, because these reads may begin within its range
 		lost = true
-		return sh.admitLoss(loss, tail)
+		return nil
 	}
 	err = sh.read(ctx, api.FromLSN, tail-1, tail, sh.set.cfg.NewTable(), func(named fragment.LSN) { base = named }, noteLoss)
 	if err == nil && base != 0 {

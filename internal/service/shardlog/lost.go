@@ -1,6 +1,8 @@
 package shardlog
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -15,6 +17,9 @@ import (
 
 // lossRecheck is the least time between two attempts to read a lost entry.
 const lossRecheck = 3 * time.Second
+
+// ErrAwaitsLoss is in the errors of such a shard at this node, and in the cause that ends its Term.
+var ErrAwaitsLoss = errors.New("they wait until a loss is repaired or accepted, and wpd verify says how")
 
 // awaitedLoss is the loss at which a shard has last stopped. The zero value is none.
 type awaitedLoss struct {
@@ -31,7 +36,7 @@ func (sh *Shard) admitLoss(loss *api.DataLossError, tail fragment.LSN) error {
 		return nil
 	}
 	// Not wrapped: the caller's own log has lost nothing.
-	err := fmt.Errorf("they wait until a loss is repaired or accepted, and wpd verify says how: %v", loss)
+	err := fmt.Errorf("%w: %v", ErrAwaitsLoss, loss)
 	if sh.awaited.Range != r {
 		sh.set.cfg.Logger.Error(sh.set.cfg.Noun+"s are unavailable", "shard", sh.Name, "err", err)
 	}
@@ -48,7 +53,7 @@ func (sh *Shard) stillWaits() error {
 }
 
 func (sh *Shard) accepted(r fsm.Range) (accepted bool) {
-	sh.set.cfg.Meta.View(func(m *fsm.State) { accepted = lost.Covers(lost.Accepted(m, sh.Log), r.From, r.To) })
+	sh.set.cfg.Meta.View(func(m *fsm.State) { accepted = lost.IsAccepted(m, sh.Log, r) })
 	return accepted
 }
 
@@ -56,4 +61,12 @@ func (sh *Shard) accepted(r fsm.Range) (accepted bool) {
 func (sh *Shard) HasAcceptedLoss() (has bool) {
 	sh.set.cfg.Meta.View(func(m *fsm.State) { has = len(lost.Accepted(m, sh.Log)) > 0 })
 	return has
+}
+
+// AwaitedLoss returns why the term could not begin if its shard waits at a loss, and otherwise nil.
+func (t *Term) AwaitedLoss() error {
+	if cause := context.Cause(t.ctx); errors.Is(cause, ErrAwaitsLoss) {
+		return cause
+	}
+	return nil
 }

@@ -129,6 +129,8 @@ func (sh *Shard) run() {
 			case err == nil:
 			case c.wrote && errors.Is(err, api.ErrUncertain):
 				c.err = fmt.Errorf("%w: the %s may have been changed: %s: %v", api.ErrUncertain, noun, sh.Name, err)
+			case errors.Is(err, ErrAwaitsLoss):
+				c.err = fmt.Errorf("%w: %ss in %s: %w", api.ErrUnavailable, noun, sh.Name, err)
 			default:
 				c.err = fmt.Errorf("%w: %ss in %s: %v", api.ErrUnavailable, noun, sh.Name, err)
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -131,6 +132,9 @@ func (s *Service) serve(ctx context.Context, req *peerv1.TransactRequest) (_ *pe
 		return resp, cmp.Or(err, s.Resolve(ctx, fragment.LogID(call.Settle), open))
 	}
 	c, err := s.coordinator(ctx, int(req.GetShard()%shardlog.Count))
+	if loss := c.awaitedLoss(); loss != nil {
+		return answerAtLoss(req, loss, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -141,6 +145,25 @@ func (s *Service) serve(ctx context.Context, req *peerv1.TransactRequest) (_ *pe
 		return nil, err
 	}
 	return resp, cmp.Or(c.term.Confirm(ctx), err)
+}
+
+// awaitedLoss is Term.AwaitedLoss. c may be nil.
+func (c *coordinator) awaitedLoss() error {
+	if c == nil {
+		return nil
+	}
+	return c.term.AwaitedLoss()
+}
+
+// answerAtLoss answers for a shard that waits at a loss, so that a call to all shards gets past it. Other calls fail.
+func answerAtLoss(req *peerv1.TransactRequest, loss, refusal error) (*peerv1.TransactResponse, error) {
+	switch req.GetCall().(type) {
+	case *peerv1.TransactRequest_Pause: // it commits nothing, and any coordinator that loads it has other progress
+		return &peerv1.TransactResponse{Progress: []uint64{0, 0}}, nil
+	case *peerv1.TransactRequest_List: // no transaction has the empty id
+		return &peerv1.TransactResponse{Transactions: []*logv1.Transaction{{Problem: strings.ToValidUTF8(loss.Error(), "?")}}}, nil
+	}
+	return nil, cmp.Or(refusal, loss)
 }
 
 // serve answers the calls about a whole shard.

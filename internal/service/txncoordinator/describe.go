@@ -111,14 +111,14 @@ func (t *transaction) matches(r *logv1.ListTransactionsRequest) bool {
 	return r.GetLogId() == 0 || slices.Contains(t.unmarkedLogs(), fragment.LogID(r.GetLogId()))
 }
 
-// ListHere returns the ids of Kafka producers that this node coordinates.
+// ListHere returns the ids of Kafka producers that this node coordinates. A shard that waits at a loss has no coordinator.
 func (s *Service) ListHere(ctx context.Context) (all []*logv1.Transaction, _ error) {
 	if err := s.shards.Confirm(ctx); err != nil {
 		return nil, err
 	}
 	for shard := range s.shards.Choose(true) {
 		c, err := s.coordinator(ctx, shard)
-		if c == nil && errors.Is(err, errNotCoordinator) {
+		if c == nil && errors.Is(err, errNotCoordinator) || c.awaitedLoss() != nil {
 			continue
 		}
 		if err != nil {

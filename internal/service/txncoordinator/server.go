@@ -177,7 +177,8 @@ func (v *Server) findPart(ctx context.Context, name string, id fragment.LogID) (
 	return log, err
 }
 
-// ListTransactions implements logv1.TransactionServiceServer.
+// ListTransactions implements logv1.TransactionServiceServer. If a shard waits at a loss, an error follows the
+// last page of the others.
 func (v *Server) ListTransactions(ctx context.Context, r *logv1.ListTransactionsRequest) (*logv1.ListTransactionsResponse, error) {
 	caller := auth.From(ctx)
 	page := &logv1.ListTransactionsResponse{More: true, Restricted: !caller.SeesAllTransactions(r.GetPrefix())}
@@ -194,14 +195,22 @@ func (v *Server) ListTransactions(ctx context.Context, r *logv1.ListTransactions
 			return nil, err
 		}
 		var all []*logv1.Transaction
+		var atLoss error
 		for _, a := range answers {
-			all = append(all, a.GetTransactions()...)
+			if some := a.GetTransactions(); len(some) == 1 && some[0].GetId() == "" {
+				atLoss = fmt.Errorf("%w: the list lacks some ids: %s", api.ErrUnavailable, some[0].GetProblem())
+			} else {
+				all = append(all, some...)
+			}
+		}
+		if len(all) == 0 && atLoss != nil {
+			return nil, atLoss
 		}
 		slices.SortFunc(all, byID)
-		page.More = len(all) > pageMax
+		page.More = len(all) > pageMax || atLoss != nil
 		if page.More {
-			all = all[:pageMax]
-			r.After = all[pageMax-1].Id
+			all = all[:min(len(all), pageMax)]
+			r.After = all[len(all)-1].Id
 		}
 		page.Transactions = slices.DeleteFunc(all, func(t *logv1.Transaction) bool { return !caller.SeesTransaction(t.Id) })
 	}
