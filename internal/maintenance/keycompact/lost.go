@@ -23,6 +23,10 @@ type losses struct {
 	ofBase   fsm.Ranges  // accepted too, in LSNs of the base's log
 	passed   []fsm.Range // by the current run or an earlier cleaning
 	baseRead bool        // the base has no losses but ofBase
+
+	// From checkedFrom on, the log has only accepted losses, in the objects of checked. 0: that is not known.
+	checkedFrom fragment.LSN
+	checked     map[string]bool
 }
 
 func (v *visit) loadLosses() {
@@ -67,7 +71,10 @@ func (v *visit) passLoss(ctx context.Context, err error) error {
 	case lost.Covers(v.losses.accepted, loss.From, loss.To):
 		accepted = true
 	case errors.Is(err, visibility.ErrMarkerLost): // the entries are intact, but no reader knows whether they count
-		accepted = v.losses.accepted.Count(loss.To, fsm.NoEnd) > 0
+		var failed error
+		if accepted, failed = v.markerLossAccepted(ctx, loss); failed != nil {
+			return failed
+		}
 	}
 	if !accepted {
 		return err
@@ -76,6 +83,51 @@ func (v *visit) passLoss(ctx context.Context, err error) error {
 		v.losses.passed = append(v.losses.passed, r)
 	}
 	return nil
+}
+
+// markerLossAccepted reports whether every loss that may have the marker of some entries is accepted.
+// The reader names only the first of those.
+func (v *visit) markerLossAccepted(ctx context.Context, entries *api.DataLossError) (bool, error) {
+	if v.losses.accepted.Count(entries.To, fsm.NoEnd) == 0 {
+		return false, nil
+	}
+	if from := v.losses.checkedFrom; from == 0 || entries.To < from {
+		if err := v.checkLosses(ctx, entries.To); err != nil {
+			return false, err
+		}
+	}
+	// The reader's object may have been put back since. If it names none, the log's state is lost.
+	return v.losses.checked[entries.Object] || entries.Object == fragment.ChainsPrefix(), nil
+}
+
+// checkLosses reads the log from an LSN to its end, and returns the first loss that is not accepted.
+func (v *visit) checkLosses(ctx context.Context, from fragment.LSN) error {
+	request := v.request(from, 0)
+	request.Uncommitted = true
+	stream, err := v.cfg.Logs.Read(ctx, request)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	objects := make(map[string]bool)
+	for {
+		chunk, err := stream.Next(ctx)
+		switch loss, isLoss := errors.AsType[*api.DataLossError](err); {
+		case err == io.EOF:
+			v.losses.checkedFrom = from
+			v.losses.checked = objects
+			return nil
+		case isLoss && lost.Covers(v.losses.accepted, loss.From, loss.To):
+			objects[loss.Object] = true
+		case err != nil:
+			return err
+		}
+		for _, b := range chunk.Batches {
+			if err := v.pace(ctx, b.Len()); err != nil {
+				return err
+			}
+		}
+	}
 }
 
 // baseLossAccepted reports whether all that the base's log has lost is accepted. A lost block does not tell its pieces.
