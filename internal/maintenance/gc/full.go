@@ -11,7 +11,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
@@ -193,9 +192,13 @@ func (s *Service) makeRoom(ctx context.Context, r *Report, cycle logservice.Cycl
 		case full != nil && s.store.deletedFragments.Load() != deleted: // while appends go on, every round may delete some
 			continue
 		}
-		// Without a new checkpoint, a purge would free nothing. Nor would it on a chain whose garbage is kept.
-		if s.recorded != recorded && !errs.Has[*collect.KeptError](err) && s.TrashYields() {
-			purged, failed := s.purgeForRoom(ctx, r, cycle, atOnce)
+		var kept []fragment.Epoch
+		if k, ok := errors.AsType[*collect.KeptError](err); ok {
+			kept = k.Chains
+		}
+		// Without a new checkpoint, a purge would free nothing.
+		if s.recorded != recorded && s.TrashYields() {
+			purged, failed := s.purgeForRoom(ctx, r, cycle, atOnce, kept)
 			if purged > 0 {
 				atOnce = 2 * purged
 				continue
@@ -209,18 +212,21 @@ func (s *Service) makeRoom(ctx context.Context, r *Report, cycle logservice.Cycl
 		s.shortage.Store(left)
 		switch {
 		case full != nil:
-			return errors.Join(adviseDisk(full), err, expired)
+			return errors.Join(adviseDisk(full, kept), err, expired)
 		case starved:
-			return errors.Join(adviseDisk(err), expired)
+			return errors.Join(adviseDisk(err, kept), expired)
 		}
 		return nil
 	}
 }
 
-// adviseDisk adds what an operator can do about a full disk.
-func adviseDisk(full error) error {
-	if errors.Is(full, reserve.ErrQuota) {
+// adviseDisk adds what an operator can do about a full disk. A deletion or trim would end a loss on the kept chains.
+func adviseDisk(full error, kept []fragment.Epoch) error {
+	switch {
+	case errors.Is(full, reserve.ErrQuota):
 		return full
+	case len(kept) > 0:
+		return fmt.Errorf("%w; free space on the disk, or run wpd verify, because some garbage is kept", full)
 	}
 	return fmt.Errorf("%w; delete or trim logs, or free space on the disk", full)
 }

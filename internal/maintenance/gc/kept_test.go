@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -137,5 +138,33 @@ func TestLostCheckpointIsNoSuccessor(t *testing.T) {
 		})
 		require.NoError(t, s.collect(t.Context(), &Report{}, true))
 		require.Equal(t, before, w.Mem.Keys(checkpoint.Prefix))
+	})
+}
+
+func TestKeptGarbageHoldsBackOnlyItsOwnTrash(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, s, logs := withTrash(t, 2, Config{})
+		deleteToTrash(w, logs...)
+		purge := func(kept ...fragment.Epoch) int {
+			purged, err := s.purgeForRoom(t.Context(), &Report{}, logservice.Cycle{}, 1, kept)
+			require.NoError(t, err)
+			return purged
+		}
+		require.Zero(t, purge(chaintest.Epoch))
+		require.Equal(t, 1, purge(chaintest.Epoch+1))
+		require.Equal(t, logs[1:], logsInTrash(s))
+	})
+}
+
+func TestFullDiskWithKeptGarbageAdvisesNoDeletion(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, s, _ := sealed(t, Config{})
+		require.NoError(t, cycles(t, s, 1))
+		require.True(t, w.Mem.Lose(w.Mem.Keys("packs/")[0]))
+		s.cfg.Space = &diskOfFragments{w: w, most: 1}
+		_, err := s.Collect(t.Context(), logservice.Cycle{})
+		require.ErrorIs(t, err, errDiskFull)
+		require.ErrorContains(t, err, "wpd verify")
+		require.NotContains(t, err.Error(), "trim")
 	})
 }

@@ -77,9 +77,9 @@ func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
 }
 
 // purgeForRoom removes the oldest items because the disk is short, at most so many. It returns their number.
-// The items of unfinished restores go last.
-func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle logservice.Cycle, most int) (int, error) {
-	items := s.trashItems()
+// The items of unfinished restores go last. Those that lie only on chains whose garbage is kept would free nothing, and stay.
+func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle logservice.Cycle, most int, kept []fragment.Epoch) (int, error) {
+	items := slices.DeleteFunc(s.trashItems(), func(item *fsm.TrashItem) bool { return liesOnlyOn(item, kept) })
 	if len(items) == 0 || cycle.KeepTrash || s.unlessPaused() != nil {
 		return 0, nil
 	}
@@ -98,6 +98,21 @@ func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle logservice.
 		return 0, err
 	}
 	return len(oldest), nil
+}
+
+// liesOnlyOn reports whether an item has extents, and all of them on some chains.
+func liesOnlyOn(item *fsm.TrashItem, chains []fragment.Epoch) bool {
+	var used []fragment.Epoch
+	for _, l := range item.Logs {
+		for _, x := range l.Shared() {
+			used = append(used, x.Epoch)
+		}
+		for _, x := range l.AllExtents() {
+			used = append(used, x.Epoch)
+		}
+	}
+	elsewhere := func(e fragment.Epoch) bool { return !slices.Contains(chains, e) }
+	return len(used) > 0 && !slices.ContainsFunc(used, elsewhere)
 }
 
 func (s *Service) trashItems() (items []*fsm.TrashItem) {

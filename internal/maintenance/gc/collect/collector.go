@@ -41,6 +41,7 @@ type Collector struct {
 	listAll    bool // see SearchAll
 
 	intactBases map[fragment.LogID]time.Time // when each was last read; only those in use
+	seenBases   map[fragment.LogID]seenBase
 
 	search   search    // the one under way
 	searched time.Time // when the last one ended

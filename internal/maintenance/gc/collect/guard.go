@@ -149,15 +149,23 @@ func (k *check) keeps(key string) bool {
 	return k.kept[at.epoch] != nil
 }
 
+// wantedBytes returns how much of the start of a dead object allows needs.
+func (k *check) wantedBytes() int64 {
+	if k == nil || len(k.bases.all) == 0 {
+		return fragment.HeadLen
+	}
+	return peekBytes
+}
+
 // allows reports whether a dead object may be deleted.
-func (k *check) allows(ctx context.Context, o Object) bool {
+func (k *check) allows(ctx context.Context, o Object, start []byte) bool {
 	at, ofChain := placeOf(o.Key)
 	if k == nil || !ofChain || o.Reason == Orphan { // an orphan was never a part of a log
 		return true
 	}
 	err := k.checkPacks(ctx, at)
 	if err == nil && at.hasEntries {
-		err = k.bases.check(ctx, o.Key)
+		err = k.bases.check(ctx, o.Key, start)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -33,6 +33,7 @@ type baseCheck struct {
 	k        *check
 	all      []*fsm.Log                    // one user of each base
 	bySource map[fragment.LogID][]*fsm.Log // the same, by the logs whose entries the base may have
+	seen     map[fragment.LogID]seenBase   // is Collector.seenBases
 
 	mu     sync.Mutex
 	intact map[fragment.LogID]time.Time // is Collector.intactBases
@@ -50,7 +51,15 @@ func (c *Collector) newBaseCheck(k *check) *baseCheck {
 			}
 		}
 	})
+	b.seen = make(map[fragment.LogID]seenBase)
+	for id, was := range c.seenBases {
+		if time.Since(was.used) < youngBase {
+			b.seen[id] = was
+		}
+	}
+	c.seenBases = b.seen
 	for _, user := range b.all {
+		b.seen[user.Base.Log] = seenBase{origin: originOf(user), used: time.Now()}
 		for _, id := range sourcesOf(user) {
 			b.bySource[id] = append(b.bySource[id], user)
 		}
@@ -86,11 +95,11 @@ func sourcesOf(l *fsm.Log) []fragment.LogID {
 }
 
 // check reads the bases that may have replaced entries of a dead fragment or pack.
-func (b *baseCheck) check(ctx context.Context, key string) error {
+func (b *baseCheck) check(ctx context.Context, key string, start []byte) error {
 	if len(b.all) == 0 {
 		return nil
 	}
-	d, err := b.readDirectory(ctx, key)
+	d, err := b.readDirectory(ctx, key, start)
 	if errs.Damaged(err) { // its batches may still be intact
 		return b.checkSuccessors(ctx, func(*fsm.Log) bool { return true })
 	}
@@ -108,13 +117,35 @@ func (b *baseCheck) check(ctx context.Context, key string) error {
 		if _, exists := b.k.state.Log(s.Log); exists {
 			continue
 		}
-		// Only its id tells that a deleted log may have been an earlier base.
-		mayFollow := func(user *fsm.Log) bool { return slices.Min(sourcesOf(user)) < s.Log && s.Log < user.Base.Log }
+		mayFollow := func(user *fsm.Log) bool { return b.mayFollow(user, s.Log) }
 		if err := b.k.once(deletedLog(s.Log), func() error { return b.checkSuccessors(ctx, mayFollow) }); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// mayFollow reports whether the base of a log may have replaced a deleted log. Unless a sweep has seen that log as
+// a base, only its id tells.
+func (b *baseCheck) mayFollow(user *fsm.Log, deleted fragment.LogID) bool {
+	if was, is := b.seen[deleted].origin, originOf(user); was != 0 && is != 0 && was != is {
+		return false
+	}
+	return slices.Min(sourcesOf(user)) < deleted && deleted < user.Base.Log
+}
+
+// originOf returns the log that l is, or descends from by forks; 0 if l has forgotten it.
+func originOf(l *fsm.Log) fragment.LogID {
+	if ids := sourcesOf(l); len(ids) <= fsm.AncestorsMax {
+		return slices.Min(ids)
+	}
+	return 0
+}
+
+// seenBase is what a collector remembers of a base, until youngBase after its last use.
+type seenBase struct {
+	origin fragment.LogID // of its users
+	used   time.Time
 }
 
 // deletedLog is a subject of check.once, beside the ids of bases.
@@ -235,11 +266,7 @@ func lostPieces(base fragment.LogID, from fragment.LSN) error {
 	return fmt.Errorf("LSN %d of its base, log %d: %w", from, base, fs.ErrNotExist)
 }
 
-func (b *baseCheck) readDirectory(ctx context.Context, key string) (*fragment.Directory, error) {
-	start, _, err := b.k.store.ReadRange(ctx, key, 0, peekBytes)
-	if err != nil {
-		return nil, errs.Object("read", key, err)
-	}
+func (b *baseCheck) readDirectory(ctx context.Context, key string, start []byte) (*fragment.Directory, error) {
 	head, err := fragment.DecodeHead(start)
 	if err != nil {
 		return nil, err

@@ -136,7 +136,7 @@ func (f *finder) deleteAll(ctx context.Context, store Store, admit func(context.
 			if err := admit(sweeping); err != nil {
 				return err
 			}
-			size, deletable, err := Inspect(sweeping, store, f.state.Cluster().ID, o.Key)
+			start, size, deletable, err := inspect(sweeping, store, f.state.Cluster().ID, o.Key, f.check.wantedBytes())
 			if sweeping.Err() == nil {
 				unread.note(o.Key, err)
 			}
@@ -146,7 +146,7 @@ func (f *finder) deleteAll(ctx context.Context, store Store, admit func(context.
 				}
 				return nil
 			}
-			if !f.check.allows(sweeping, o) {
+			if !f.check.allows(sweeping, o, start) {
 				return nil
 			}
 			if err := store.Delete(sweeping, o.Key); err != nil {
@@ -222,18 +222,24 @@ func (f *failures) err() error {
 // chains/, only an object whose header says that it is this very fragment may be: one that
 // cannot be read might be a gap or a seal. Likewise, a metadata record must say that it is no fence.
 func Inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterID, key string) (size int64, deletable bool, err error) {
-	b, size, err := store.ReadRange(ctx, key, 0, fragment.HeadLen)
+	_, size, deletable, err = inspect(ctx, store, cluster, key, fragment.HeadLen)
+	return size, deletable, err
+}
+
+// inspect is Inspect, and also returns up to length bytes from the object's start.
+func inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterID, key string, length int64) (_ []byte, size int64, deletable bool, _ error) {
+	b, size, err := store.ReadRange(ctx, key, 0, length)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return 0, false, nil
+		return nil, 0, false, nil
 	case err != nil:
-		return 0, false, fmt.Errorf("read %s: %w", key, err)
+		return nil, 0, false, fmt.Errorf("read %s: %w", key, err)
 	case strings.HasPrefix(key, metalog.Prefix):
-		h, err := metalog.DecodeHead(key, b)
-		return size, err == nil && !h.Fence && h.Cluster == cluster, nil
+		h, err := metalog.DecodeHead(key, b[:min(len(b), fragment.HeadLen)])
+		return b, size, err == nil && !h.Fence && h.Cluster == cluster, nil
 	case !strings.HasPrefix(key, fragment.ChainsPrefix()):
-		return size, true, nil
+		return b, size, true, nil
 	}
 	h, err := fragment.DecodeHead(b)
-	return size, err == nil && h.Kind == fragment.KindFragment && h.Cluster == cluster && fragment.ChainKey(h.Epoch, h.N) == key, nil
+	return b, size, err == nil && h.Kind == fragment.KindFragment && h.Cluster == cluster && fragment.ChainKey(h.Epoch, h.N) == key, nil
 }
