@@ -94,6 +94,9 @@ type Config struct {
 	approved  bool       // Approve has agreed
 	swept     uint64     // see summary.Swept
 	intact    *objectSet // what Recheck has found intact in the target, or has stored
+
+	record uint64 // the number of the newest record that the run has found or written
+	fenced bool   // it has written that record, so no earlier run can commit
 }
 
 // Run makes a backup. If objects of the source are damaged, it commits the rest and returns
@@ -160,6 +163,8 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.record = last.n
+	c.fenced = false
 	copied, err := c.copiedState(ctx, last)
 	if err != nil {
 		return nil, err
@@ -180,6 +185,8 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.record = begun.n
+	c.fenced = true
 	// A copy lacks collected objects even if nothing was ever deleted from it.
 	if err := c.writeGuard(ctx, state.Cluster().ID); err != nil {
 		return nil, err

@@ -98,6 +98,9 @@ func (c *Config) makeRoom(ctx context.Context) (f freed, err error) {
 	if err != nil || !last.isCopy() {
 		return f, err
 	}
+	if last.n > c.record { // the uncommitted objects may be those of a later run
+		return f, errOvertaken
+	}
 	now, err := c.state(ctx)
 	if err != nil {
 		return f, err
@@ -109,7 +112,11 @@ func (c *Config) makeRoom(ctx context.Context) (f freed, err error) {
 		return f, err
 	}
 	if last.lost == nil { // otherwise they may be the objects of the lost run
-		if err := c.deleteLeftovers(ctx, last, now, &f); err != nil {
+		dead, err := c.findLeftovers(ctx, last, now, &f)
+		if err != nil {
+			return f, err
+		}
+		if last, err = c.deleteLeftovers(ctx, last, now, dead, &f); err != nil {
 			return f, err
 		}
 	}
@@ -119,29 +126,65 @@ func (c *Config) makeRoom(ctx context.Context) (f freed, err error) {
 	return f, c.deleteOldRuns(ctx, last, now, &f)
 }
 
-// deleteLeftovers deletes what runs have stored without a commit, and the cluster no longer needs.
-func (c *Config) deleteLeftovers(ctx context.Context, last *record, now *fsm.State, f *freed) error {
+// findLeftovers returns what runs have stored without a commit, and the cluster no longer needs.
+func (c *Config) findLeftovers(ctx context.Context, last *record, now *fsm.State, f *freed) ([]string, error) {
 	var dead []string
 	for o, err := range collect.Garbage(ctx, leftovers{c.Source, c.Target, last}, now) {
 		switch {
 		case errs.Has[*collect.IndexError](err): // the objects of that cut stay
 		case err != nil:
-			return err
+			return nil, err
 		case o.Reason != collect.Orphan: // the cluster may have lost an orphan before it sealed the chain
 			dead = append(dead, o.Key)
 		}
 	}
 	if len(dead) == 0 {
-		return nil
+		return nil, nil
 	}
 	copied, err := c.copiedState(ctx, last)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	check := successorCheck{store: c.Source, since: copied, at: now, now: now}
 	if f.damaged, err = check.firstLoss(ctx); err != nil || f.damaged != "" {
-		return err
+		return nil, err
 	}
+	return dead, nil
+}
+
+// deleteLeftovers returns the newest record afterwards. Another run may need those objects, so a record must keep it
+// from committing. If the target has no space for one, it gets one as soon as a few deletions have made some.
+func (c *Config) deleteLeftovers(ctx context.Context, last *record, now *fsm.State, dead []string, f *freed) (*record, error) {
+	for most := 1; len(dead) > 0; most *= 2 {
+		if !c.fenced {
+			next, err := last.append(ctx, c.Target, stateCopying, last.Backup, last.History)
+			switch {
+			case err == nil:
+				last = next
+				c.fenced = true
+			case !errs.Has[*FullError](err):
+				return nil, adviseRecheck(err, f)
+			}
+		}
+		n := min(most, len(dead))
+		if err := c.deleteWhileNewest(ctx, last, now, dead[:n], f); err != nil {
+			return nil, adviseRecheck(err, f)
+		}
+		dead = dead[n:]
+	}
+	return last, adviseRecheck(last.checkNewest(ctx, c.Target), f)
+}
+
+// adviseRecheck is for a run that learns of another only after it has deleted objects.
+func adviseRecheck(err error, f *freed) error {
+	if errors.Is(err, errOvertaken) && f.Objects > 0 {
+		return fmt.Errorf("%w; it may need objects that this run has deleted, so run wpd backup --recheck", err)
+	}
+	return err
+}
+
+// deleteWhileNewest deletes dead objects, until a record follows last.
+func (c *Config) deleteWhileNewest(ctx context.Context, last *record, now *fsm.State, dead []string, f *freed) error {
 	sizes := make([]int64, len(dead))
 	g, deleting := errgroup.WithContext(ctx)
 	g.SetLimit(requestsAtOnce)
@@ -151,19 +194,20 @@ func (c *Config) deleteLeftovers(ctx context.Context, last *record, now *fsm.Sta
 			if err != nil || !deletable {
 				return err
 			}
+			if err := last.checkNewest(deleting, c.Target); err != nil {
+				return err
+			}
 			sizes[i] = size
 			return c.Target.Delete(deleting, key)
 		})
 	}
-	if err := g.Wait(); err != nil {
-		return err
-	}
+	err := g.Wait()
 	for _, size := range sizes {
 		if size > 0 {
 			f.add(collect.Result{Objects: 1, Bytes: uint64(size)})
 		}
 	}
-	return nil
+	return err
 }
 
 // leftovers lists the uncommitted objects of a copy. It reads the cluster's bucket, which has the indexes that judge them.

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"io"
 	"strings"
 	"syscall"
 	"testing"
@@ -144,4 +145,27 @@ func TestFullTargetKeepsTheLastCopyOfLostEntries(t *testing.T) {
 			requireWhole(w.T, w.target)
 		})
 	}
+}
+
+// A later run stores entries while the full one looks for room, and the cluster then trims them.
+func TestFullTargetKeepsTheObjectsOfALaterRun(t *testing.T) {
+	inHistoryWorld(t, func(w *historyWorld) {
+		w.fill(1, 0)
+		w.appendLarge("a", 120<<10)
+		c := w.keeping(0)
+		c.Target = open(w.withQuota(60 << 10))
+		var later *backup.Report
+		snapshot, calls := c.Snapshot, 0
+		c.Snapshot = func(ctx context.Context, to io.Writer) (err error) {
+			if calls++; calls == 2 {
+				later, err = w.runInto(w.target, 0)
+				require.NoError(w, err)
+				w.churn()
+			}
+			return snapshot(ctx, to)
+		}
+		_, err := backup.Run(w.Context(), c)
+		require.ErrorContains(w, err, "another backup")
+		requireReads(w.T, w.target, later.Logs)
+	})
 }
