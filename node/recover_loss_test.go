@@ -162,8 +162,17 @@ func TestRestoreNamesMissingRanges(t *testing.T) {
 			recovered(t, quietWorld(t, mem), snapshot).Lost)
 
 		// A copy from before the compaction has the packed entries in its fragments.
-		for _, lost := range recovered(t, quietWorld(t, beforeCompaction), snapshot).Lost {
-			require.True(t, lost.Name == "loose" || lost.From > 10, "%+v", lost)
+		w = quietWorld(t, beforeCompaction)
+		require.Equal(t, []cluster.LostRange{{Name: "loose", ID: 2, From: 1}, {Name: "packed", ID: 1, From: 11}}, recovered(t, w, snapshot).Lost)
+		var packed []string
+		for e, err := range create(t, startUntilEnd(t, w), "packed").Read(t.Context(), wpd.Earliest) {
+			if loss, ok := errors.AsType[*wpd.DataLossError](err); ok {
+				require.EqualValues(t, 11, loss.From)
+				break
+			}
+			require.NoError(t, err)
+			packed = append(packed, string(e.Data))
 		}
+		require.Equal(t, many("packed")[3:10], packed)
 	})
 }

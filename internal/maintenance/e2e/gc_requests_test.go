@@ -116,7 +116,8 @@ func TestUnchangedChainsCostNoRequest(t *testing.T) {
 		require.Equal(t, map[blobtest.Kind]int{blobtest.List: 3}, asked, "it still looks for what paused writers have left")
 		require.Equal(t, 3, trim[blobtest.Delete], "the pack, and both copies of its index")
 		require.Less(t, trim[blobtest.Read], 12)
-		require.LessOrEqual(t, call[blobtest.Read]+trim[blobtest.Read], 13, "the call adds one read, to look for a large value")
+		require.LessOrEqual(t, call[blobtest.Read]+trim[blobtest.Read], 13,
+			"the call reads two indexes and the pack, to look for a large value; the collector reads the new index once more, before it deletes what that replaces")
 	})
 }
 
