@@ -306,7 +306,9 @@ func (v *visit) dueUpTo(ctx context.Context, end fragment.LSN, cutoff fragment.M
 	c := v.log.Config.Compaction
 	age := v.now - v.oldest
 	overdue := c.MaxLag != 0 && age >= c.MaxLag
-	if v.pass.OnReserve || overdue {
+	// Reads fail at an accepted loss until a cleaning drops it.
+	dropsLoss := len(v.losses.ofBase) > 0 || v.losses.accepted.Count(v.first, end) > 0
+	if v.pass.OnReserve || overdue || dropsLoss {
 		return true, nil
 	}
 	if v.cleanable.to > end { // a hold or a longer lag was set since
