@@ -45,6 +45,9 @@ func (b *Bucket) loadMetadata(ctx context.Context) error {
 		b.checkpoint.Damage = fmt.Errorf("the newest checkpoint is not used: %w", damage)
 	}
 	if err == nil {
+		err = b.loadRunMetadata(ctx)
+	}
+	if err == nil {
 		err = b.loadRecords(ctx)
 	}
 	if err == nil && b.opts.Metadata != nil {
@@ -63,6 +66,10 @@ func (b *Bucket) loadCheckpoint(ctx context.Context) error {
 	if s == nil {
 		return err
 	}
+	return b.useCheckpoint(s, skipped)
+}
+
+func (b *Bucket) useCheckpoint(s *fsm.State, skipped error) error {
 	if err := b.ownCheckpoint(s); err != nil {
 		return err
 	}
@@ -122,7 +129,12 @@ func (v *verifier) checkpoints(ctx context.Context) error {
 	var newest checkpoint.ID
 	if len(ordinary) > 0 {
 		newest = ordinary[len(ordinary)-1]
-	} else if v.meta.collection.Point > 0 {
+	}
+	if run := v.Bucket.run; run != nil {
+		if id := (checkpoint.ID{Incarnation: run.Incarnation, Index: run.RaftIndex}); newest.Compare(id) < 0 {
+			v.r.problem(Problem{Kind: KindMissing, Object: id.Key(), Detail: fmt.Sprintf("is not there; it is the checkpoint of %s", run)})
+		}
+	} else if len(ordinary) == 0 && v.meta.collection.Point > 0 {
 		v.r.problem(Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: "holds no checkpoint, though garbage was collected: the bucket alone cannot be read, and a recovery would lack names and settings"})
 	}
 	_, err = v.newestCheckpoints(ctx, checkpoint.InterimAfter(v.store, newest), checkpoint.InterimPrefix)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -62,4 +63,22 @@ func (b *Bucket) noteRun() {
 		run := v.Run()
 		b.run = &run
 	}
+}
+
+// loadRunMetadata is for a backup copy whose newest readable checkpoint is not that of the run. It takes the run's
+// metadata from the parts. If those are lost too, Checkpoint.Damage says what follows from that.
+func (b *Bucket) loadRunMetadata(ctx context.Context) error {
+	v, isCopy := b.store.(*backup.View)
+	if !isCopy || b.meta.state != nil && b.meta.id.Compare(v.Checkpoint()) >= 0 {
+		return nil
+	}
+	s, err := v.Metadata(ctx)
+	if err == nil {
+		err = b.useCheckpoint(s, nil)
+	}
+	if errs.Damaged(err) {
+		b.checkpoint.Damage = fmt.Errorf("the metadata of %s are lost, so deleted logs and trimmed entries may be shown: %w", v.Run(), err)
+		return nil
+	}
+	return err
 }

@@ -140,7 +140,16 @@ func (r *Report) SearchBackup(ctx context.Context, url string, store, bucket seg
 		i = len(r.Backups)
 		r.Backups = append(r.Backups, Backup{})
 	}
+	recorded := r.Backups[i].Time
+	older, err := backup.OlderThan(ctx, store, recorded)
+	if err != nil {
+		return err
+	}
 	r.Backups[i] = Backup{URL: url, Time: b.Run().Time, Searched: true}
+	if !older.IsZero() {
+		r.Backups[i] = Backup{URL: url, Time: recorded, Error: fmt.Sprintf(
+			"only an older copy is there, of %s; is the newer one on another disk?", older.Format(backup.TimeLayout))}
+	}
 	r.Plan()
 	return nil
 }

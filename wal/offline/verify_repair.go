@@ -172,7 +172,8 @@ func (r *Report) recheckStep() *Step {
 	}
 	return &Step{
 		Repair: RepairRecheck, Args: []string{"backup", "--to", r.Bucket, "--recheck"},
-		Text: "This is a backup copy. Mend it from the cluster's bucket. If the cluster has the same loss, verify and repair the cluster first.",
+		Text: "This is a backup copy. Mend it from the cluster's bucket. If the cluster has the same loss, verify and repair the cluster first. " +
+			"If the cluster is gone, wpd cluster recover --from COPY --bucket NEW takes all that this copy has left.",
 	}
 }
 

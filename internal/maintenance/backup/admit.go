@@ -46,7 +46,7 @@ func (c *Config) admit(ctx context.Context, state *fsm.State) (*record, error) {
 		return nil, err
 	}
 	last, err := usableRecord(ctx, c.Target)
-	if last == nil && (err == nil || errors.Is(err, errNoRecord)) {
+	if last == nil && (err == nil || errors.Is(err, ErrNoRecord)) {
 		if rebuilt, failure := c.rebuildRecord(ctx, state); rebuilt != nil || failure != nil {
 			last, err = rebuilt, failure
 		}

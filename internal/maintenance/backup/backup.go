@@ -108,13 +108,12 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	c.ofCluster = true
 	c.intact = &objectSet{}
 	report, err := c.runWithRoom(ctx)
-	lost, ok := errors.AsType[lostSuccessor](err)
-	if !ok {
-		return report, err
+	if lost, ok := errors.AsType[lostSuccessor](err); ok {
+		c.Logger.Warn("the whole copy is read again, because an object in it is damaged or missing", "object", string(lost))
+		c.Recheck = true
+		report, err = c.runWithRoom(ctx)
 	}
-	c.Logger.Warn("the whole copy is read again, because an object in it is damaged or missing", "object", string(lost))
-	c.Recheck = true
-	return c.runWithRoom(ctx)
+	return report, c.describeFull(ctx, err)
 }
 
 // runWithRoom makes a run. If the target is full, it deletes what may go, and makes another.

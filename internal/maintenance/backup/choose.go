@@ -112,6 +112,10 @@ func ReadHistory(ctx context.Context, store segment.Store) (*History, error) {
 		if r.lost != nil {
 			h.Damage = r.lost.String()
 		}
+		checkpoints, err := checkpoint.List(ctx, store)
+		if err != nil {
+			return err
+		}
 		g, reading := errgroup.WithContext(ctx)
 		g.SetLimit(requestsAtOnce)
 		for i, k := range keys {
@@ -119,6 +123,8 @@ func ReadHistory(ctx context.Context, store segment.Store) (*History, error) {
 				switch run, err := r.readRun(reading, store, k); {
 				case err == nil:
 					h.Runs[i] = run.info()
+					_, listed := slices.BinarySearchFunc(checkpoints, run.checkpoint(), checkpoint.ID.Compare)
+					h.Runs[i].CheckpointMissing = !listed
 				case errs.Damaged(err) || errs.Has[*fragment.VersionError](err):
 					h.Runs[i] = RunInfo{Time: k.time, Cluster: r.Cluster, Incarnation: r.Incarnation, RaftIndex: k.index, Unreadable: err.Error()}
 				default:
@@ -250,10 +256,20 @@ func (v *View) checkKept(ctx context.Context) error {
 	return err
 }
 
-// Metadata returns those of the view's run. Errors: ErrRunGone, ErrDamaged; the others of checkpoint.Read.
+// Checkpoint returns that of the view's run.
+func (v *View) Checkpoint() checkpoint.ID { return v.record.Load().checkpoint() }
+
+// Metadata returns those of the view's run. The record proves that its checkpoint was complete, so the parts are enough.
+// Errors: ErrRunGone, ErrDamaged; the others of checkpoint.Read.
 func (v *View) Metadata(ctx context.Context) (*fsm.State, error) {
 	s, err := v.readCheckpoint(ctx)
-	return s, markDamage(err)
+	if !errs.Damaged(err) {
+		return s, err
+	}
+	if s, err := checkpoint.ReadParts(ctx, v, v.Checkpoint()); !errs.Damaged(err) {
+		return s, err
+	}
+	return nil, markDamage(err)
 }
 
 func (v *View) readCheckpoint(ctx context.Context) (*fsm.State, error) {

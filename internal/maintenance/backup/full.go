@@ -21,15 +21,23 @@ import (
 // fullPoll is how often a create that waits asks the bucket for the reason.
 const fullPoll = time.Second
 
-// FullError means that the target has no space for a run. The copy still has its last one.
+// FullError means that the target has no space for a run. The copy still has its last one, if it had any.
 type FullError struct {
 	Err error // the store's; it matches syscall.ENOSPC or syscall.EDQUOT
 	// Damaged names an object whose loss kept the run from deleting older ones. It may be empty.
 	Damaged string
+	// NoRun says that no run has committed to the target yet.
+	NoRun bool
+	// OlderRuns is how many runs the copy keeps besides its last one.
+	OlderRuns uint64
 }
 
 func (e *FullError) Error() string {
-	text := fmt.Sprintf("the backup's disk is full, or its bucket has reached its quota: %v; the copy keeps its last run", e.Err)
+	text := fmt.Sprintf("the backup's disk is full, or its bucket has reached its quota: %v; ", e.Err)
+	if e.NoRun {
+		return text + "the target holds no complete run yet"
+	}
+	text += "the copy keeps its last run"
 	if e.Damaged != "" {
 		text += fmt.Sprintf(", and older objects too, because %s is lost and they may be the last copy of its entries", e.Damaged)
 	}
@@ -37,6 +45,24 @@ func (e *FullError) Error() string {
 }
 
 func (e *FullError) Unwrap() error { return e.Err }
+
+// describeFull adds to a *FullError what the copy has left. It returns other errors as they are.
+func (c *Config) describeFull(ctx context.Context, err error) error {
+	full, ok := errors.AsType[*FullError](err)
+	if !ok {
+		return err
+	}
+	last, failure := usableRecord(ctx, c.Target)
+	switch {
+	case failure != nil:
+		return errors.Join(err, failure)
+	case last == nil || last.Backup == nil:
+		full.NoRun = true
+	case last.History != nil:
+		full.OlderRuns = max(last.History.Runs, 1) - 1
+	}
+	return err
+}
 
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 

@@ -19,6 +19,8 @@ import (
 const (
 	// KeepNone is the Config.Keep that ends a history.
 	KeepNone time.Duration = -1
+	// KeepUnknown is the period of a history that has lost its own with its records. No run expires in it.
+	KeepUnknown = 100*365*24*time.Hour + time.Millisecond
 	// KeepMin is the shortest period of a history.
 	KeepMin = time.Second
 	// levelHistory is the feature level from which copies can have a history.
@@ -210,6 +212,9 @@ func (c *Config) begin(ctx context.Context, last *record, state *fsm.State) (*re
 	if last.lost != nil {
 		c.Logger.Warn("the run goes on from an earlier record of the copy, and deletes nothing", "reason", last.lost.String())
 	}
+	if c.keepAfter(r.History) == KeepUnknown {
+		c.Logger.Warn("the copy has lost its period with its records, so it keeps every run and grows; set the period again with --keep")
+	}
 	if r.History != nil {
 		r.History.Lost = last.lost
 	}
@@ -240,7 +245,9 @@ func (c *Config) prune(ctx context.Context, r *record, run *runFacts, damaged bo
 	}
 	previous := r.Backup.key().time
 	p.history.GapMillis = run.Time.Sub(previous).Milliseconds()
-	p.history.Hold = r.History.nextHold(p.Keep, previous, run.Time)
+	if !c.shortens(r) { // an operator asks for these deletions, and may need their space to end the pause
+		p.history.Hold = r.History.nextHold(p.Keep, previous, run.Time)
+	}
 	asOf := run.Time
 	if h := p.history.Hold; h != nil {
 		asOf = h.AsOf
@@ -284,7 +291,7 @@ func (c *Config) prune(ctx context.Context, r *record, run *runFacts, damaged bo
 // nextHold returns the hold after a run at now; nil if runs age as usual. A hold lasts as long as
 // its pause did, and at most for the period.
 func (h *history) nextHold(keep time.Duration, previous, now time.Time) *hold {
-	// More than the period is left only if the clock went back, or the rule was shortened.
+	// More than the period is left only if the clock went back.
 	if left := h.heldUntil().Sub(now); left > 0 && left <= keep {
 		return h.Hold
 	}

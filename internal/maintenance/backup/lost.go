@@ -112,7 +112,7 @@ func recordBeforeDamage(ctx context.Context, store segment.Store, damage error) 
 		r.lost = lost
 		return r, nil
 	}
-	return nil, fmt.Errorf("%w, and %w", damage, errNoRecord)
+	return nil, fmt.Errorf("%w, and %w", damage, ErrNoRecord)
 }
 
 // hasLaterIncarnation reports whether a recovery has claimed an incarnation after the record's.

@@ -134,6 +134,8 @@ func (p *pass) describeCopy(ctx context.Context) string {
 		return "This copy has all of the lost entries intact"
 	case intact > 0:
 		return "This copy has some of the lost entries intact"
+	case slices.ContainsFunc(p.damaged, Damage.ofCleanedPart): // the search does not know a base's originals
+		return unknown + ": its earlier runs keep the entries from before the log's last cleaning, if they had them"
 	case knowsAll:
 		return "This copy has none of the lost entries"
 	}

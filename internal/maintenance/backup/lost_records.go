@@ -1,18 +1,18 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
-// errNoRecord means that a bucket has records, and that none is intact.
-var errNoRecord = errors.New("no earlier record is intact; if the bucket is a backup, the next wpd backup goes on from its objects. " +
+// ErrNoRecord means that a bucket has records, and that none is intact.
+var ErrNoRecord = errors.New("no earlier record is intact; if the bucket is a backup, the next wpd backup goes on from its objects. " +
 	"If its cluster is gone, copy the bucket without " + Prefix + ", and read or recover that as the cluster's own")
 
 // rebuildRecord returns a record for a copy of the cluster that has no intact one; nil if the target is no such copy.
@@ -74,9 +74,8 @@ func (c *Config) checkCheckpoints(ctx context.Context, r *record, state *fsm.Sta
 	return checkNoRollback(newest, copied, state)
 }
 
-// rebuildHistory gives a record the newest run that can be read, and a period in which none expires today.
+// rebuildHistory gives a record the newest run that can be read, and KeepUnknown unless the run has a period.
 func (c *Config) rebuildHistory(ctx context.Context, r *record, runs []runKey) error {
-	const day = 24 * time.Hour
 	for i, k := range slices.Backward(runs) {
 		b, err := read(ctx, c.Target, k.String())
 		if err == nil {
@@ -88,12 +87,12 @@ func (c *Config) rebuildHistory(ctx context.Context, r *record, runs []runKey) e
 		if err != nil {
 			return err
 		}
-		keep := max(c.now().Sub(runs[0].time), 0).Truncate(day) + 2*day
+		keep := cmp.Or(max(c.Keep, 0), KeepUnknown)
 		r.History = &history{KeepMillis: keep.Milliseconds(), Oldest: runs[0].number, Runs: uint64(i + 1)}
-		if c.Keep == 0 {
-			c.Logger.Warn("the copy has lost its period with its records; set it again with --keep", "until_then", keep)
-		}
-		break
+		return nil
+	}
+	if c.Keep == 0 {
+		c.Logger.Warn("the copy has lost its records and shows no earlier run; if it kept a history, set the period again with --keep")
 	}
 	return nil
 }

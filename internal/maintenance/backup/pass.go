@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -203,8 +204,13 @@ func (p *pass) copyJSON(ctx context.Context, key string, listed bool) error {
 	}
 	b, err := read(ctx, p.Source, key)
 	switch {
+	case !p.ofCluster && key == fragment.ClusterKey && (errs.Damaged(err) || err == nil && !json.Valid(b)):
+		return nil // the recovery writes it again
 	case err != nil:
 		return err
+	case !json.Valid(b) && !p.ofCluster && !strings.HasPrefix(key, keys.InUsePrefix): // the recovery makes it history
+		p.Logger.Warn("an object is damaged in the backup; no entry and no start depends on it", "object", key)
+		return p.store(ctx, key, b, listed)
 	case !json.Valid(b) && p.ofCluster && isHistory(p.state, key):
 		if !p.suspect[key] {
 			p.Logger.Warn("an object is damaged in the cluster's bucket; no entry and no start depends on it", "object", key)

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,9 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/segment"
 )
 
 // levelForget is the feature level from which the cluster can forget a target.
@@ -15,16 +19,41 @@ const levelForget = 7
 
 // remembered returns the cluster's record of its last good backup to the target.
 func (c *Config) remembered(s *fsm.State) (fsm.LastBackup, bool) {
-	if c.URL == "" || strings.HasPrefix(c.URL, "mem:") { // these do not tell one bucket from another
+	return Remembered(c.URL, fsm.BackupTargets(s), s.Cluster().Incarnation)
+}
+
+// Remembered returns the one of a cluster's last backups that went to a target, also by another path to its directory.
+func Remembered(url string, all []fsm.LastBackup, incarnation uint64) (fsm.LastBackup, bool) {
+	if url == "" || strings.HasPrefix(url, "mem:") { // these do not tell one bucket from another
 		return fsm.LastBackup{}, false
 	}
-	all := fsm.BackupTargets(s)
-	i := slices.IndexFunc(all, func(b fsm.LastBackup) bool { return bucketurl.Equal(b.Target, c.URL) })
 	// After a recovery or a conversion, the cluster needs a new copy anyway.
-	if i < 0 || all[i].Incarnation != s.Cluster().Incarnation {
+	all = slices.DeleteFunc(slices.Clone(all), func(b fsm.LastBackup) bool { return b.Incarnation != incarnation })
+	i := slices.IndexFunc(all, func(b fsm.LastBackup) bool { return bucketurl.Equal(b.Target, url) })
+	if place := bucketurl.Place(url); i < 0 && place != "" && bucketurl.Dir(url) != "" {
+		i = slices.IndexFunc(all, func(b fsm.LastBackup) bool { return bucketurl.Place(b.Target) == place })
+	}
+	if i < 0 {
 		return fsm.LastBackup{}, false
 	}
 	return all[i], true
+}
+
+// RefuseEmpty returns the error for an empty target that a cluster at a feature level remembers.
+func RefuseEmpty(known fsm.LastBackup, level uint64) error {
+	return refuse("the target is empty, but the cluster was backed up to it at %s: is its volume mounted? To start a new copy there, first run %s",
+		runTime(known).Format(TimeLayout), forgetCommand(known, level))
+}
+
+func runTime(b fsm.LastBackup) time.Time {
+	return time.UnixMicro(int64(b.Time)).UTC().Truncate(time.Millisecond)
+}
+
+func forgetCommand(known fsm.LastBackup, level uint64) string {
+	if level < levelForget {
+		return "wpd cluster upgrade and wpd backup forget " + known.Target
+	}
+	return "wpd backup forget " + known.Target
 }
 
 // checkRemembered refuses a target that lacks the backup which the cluster has recorded for it. copied are the
@@ -34,15 +63,10 @@ func (c *Config) checkRemembered(last *record, copied, now *fsm.State) error {
 	if !ok {
 		return nil
 	}
-	at := time.UnixMicro(int64(known.Time)).UTC().Truncate(time.Millisecond)
-	forget := "wpd backup forget " + known.Target
-	if now.Require(levelForget) != nil {
-		forget = "wpd cluster upgrade and " + forget
-	}
 	if last.n == 0 {
-		return refuse("the target is empty, but the cluster was backed up to it at %s: is its volume mounted? To start a new copy there, first run %s",
-			at.Format(TimeLayout), forget)
+		return RefuseEmpty(known, now.Cluster().Feature)
 	}
+	at := runTime(known)
 	if last.lost != nil || copied == nil || last.Backup.Run == nil || !last.Backup.Run.Time.Before(at) {
 		return nil
 	}
@@ -54,5 +78,33 @@ func (c *Config) checkRemembered(last *record, copied, now *fsm.State) error {
 		c.Logger.Warn(behind + ": the copy has gone back in time, unless another machine has its own copy under the same path")
 		return nil
 	}
-	return refuse("%s: was the copy replaced with an older one? To go on with this one, first run %s", behind, forget)
+	return refuse("%s: was the copy replaced with an older one? To go on with this one, first run %s", behind, forgetCommand(known, now.Cluster().Feature))
+}
+
+// OlderThan returns the time of a copy's last good run if the copy lacks the one that a cluster has recorded, for
+// example because two disks take turns under its path. Otherwise it returns zero.
+func OlderThan(ctx context.Context, store segment.Store, recorded time.Time) (time.Time, error) {
+	r, err := committedRecord(ctx, store)
+	if err != nil || r.lost != nil || r.Backup.Run == nil {
+		return time.Time{}, err
+	}
+	run := r.info()
+	switch intact, found, err := LastIntactRun(ctx, store, run); { // a run with damage is not recorded
+	case err != nil:
+		return time.Time{}, err
+	case found:
+		run = intact
+	}
+	if !run.Time.Before(recorded.Truncate(time.Millisecond)) {
+		return time.Time{}, nil
+	}
+	s, err := checkpoint.Read(ctx, store, checkpoint.ID{Incarnation: run.Incarnation, Index: run.RaftIndex})
+	if err != nil && !errs.Damaged(err) {
+		return time.Time{}, err
+	}
+	isRecorded := func(b fsm.LastBackup) bool { return int64(b.Time) == recorded.UnixMicro() }
+	if err == nil && slices.ContainsFunc(fsm.BackupTargets(s), isRecorded) { // the run came later, by a clock that is behind
+		return time.Time{}, nil
+	}
+	return run.Time, nil
 }

@@ -90,6 +90,10 @@ func (d Damage) String() string {
 	return s.String()
 }
 
+func (d Damage) ofCleanedPart() bool {
+	return slices.ContainsFunc(d.Ranges, func(r Range) bool { return r.Cleaned })
+}
+
 // DamageError means that the backup was committed without some objects, because they are damaged.
 type DamageError struct {
 	Total uint64 // how many objects are damaged

@@ -45,6 +45,8 @@ type RunInfo struct {
 	Incomplete  uint64 `json:"incomplete"` // logs that may lack entries which were only in journals
 	// Unreadable says why the run cannot be opened. Then it has no ID, and the fields after RaftIndex are not known.
 	Unreadable string `json:"unreadable,omitempty"`
+	// CheckpointMissing says that the copy has lost the manifest of the run's checkpoint. Only a History has it set.
+	CheckpointMissing bool `json:"checkpoint_missing,omitempty"`
 }
 
 // String names the run for a sentence.

@@ -90,11 +90,6 @@ func OpenTransfer(ctx context.Context, c TransferConfig) (*Transfer, error) {
 	}
 	if t.copied() {
 		t.showTarget()
-		return t, nil
-	}
-	// A recovery would look at the run from an older checkpoint, and fail only when it copies.
-	if _, err := t.view.Metadata(ctx); err != nil {
-		return nil, fmt.Errorf("read the metadata of %s: %w", t.view.Run(), err)
 	}
 	return t, nil
 }
@@ -222,6 +217,9 @@ func (t *Transfer) Run(ctx context.Context) (*Report, error) {
 func (t *Transfer) copy(ctx context.Context, report *Report) error {
 	run := t.view.record.Load()
 	state, err := t.view.Metadata(ctx)
+	if errors.Is(err, ErrDamaged) {
+		return t.copyAll(ctx, run, report)
+	}
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
+	"log/slog"
 	"testing"
 	"time"
 
@@ -10,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 func lastKey(mem *blobtest.Mem, prefix string) string {
@@ -139,15 +141,119 @@ func TestNoRunStandsInForALostOne(t *testing.T) {
 	})
 }
 
-func TestRecoveryRefusesARunWithoutItsCheckpoint(t *testing.T) {
+// The copy loses each derived object of a run that differs from the one before it in a deletion and a compaction.
+func TestRecoveryTakesWhatACopyHasLeft(t *testing.T) {
+	for _, keep := range []time.Duration{0, day} {
+		inHistoryWorld(t, func(w *historyWorld) {
+			w.append("a", 3)
+			w.append("deleted", 2)
+			first := w.runAfter(time.Hour, keep)
+			require.NoError(w, w.proc.Client().Delete(w.Context(), "deleted"))
+			w.append("a", 3)
+			w.append("new", 4)
+			w.collect()
+			w.appendTail("a", 2)
+			last := w.runAfter(time.Hour, 0)
+			whole := w.target
+			manifest, part := lastKey(whole, "checkpoints/"), lastKey(whole, "checkpoint-parts/")
+			lose := func(keys ...string) {
+				for _, key := range keys {
+					require.True(w, w.target.Lose(key))
+				}
+			}
+			for name, c := range map[string]struct {
+				damage                 func()
+				harmless, metadataLost bool
+			}{
+				"manifest":        {damage: func() { lose(manifest) }},
+				"part":            {damage: func() { lose(part) }, metadataLost: true},
+				"checkpoint":      {damage: func() { lose(manifest, part) }, metadataLost: true},
+				"all checkpoints": {damage: func() { lose(whole.Keys("checkpoint")...) }, metadataLost: true},
+				"no cluster.json": {damage: func() { lose(fragment.ClusterKey) }},
+				"cluster.json":    {damage: func() { w.target.Put(fragment.ClusterKey, []byte{}) }},
+				"cluster's id":    {damage: func() { w.target.Put(fragment.ClusterKey, []byte(`{"version":1,"cluster":"XYZW"}`)) }},
+				"boot":            {damage: func() { w.target.Put(lastKey(whole, "nodes/"), []byte{}) }, harmless: true},
+			} {
+				w.Log(keep, name)
+				w.target = whole.Clone()
+				c.damage()
+				verified, err := offline.Verify(w.Context(), open(w.target), offline.VerifyOptions{})
+				require.NoError(w, err)
+				require.Equal(w, !c.harmless, verified.Damaged())
+				if b, err := offline.Open(w.Context(), open(w.target), offline.Options{}); err != nil {
+					require.ErrorIs(w, err, offline.ErrNoCheckpoint)
+				} else if c.metadataLost {
+					require.ErrorContains(w, b.Checkpoint().Damage, "deleted logs")
+				} else {
+					require.Equal(w, manifest, b.Checkpoint().Key)
+				}
+
+				d := w.newDrill(keep == 0)
+				recovered := d.recover(time.Time{})
+				require.Equal(w, c.metadataLost, recovered.MetadataLost)
+				require.Zero(w, recovered.DamagedTotal)
+				if !c.metadataLost {
+					d.requireServes(last)
+					continue
+				}
+				requireWhole(w.T, d.mem)
+				b, err := offline.Open(w.Context(), open(d.mem), offline.Options{})
+				require.NoError(w, err)
+				var ends []fragment.LSN // a compacted log may have lost its name
+				for _, l := range b.Logs() {
+					if l.End > 3 {
+						ends = append(ends, l.End)
+					}
+				}
+				require.Equal(w, []fragment.LSN{w.ends["a"], w.ends["new"]}, ends)
+				if keep > 0 && name == "part" {
+					d = w.newDrill(false)
+					d.recover(first.Time)
+					d.requireServes(first)
+				}
+			}
+		})
+	}
+}
+
+func TestHistoryWithoutItsPeriodKeepsEveryRun(t *testing.T) {
 	inHistoryWorld(t, func(w *historyWorld) {
-		first := w.fill(2, day)[0]
-		require.True(w, w.target.Lose(lastKey(w.target, "checkpoint-parts/")))
-		d := w.newDrill(false)
-		_, err := node.OpenRecovery(w.Context(), d.from(time.Time{}))
-		require.ErrorIs(w, err, backup.ErrDamaged)
-		require.Empty(w, d.mem.Keys(""))
-		d.recover(first.Time)
-		d.requireServes(first)
+		first := w.fill(3, 30*day)[0]
+		for _, key := range w.target.Keys("backup/records/") {
+			require.True(w, w.target.Lose(key))
+		}
+		w.runAfterLoss()
+		for range 10 {
+			var warnings bytes.Buffer
+			w.clock = w.clock.Add(day)
+			c := w.keeping(0)
+			c.Logger = slog.New(slog.NewTextHandler(&warnings, nil))
+			_, err := backup.Run(w.Context(), c)
+			require.NoError(w, err)
+			require.Contains(w, warnings.String(), "--keep")
+		}
+		require.Equal(w, first.Time, w.times()[0])
+		require.EqualValues(w, 4, w.runAfter(day, 3*day).Runs)
+	})
+}
+
+func TestFullTargetSaysWhatCanHelp(t *testing.T) {
+	inHistoryWorld(t, func(w *historyWorld) {
+		failure := func() (full *backup.FullError) {
+			_, err := w.runInto(w.withQuota(1), 0)
+			require.ErrorAs(w, err, &full)
+			return full
+		}
+		w.append("a", 1)
+		require.NotContains(w, failure().Error(), "keeps its last run")
+		w.fill(1, 0)
+		require.ErrorContains(w, failure(), "keeps its last run")
+		require.Zero(w, failure().OlderRuns)
+		w.fill(5, 30*day)
+		w.clock = w.clock.Add(2 * day) // the runs of these days have failed
+		require.EqualValues(w, 5, failure().OlderRuns)
+		r, err := w.runInto(w.withQuota(0), day)
+		require.NoError(w, err)
+		require.EqualValues(w, 6, r.ExpiredRuns)
 	})
 }

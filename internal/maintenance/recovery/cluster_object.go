@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
@@ -27,10 +28,7 @@ func (r *Recovery) assumeClusterObject(ctx context.Context) error {
 	if !errs.Damaged(err) {
 		return nil // cluster.OpenRecovery reads it, and reports any failure
 	}
-	id, err := clusterOfChains(ctx, r.view)
-	if err == nil && id.IsZero() {
-		id, err = clusterOfMetadata(ctx, r.view)
-	}
+	id, err := r.clusterOfView(ctx)
 	if err != nil || id.IsZero() {
 		return err
 	}
@@ -46,6 +44,18 @@ func (r *Recovery) assumeClusterObject(ctx context.Context) error {
 	assumed.PutIfAbsent(fragment.ClusterKey, r.clusterObject)
 	r.bucket.Store = assumed
 	return nil
+}
+
+// clusterOfView returns the cluster without a look at cluster.json; zero if nothing else names it.
+func (r *Recovery) clusterOfView(ctx context.Context) (fragment.ClusterID, error) {
+	if v, isCopy := r.view.(*backup.View); isCopy {
+		return fragment.ParseClusterID(v.Run().Cluster)
+	}
+	id, err := clusterOfChains(ctx, r.view)
+	if err != nil || !id.IsZero() {
+		return id, err
+	}
+	return clusterOfMetadata(ctx, r.view)
 }
 
 // restoreClusterObject stores what assumeClusterObject has assumed, if anything.

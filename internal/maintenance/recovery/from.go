@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -33,6 +34,8 @@ type RecoveredBackup struct {
 	DamagedTotal uint64          `json:"damaged_total"`
 	// Replaced is how many of those have lost no known entry, because other objects of the backup make up for them.
 	Replaced uint64 `json:"replaced,omitempty"`
+	// MetadataLost says that the run's checkpoint is lost, so that the recovery starts from an older one or none.
+	MetadataLost bool `json:"metadata_lost,omitempty"`
 	// OwnBucket says that the bucket is the one that was backed up. It then gets only what it has lost, from any run,
 	// and keeps all that is newer. Run is the backup's last.
 	OwnBucket bool `json:"own_bucket,omitempty"`
@@ -53,7 +56,7 @@ func (r *Recovery) Backup() *RecoveredBackup {
 	c := &r.copied
 	return &RecoveredBackup{
 		Run: r.transfer.View().Run(), CopiedObjects: c.CopiedObjects, CopiedBytes: c.CopiedBytes, Damaged: c.Damaged, DamagedTotal: c.DamagedTotal,
-		Replaced: r.transfer.Replaced(),
+		Replaced: r.transfer.Replaced(), MetadataLost: r.runMetadataLost,
 	}
 }
 
@@ -152,6 +155,28 @@ func (r *Recovery) openInPlace(ctx context.Context) (err error) {
 	return err
 }
 
+// loadRunMetadata offers what is left of the checkpoint of a backup run, if that cannot be read as usual.
+func (r *Recovery) loadRunMetadata(ctx context.Context) error {
+	v, isCopy := r.view.(*backup.View)
+	if !isCopy {
+		return nil
+	}
+	_, err := checkpoint.Read(ctx, v, v.Checkpoint())
+	if errs.Damaged(err) {
+		r.backupState, err = v.Metadata(ctx)
+	}
+	if errors.Is(err, backup.ErrDamaged) {
+		r.runMetadataLost = true
+		r.cfg.Logger.Warn("the checkpoint of the backup run is lost, so the recovery starts from older metadata or none: "+
+			"it finds the run's entries, but deletions, trims and settings since then are lost", "checkpoint", v.Checkpoint().Key())
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read the metadata of %s: %w", v.Run(), err)
+	}
+	return nil
+}
+
 // checkNewDir keeps a recovery from a backup off the data directory of another node. Its metadata
 // would replace those of the chosen run, and a drill would end the original's node.
 func (r *Recovery) checkNewDir() error {
@@ -212,6 +237,5 @@ func (r *Recovery) copyRun(ctx context.Context) error {
 	}
 	r.view = r.transfer.View()
 	r.bucket.Store = r.view
-	r.finder, err = offline.NewFinder(ctx, r.view, offline.Options{Progress: r.cfg.Progress})
-	return err
+	return nil
 }

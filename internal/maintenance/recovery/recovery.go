@@ -116,6 +116,9 @@ type Recovery struct {
 	from     segment.Store    // the backup, with the objects of all runs; nil if there is none
 	transfer *backup.Transfer // nil unless the recovery is from a backup into another bucket
 	copied   backup.Report    // by transfer
+	// runMetadataLost says that the recovery is from a backup run, and starts from older metadata or none. A run has
+	// no garbage, so any older metadata may lead to objects that it lacks.
+	runMetadataLost bool
 
 	repair      *copies.Repair // nil unless the recovery is from a backup into the cluster's own bucket
 	repaired    RecoveredBackup
@@ -154,7 +157,10 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	if isCopy && convert { // its metadata may lack revocations and fencing
 		return nil, buckets.RefuseCopy(r.store)
 	}
-	if !isCopy && !convert {
+	if err := r.loadRunMetadata(ctx); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
+	}
+	if !convert {
 		if err := r.assumeClusterObject(ctx); err != nil {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
@@ -244,6 +250,12 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.restoreClusterObject(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
+	if r.transfer != nil { // the first Finder reads the backup
+		var err error
+		if r.finder, err = offline.NewFinder(ctx, r.view, offline.Options{Progress: r.cfg.Progress}); err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
+	}
 	if err := r.removeDamagedKeyStoreObject(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
@@ -303,7 +315,7 @@ func (r *Recovery) findCollected(ctx context.Context) error {
 	}
 	earlier := r.collected
 	base := r.Recovery.State()
-	found, err := collected.Find(ctx, collected.Request{Store: r.bucket.Store, Base: base, Epochs: r.finder.Epochs, Unproven: r.Unproven()})
+	found, err := collected.Find(ctx, collected.Request{Store: r.bucket.Store, Base: base, Epochs: r.finder.Epochs, Unproven: r.Unproven() || r.runMetadataLost})
 	if err != nil {
 		return err
 	}

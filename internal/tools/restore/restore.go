@@ -122,7 +122,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 		err = r.carryOut(ctx)
 	}
 	if err != nil {
-		return nil, err
+		return nil, markAccepted(meta, err)
 	}
 	return r.report, nil
 }
