@@ -31,26 +31,24 @@ func TestDamagedBackupRunIsDataLoss(t *testing.T) {
 			require.NoError(t, err)
 			return files[len(files)-1]
 		}
-		requireRefused := func(says string) {
-			for _, said := range []string{
-				w.Fails(exit.DataLoss, "restore", "orders", "--from", dir, "--as", "again"),
-				elsewhere.Fails(exit.DataLoss, "cluster", "recover", "--from", dir, "--yes"),
-			} {
-				require.Equal(t, 1, strings.Count(said, says), said)
-				require.Contains(t, said, "--at")
-				require.NotContains(t, said, "same command")
-			}
+		requireRefused := func(said, says string) {
+			require.Equal(t, 1, strings.Count(said, says), said)
+			require.Contains(t, said, "--at")
+			require.NotContains(t, said, "same command")
 		}
+		restore := []string{"restore", "orders", "--from", dir, "--as", "again"}
 
 		require.NoError(t, os.Remove(last("checkpoint-parts")))
-		requireRefused("read checkpoint-parts/")
+		requireRefused(w.Fails(exit.DataLoss, restore...), "read checkpoint-parts/")
+		require.Contains(t, elsewhere.Said("cluster", "recover", "--from", dir, "--dry-run"), "checkpoint is lost")
 
 		record := last("backup/records")
 		text, err := os.ReadFile(record)
 		require.NoError(t, err)
 		require.NoError(t, os.Remove(record)) // it may be read-only
 		require.NoError(t, os.WriteFile(record, bytes.Replace(text, []byte(`"oldest":1`), []byte(`"oldest":5`), 1), 0o600))
-		requireRefused(at)
+		requireRefused(w.Fails(exit.DataLoss, restore...), at)
+		requireRefused(elsewhere.Fails(exit.DataLoss, "cluster", "recover", "--from", dir, "--yes"), at)
 		inCopy.Fails(exit.DataLoss, "verify")
 		code, shown, _ := inCopy.Run("backup", "list")
 		require.Equal(t, exit.DataLoss, code)

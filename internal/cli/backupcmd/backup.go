@@ -132,6 +132,9 @@ func fullAdvice(full *backup.FullError) string {
 	if full.Damaged != "" {
 		return "give the target more space, or end that loss: wpd verify names the next command. Delete nothing in the copy"
 	}
+	if full.OlderRuns == 0 {
+		return "give the target more space: it has no older runs that could go. Delete nothing in the copy by hand"
+	}
 	return "give the target more space, or run the backup with a shorter --keep or --keep off, which deletes old runs first. Delete nothing in the copy by hand"
 }
 

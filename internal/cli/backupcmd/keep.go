@@ -1,6 +1,7 @@
 package backupcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -60,8 +64,11 @@ func periodText(d time.Duration) string {
 
 // ruleText says what a copy with a period keeps.
 func ruleText(keep time.Duration) string {
-	if keep == 0 {
+	switch keep {
+	case 0:
 		return "only the last run"
+	case backup.KeepUnknown:
+		return "every run, until --keep is given again"
 	}
 	return "each run for " + periodText(keep)
 }
@@ -111,16 +118,26 @@ func runDry(cmd *cobra.Command, c node.BackupConfig) error {
 	}
 	ctx, cancel := target.Context(cmd.Context())
 	defer cancel()
+	var serverAnswers bool
 	if target.NamesServer(cmd) { // the plan itself needs only the copy
 		if err := warn.CheckAdmin(ctx, cmd); errors.Is(err, wpd.ErrNotAllowed) || errors.Is(err, wpd.ErrReadOnly) {
 			return err
 		} else if err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: whether the server would allow the backup is unknown: %v\n", err)
+		} else {
+			serverAnswers = target.Bucket == ""
 		}
 	}
 	p, err := node.PreviewBackup(ctx, c)
 	if err != nil {
 		return err
+	}
+	if p.Runs == 0 && serverAnswers {
+		if err := checkNotRemembered(ctx, target, c.To); err != nil {
+			return err
+		}
+	} else if p.Runs == 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the target holds no backup; if it should, is its volume mounted? With --addr, the dry run asks the cluster")
 	}
 	object := planJSON{
 		DryRun: true, KeepSecondsBefore: p.KeptBefore.Seconds(), KeepSeconds: p.Keep.Seconds(),
@@ -130,6 +147,32 @@ func runDry(cmd *cobra.Command, c node.BackupConfig) error {
 		_, err := fmt.Fprintf(w, "%s\ndry run: nothing was copied or deleted\n", planText(p))
 		return err
 	})
+}
+
+// checkNotRemembered refuses an empty target as a run would.
+func checkNotRemembered(ctx context.Context, server connect.Target, url string) error {
+	a, err := server.DialAdmin(ctx)
+	if err != nil {
+		return err
+	}
+	defer a.Close() //nolint:errcheck // nothing is under way
+	status, err := a.Status(ctx)
+	if err != nil {
+		return err
+	}
+	var all []fsm.LastBackup
+	for _, b := range status.GetBackupTargets() {
+		all = append(all, fsm.LastBackup{Time: fragment.Micros(b.GetTimeMicros()), Target: b.GetTarget(), Incarnation: b.GetIncarnation()})
+	}
+	known, ok := backup.Remembered(blobstore.Redact(url), all, status.GetIncarnation())
+	if !ok {
+		return nil
+	}
+	cluster, err := a.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	return backup.RefuseEmpty(known, cluster.GetFeatureLevel())
 }
 
 // historyText says what the copy holds after a run.

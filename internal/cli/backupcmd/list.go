@@ -75,6 +75,9 @@ func runList(cmd *cobra.Command, bucket string) (err error) {
 		return exit.Advise(fmt.Errorf("%w: %s, so a run after these may be lost", backup.ErrDamaged, h.Damage),
 			"--at with the exact time of a listed run chooses it, and the next wpd backup goes on from these")
 	}
+	if h.Runs[len(h.Runs)-1].CheckpointMissing {
+		return exit.Advise(fmt.Errorf("%w: the checkpoint of its last run is missing", backup.ErrDamaged), "wpd verify --bucket COPY names the next command")
+	}
 	lost := int(h.Missing)
 	for _, run := range h.Runs {
 		if run.Unreadable != "" {
@@ -122,6 +125,8 @@ func stateText(run offline.BackupRun) string {
 	switch {
 	case run.Unreadable != "":
 		return "unreadable: " + run.Unreadable
+	case run.CheckpointMissing:
+		return "its checkpoint is missing"
 	case run.Undated && run.Time.IsZero():
 		return "made by an earlier release"
 	case run.Undated:

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/verifycmd"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -32,8 +33,10 @@ of lost entries, and wpd status if a chain's journals are gone.
 After a loss in the bucket, the command reads the chain, lists what is lost, and records
 that. Readers still get data loss at those LSNs. But wpd verify and wpd backup exit with 0
 again, and compaction, cleaning, cursors, groups and transactions go on without the lost
-entries. Backups may then delete their copies of them. The command searches no backup, so
-run wpd verify first. It leaves out what wpd cluster recover can rebuild.
+entries. Backups may then delete their copies of them. The command lists the cluster's
+backups, and exits with 4 if one that is a directory on this machine can repair the loss.
+It searches no other, so run wpd verify first. It leaves out what wpd cluster recover can
+rebuild.
 
 If too few of a chain's journals answer, the command lets the chain be sealed. Until then
 its logs take no appends. If the missing nodes can be started with their journals, do that
@@ -76,7 +79,7 @@ func acceptLoss(ctx context.Context, cmd *cobra.Command, a *client.Admin, chain 
 	if err != nil {
 		return err
 	}
-	loss, err := a.AcceptLoss(ctx, &adminv1.AcceptLossRequest{ChainEpoch: chain, DryRun: !yes})
+	loss, err := a.AcceptLoss(ctx, &adminv1.AcceptLossRequest{ChainEpoch: chain, DryRun: true})
 	switch olderNode := errors.Is(err, api.ErrInvalid); {
 	case olderNode, loss.GetWaitsForJournals():
 		return acceptJournalLoss(ctx, cmd, a, chain)
@@ -86,10 +89,16 @@ func acceptLoss(ctx context.Context, cmd *cobra.Command, a *client.Admin, chain 
 		nothing := fmt.Errorf("chain %d does not wait for journals, and has lost nothing that is still to be accepted", chain)
 		return exit.Advise(exit.WithCode(exit.Usage, nothing), "wpd verify says what is damaged, and names the next command")
 	}
-	if !yes {
-		if loss, err = confirmLoss(ctx, cmd, a, chain, loss); err != nil {
-			return err
-		}
+	if err := verifycmd.CheckBackups(ctx, cmd, a, chain); err != nil {
+		return err
+	}
+	if yes {
+		loss, err = a.AcceptLoss(ctx, &adminv1.AcceptLossRequest{ChainEpoch: chain})
+	} else {
+		loss, err = confirmLoss(ctx, cmd, a, chain, loss)
+	}
+	if err != nil {
+		return err
 	}
 	result := acceptedLoss{
 		Chain: chain, Lost: lostRanges(loss.GetLost()), LostTotal: loss.GetLostTotal(),

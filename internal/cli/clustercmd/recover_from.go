@@ -58,6 +58,10 @@ func sayBackup(cmd *cobra.Command, b *node.RecoveredBackup) {
 	if b != nil && !b.OwnBucket {
 		connect.SayRun(cmd, b.Run)
 	}
+	if b != nil && b.MetadataLost {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: that run's checkpoint is lost, so the recovery starts from older metadata or none. "+
+			"It finds the run's entries, but not the deletions, trims and settings since then, nor every new name")
+	}
 }
 
 // printTaken says what the cluster's own bucket gets from its backup.
@@ -87,7 +91,11 @@ func withBackup(what string, b *node.RecoveredBackup, bucket, member string) str
 		return fmt.Sprintf("%s. It first copies %s back from the backup. It does not go back in time: everything newer than the backup stays",
 			what, output.Plural(int(b.TakenTotal), "object"))
 	}
-	return fmt.Sprintf("This copies %s into %s, and makes it the bucket of a cluster with node %s alone", b.Run, blobstore.Redact(bucket), member)
+	what = fmt.Sprintf("This copies %s into %s, and makes it the bucket of a cluster with node %s alone", b.Run, blobstore.Redact(bucket), member)
+	if b.MetadataLost {
+		what += ". The run's checkpoint is lost, so deleted logs may come back"
+	}
+	return what
 }
 
 // adviseIntactRun is connect.AdviseIntactRun for the recovery of one run into an empty bucket.

@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/auth/oidc"
@@ -120,6 +121,7 @@ var kinds = []kind{
 	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
 	{errs.Has[*wpd.DataLossError], DataLoss, TryVerify + "; all around it can still be read"},
 	{anyOf(offline.ErrBackupDamaged), DataLoss, "take another run: wpd backup list --bucket COPY shows them, and --at with the exact time of one chooses it"},
+	{anyOf(backup.ErrNoRecord), DataLoss, "wpd backup --to COPY --recheck, with the copy's --keep; if the cluster is gone, copy the bucket without backup/, and run wpd cluster recover on that"},
 	{isDamagedRecord, DataLoss, "wpd cluster recover --bucket URL --stateless goes on from the records before it and the chains; wpd verify --bucket URL lists all damage"},
 	{isLost(fragment.ClusterKey), DataLoss, tryClusterObject},
 	{isLost(fragment.IncarnationsPrefix()), DataLoss, tryCopyOr + "run wpd cluster recover --bucket URL --stateless"},

@@ -104,9 +104,10 @@ func shortfall(s mirror.Status, follow bool) error {
 }
 
 const (
-	tryCopyAgain = "to copy it anew, delete the topic in wpd; to keep what it has, run wpd mirror promote --without-source"
-	tryGroups    = "remove the cause and run the command again, or leave all groups out with --groups=false"
-	tryBehind    = "stop the group in wpd, and move it with wpd group reset GROUP --topic TOPIC:PARTITION --to OFFSET; " +
+	tryCopyAgain = "to copy it anew, delete the topic in wpd: first run wpd topic fork to keep the records that only the copy has, " +
+		"and afterwards give its overrides again with --config; to keep what it has, run wpd mirror promote --without-source"
+	tryGroups = "remove the cause and run the command again, or leave all groups out with --groups=false"
+	tryBehind = "stop the group in wpd, and move it with wpd group reset GROUP --topic TOPIC:PARTITION --to OFFSET; " +
 		"if it ran there only as a trial, wpd group delete GROUP has it copied again; --accept-groups-behind promotes with the offsets as they are"
 	tryTrashed = "wpd trash restore NAME brings the promoted topic back; to copy it anew, run wpd trash purge NAME, and then the mirror again"
 	tryLarge   = "once the source has deleted those records, delete the topic in wpd and copy it anew; to keep what it has, run wpd mirror promote --without-source"

@@ -176,6 +176,8 @@ func explain(err error) error {
 	notInRun, isNotInRun := errors.AsType[*restore.NotInRunError](err)
 	code, try := exit.Classify(err)
 	switch {
+	case errors.Is(err, restore.ErrLossAccepted):
+		return exit.Advise(err, "run this again with --skip-lost, which restores the rest")
 	case errs.Has[*wpd.DataLossError](err):
 		return exit.Advise(err, "wpd verify --bucket COPY says how to mend the backup; then run this again, or give these entries up with --skip-lost")
 	case isUnfinished && errors.Is(err, backup.ErrRunGone):

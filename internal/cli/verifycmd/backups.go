@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 
 	"github.com/spf13/cobra"
 
@@ -93,9 +94,24 @@ func (s search) one(ctx context.Context, url string) (err error) {
 	}
 	defer func() { err = errors.Join(err, bucket.Close()) }()
 	backup, err := connect.OpenExistingBucket(ctx, url)
+	if errors.Is(err, fs.ErrNotExist) {
+		return askIfMounted(url, err)
+	}
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, backup.Close()) }()
-	return s.report.SearchBackup(ctx, backup.URL(), backup, bucket)
+	err = s.report.SearchBackup(ctx, backup.URL(), backup, bucket)
+	if errors.Is(err, offline.ErrNotBackup) {
+		return askIfMounted(url, err)
+	}
+	return err
+}
+
+// askIfMounted adds the likely cause to the error for a directory that holds no backup.
+func askIfMounted(url string, err error) error {
+	if bucketurl.Dir(url) == "" {
+		return err
+	}
+	return fmt.Errorf("%w; is its volume mounted on this machine?", err)
 }

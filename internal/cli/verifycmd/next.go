@@ -33,7 +33,11 @@ func printCopies(w io.Writer, ink output.Ink, r *offline.Report) {
 		}
 		fmt.Fprintf(w, "%s     log %s@%d %s: in %s\n", ink.Green("intact"), x.Name, x.Log, what, where)
 	}
-	for _, b := range r.Backups {
+	printBackups(w, r.Backups)
+}
+
+func printBackups(w io.Writer, backups []offline.Backup) {
+	for _, b := range backups {
 		age := ""
 		if !b.Time.IsZero() {
 			age = ", " + output.DurationInWords(max(time.Since(b.Time), time.Second).Round(time.Second)) + " old"
@@ -104,7 +108,7 @@ func advice(r *offline.Report) string {
 	case step.Repair == offline.RepairCopy:
 		return "copy " + output.Plural(len(step.Copies), "object") + " as the report says, and verify again"
 	case step.Repair == offline.RepairRecheck:
-		return command(step) + ", with the cluster's --addr or --bucket"
+		return command(step) + ", with the cluster's --addr or --bucket; if the cluster is gone, wpd cluster recover --from COPY --bucket NEW"
 	case step.Repair == offline.RepairRecover:
 		return "stop all nodes, and run " + command(step) + " with the cluster's --bucket, and its --data-dir or --stateless"
 	case len(step.Args) > 0:

@@ -2,6 +2,7 @@
 package verifycmd
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -159,6 +161,10 @@ func verifyServer(cmd *cobra.Command, say *output.Progress) (*offline.Report, er
 		return nil, err
 	}
 	defer done() //nolint:errcheck // nothing is under way
+	return serverReport(ctx, a, say)
+}
+
+func serverReport(ctx context.Context, a *client.Admin, say *output.Progress) (*offline.Report, error) {
 	raw, err := a.Verify(ctx, func(objects, bytes uint64) {
 		say.Say("the server verifies: %s objects, %s", output.Count(objects), output.Size(int64(bytes)))
 	})
