@@ -113,7 +113,8 @@ func TestFragmentsThatArePutBackLeadToARecovery(t *testing.T) {
 	}
 }
 
-// The metadata prove that the last fragment was there, so the log skips LSNs.
+// The metadata prove that the first of two lost fragments was there, so it gets a gap, and the log skips LSNs. The
+// second has the key of the seal. It is no part of the chain, like any fragment behind a seal.
 func TestSkippedLSNsStayLostWhenTheLastFragmentIsPutBack(t *testing.T) {
 	inDamaged(t, true, func(d *damaged) {
 		id := d.fiveEntries()
@@ -123,9 +124,8 @@ func TestSkippedLSNsStayLostWhenTheLastFragmentIsPutBack(t *testing.T) {
 		putBack()
 		steps := d.follow()
 		require.Equal(d, []offline.Repair{offline.RepairRecover, offline.RepairAccept}, steps)
-		for e, err := range d.open("a").Read(d.Context(), wpd.Earliest) {
-			require.NoError(d, err)
-			require.Equal(d, "5", string(e.Data))
+		for _, err := range d.open("a").Read(d.Context(), wpd.Earliest) {
+			require.ErrorAs(d, err, new(*wpd.DataLossError))
 			break
 		}
 	})

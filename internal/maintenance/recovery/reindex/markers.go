@@ -27,7 +27,7 @@ func (r *rebuild) mendOpeningAndSeal(ctx context.Context) error {
 		switch {
 		case x.Damage == nil && (id.N == 0 || x.Kind == fragment.KindSeal):
 			return nil
-		case id.N > 0: // no log has the entries of a fragment that is there
+		case id.N > 0: // a fragment there is no part of the chain, like those behind the seal
 			return r.putMarker(ctx, fragment.KindSeal, at)
 		case at <= 1 && errors.Is(x.Damage, fs.ErrNotExist): // it was sealed before its writer opened it
 			return nil
