@@ -237,13 +237,23 @@ func fits(b []fragment.Batch, k Stay, row fragment.Row) bool {
 	return row.Fits(b) && b[0].Attachment() == k.Attachment
 }
 
+// wholeLength returns how much to ask for to get the whole fragment of a row. The store's link expects a read of any
+// size to find a small object, such as an index, and lets it pass the limit. So a fragment that is known to be large is
+// asked for with a bound. If its directory exceeds that, its slices are read by their ranges.
+func wholeLength(row fragment.Row) int64 {
+	if row.Length < wholeBytesMin {
+		return fragment.ObjectBytesMax
+	}
+	return min(int64(row.Length)+fragment.FragmentBytes/2, fragment.ObjectBytesMax)
+}
+
 // whole reads a whole fragment, and returns its slices.
 func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, k Stay, row fragment.Row) (map[fragment.LogID][]fragment.Batch, error) {
 	if x := r.cache.peek(e, row.N); x != nil && x.whole { // cached in the meantime
 		return x.slices, nil
 	}
 	a := fragment.NewArrival()
-	b, err := readArriving(ctx, r.store, key, 0, fragment.ObjectBytesMax, a.See)
+	b, err := readArriving(ctx, r.store, key, 0, wholeLength(row), a.See)
 	if err != nil {
 		return nil, err
 	}
