@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -123,10 +124,9 @@ func TestCompactedLogKeepsItsKeysPastSkippedLSNs(t *testing.T) {
 		code, _ := exit.Classify(exit.AdviseCycle(stuck))
 		require.Equal(w, exit.DataLoss, code)
 
-		w.backUp(0)
-		require.NoError(w, w.Client().Delete(w.Context(), "kv"))
-		w.restore(restore.Config{Name: "kv", SkipLost: true, NoPause: true})
+		value(node.AcceptLoss(w.Context(), w.Node(0).Node(), &adminv1.AcceptLossRequest{ChainEpoch: uint64(d.last.Epoch)}))
 		d.gc()
+		w.backUp(0)
 
 		var lsns []string
 		for _, e := range w.contents("kv").entries {

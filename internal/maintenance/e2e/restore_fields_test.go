@@ -220,8 +220,9 @@ func TestRestoreNamesTheConsumersThatItLeavesOut(t *testing.T) {
 func TestTrashKeepsPartitionsThatAreAddedAfterAWrongRetention(t *testing.T) {
 	inRestoreWorld(t, 1, func(w *restoreWorld) {
 		ctx := w.Context()
-		require.NoError(w, w.create("t", wpd.LogConfig{}).Configure(ctx, func(c *wpd.LogConfig) { c.RetentionAge = time.Second }))
+		log := w.create("t", wpd.LogConfig{})
 		w.append("t", 1)
+		require.NoError(w, log.Configure(ctx, func(c *wpd.LogConfig) { c.RetentionAge = time.Second }))
 		value(w.admin.GrowTopic(ctx, "t", 2))
 		w.append("t~1", 2)
 		want := []contents{w.contents("t"), w.contents("t~1")}
