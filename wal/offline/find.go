@@ -73,6 +73,7 @@ type FoundStay struct {
 	Epoch        fragment.Epoch
 	Attached     *fragment.Attached // nil if its record is lost, or lies in a compacted cut
 	First        fragment.LSN       // where it begins; 0 if that is lost
+	Lowest       fragment.LSN       // if First is lost, the lowest LSN that the stay is known to have reached
 	End          fragment.LSN       // after the last entry that is known
 	Generation   fragment.Generation
 	Key          fragment.KeyID // zero unless the log is encrypted
@@ -187,7 +188,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		}
 		s := FoundStay{
 			Log: at.log, Attachment: at.attachment, Epoch: c.epoch, Attached: at.attached,
-			First: at.first, End: max(at.first, at.next), Missing: at.missing,
+			First: at.first, Lowest: at.lowest, End: max(at.first, at.next), Missing: at.missing,
 		}
 		if at.attached != nil {
 			s.Generation, s.Key = at.attached.Generation, at.attached.Key
@@ -265,12 +266,16 @@ func (f *Finder) lastBatches(ctx context.Context, s *FoundStay, n uint64) error 
 }
 
 // Cuts returns a series of consecutive, readable indexes of a chain, starting at object from. They end below the
-// chain's end, so the seal's index is not among them. It does not matter whether they were committed: each describes
-// its objects correctly.
+// chain's end, so the seal's index is not among them, unless the chain has lost objects that only such an index
+// describes. It does not matter whether they were committed: each describes its objects correctly.
 func (f *Finder) Cuts(ctx context.Context, x *FoundChain, from uint64) (cuts []segment.Cut, err error) {
+	limit := x.End
+	if x.Incomplete {
+		limit++
+	}
 	var candidates []string
 	for _, k := range x.indexes {
-		if k.from >= from && k.to < x.End {
+		if k.from >= from && k.to < limit {
 			candidates = append(candidates, k.key)
 		}
 	}
@@ -278,7 +283,7 @@ func (f *Finder) Cuts(ctx context.Context, x *FoundChain, from uint64) (cuts []s
 	for next, more := from, true; more; {
 		more = false
 		for _, k := range slices.Backward(x.indexes) { // the longest first
-			if k.from != next || k.to <= next || k.to >= x.End {
+			if k.from != next || k.to <= next || k.to >= limit {
 				continue
 			}
 			_, size, err := readIndex(ctx, f.bucket.store, f.bucket.segment(x.Epoch), k)

@@ -14,6 +14,7 @@ type position struct {
 	log        fragment.LogID
 	attachment fragment.Attachment
 	next       fragment.LSN // the LSN that comes next; 0: nothing is known yet
+	lowest     fragment.LSN // the first value of next, unless an attach record gave that
 	limit      fragment.LSN // where the next extent begins; 0: there is none
 	last       uint64       // all up to this object is accounted for
 	spans      []span       // the ranges of objects that hold the log; set by a survey
@@ -216,6 +217,7 @@ func (g *ledger) advanceTo(st *position, lsn fragment.LSN, n uint64) {
 	switch {
 	case st.next == 0:
 		st.next = lsn
+		st.lowest = lsn
 	case lsn > st.next:
 		var at []*loss
 		for _, l := range g.losses {

@@ -70,5 +70,6 @@ func (s *sealing) findAgain(ctx context.Context, chains []*offline.FoundChain) (
 		}
 		chains[i] = s.collected.Complete(again[0])
 	}
+	beginStays(s.State(), chains)
 	return chains, nil
 }

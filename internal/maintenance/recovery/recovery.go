@@ -379,6 +379,7 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 	for i, x := range f.Chains {
 		f.Chains[i] = r.collected.Complete(x)
 	}
+	beginStays(s, f.Chains)
 	markShortChains(s, f.Chains)
 	if r.identities, err = r.Identities(ctx); err != nil { // after the chains, so that it has their members
 		return f, err

@@ -150,8 +150,9 @@ func (a *adoption) steps(ctx context.Context) []func() error {
 		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.acceptJournalGaps, a.replaceIndexes, a.findSnapshotLogs, a.joinStays, a.logs,
 		func() error { return a.followCollection(ctx) }, a.topics, a.imports,
 		func() error { return a.snapshots(ctx) }, func() error { return a.undoCleanings(ctx) },
-		a.bases, a.retireCollected, a.dropJournals, a.dropJournalDefault, a.pause,
-		a.state.Check, losses, a.reportGaps, func() error { return a.addMissingBases(ctx) }, setBack,
+		a.bases, a.retireCollected, a.dropJournals, a.dropJournalDefault,
+		func() error { return a.uncoverEntries(ctx) }, a.pause,
+		func() error { return a.state.Check() }, losses, a.reportGaps, func() error { return a.addMissingBases(ctx) }, setBack,
 		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow, a.defaultTrashWindow,
 		func() error { return a.listStatesLost(ctx) }, func() error { return a.markUnknownValues(ctx) },
 	}

@@ -135,9 +135,10 @@ func (a *adoption) losses(ctx context.Context) error {
 	return nil
 }
 
-// spansLostChain reports whether an extent was extended over entries of a chain that is gone, and was not collected.
+// spansLostChain reports whether an extent was extended over entries of another stay that is gone, and was not collected.
 func (a *adoption) spansLostChain(x logExtent) bool {
-	return !a.outdated() && x.from < a.byAttachment[x.Attachment].First
+	s, found := a.byAttachment[x.Attachment]
+	return found && !a.outdated() && (x.from < s.First || x.End > s.End)
 }
 
 func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, there inventory, extents []logExtent, gaps bool) error {
@@ -194,13 +195,18 @@ func (a *adoption) view(c *fsm.Chain) segment.View {
 func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v segment.View, there inventory, x logExtent) error {
 	l := x.log
 	stay := segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}
+	accepted := func(from, to fragment.LSN) bool { // before this recovery
+		return fsm.EntryLossAccepted(a.in.Base, x.Epoch, fsm.LostEntries{Attachment: x.Attachment, From: from, To: to})
+	}
 	for from := x.from; x.End == 0 || from < x.End; {
 		rows, err := reader.Rows(ctx, v, stay, from, lossRows)
 		switch {
 		case err != nil && !errs.Damaged(err):
 			return err
 		case err != nil, len(rows) == 0 && x.End != 0:
-			a.report.lose(l, from, x.End)
+			if !accepted(from, x.End) {
+				a.report.lose(l, from, x.End)
+			}
 			return nil
 		case len(rows) == 0:
 			return nil
@@ -211,7 +217,7 @@ func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v s
 				to = min(to, x.End)
 			}
 			switch {
-			case to <= from:
+			case to <= from, accepted(from, to):
 			case row.Lost && row.Count >= skippedLSNs && x.End == 0:
 				a.report.lose(l, from, 0)
 			case row.Lost || !there.has(row.Object()):
