@@ -28,11 +28,23 @@ const (
 // errOpenAll ends a pass that has opened only the new cuts, and needs the others to tell whether entries are lost.
 var errOpenAll = errors.New("all cuts must be opened")
 
+// usesOf returns who needs the entries of a row's attachment. A row may reach beyond its extent, and neither readers
+// nor verification count those LSNs.
+func usesOf(s *fsm.State, r row) []fsm.Use {
+	uses := trash.Uses(s, r.log, r.attachment)
+	for i, u := range uses {
+		if u.Log.ID == r.log {
+			uses[i].Range = trash.WithinExtent(u, r.attachment)
+		}
+	}
+	return slices.DeleteFunc(uses, func(u fsm.Use) bool { return u.From >= u.To })
+}
+
 // keptRanges returns the parts of some rows of a chain that a log, a fork or the trash needs, without those whose loss is
 // accepted. accepted says that there are such parts.
 func keptRanges(s *fsm.State, e fragment.Epoch, rows ...row) (kept []Range, accepted bool) {
 	for _, r := range rows {
-		for _, u := range trash.Uses(s, r.log, r.attachment) {
+		for _, u := range usesOf(s, r) {
 			x := fsm.LostEntries{Attachment: r.attachment, From: max(r.First, u.From), To: min(r.End(), u.To)}
 			switch {
 			case x.From >= x.To:
@@ -102,7 +114,7 @@ func (p *pass) noteLost(e fragment.Epoch, rows ...row) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, r := range rows {
-		for _, needed := range fsm.Union(p.state.Uses(r.log, r.attachment)) {
+		for _, needed := range fsm.Union(usesOf(p.state, r)) {
 			x := LostEntries{e, r.log, fsm.LostEntries{Attachment: r.attachment, From: max(r.First, needed.From), To: min(r.End(), needed.To)}}
 			isNew := len(p.lost) < damagedKept && !slices.Contains(p.lost, x)
 			if x.From < x.To && isNew && !fsm.EntryLossAccepted(p.state, e, x.LostEntries) {

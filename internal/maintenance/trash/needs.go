@@ -33,7 +33,7 @@ func Uses(s *fsm.State, log fragment.LogID, a fragment.Attachment) []fsm.Use {
 			continue
 		}
 		if u.Log.ID == log {
-			u.Range = withinExtent(u, a)
+			u.Range = WithinExtent(u, a)
 		}
 		for _, r := range without(u.Range, needed) {
 			uses = append(uses, fsm.Use{Log: Marked(u.Log), Range: r, Trash: u.Trash})
@@ -55,8 +55,8 @@ func with(some fsm.Ranges, more fsm.Range) fsm.Ranges {
 	return fsm.Union(all)
 }
 
-// withinExtent returns the part of a log's own use that it stored under an attachment.
-func withinExtent(u fsm.Use, a fragment.Attachment) fsm.Range {
+// WithinExtent returns the part of a log's own use that it stored under an attachment.
+func WithinExtent(u fsm.Use, a fragment.Attachment) fsm.Range {
 	for _, x := range u.Log.AllExtents() {
 		if x.Attachment == a {
 			return fsm.Range{From: max(u.From, x.First), To: min(u.To, cmp.Or(x.End, fsm.NoEnd))}
