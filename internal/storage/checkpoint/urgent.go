@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -39,9 +40,6 @@ func Urgent(s *fsm.State, c *fsmpb.Command) bool {
 	// The next importer takes its generation from the clock.
 	case *fsmpb.Command_OpenImport:
 		return false
-	// The backup only looks older.
-	case *fsmpb.Command_RecordBackup:
-		return false
 
 	// The chains tell of a log that has entries. One without is created again by its next writer.
 	case *fsmpb.Command_CreateLog:
@@ -59,6 +57,10 @@ func Urgent(s *fsm.State, c *fsmpb.Command) bool {
 	case *fsmpb.Command_DeleteLog:
 		l, ok := s.Log(fragment.LogID(c.DeleteLog.GetLog()))
 		return ok && !fsm.Internal(l.Name) && !isExpiry(l, c.DeleteLog)
+	// A known target only looks older. One that is forgotten is not searched before a loss is accepted.
+	case *fsmpb.Command_RecordBackup:
+		target := c.RecordBackup.GetBackup().GetTarget()
+		return target != "" && !slices.ContainsFunc(fsm.BackupTargets(s), func(b fsm.LastBackup) bool { return b.Target == target })
 	// Collection only stays paused.
 	case *fsmpb.Command_PauseCollection:
 		return c.PauseCollection.GetPaused()

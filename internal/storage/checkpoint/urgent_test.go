@@ -17,8 +17,8 @@ import (
 func TestEveryCommandIsUrgentUnlessListed(t *testing.T) {
 	harmless := strings.Fields(`init_cluster register_boot register_broker grant_chain begin_seal seal add_cut merge_cuts attach detach
 		set_value_span expire release_hold set_base delete_snapshot purge_trash begin_compaction compact retire_chains request_cuts cuts_done
-		begin_collection collected begin_snapshot abort_snapshot pin_snapshot finish_restore release_exclusive resume_token open_import record_backup`)
-	conditional := strings.Fields("create_log create_topic open_exclusive trim delete_log pause_collection set_hold")
+		begin_collection collected begin_snapshot abort_snapshot pin_snapshot finish_restore release_exclusive resume_token open_import`)
+	conditional := strings.Fields("create_log create_topic open_exclusive trim delete_log pause_collection set_hold record_backup")
 	var found []string
 	commands := new(fsmpb.Command).ProtoReflect().Descriptor().Fields()
 	for i := range commands.Len() {
@@ -34,6 +34,9 @@ func TestEveryCommandIsUrgentUnlessListed(t *testing.T) {
 func TestUrgencyThatDependsOnTheCommand(t *testing.T) {
 	s := fsm.New()
 	plain := fsm.LogConfig{EntryBytesMax: 100}
+	backup := func(target string) *fsmpb.Command {
+		return fsm.NewRecordBackup(fsm.LastBackup{Time: 1, Target: target, Incarnation: 1}, 1)
+	}
 	do := func(commands ...*fsmpb.Command) {
 		for _, c := range commands {
 			r, err := s.Apply(s.AppliedIndex()+1, c)
@@ -52,6 +55,7 @@ func TestUrgencyThatDependsOnTheCommand(t *testing.T) {
 		fsm.NewAttach(1, 1, 1, 0, false),
 		fsm.NewOpenExclusive(1, 1, 3<<32),
 		fsm.NewSetHold(1, "h", 5),
+		backup("known"),
 	)
 	kept := func(c *fsmpb.Command) *fsmpb.Command {
 		fsm.KeepInTrash(c, &fsmpb.KeepInTrash{})
@@ -63,13 +67,14 @@ func TestUrgencyThatDependsOnTheCommand(t *testing.T) {
 	for _, c := range []*fsmpb.Command{
 		fsm.NewCreateLog("a", encrypted, 1), fsm.NewCreateTopic("a", encrypted, 1, ""), fsm.NewOpenExclusive(1, 1, 4<<32), term64,
 		kept(fsm.NewTrim(1, 2, 2)), fsm.NewDeleteLog(1), kept(fsm.NewDeleteLog(3)), fsm.NewPauseCollection(true),
-		fsm.NewSetHold(1, "h", 4), fsm.NewSetHold(1, "other", 9),
+		fsm.NewSetHold(1, "h", 4), fsm.NewSetHold(1, "other", 9), backup("new"),
 	} {
 		require.True(t, checkpoint.Urgent(s, c), c)
 	}
 	for _, c := range []*fsmpb.Command{
 		fsm.NewCreateLog("a", plain, 1), fsm.NewCreateInternalLog("$a", encrypted, 1), fsm.NewOpenExclusive(1, 1, 3<<32+1),
 		fsm.NewTrim(1, 2, 2), fsm.NewDeleteLog(2), fsm.NewDeleteLog(3), fsm.NewPauseCollection(false), fsm.NewSetHold(1, "h", 6),
+		backup("known"),
 	} {
 		require.False(t, checkpoint.Urgent(s, c), c)
 	}
