@@ -123,6 +123,7 @@ type Report struct {
 	FeatureLevel uint64   `json:"feature_level,omitempty"`
 
 	keep        int
+	base        recoveryBase
 	unlisted    []Problem // beyond keep, the first problem of each repair
 	fromBackups []Copy
 	unusable    []copies.Holder // of the bucket, with lost entries that no recovery takes

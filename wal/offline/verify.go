@@ -72,6 +72,9 @@ func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report,
 	if err := v.searchBucket(ctx); err != nil {
 		return nil, fmt.Errorf("verify: %w", err)
 	}
+	if err := v.describeCluster(ctx); err != nil {
+		return nil, fmt.Errorf("verify: %w", err)
+	}
 	v.advise()
 	return v.r, nil
 }
@@ -108,7 +111,7 @@ func (v *verifier) run(ctx context.Context) error {
 	for _, c := range chains {
 		v.progress.Of += c.listed.Len() + uint64(len(c.indexes))
 	}
-	if err := v.inWholeBucket(ctx, v.own, v.checkpoints, v.records); err != nil {
+	if err := v.inWholeBucket(ctx, v.own, v.keyStoreObject, v.checkpoints, v.records); err != nil {
 		return err
 	}
 	for _, l := range v.Bucket.logs {

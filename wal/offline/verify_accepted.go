@@ -102,11 +102,11 @@ func (r *Report) addLoss(p Problem, at []*loss) {
 // lost reports a lost range.
 func (v *verifier) lost(p Problem, at ...*loss) {
 	var entries uint64
-	switch n := uint64(p.To - p.From); {
+	switch {
 	case p.Kind == KindNewer: // a newer program can read them
 	case fsm.IsBase(p.Name): // these are pieces; base counts the entries in them
-	case n < visibility.LostUnknown:
-		entries = n
+	case !visibility.IsSkipped(p.From, p.To):
+		entries = uint64(p.To - p.From)
 	default:
 		p.Detail += "; it is unknown how many of these LSNs had an entry"
 	}

@@ -191,7 +191,7 @@ func (cc *chainCheck) account(x *fragment.Index) {
 			if row.Lost {
 				cc.lostRow(st, row)
 			}
-			if !st.within(row.End()) {
+			if !st.within(row.End()) && (row.Lost || !cc.hidden(st, row.Object().Key(cc.c.epoch), row.First, row.End())) {
 				cc.mismatch(cc.at, fmt.Sprintf("has entries of log %d up to LSN %d, its extent ends at %d", l.Log, row.End(), st.limit))
 			}
 			st.next = max(st.next, row.End())

@@ -114,6 +114,9 @@ func (r *Report) SearchBackup(ctx context.Context, url string, store, bucket seg
 	if err != nil {
 		return err
 	}
+	if err := r.compareMetadata(ctx, url, b); err != nil {
+		return err
+	}
 	lost := copies.Lost{Entries: r.lostEntriesOf(Problem.lacksCopy)}
 	for _, p := range r.Problems {
 		if p.lacksCopy() && p.Kind.unreadable() && !p.isPrefix() {

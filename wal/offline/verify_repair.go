@@ -127,16 +127,6 @@ func (v *verifier) advise() {
 			p.CopyFrom.Bucket = r.Bucket
 		}
 	}
-	if r.Damaged() && !isCopy {
-		v.meta.inState(func(s *fsm.State) {
-			r.FeatureLevel = s.Cluster().Feature
-			for _, b := range fsm.BackupTargets(s) {
-				if b.Target != "" {
-					r.Backups = append(r.Backups, Backup{URL: b.Target, Time: time.UnixMicro(int64(b.Time)).UTC()})
-				}
-			}
-		})
-	}
 	r.Live = isRunning
 	r.Plan()
 }
@@ -173,6 +163,7 @@ func (r *Report) recheckStep() *Step {
 	return &Step{
 		Repair: RepairRecheck, Args: []string{"backup", "--to", r.Bucket, "--recheck"},
 		Text: "This is a backup copy. Mend it from the cluster's bucket. If the cluster has the same loss, verify and repair the cluster first. " +
+			"A cluster that was recovered since the last run refuses this copy: back it up to a new target instead. " +
 			"If the cluster is gone, wpd cluster recover --from COPY --bucket NEW takes all that this copy has left.",
 	}
 }
@@ -198,7 +189,7 @@ func (r *Report) checkpointStep() *Step {
 	}
 	return &Step{
 		Repair: RepairCheckpoint, Args: []string{"gc", "run", "--keep-trash"},
-		Text: "Let the cluster write a new checkpoint. If no node can start, run wpd cluster recover instead.",
+		Text: "Let the cluster write a new checkpoint. If no node can start, run wpd cluster recover instead." + r.metadataAdvice(),
 	}
 }
 
@@ -210,8 +201,13 @@ func (r *Report) recoverStep() *Step {
 		Repair: RepairRecover, Args: []string{"cluster", "recover"},
 		Text: "Stop all nodes, and rebuild what is lost from the other objects. Give the bucket, and a node's --data-dir or --stateless. --dry-run shows the result first.",
 	}
-	if i := slices.IndexFunc(r.Intact, func(x Intact) bool { return x.In.Bucket != r.Bucket }); i >= 0 {
-		step.Args = append(step.Args, "--from", r.Intact[i].In.Bucket)
+	step.Text += r.metadataAdvice()
+	from := r.base.backup // it comes first: a later recovery can take entries from another backup, but no names
+	if i := slices.IndexFunc(r.Intact, func(x Intact) bool { return x.In.Bucket != r.Bucket }); i >= 0 && from == "" {
+		from = r.Intact[i].In.Bucket
+	}
+	if from != "" {
+		step.Args = append(step.Args, "--from", from)
 		step.Text += " The recovery takes only what is lost from the backup, and keeps everything newer."
 	} else if r.awaitsSearch() {
 		step.Text += " A copy from a backup that was not searched could spare you that: wpd verify --backup URL searches it."

@@ -68,8 +68,32 @@ func (cc *chainCheck) lost(st *position, from, to fragment.LSN, at []*loss) {
 
 // duplicate implements sink.
 func (cc *chainCheck) duplicate(st *position, n uint64, from, to fragment.LSN) {
+	if cc.hidden(st, fragment.ChainKey(cc.c.epoch, n), from, to) {
+		return
+	}
 	cc.problem(Problem{Kind: KindDouble, Object: fragment.ChainKey(cc.c.epoch, n), Log: st.log, Name: cc.name(st.log),
 		From: from, To: to, Detail: "holds entries that are also stored elsewhere"})
+}
+
+// hidden reports entries beyond the end of their extent as a problem for a recovery, if that would give them back: the
+// extent is empty, and the next one has no attach record. They are intact, so no acceptance ends that problem.
+func (cc *chainCheck) hidden(st *position, key string, from, to fragment.LSN) bool {
+	x, known := cc.meta.extents[st.attachment]
+	l := cc.logs[st.log]
+	if !known || l == nil || x.First != x.End || to <= cc.meta.floor(st.log, st.attachment) {
+		return false
+	}
+	i := slices.IndexFunc(l.log.places, func(p *place) bool { return p.attachment > st.attachment })
+	if i < 0 || l.log.places[i].attached != nil {
+		return false
+	}
+	if cc.opts.Chain == 0 || cc.opts.Chain == cc.c.epoch {
+		cc.r.problem(Problem{
+			Kind: KindMismatch, Object: key, Log: st.log, Name: l.name, From: from, To: to, Repair: RepairRecover,
+			Detail: "has these entries, but an earlier recovery has begun the log's next extent before them",
+		})
+	}
+	return true
 }
 
 func (cc *chainCheck) mismatch(key, detail string) {

@@ -9,6 +9,10 @@ import (
 // sealer skips in that case.
 const LostUnknown = 1 << 32
 
+// IsSkipped reports whether the lost LSNs [from, to) are too many to be entries. A trim, or the start of an extent,
+// may have cut some off the LostUnknown that were skipped.
+func IsSkipped(from, to fragment.LSN) bool { return to-from >= LostUnknown/2 }
+
 // Part is the LSNs [From, To) of a log.
 type Part struct {
 	From, To fragment.LSN
