@@ -149,7 +149,7 @@ func rangeText(l *adminv1.LostRange) string {
 	switch {
 	case from == 0:
 		return "entries of its cleaned part"
-	case to-from >= visibility.LostUnknown:
+	case visibility.IsSkipped(wpd.LSN(from), wpd.LSN(to)):
 		return fmt.Sprintf("LSNs [%d, %d), of which an unknown number had entries", from, to)
 	}
 	return fmt.Sprintf("LSNs [%d, %d)", from, to)

@@ -23,7 +23,7 @@ const recoverLogsShown = 50
 const lossEffects = `readers get a data loss error at lost LSNs, also if those had no entry:
   - Kafka consumers stop there until they seek past them: wpd verify shows where they end, and wpd group reset moves a group
   - a transaction that has no marker before them is reported as lost too
-  - a log with --compact is not cleaned any more. To keep all intact keys without the gap, run wpd backup, delete the log, and run wpd restore --skip-lost
+  - a log with --compact is not cleaned until the loss is repaired or accepted: wpd verify says how
 `
 
 // recoveryJSON is what the commands print for programs.
@@ -90,7 +90,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	}
 	printJournalDefault(w, r)
 	printRepairs(w, ink, r)
-	printCollected(w, ink, r)
+	printCollected(w, ink, r, c)
 	for _, l := range r.Dropped {
 		fmt.Fprintf(w, "not taken in: log %s (%d): %s\n", l.Name, l.ID, l.Reason)
 	}
@@ -178,12 +178,15 @@ func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 }
 
 // printCollected names what a recovery from outdated metadata takes for trimmed.
-func printCollected(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+func printCollected(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) {
 	if !r.MetadataOutdated {
 		return
 	}
-	fmt.Fprintf(w, "%sgarbage was collected after them, so compactions, trims and deletions are taken from the bucket. "+
-		"A backup may have newer metadata, with more names and settings: give it as --from\n", ink.Red("outdated metadata: "))
+	text := "garbage was collected after them, so compactions, trims and deletions are taken from the bucket"
+	if c.From == "" {
+		text += ". A backup may have newer metadata, with more names and settings: give it as --from"
+	}
+	fmt.Fprintln(w, ink.Red("outdated metadata: ")+text)
 	for _, l := range r.Collected[:min(len(r.Collected), recoverLogsShown)] {
 		fmt.Fprintln(w, "collected or lost, and taken as trimmed: "+lostText(l))
 	}
@@ -341,18 +344,20 @@ func sameFindings(found, done *cluster.RecoveryReport) bool {
 	return reflect.DeepEqual(&expected, done)
 }
 
+const newTargetAdvice = "backups: give wpd backup a new target. It refuses those of earlier incarnations, which you can still restore from\n"
+
 // sayGoOn says what comes next.
 func sayGoOn(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig) error {
 	if c.Stateless {
 		_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in the bucket
 now: wpd serve --stateless --bucket %s
 then: wpd verify --bucket %[2]s
-`, r.Incarnation, output.ShellWords(c.Bucket))
+`+newTargetAdvice, r.Incarnation, output.ShellWords(c.Bucket))
 		return err
 	}
 	_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in %s
 now: start node %s on it, as before; then give every other node an empty data directory, and start it with --join: it becomes a new member
 then: wpd verify --bucket %s
-`, r.Incarnation, c.DataDir, r.Node, output.ShellWords(c.Bucket))
+`+newTargetAdvice, r.Incarnation, c.DataDir, r.Node, output.ShellWords(c.Bucket))
 	return err
 }

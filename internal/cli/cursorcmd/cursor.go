@@ -96,7 +96,11 @@ func Show(ctx context.Context, cmd *cobra.Command, c *wpd.Client, logs []string)
 		fmt.Fprintln(cmd.ErrOrStderr(), "not listed:", err)
 	}
 	err = fmt.Errorf("the list lacks the cursors of %s", output.Plural(len(missing), "unavailable log"))
-	return exit.WithCode(exit.Unknown, exit.Advise(err, "wpd status names the chains that wait for journals"))
+	try := "wpd status names the chains that wait for journals"
+	if slices.ContainsFunc(missing, exit.AwaitsLoss) {
+		try = exit.TryVerify
+	}
+	return exit.WithCode(exit.Unknown, exit.Advise(err, try))
 }
 
 // cursorListsAtOnce is how many logs are asked together: each may wait for a take-over.

@@ -27,6 +27,7 @@ import (
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/service/cursors"
+	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/segment"
@@ -195,6 +196,7 @@ var kinds = []kind{
 	{errs.Has[*cluster.VersionError], Conflict, "use a newer wpd"},
 	{errs.Has[*fsm.VersionError], Conflict, "use a newer wpd"},
 	{errs.Has[*wpd.WrongClusterError], Conflict, "run the command again; if the cluster changes once more, --addr names servers of two"},
+	{AwaitsLoss, Unavailable, TryVerify},
 	{anyOf(context.DeadlineExceeded), Unavailable, tryTimeout},
 	{anyOf(wpd.ErrUnavailable, wpd.ErrClosed, cluster.ErrNotLeader, cluster.ErrBusy, cluster.ErrClosed), Unavailable, "try again"},
 	{anyOf(api.ErrForbidden), Unexpected, ""},
@@ -242,6 +244,11 @@ const tryLostEnd = tryCopyOr + "stop all nodes and run wpd cluster recover, whos
 // isLostEnd goes by the text, because a node's answer has no more than that.
 func isLostEnd(err error) bool {
 	return err != nil && strings.Contains(err.Error(), indexstore.ErrEndLost.Error())
+}
+
+// AwaitsLoss reports whether cursors, groups or transactions wait at a loss. Only the text of a node's error tells.
+func AwaitsLoss(err error) bool {
+	return err != nil && strings.Contains(err.Error(), shardlog.ErrAwaitsLoss.Error())
 }
 
 func isOverWithoutDataDir(err error) bool {

@@ -51,7 +51,7 @@ func searchBackups(cmd *cobra.Command, o options, r *offline.Report, say *output
 // needsBackup reports whether a backup may have a better repair for one of the problems.
 func needsBackup(r *offline.Report) bool {
 	for _, p := range r.Problems {
-		if p.Repair == offline.RepairAccept || p.Repair == offline.RepairRecover {
+		if p.Repair == offline.RepairAccept || p.Repair == offline.RepairRecover || p.Repair == offline.RepairCheckpoint && !r.Live {
 			return true
 		}
 	}
