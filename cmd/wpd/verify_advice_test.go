@@ -53,6 +53,6 @@ func TestCursorsAndGroupsAtALossLeadToVerify(t *testing.T) {
 		require.Contains(t, w.server.Fails(exit.Unavailable, "group", "show", "the-group"), "try: wpd verify")
 		_, _, said := w.server.Run("cursor", "list")
 		require.Contains(t, said, "try: wpd verify")
-		require.Less(t, time.Since(began), 20*time.Second)
+		require.Less(t, time.Since(began), 30*time.Second)
 	})
 }

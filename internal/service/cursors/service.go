@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -97,14 +98,23 @@ type operation[T any] struct {
 	log        fragment.LogID
 	creates    bool // a cursor, and so perhaps the shard
 	repeatable bool
+	lists      bool // an operator asks, and must learn of a loss soon
 	remote     func(context.Context, api.Cursors) (T, error)
 	local      func(context.Context, *shard) (T, error)
 }
 
+// lossPatience is how long a listing waits at a loss. With a client's retries, it outlasts the time in which a
+// shard notices a repair.
+const lossPatience = 500 * time.Millisecond
+
 // do does the operation at the node that writes the shard's log.
 func (o operation[T]) do(ctx context.Context, s *Service) (result T, err error) {
+	began := time.Now()
 	err = s.shards.Retry(ctx, o.repeatable, func() (err error) {
 		result, err = o.try(ctx, s)
+		if o.lists && errors.Is(err, shardlog.ErrAwaitsLoss) && time.Since(began) > lossPatience {
+			return logcall.Final(err)
+		}
 		return err
 	})
 	return result, err
