@@ -47,6 +47,7 @@ type damageKind struct {
 var damageKinds = []damageKind{
 	{"fragment", 4, false, oneOf(isKind(second.Fragment))},
 	{"last fragment", 2, false, lastOf(1, isKind(second.Fragment))},
+	{"attach record and data directory", 2, false, withDataDir(oneOf(continuesLog))},
 	{"opening", 1, false, oneOf(isKind(second.Opening))},
 	{"seal", 2, false, oneOf(isKind(second.Seal))},
 	{"index", 2, false, oneOf(hasKey(`^index/\w+/\w{16}-`))},
@@ -78,6 +79,20 @@ func isKind(kind byte) func(*object) bool {
 }
 
 func holdsEntries(o *object) bool { return o.decoded != nil && len(o.decoded.Slices) > 0 }
+
+// continuesLog reports whether an object attaches a log that has entries already.
+func continuesLog(o *object) bool {
+	return o.decoded != nil && slices.ContainsFunc(o.decoded.Attached, func(a second.Attached) bool { return a.First > 1 })
+}
+
+// withDataDir loses the data directory too, if there is one.
+func withDataDir(choose func(*life, []*object) []*object) func(*life, []*object) []*object {
+	return func(l *life, all []*object) []*object {
+		chosen := choose(l, all)
+		l.lostDataDir = l.lostDataDir || len(chosen) > 0 && !l.config.Stateless
+		return chosen
+	}
+}
 
 func hasKey(pattern string) func(*object) bool {
 	re := regexp.MustCompile(pattern)
