@@ -301,7 +301,7 @@ func (s *Service) Cursors(ctx context.Context, log fragment.LogID, after string,
 		limit = rpc.PageMax
 	}
 	all, err := operation[[]api.Cursor]{
-		log: log, repeatable: true,
+		log: log, repeatable: true, lists: true,
 		remote: func(ctx context.Context, at api.Cursors) ([]api.Cursor, error) {
 			return at.Cursors(ctx, log, after, limit)
 		},
