@@ -30,7 +30,7 @@ type (
 	//		// journals, or 0 if none are.
 	//		JournalsLostSince fragment.Micros
 	//		// JournalGaps has what the operator has given up with the journals of each chain.
-	//		JournalGaps map[fragment.Epoch]Gaps
+	//		JournalGaps map[fragment.Epoch]adopt.Gaps
 	//		// Collected is nil unless garbage collection has deleted objects that the metadata lead to.
 	//		Collected *collected.Changes
 	//		// Store is the bucket, for the indexes of a cleaning that is undone; nil: none is. A preview does not use it.

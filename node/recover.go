@@ -120,6 +120,8 @@ type (
 	//		DamagedTotal uint64         `json:"damaged_total"`
 	//		// Replaced is how many of those have lost no known entry, because other objects of the backup make up for them.
 	//		Replaced uint64 `json:"replaced,omitempty"`
+	//		// MetadataLost says that the run's checkpoint is lost, so that the recovery starts from an older one or none.
+	//		MetadataLost bool `json:"metadata_lost,omitempty"`
 	//		// OwnBucket says that the bucket is the one that was backed up. It then gets only what it has lost, from any run,
 	//		// and keeps all that is newer. Run is the backup's last.
 	//		OwnBucket bool `json:"own_bucket,omitempty"`
