@@ -132,6 +132,9 @@ func TestEncryptedWithoutAttachRecord(t *testing.T) {
 			o.Directory.Attached = nil
 			return had
 		})
+		for _, key := range f.mem.Keys(checkpoint.InterimPrefix) { // the creation of an encrypted log writes one
+			f.mem.Lose(key)
+		}
 		f.recover()
 		log, err := f.Client().Log(f.ctx(), fmt.Sprint("recovered-", id))
 		require.NoError(f, err)
