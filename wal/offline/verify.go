@@ -91,6 +91,7 @@ type verifier struct {
 
 	lastIncarnation string // the key of its object; empty if there was no recovery
 	hasBackupKeys   bool
+	hasBackupRecord bool
 	unaccepted      map[fragment.LogID]bool // the logs that have a problem
 
 	unchecked    int // encrypted batches whose entries were not checked
@@ -171,7 +172,18 @@ func (v *verifier) noteStrays(context.Context) error {
 	for _, key := range v.strays {
 		v.foreign(key)
 	}
+	if v.lostBackupRecords() {
+		v.problem(Problem{Kind: KindMissing, Object: backupRecords, Detail: "holds no record, though the bucket is a backup copy, so no run can be restored. " +
+			"If the cluster is gone, copy the bucket without " + backup.Prefix + ", and recover that as the cluster's own"})
+	}
 	return nil
+}
+
+const backupRecords = backup.Prefix + "records/"
+
+// lostBackupRecords reports whether the bucket is a backup copy that has lost all its records.
+func (v *verifier) lostBackupRecords() bool {
+	return v.hasBackupKeys && !v.hasBackupRecord && v.Bucket.run == nil && v.opts.Metadata == nil
 }
 
 func (v *verifier) checkChains(ctx context.Context, chains []*chain) error {
@@ -395,6 +407,7 @@ func (v *verifier) foreign(key string) {
 	switch {
 	case strings.HasPrefix(key, backup.Prefix):
 		v.hasBackupKeys = true
+		v.hasBackupRecord = v.hasBackupRecord || strings.HasPrefix(key, backupRecords)
 		return
 	case key == "probe/unsafe":
 		detail = "records that the bucket failed a startup check; wpd doctor shows details"

@@ -113,7 +113,7 @@ func (p *Problem) fromTwin(keys [2]string) {
 // advise completes the repairs with what is known only of the whole bucket, and chooses the next step.
 func (v *verifier) advise() {
 	r := v.r
-	isCopy := v.Bucket.run != nil
+	isCopy := v.Bucket.run != nil || v.lostBackupRecords()
 	isRunning := v.opts.Metadata != nil
 	for i := range r.Problems {
 		switch p := &r.Problems[i]; {

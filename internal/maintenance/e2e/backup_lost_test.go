@@ -222,6 +222,10 @@ func TestHistoryWithoutItsPeriodKeepsEveryRun(t *testing.T) {
 		for _, key := range w.target.Keys("backup/records/") {
 			require.True(w, w.target.Lose(key))
 		}
+		verified, err := offline.Verify(w.Context(), open(w.target), offline.VerifyOptions{})
+		require.NoError(w, err)
+		require.True(w, verified.Damaged(), "no run can be restored")
+		require.Equal(w, offline.RepairRecheck, verified.Next.Repair)
 		w.runAfterLoss()
 		for range 10 {
 			var warnings bytes.Buffer
