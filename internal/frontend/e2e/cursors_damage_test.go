@@ -38,8 +38,10 @@ func TestRecoverFromTheBucketAlone(t *testing.T) {
 	})
 }
 
+// From the next level on, a shard waits until its loss is repaired or accepted.
 func TestLostUpdateLeavesTheRest(t *testing.T) {
-	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
+	cannotAccept := func(c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelAcceptedLoss - 1 }
+	inCursorWorld(t, 1, cannotAccept, func(w *cursorWorld) {
 		fragments := func() (keys []string) {
 			for key, err := range w.Store.List(w.ctx, "chains/", "") {
 				require.NoError(w, err)

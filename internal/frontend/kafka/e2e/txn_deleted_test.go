@@ -50,11 +50,12 @@ func TestRecreatedTopicDoesNotWaitForADroppedBatch(t *testing.T) {
 
 func TestRevivedTopicHasItsPartOfACommit(t *testing.T) {
 	inWorld(t, 1, nil, func(w *world) {
-		w.ok(w.Client().SetTrashWindow(w.Context(), 0)) // a deletion into the trash has an interim checkpoint at once
-		time.Sleep(time.Minute)                         // and so has this change
+		w.ok(w.Client().SetTrashWindow(w.Context(), 0))
+		time.Sleep(time.Minute) // for the interim checkpoint of that change
 		p := w.producer("x", 2)
 		w.ok(p.write(1))
 		held := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: checkpoint.Prefix, Hang: true})
+		heldInterim := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: checkpoint.InterimPrefix, Hang: true})
 		w.deleteTopicWithRetries()
 		w.ok(p.end(true))
 		next := make(chan error, 1)
@@ -62,6 +63,7 @@ func TestRevivedTopicHasItsPartOfACommit(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		withoutCheckpoint := w.bucket().Clone()
 		held.Release()
+		heldInterim.Release()
 		w.ok(<-next)
 		afterwards := w.bucket().Clone()
 		w.Kill(0)
