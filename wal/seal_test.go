@@ -102,6 +102,32 @@ func TestSealerDies(t *testing.T) {
 	}
 }
 
+// A sealer has stored the index and has died before the commit. The next one arrives at the same key.
+func TestSealerReplacesADamagedIndex(t *testing.T) {
+	inGroup(t, func(g *group) {
+		a, b := g.node("a"), g.node("b")
+		id := g.create("x", api.LogConfig{})
+		a.send(id, batch(a.producer(id, "p"), 1, "entry")).at(1)
+		a.crash()
+		b.faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "index/", After: blobtest.ErrFault, Count: 1})
+		b.faults.Add(blobtest.Fault{Prefix: "index/", Hang: true})
+		g.takeOver("a", b)
+		time.Sleep(time.Second)
+		b.crash()
+		indexes := g.mem.Keys("index/")
+		require.Len(g, indexes, 1)
+		require.NotEmpty(g, g.chains("a"))
+		intact, _ := g.mem.Object(indexes[0])
+		g.mem.Put(indexes[0], []byte("damaged"))
+
+		g.start("b", nil)
+		time.Sleep(time.Second)
+		require.Empty(g, g.chains("a"))
+		replaced, _ := g.mem.Object(indexes[0])
+		require.Equal(g, intact, replaced)
+	}, "a", "b")
+}
+
 // TestSealsOnlyItsOwn: a node that starts leaves the chains of others alone, as
 // long as it is not asked.
 func TestSealsOnlyItsOwn(t *testing.T) {

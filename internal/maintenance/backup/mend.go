@@ -249,11 +249,10 @@ func (p *pass) writeCheckpoint(ctx context.Context) error {
 	return write()
 }
 
-// writeGuard stores the guard, and replaces a damaged one.
+// writeGuard stores the guard. A create compares only the ends of an object, so a recheck reads all of it first.
 func (c *Config) writeGuard(ctx context.Context, cluster fragment.ClusterID) error {
-	err := checkpoint.WriteGuard(ctx, c.Target, cluster)
-	if !errors.Is(err, fs.ErrExist) && (err != nil || !c.Recheck) {
-		return err
+	if !c.Recheck {
+		return checkpoint.WriteGuard(ctx, c.Target, cluster)
 	}
 	var keys []string
 	if err := eachKey(ctx, c.Target, fragment.IndexPrefix(checkpoint.GuardEpoch), func(key string) { keys = append(keys, key) }); err != nil {

@@ -2,17 +2,21 @@ package checkpoint
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // GuardEpoch is the epoch under which the guard is stored. No chain has it.
 const GuardEpoch fragment.Epoch = 0
 
 // WriteGuard marks a bucket from which objects may be deleted. It must succeed before the
-// first deletion. Writing it again succeeds.
+// first deletion. Writing it again succeeds, and replaces a damaged guard. A store that cannot
+// delete keeps that until the next collection: it marks the bucket by its key.
 //
 // A recovery of feature level 1 knows no checkpoints, and would take collected ranges for
 // lost. The guard stops it before it changes anything. That recovery reads the indexes of
@@ -24,7 +28,7 @@ func WriteGuard(ctx context.Context, store Store, cluster fragment.ClusterID) er
 			fragment.Head{Kind: fragment.KindIndex, Epoch: GuardEpoch, N: from + 1, Cluster: cluster},
 			&fragment.Directory{Index: &fragment.Index{From: from, To: from + 1, Compacted: true}})
 		key := fragment.IndexKey(GuardEpoch, from, from+1, fragment.Checksum(o.Parts...))
-		if err := store.Create(ctx, key, o.Parts...); err != nil {
+		if err := indexstore.CreateOrReplace(ctx, store, key, o.Parts...); err != nil && !errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("create %s: %w", key, err)
 		}
 	}

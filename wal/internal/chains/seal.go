@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -69,7 +71,7 @@ func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
 	if request == nil {
 		return err
 	}
-	sealed, err := segment.Seal(ctx, s.meta.Store, *request)
+	sealed, err := segment.Seal(ctx, replacingIndexes{s.meta.Store}, *request)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(request.Fresh(ctx), err)
 	}
@@ -85,6 +87,16 @@ func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
 	}
 	s.cfg.Logger.Info("sealed chain", "chain", e, "at", sealed.At, "lost", len(sealed.Lost))
 	return nil
+}
+
+// replacingIndexes lets a sealer replace the index of an earlier attempt, if that was damaged since.
+type replacingIndexes struct{ segment.Store }
+
+func (s replacingIndexes) Create(ctx context.Context, key string, parts ...[]byte) error {
+	if strings.HasPrefix(key, fragment.ChainsPrefix()) {
+		return s.Store.Create(ctx, key, parts...)
+	}
+	return indexstore.CreateOrReplace(ctx, s.Store, key, parts...)
 }
 
 // createSeal ends a stopped chain of this node in the bucket alone. It writes no index, because the metadata
