@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -173,7 +174,7 @@ func (p *pass) stays() map[fragment.Attachment]stay {
 		}
 		all[a] = stay{log, e, fsm.Range{From: first, To: end}}
 	}
-	addLog := func(l *fsm.Log) {
+	for l := range logsAndTrash(p.state) {
 		for _, x := range l.Shared() {
 			add(x.Log, x.Epoch, x.Attachment, x.First, x.End)
 		}
@@ -181,15 +182,25 @@ func (p *pass) stays() map[fragment.Attachment]stay {
 			add(l.ID, x.Epoch, x.Attachment, x.First, x.End)
 		}
 	}
-	for l := range p.state.Logs("") {
-		addLog(l)
-	}
-	for item := range p.state.Trash() {
-		for _, l := range item.Logs {
-			addLog(l.Log)
+	return all
+}
+
+// logsAndTrash yields all logs, and then the trash's copies of logs.
+func logsAndTrash(s *fsm.State) iter.Seq[*fsm.Log] {
+	return func(yield func(*fsm.Log) bool) {
+		for l := range s.Logs("") {
+			if !yield(l) {
+				return
+			}
+		}
+		for item := range s.Trash() {
+			for _, l := range item.Logs {
+				if !yield(l.Log) {
+					return
+				}
+			}
 		}
 	}
-	return all
 }
 
 // checkHoles reports the kept LSNs that no index has a row for. Errors: errOpenAll.

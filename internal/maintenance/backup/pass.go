@@ -128,7 +128,9 @@ func (p *pass) walk(ctx context.Context) error {
 			return err
 		}
 	}
-	p.checkEnds()
+	if err := p.checkEnds(); err != nil {
+		return err
+	}
 	if p.ofCluster {
 		if err := p.checkHoles(); err != nil {
 			return err
@@ -258,8 +260,9 @@ func (p *pass) reachInCut(log fragment.LogID, a fragment.Attachment, end fragmen
 }
 
 // checkEnds reports entries that the metadata know of and a tail does not hold. Nothing
-// else shows that the newest fragments of a chain are lost.
-func (p *pass) checkEnds() {
+// else shows that the newest fragments of a chain are lost. It reports none on the word of a summary, which
+// may lack the extent. Errors: errOpenAll.
+func (p *pass) checkEnds() (err error) {
 	check := func(l *fsm.Log, e fragment.Epoch, a fragment.Attachment, first, want fragment.LSN) {
 		n, unsealed := p.tails[uint64(e)]
 		if have := max(p.ends[a], first); unsealed && have < want {
@@ -269,7 +272,11 @@ func (p *pass) checkEnds() {
 				d.Ranges = append(d.Ranges, Range{Log: l.Name, First: max(have, l.First), End: want})
 				accepted = fsm.EntryLossAccepted(p.state, e, fsm.LostEntries{Attachment: a, From: max(have, l.First), To: want})
 			}
-			if !accepted {
+			switch {
+			case accepted:
+			case p.previous != nil:
+				err = errOpenAll
+			default:
 				p.addDamage(d)
 			}
 		}
@@ -287,6 +294,7 @@ func (p *pass) checkEnds() {
 			check(l, x.Epoch, x.Attachment, x.First, cmp.Or(x.End, l.First))
 		}
 	}
+	return err
 }
 
 // forBaseUsers replaces each range of a base by the cleaned parts of the logs that use it.

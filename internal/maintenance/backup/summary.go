@@ -170,7 +170,7 @@ func (p *pass) neededEnds() map[uint64]uint64 {
 			ends[uint64(a)] = uint64(p.cutEnds[a])
 		}
 	}
-	for l := range p.state.Logs("") {
+	for l := range logsAndTrash(p.state) { // a restore from the trash makes a log with the same extents
 		for _, x := range l.Shared() {
 			note(x.Epoch, x.Attachment, x.End)
 		}

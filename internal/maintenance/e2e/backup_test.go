@@ -90,6 +90,23 @@ func TestBackupIsIncrementalAndBounded(t *testing.T) {
 	})
 }
 
+// A run knows the end of a restored log's extents, although the run before it had them only in the trash.
+func TestBackupAfterARestoreFromTheTrash(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newBackupWorld(t)
+		require.NoError(t, w.home.Config.Jobs.Hold(t.Context()))
+		w.append("a", 3)
+		w.append("b", 12) // a cut has all entries of a
+		require.NoError(t, w.proc.Client().Delete(t.Context(), "a"))
+		w.backUp()
+		_, err := w.proc.Client().RestoreTrash(t.Context(), wpd.TrashRestore{Name: "a"})
+		require.NoError(t, err)
+		r := w.backUp()
+		require.Contains(t, r.Logs, backup.Range{Log: "a", First: 1, End: 4})
+		requireRestores(t, w.target, r.Logs)
+	})
+}
+
 // The cluster compacts and deletes while the backup waits for its first object of some kind.
 // The backup goes on with newer metadata, and reports no damage.
 func TestCollectionOvertakesBackup(t *testing.T) {
