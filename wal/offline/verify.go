@@ -135,7 +135,7 @@ func (v *verifier) run(ctx context.Context) error {
 		}
 	}
 	v.nameTrashedBases()
-	if err := v.inWholeBucket(ctx, v.noteStrays, v.keys, v.olderRuns); err != nil {
+	if err := v.inWholeBucket(ctx, v.noteCleanedLosses, v.noteStrays, v.keys, v.olderRuns); err != nil {
 		return err
 	}
 	if v.unchecked > 0 {

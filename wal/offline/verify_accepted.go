@@ -1,9 +1,16 @@
 package offline
 
 import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
 
 // LostEntries returns the entries that are lost with a problem, as its chain stores them. It returns false for a
@@ -80,6 +87,28 @@ func (r *Report) accepted(p Problem) {
 	p.Kind = NoteAccepted
 	p.Repair = ""
 	r.note(p)
+}
+
+// noteCleanedLosses names the accepted losses that cleaning has gone past. No object and no reader shows them any more.
+func (v *verifier) noteCleanedLosses(context.Context) error {
+	logs := slices.Collect(maps.Values(v.meta.logs))
+	slices.SortFunc(logs, func(a, b *fsm.Log) int { return cmp.Compare(a.ID, b.ID) })
+	for _, l := range v.meta.trashed {
+		logs = append(logs, trash.Marked(l))
+	}
+	for _, l := range logs {
+		if l.Base == nil {
+			continue
+		}
+		stored := v.meta.logs[l.Base.Log]
+		for _, r := range lost.InBase(stored, l) {
+			v.r.accepted(Problem{
+				Kind: KindHole, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, From: r.From, To: r.To,
+				Detail: "compaction by key has gone past lost entries among these LSNs, so readers get no error there",
+			})
+		}
+	}
+	return nil
 }
 
 // addLoss adds to Losses.

@@ -84,10 +84,18 @@ func BaseAttributes(ranges []fsm.Range) string {
 }
 
 // Cleaned returns the ranges of a log's cleaned part in which cleanings have gone past lost entries.
-func Cleaned(m *fsm.State, l *fsm.Log) (all []fsm.Range) {
+func Cleaned(m *fsm.State, l *fsm.Log) []fsm.Range {
 	stored, ok := m.Log(l.Base.ID())
+	if !ok {
+		return nil
+	}
+	return InBase(stored, l)
+}
+
+// InBase is Cleaned, given the log that stores the base of l. That may be nil.
+func InBase(stored, l *fsm.Log) (all []fsm.Range) {
 	var a baseAttributes
-	if !ok || json.Unmarshal([]byte(stored.Config.Attributes), &a) != nil { // a first base usually has no attributes
+	if stored == nil || json.Unmarshal([]byte(stored.Config.Attributes), &a) != nil { // a first base usually has no attributes
 		return nil
 	}
 	for _, r := range a.Lost {

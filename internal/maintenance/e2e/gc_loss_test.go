@@ -130,6 +130,18 @@ func (w *lossWorld) requireRepaired() {
 	require.Empty(w, report.Problems)
 }
 
+// acceptedNotes returns the entries that a verification names as accepted losses.
+func (w *lossWorld) acceptedNotes() (all []string) {
+	report, err := offline.Verify(w.Context(), w.cfg.Store, offline.VerifyOptions{})
+	require.NoError(w, err)
+	for _, n := range report.Notes {
+		if n.Kind == offline.NoteAccepted && n.From != 0 {
+			all = append(all, fmt.Sprintf("%s [%d, %d)", n.Name, n.From, n.To))
+		}
+	}
+	return all
+}
+
 // words returns the entries of a log, with "lost" for each loss.
 func (w *lossWorld) words(log string) string {
 	var all []string
@@ -225,6 +237,7 @@ func TestCleaningWaitsAtALoss(t *testing.T) {
 				require.Equal(w, strings.TrimSuffix(want, " lost")+" c=2", w.words("table"))
 				lsn := wpd.LSN(i + 1)
 				require.Equal(w, []wpd.LostRange{{From: lsn, To: lsn + 1}}, infoOf(w.T, w.log("table")).AcceptedLosses)
+				require.Equal(w, []string{fmt.Sprintf("table [%d, %d)", lsn, lsn+1)}, w.acceptedNotes())
 			})
 		})
 	}
