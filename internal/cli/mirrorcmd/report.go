@@ -123,7 +123,7 @@ func explain(err error) error {
 		return err
 	case errors.Is(err, mirror.ErrDiverged):
 		return with(exit.Conflict, tryCopyAgain)
-	case errors.Is(err, mirror.ErrMissed):
+	case errors.Is(err, mirror.ErrMissed), errors.Is(err, mirror.ErrCopyLost):
 		return with(exit.DataLoss, tryCopyAgain)
 	case errors.Is(err, mirror.ErrInUse), errors.Is(err, kerr.UnstableOffsetCommit):
 		return with(exit.Conflict, "stop the source's producers, let their transactions end, and run the command again")

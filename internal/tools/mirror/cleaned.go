@@ -67,6 +67,8 @@ type search struct {
 	start   int64 // of the source
 	keysMax int
 
+	accepted []wpd.LostRange // of the copy
+
 	from    int64            // both sides have the offsets from here on
 	first   int64            // of the copy
 	anchor  int64            // its offset; -1 if there is none
@@ -79,7 +81,7 @@ type search struct {
 }
 
 // explainByCompaction follows an errUnproven. It returns nil if the copy can go on from its end.
-// Errors: ErrDiverged, errMissedDeletions, and those of a fetch.
+// Errors: ErrDiverged, ErrCopyLost, errMissedDeletions, and those of a fetch.
 func (p *partition) explainByCompaction(ctx context.Context, request fetch.Request, start int64, check *overlapCheck) error {
 	s := &search{partition: p, request: request, start: start, keysMax: smallSearchKeys}
 	err := s.run(ctx)
@@ -96,6 +98,8 @@ func (p *partition) explainByCompaction(ctx context.Context, request fetch.Reque
 	}
 	p.sawCompaction = p.sawCompaction || s.compacted
 	switch {
+	case errors.Is(err, errNoAnchor) && covers(s.accepted, batches.LSN(s.anchor), batches.LSN(s.anchor+1)): // cleaning has dropped it
+		return lacksToCompare(s.anchor, s.anchor+1)
 	case errors.Is(err, errNoAnchor):
 		return rewritten(check.differs)
 	case errors.Is(err, errTooManyKeys):
@@ -146,17 +150,12 @@ func (s *search) run(ctx context.Context) error {
 }
 
 func (s *search) describeCopy(ctx context.Context) error {
-	return call(ctx, s.t.m.calls, func() error {
-		log, err := s.lookUp(ctx)
-		if err != nil {
-			return err
-		}
-		info, err := log.Info(ctx)
-		s.first = batches.Offset(info.First)
-		s.from = max(s.start, s.first)
-		s.dropped = batches.Offset(info.Cleaning.DroppedTombstone)
-		return err
-	})
+	info, err := s.describe(ctx)
+	s.accepted = info.AcceptedLosses
+	s.first = batches.Offset(info.First)
+	s.from = max(s.start, s.first)
+	s.dropped = batches.Offset(info.Cleaning.DroppedTombstone)
+	return err
 }
 
 // findAnchor looks back from the copy's end in growing steps. It returns nil if the source has no such record.

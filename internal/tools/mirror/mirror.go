@@ -257,6 +257,8 @@ var (
 	ErrDiverged = errors.New("the source no longer matches the copy")
 	// ErrMissed says that the source has dropped something before the mirror has copied it.
 	ErrMissed = errors.New("the copy cannot be completed")
+	// ErrCopyLost says that the copy has lost records for good, without which it cannot go on.
+	ErrCopyLost = errors.New("the copy cannot go on after its accepted loss")
 	// ErrGroups says that the offsets of some groups could not be copied.
 	ErrGroups = errors.New("a group did not get its offsets")
 	// ErrGroupBehind refuses a promotion after which a group would read records again, or have no offset.

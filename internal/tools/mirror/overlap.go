@@ -22,6 +22,7 @@ type overlap struct {
 	from, to int64
 	last     *fingerprint // nil if the copy has no record
 	appended time.Time    // of last
+	lost     int64        // how many offsets before to cannot be compared, because the copy has lost the first of them
 }
 
 type fingerprint struct {
@@ -50,6 +51,14 @@ func fingerprintOf(r records.Record) fingerprint {
 	return fingerprint{r.Offset, [sha256.Size]byte(h.Sum(nil))}
 }
 
+func (o *overlap) setLast(r records.Record, appended time.Time) error {
+	o.last = new(fingerprintOf(r))
+	o.appended = appended
+	o.from = r.Offset
+	o.to = max(o.to, r.Offset+1) // another mirror may be writing
+	return nil
+}
+
 // readOverlap brings p.overlap up to the copy's end.
 func (p *partition) readOverlap(ctx context.Context) error {
 	if p.overlap != nil && p.overlap.to == p.position() {
@@ -71,13 +80,10 @@ func (p *partition) readOverlap(ctx context.Context) error {
 		return err
 	}
 	o := &overlap{from: end, to: end}
-	err = p.readCopy(ctx, wpd.Last(1), func(r records.Record, appended time.Time) error {
-		o.last = new(fingerprintOf(r))
-		o.appended = appended
-		o.from = r.Offset
-		o.to = max(end, r.Offset+1) // another mirror may be writing
-		return nil
-	})
+	err = p.readCopy(ctx, wpd.Last(1), o.setLast)
+	if loss, ok := errors.AsType[*wpd.DataLossError](err); ok {
+		err = p.readBeforeLoss(ctx, o, loss)
+	}
 	if err != nil {
 		return fmt.Errorf("read the copy's last record: %w", err)
 	}
@@ -130,7 +136,7 @@ type overlapCheck struct {
 
 // begin leaves out what the source has trimmed.
 func (o *overlap) begin(start int64, c cleaning) *overlapCheck {
-	check := &overlapCheck{cleaning: c, next: max(o.from, start), to: o.to}
+	check := &overlapCheck{cleaning: c, next: max(o.from, start), to: o.to - o.lost}
 	if o.from >= start {
 		check.expected = o.last
 	}

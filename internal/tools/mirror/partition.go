@@ -97,7 +97,7 @@ func (p *partition) keepTrying(ctx context.Context, read func() error) error {
 				return lasting
 			}
 		case !errs.Has[*fetch.Error](err):
-			return err
+			return p.explainLoss(ctx, err)
 		case !canPass(err):
 			return &SourceError{err}
 		}
@@ -167,7 +167,7 @@ func (p *partition) consume(ctx context.Context, until int64) error {
 	if err := p.explainByCompaction(ctx, request, start, check); err != nil {
 		return err
 	}
-	check = &overlapCheck{cleaning: check.cleaning, next: check.to, to: check.to}
+	check = &overlapCheck{cleaning: check.cleaning, next: p.overlap.to, to: p.overlap.to}
 	request.From = check.next
 	return p.t.m.fetcher.Consume(ctx, request, handle)
 }

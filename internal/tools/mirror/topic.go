@@ -206,7 +206,7 @@ func (t *topic) settle(ctx context.Context, err error) {
 
 // lasting reports whether another attempt on the same two topics would fail in the same way.
 func lasting(err error) bool {
-	return errors.Is(err, ErrDiverged) || errors.Is(err, ErrMissed) || errors.Is(err, wpd.ErrExists) ||
+	return errors.Is(err, ErrDiverged) || errors.Is(err, ErrMissed) || errors.Is(err, ErrCopyLost) || errors.Is(err, wpd.ErrExists) ||
 		errors.Is(err, ErrTrashed) || errors.Is(err, ErrOverride) || errors.Is(err, batches.ErrTooLarge) ||
 		errors.Is(err, topics.ErrName) || errors.Is(err, topics.ErrPartitions) || errs.Has[*fragment.LimitError](err)
 }
