@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -130,7 +132,19 @@ func (l *life) work() {
 		a.do(l, t)
 	}
 	l.ensureTopic()
+	l.lastChanges()
 	l.doing = "the last appends"
+}
+
+// lastChanges often ends the work with a change that only the newest metadata have, and whose loss would drop entries.
+func (l *life) lastChanges() {
+	l.doing = "the last changes"
+	if l.features[mirrors] && !l.config.Stateless && l.oneIn(2) {
+		l.must(l.mirrorMore(false, true))
+	}
+	if l.features[holds] && l.config.Stateless {
+		l.holdOrRelease(l.anyTopic(takesAppends))
+	}
 }
 
 func (l *life) ensureTopic() {
@@ -204,7 +218,7 @@ func (l *life) create(*topic) {
 	}
 }
 
-var cleaningFlags = []string{"--compact", "--compact-dirty-ratio", "0.01"}
+var cleaningFlags = []string{"--compact", "--compact-dirty-ratio", "0.01", "--tombstone-age", "1s"}
 
 func (l *life) appendToAny(t *topic) { l.must(l.appendTo(l.anyLog(t))) }
 
@@ -215,8 +229,13 @@ func (l *life) newEntries() (entries []*entry, batch []wpd.Entry) {
 		if l.damaged {
 			e.key = e.data // an uncertain append must replace nothing
 		}
+		appended := wpd.Keyed([]byte(e.key), []byte(e.data))
+		if e.tombstone = l.features[cleaning] && !l.damaged && l.serial%4 == 0; e.tombstone {
+			e.data = tombstoneOf(e.key)
+			appended = wpd.Tombstone([]byte(e.key))
+		}
 		entries = append(entries, e)
-		batch = append(batch, wpd.Keyed([]byte(e.key), []byte(e.data)))
+		batch = append(batch, appended)
 	}
 	return entries, batch
 }
@@ -517,8 +536,17 @@ func (l *life) restoreItem(it *item, name string) (*topic, error) {
 	if name != it.name {
 		args = append(args, "--as", name)
 	}
-	return it.restored(name), l.command(args...).err()
+	t := it.restored(name)
+	r := l.command(args...)
+	if raised := raisedTerm.FindStringSubmatch(r.stderr); raised != nil {
+		var err error
+		t.logs[0].term, err = strconv.ParseUint(raised[1], 10, 64)
+		l.must(err)
+	}
+	return t, r.err()
 }
+
+var raisedTerm = regexp.MustCompile(`has term (\d+) in place of`)
 
 // resumeRetention ends the hold that a restore may have put on a topic, because it refuses trims and deletions.
 func (l *life) resumeRetention(t *topic) {
@@ -541,7 +569,7 @@ func (l *life) restoreFromBackup(t *topic) {
 	shared := g.entries
 	g.entries = nil
 	for _, e := range shared {
-		l.acknowledged(g, &entry{lsn: e.lsn, key: e.key, data: e.data})
+		l.acknowledged(g, &entry{lsn: e.lsn, key: e.key, data: e.data, tombstone: e.tombstone})
 	}
 	if !strings.Contains(r.stderr, "term") && !l.isFenced(g, g.term) {
 		l.errorf("an old term can append after a restore, with no warning", "term %d of %s", g.term, g.name)

@@ -1,11 +1,13 @@
 package life
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -17,7 +19,6 @@ func (l *life) check() {
 	l.doing = "the restart after the repair" // which empties the caches
 	l.must(errors.Join(l.stop(), l.start()))
 	l.doing = "the check"
-	notes := parseVerification(l.command("verify"))
 	if l.forgetful() {
 		l.note("the newest metadata are lost")
 	}
@@ -32,9 +33,9 @@ func (l *life) check() {
 	l.checkAppends()
 	l.cycle(nil) // with settings that were forgotten, this would drop entries
 	for _, t := range l.topics {
-		l.checkEntries("", t, notes)
+		l.checkEntries("", t, l.verifyBoth)
 	}
-	l.checkTrash(notes)
+	l.checkTrash()
 	l.checkErased()
 	for _, p := range l.probes() {
 		if r := p.run(); r.err() != nil {
@@ -92,6 +93,9 @@ func (l *life) checkSettings(t *topic, g *log) {
 	info, err := l.handle(g).Info(l.ctx())
 	l.must(err)
 	for name, from := range g.holds {
+		if bytes.Contains(l.lostRecords, []byte(name)) {
+			l.note(holdKept)
+		}
 		if !slices.ContainsFunc(info.Holds, func(h wpd.Hold) bool { return h.Name == name && h.From <= from }) {
 			l.errorf("a hold is forgotten", "%s of %s, which has %v", name, g.name, info.Holds)
 		}
@@ -107,7 +111,7 @@ func (l *life) checkSettings(t *topic, g *log) {
 // checkPositions checks the cursors and groups of a log. They may only fall back if their commits may be lost, or the
 // log's end is.
 func (l *life) checkPositions(g *log) {
-	setBack := slices.ContainsFunc(g.entries, func(e *entry) bool { return e.fate.untraceable })
+	setBack := slices.ContainsFunc(g.entries, isUntraceable)
 	compare := func(kind, name string, got, committed wpd.LSN, err error) {
 		switch {
 		case err != nil:
@@ -143,6 +147,7 @@ func (l *life) checkSnapshot(g *log) {
 	}
 	switch {
 	case l.lostInternal && errs.Has[*wpd.DataLossError](err), l.forgetful() && errors.Is(err, wpd.ErrNotFound):
+	case errors.Is(err, wpd.ErrNotFound) && l.droppedTombstone(g) >= g.snapshotted(): // the snapshot may have the deleted key
 	case err != nil:
 		l.errorf("a snapshot cannot be read", "%s: %v", g.name, err)
 	case string(data) != g.snapshots[s.Info().Next]:
@@ -152,6 +157,12 @@ func (l *life) checkSnapshot(g *log) {
 	}
 }
 
+func (l *life) droppedTombstone(g *log) wpd.LSN {
+	info, err := l.handle(g).Info(l.ctx())
+	l.must(err)
+	return info.Cleaning.DroppedTombstone
+}
+
 // checkAppends writes to every log, and to the internal ones that the seed uses.
 func (l *life) checkAppends() {
 	try := func(what string, g *log, err error) {
@@ -159,11 +170,12 @@ func (l *life) checkAppends() {
 			l.errorf(what+" fails after the repair", "%s: %v", g.name, err)
 		}
 	}
+	if t := l.anyTopic(func(t *topic) bool { return t.mirrored }); t != nil {
+		try("the mirror", t.logs[0], l.mirrorAfterRepair(t))
+	}
 	for _, t := range l.topics {
 		for _, g := range t.logs {
-			if t.mirrored {
-				try("the mirror", g, l.mirrorMore(!l.forgetful(), false))
-			} else {
+			if !t.mirrored {
 				try("an append", g, l.appendTo(g))
 			}
 			if len(g.cursors) > 0 {
@@ -179,8 +191,18 @@ func (l *life) checkAppends() {
 	}
 }
 
-// checkEntries reads the logs of a topic. where begins the kinds of its failures.
-func (l *life) checkEntries(where string, t *topic, v verification) {
+func (l *life) verifyLive() []verification {
+	return []verification{parseVerification(l.command("verify"))}
+}
+
+func (l *life) verifyBoth() []verification {
+	return append(l.verifyLive(), parseVerification(l.run("verify", "--bucket", l.bucket)))
+}
+
+// checkEntries reads the logs of a topic. where begins the kinds of its failures. A reader must name each lost entry,
+// except in a log that is compacted by key. There it is enough if each of the verifications does.
+func (l *life) checkEntries(where string, t *topic, verify func() []verification) {
+	verify = sync.OnceValue(verify)
 	for _, g := range t.logs {
 		r, err := l.read(g.name)
 		if err != nil {
@@ -189,29 +211,63 @@ func (l *life) checkEntries(where string, t *topic, v verification) {
 		}
 		l.logf("read %s from LSN %d: %v, lost %v", g.name, r.first, slices.Sorted(maps.Keys(r.entries)), r.lost)
 		l.checkBytes(where, g, r)
-		for _, note := range v.Notes {
-			if note.Log == g.id {
-				r.lost = append(r.lost, [2]wpd.LSN{note.From, note.To})
+		named := func(e *entry) bool {
+			if slices.ContainsFunc(r.lost, func(lost [2]wpd.LSN) bool { return lost[0] <= e.lsn && e.lsn < lost[1] }) {
+				return true
 			}
+			noted := t.compacted && !slices.ContainsFunc(verify(), func(v verification) bool { return !v.accepts(g, e) })
+			if noted {
+				l.note(cleanedPastLoss)
+			}
+			return noted
+		}
+		if t.compacted {
+			l.checkDeletedKeys(where, g, r, named)
 		}
 		for _, e := range g.kept(t.settings) {
-			named := slices.ContainsFunc(r.lost, func(lost [2]wpd.LSN) bool { return lost[0] <= e.lsn && e.lsn < lost[1] })
 			switch {
-			case e.fate.untraceable:
-				l.note("an entry is lost without a trace")
 			case r.entries[e.lsn] == e.data:
 				if e.fate.onlyInBackup && !t.compacted {
 					l.note("an entry has come back from the backup")
 				}
-			case !named && l.forgetful() && !l.hasCopy(t, e) && e.lsn < r.first:
+				if e.fate.onlyOriginal && t.compacted {
+					l.note(originalUsed)
+				}
+			case e.fate.untraceable:
+				l.note(lostWithoutTrace)
+			case !named(e) && l.forgetful() && !l.hasCopy(t, e) && e.lsn < r.first:
 				l.note("a lost first entry passes for a trimmed one") // docs/use/guarantees.md allows that
-			case !named:
+			case !named(e):
 				l.errorf(where+"an entry is skipped in silence", "LSN %d of %s, %+v", e.lsn, g.name, e.fate)
 			case l.hasCopy(t, e):
 				l.errorf(where+"an entry is lost though "+copyOf(t, e), "LSN %d of %s, %+v", e.lsn, g.name, e.fate)
 			default:
 				l.note("a lost entry is named")
 			}
+		}
+	}
+}
+
+// accepts reports whether a note names an entry of a log as an accepted loss.
+func (v verification) accepts(g *log, e *entry) bool {
+	return slices.ContainsFunc(v.Notes, func(n finding) bool {
+		return n.Kind == "accepted" && n.Log == g.id && n.From <= e.lsn && e.lsn < n.To
+	})
+}
+
+// checkDeletedKeys checks that a tombstone has gone only with all earlier values of its key, unless its loss is named.
+func (l *life) checkDeletedKeys(where string, g *log, r reading, named func(*entry) bool) {
+	for i, e := range g.entries {
+		isLast := !slices.ContainsFunc(g.entries[i+1:], func(later *entry) bool { return later.key == e.key })
+		if !e.tombstone || !isLast || e.lsn < r.first || r.entries[e.lsn] == e.data || e.fate.untraceable {
+			continue
+		}
+		l.note(tombstoneGone)
+		isBack := slices.ContainsFunc(g.entries[:i], func(old *entry) bool {
+			return old.key == e.key && !old.tombstone && r.entries[old.lsn] == old.data
+		})
+		if isBack && !(l.lostForGood && named(e)) {
+			l.errorf(where+"a deleted key is back", "%s, whose tombstone had LSN %d of %s", e.key, e.lsn, g.name)
 		}
 	}
 }
@@ -238,7 +294,7 @@ func (l *life) checkBytes(where string, g *log, r reading) {
 }
 
 // checkTrash restores every item.
-func (l *life) checkTrash(v verification) {
+func (l *life) checkTrash() {
 	const where = "from the trash: "
 	listed := map[uint64]bool{}
 	for it, err := range l.server.Client().Trash(l.ctx(), "") {
@@ -263,7 +319,7 @@ func (l *life) checkTrash(v verification) {
 			}
 			t.logs = t.logs[:found]
 		}
-		l.checkEntries(where, t, v)
+		l.checkEntries(where, t, l.verifyLive) // the bucket may not know the log yet
 	}
 }
 

@@ -15,6 +15,7 @@ type fate struct {
 	onlyInBackup bool
 	lost         bool // no intact object has it at its LSN
 	inBase       bool // an intact object of a cleaned part has its data
+	onlyOriginal bool // a cleaned part has lost it, and the entry that was cleaned is intact
 	untraceable  bool // see [life.untraceable]
 }
 
@@ -43,10 +44,7 @@ func (l *life) findCopies(all []*object) {
 	anywhere := placesIn(intact)
 	inBucket := placesIn(filter(intact, func(o *object) bool { return o.dir == l.bucket }))
 	untraceable := placesIn(filter(all, func(o *object) bool { return l.untraceable(o, all) }))
-	users := map[wpd.LogID]bool{}
-	for _, e := range l.entries {
-		users[e.origin] = true
-	}
+	users := l.users()
 	before := placesIn(all)
 	for p := range before {
 		if !anywhere[p] || untraceable[p] {
@@ -55,6 +53,7 @@ func (l *life) findCopies(all []*object) {
 		}
 	}
 	internal := internalData(intact, users)
+	internalBefore := internalData(all, users)
 	for _, e := range l.entries {
 		onlyCleaned := !before[place{e.origin, e.lsn}] // if it is encrypted, no search finds it
 		e.fate.inBase = bytes.Contains(internal, []byte(e.data)) || onlyCleaned && !l.lostInternal
@@ -64,10 +63,20 @@ func (l *life) findCopies(all []*object) {
 			e.fate.onlyInBackup = e.fate.onlyInBackup || anywhere[p] && !inBucket[p]
 			e.fate.untraceable = e.fate.untraceable || untraceable[p]
 		}
+		e.fate.onlyOriginal = !e.fate.lost && !e.fate.inBase && bytes.Contains(internalBefore, []byte(e.data))
 	}
 	if l.lostForGood {
 		l.note("some entries have no intact copy")
 	}
+}
+
+// users returns the logs that have stored an entry of the model.
+func (l *life) users() map[wpd.LogID]bool {
+	users := map[wpd.LogID]bool{}
+	for _, e := range l.entries {
+		users[e.origin] = true
+	}
+	return users
 }
 
 // hasCopy reports whether the damage has left an intact copy of an entry of t.
@@ -88,8 +97,18 @@ func internalData(objects []*object, users map[wpd.LogID]bool) (data []byte) {
 }
 
 // untraceable reports whether the loss of an object is one that docs/use/guarantees.md says cannot be detected: it is
-// among the last fragments of a killed node's chain, they are all deleted, and no index refers to it.
+// a damaged fragment from the one on at which a killed node's chain seems to end.
 func (l *life) untraceable(o *object, all []*object) bool {
+	if !o.damaged || o.dir != l.bucket || !isKind(second.Fragment)(o) {
+		return false
+	}
+	return slices.ContainsFunc(all, func(end *object) bool {
+		return l.passesForEnd(end, all) && end.decoded.Epoch == o.decoded.Epoch && end.key <= o.key
+	})
+}
+
+// passesForEnd reports whether o is a deleted fragment of a killed node, and no intact later object or index refers to it.
+func (l *life) passesForEnd(o *object, all []*object) bool {
 	if !l.killed || !o.deleted || o.dir != l.bucket || !isKind(second.Fragment)(o) {
 		return false
 	}
@@ -102,7 +121,8 @@ func (l *life) untraceable(o *object, all []*object) bool {
 			index, err := second.Decode(other.data)
 			return err == nil && index.Kind != second.Pack && index.N > o.decoded.N
 		}
-		return strings.HasPrefix(other.key, "chains/"+epoch) && other.key > o.key
+		damagedFragment := other.damaged && isKind(second.Fragment)(other)
+		return strings.HasPrefix(other.key, "chains/"+epoch) && other.key > o.key && !damagedFragment
 	})
 }
 

@@ -23,6 +23,8 @@ type harm struct {
 	deletedRecord  bool // of a stateless node's metadata
 	lostForGood    bool // entries of some log, perhaps an internal one, have no intact copy or no trace
 	lostInternal   bool // such entries include positions, transactions, snapshots or cleaned parts
+
+	lostRecords []byte // what a stateless node's last records had, if they were deleted
 }
 
 // object is a file of the bucket or of a backup, as it was before the damage.
@@ -44,6 +46,8 @@ type damageKind struct {
 	choose   func(l *life, all []*object) []*object // nil for the data directory
 }
 
+const lastRecords = "last metadata records"
+
 var damageKinds = []damageKind{
 	{"fragment", 4, false, oneOf(isKind(second.Fragment))},
 	{"last fragment", 2, false, lastOf(1, isKind(second.Fragment))},
@@ -55,6 +59,7 @@ var damageKinds = []damageKind{
 	{"index part", 1, false, oneOf(hasKey(`^index/.*-[ab]$`))},
 	{"both copies of a part", 2, false, withTwin(hasKey(`^index/.*-a$`))},
 	{"pack", 6, false, oneOf(isKind(second.Pack))},
+	{"cleaned part", 4, false, func(l *life, all []*object) []*object { return oneOf(l.hasCleanedPart)(l, all) }},
 	{"compacted index", 1, false, oneOf(hasKey(`^packs/.*-[ab]$`))},
 	{"both compacted indexes", 4, false, withTwin(hasKey(`^packs/.*-a$`))},
 	{"checkpoint", 1, false, oneOf(hasKey(`^checkpoint`))},
@@ -62,10 +67,11 @@ var damageKinds = []damageKind{
 	{"all checkpoints", 3, false, lastOf(100, hasKey(`^checkpoints/`))},
 	{"interim checkpoint", 1, false, oneOf(hasKey(`^interim/`))},
 	{"metadata record", 2, false, oneOf(hasKey(`^metadata/`))},
-	{"last metadata records", 3, false, lastOf(2, hasKey(`^metadata/`))},
+	{lastRecords, 5, false, lastOf(2, hasKey(`^metadata/`))},
 	{"node record", 1, false, oneOf(hasKey(`^nodes/\w.*/\w{16}$`))},
 	{"incarnation", 3, false, oneOf(hasKey(`^incarnations/`))},
 	{"cluster.json", 1, false, oneOf(hasKey(`^cluster\.json$`))},
+	{"key-store.json", 1, false, oneOf(hasKey(`^key-store\.json$`))},
 	{"data directory", 5, false, nil},
 	{"backup's entries", 2, true, oneOf(holdsEntries)},
 	{"backup's index", 1, true, oneOf(hasKey(`^index/|-[ab]$`))},
@@ -92,6 +98,11 @@ func withDataDir(choose func(*life, []*object) []*object) func(*life, []*object)
 		l.lostDataDir = l.lostDataDir || len(chosen) > 0 && !l.config.Stateless
 		return chosen
 	}
+}
+
+// hasCleanedPart reports whether an object has a user's entry in a log that is not a user's. It misses encrypted ones.
+func (l *life) hasCleanedPart(o *object) bool {
+	return bytes.Contains(internalData([]*object{o}, l.users()), []byte("entry-"))
 }
 
 func hasKey(pattern string) func(*object) bool {
@@ -193,6 +204,9 @@ func (l *life) inflict(kind damageKind, all []*object) bool {
 			l.fatalf("the damage has not taken effect", "%s: %v", o.path(), err)
 		}
 		l.deletedRecord = l.deletedRecord || o.deleted && strings.HasPrefix(o.key, "metadata/")
+		if o.deleted && kind.name == lastRecords {
+			l.lostRecords = append(l.lostRecords, o.data...)
+		}
 	}
 	return len(victims) > 0
 }

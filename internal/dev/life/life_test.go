@@ -54,8 +54,21 @@ func TestLife(t *testing.T) {
 		for _, kind := range damageKinds {
 			require.Positive(t, all.counts["damage: "+kind.name], "no seed has damaged: %s", kind.name)
 		}
+		for _, what := range []string{holdKept, overrideKept, lostWithoutTrace, cleanedPastLoss, originalUsed, tombstoneGone} {
+			require.Positive(t, all.counts[what], "in no seed: %s", what)
+		}
 	}
 }
+
+// The rare cases, each of which a run at full size must meet.
+const (
+	holdKept         = "a hold was in a stateless node's lost last records"
+	overrideKept     = "a mirror's override was in a killed node's lost data directory"
+	lostWithoutTrace = "an entry is lost without a trace"
+	cleanedPastLoss  = "only verify names a loss that cleaning has gone past"
+	originalUsed     = "an entry of a lost cleaned part has come back from its original"
+	tombstoneGone    = "a tombstone is gone"
+)
 
 func seeds() (all []uint64) {
 	count := *seedsFlag

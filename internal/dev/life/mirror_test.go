@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -21,6 +22,7 @@ import (
 // mirrorSource is a second cluster with one topic, which is never damaged. It runs only while the mirror does.
 type mirrorSource struct {
 	copy       *topic
+	all        []*entry
 	pending    []*entry // not yet copied
 	overridden bool     // the copy has retention.ms=-1, and so keeps what the source trims
 }
@@ -37,7 +39,7 @@ func (l *life) mirrorMore(trim, override bool) (err error) {
 	}
 	defer func() { err = errors.Join(err, from.close()) }()
 	if l.source == nil {
-		l.source = &mirrorSource{copy: &topic{name: mirroredTopic, logs: []*log{newLog()}, mirrored: true}}
+		l.source = &mirrorSource{copy: newCopy()}
 	}
 	s := l.source
 	g := s.copy.logs[0]
@@ -62,12 +64,40 @@ func (l *life) mirrorMore(trim, override bool) (err error) {
 		return err
 	}
 	if g.id == 0 {
+		g.from = info.First
 		l.add(s.copy)
 	}
 	l.stored(g, s.pending[0].lsn, s.pending)
 	s.pending = nil
 	return nil
 }
+
+// mirrorAfterRepair runs the mirror, and copies the topic anew if wpd mirror would advise that. Only a loss excuses that.
+func (l *life) mirrorAfterRepair(old *topic) error {
+	trim := !l.forgetful()
+	if trim && l.source.overridden && l.lostDataDir && l.killed {
+		l.note(overrideKept)
+	}
+	err := l.mirrorMore(trim, false)
+	lostAtEnd := l.lostForGood && errors.Is(err, mirror.ErrCopyLost)
+	trimmedAtSource := errors.Is(err, mirror.ErrMissed) && slices.ContainsFunc(old.logs[0].entries, isUntraceable)
+	if !lostAtEnd && !trimmedAtSource {
+		return err
+	}
+	l.logf("mirror: %v", err)
+	l.take("copy a mirrored topic anew")
+	l.checkEntries("", old, l.verifyBoth)
+	l.must(l.command("topic", "delete", old.name, "--yes").err())
+	l.remove(old)
+	s := l.source
+	*s = mirrorSource{copy: newCopy(), all: s.all}
+	for _, e := range s.all {
+		s.pending = append(s.pending, &entry{lsn: e.lsn, key: e.key, data: e.data, tombstone: e.tombstone})
+	}
+	return l.mirrorMore(false, false)
+}
+
+func newCopy() *topic { return &topic{name: mirroredTopic, logs: []*log{newLog()}, mirrored: true} }
 
 func (l *life) appendToSource(h *wpd.Log) error {
 	w, err := h.Writer(l.ctx())
@@ -80,6 +110,7 @@ func (l *life) appendToSource(h *wpd.Log) error {
 		e.lsn = ack.From + wpd.LSN(i)
 		l.uncertain[e.data] = true
 	}
+	l.source.all = append(l.source.all, entries...)
 	l.source.pending = append(l.source.pending, entries...)
 	return errors.Join(err, w.Close())
 }

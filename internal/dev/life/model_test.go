@@ -65,7 +65,14 @@ type entry struct {
 	origin wpd.LogID // the log that stored it
 	marker wpd.LSN   // of its transaction; 0 if it has none
 	fate   fate
+
+	tombstone bool // its data is then that of [tombstoneOf]
 }
+
+// tombstoneOf stands for the data of a tombstone, in the model and in a reading.
+func tombstoneOf(key string) string { return "tombstone of " + key }
+
+func isUntraceable(e *entry) bool { return e.fate.untraceable }
 
 // item is an item of the trash. It has all entries that its topic has or gets, under the earlier rules.
 type item struct {
@@ -113,8 +120,8 @@ func (g *log) kept(s settings) (kept []*entry) {
 	}
 	for _, e := range g.entries {
 		expires := s.retention == shortRetention && e.lsn < g.held()
-		replaced := s.compacted && last[e.key] != e
-		if e.lsn >= g.from && !expires && !replaced {
+		cleaned := s.compacted && (last[e.key] != e || e.tombstone)
+		if e.lsn >= g.from && !expires && !cleaned {
 			kept = append(kept, e)
 		}
 	}

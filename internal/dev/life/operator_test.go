@@ -109,18 +109,21 @@ func (l *life) take(step string, details ...string) {
 
 // verification is the part of the report of wpd verify that the operator and the check read.
 type verification struct {
-	Problems, Notes []struct {
-		Object   string
-		Log      wpd.LogID
-		From, To wpd.LSN
-	}
-	Backups []searchedBackup
-	Next    *struct {
+	Problems, Notes []finding
+	Backups         []searchedBackup
+	Next            *struct {
 		Repair string
 		Text   string
 		Args   []string
 		Copies []struct{ From, To struct{ Bucket, Key string } }
 	}
+}
+
+type finding struct {
+	Kind     string
+	Object   string
+	Log      wpd.LogID
+	From, To wpd.LSN
 }
 
 type searchedBackup struct {
@@ -365,6 +368,9 @@ func (l *life) read(name string) (reading, error) {
 			return l.read(name)
 		case err != nil:
 			return r, err
+		case e.IsTombstone():
+			key, _ := e.Key()
+			r.entries[e.LSN] = tombstoneOf(string(key))
 		default:
 			r.entries[e.LSN] = string(e.Data)
 		}
