@@ -267,9 +267,10 @@ func TestCleaningGoesPastSkippedLSNs(t *testing.T) {
 		for _, h := range info.Holds {
 			require.NoError(w, w.log("table").Release(w.Context(), h.Name))
 		}
-		w.put("table", "c=1 c=2")
 		require.ErrorContains(w, w.gc(), "wpd verify")
 		w.endLoss(true)
+		w.requireRepaired() // while the log ends with its loss
+		w.put("table", "c=1 c=2")
 		w.requireRepaired()
 		require.Equal(w, "a=2 c=2", w.words("table"))
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
@@ -151,6 +152,10 @@ func (v *visit) tail(ctx context.Context) (fragment.LSN, error) {
 		}
 	}
 	tail, err := v.cfg.Logs.Tail(ctx, v.id, level)
+	if loss, isLoss := errors.AsType[*api.DataLossError](err); isLoss && lost.Covers(v.losses.accepted, max(loss.From, v.log.First), loss.To) {
+		level.AtLeast = 0 // the log ends with an accepted loss, and all before that is uploaded
+		tail, err = v.cfg.Logs.Tail(ctx, v.id, level)
+	}
 	return max(tail, v.log.First), err
 }
 
