@@ -70,7 +70,7 @@ func (l *life) findLogs() {
 			if l.forgetful() {
 				clear(g.holds)
 			}
-			needed := slices.ContainsFunc(g.kept(t.settings), func(e *entry) bool { return e.origin == g.id && l.hasCopy(t, e) })
+			needed := slices.ContainsFunc(g.kept(t.settings), func(e *entry) bool { return e.origin == g.id && l.hasCopy(t, g, e) })
 			if names[g.id] == "" && (needed || !l.forgetful()) {
 				l.errorf("a log is gone", "%s, with id %d", g.name, g.id)
 			}
@@ -147,7 +147,7 @@ func (l *life) checkSnapshot(g *log) {
 	}
 	switch {
 	case l.lostInternal && errs.Has[*wpd.DataLossError](err), l.forgetful() && errors.Is(err, wpd.ErrNotFound):
-	case errors.Is(err, wpd.ErrNotFound) && l.droppedTombstone(g) >= g.snapshotted(): // the snapshot may have the deleted key
+	case errors.Is(err, wpd.ErrNotFound) && l.cleaningOf(g).DroppedTombstone >= g.snapshotted(): // the snapshot may have the deleted key
 	case err != nil:
 		l.errorf("a snapshot cannot be read", "%s: %v", g.name, err)
 	case string(data) != g.snapshots[s.Info().Next]:
@@ -157,10 +157,10 @@ func (l *life) checkSnapshot(g *log) {
 	}
 }
 
-func (l *life) droppedTombstone(g *log) wpd.LSN {
+func (l *life) cleaningOf(g *log) wpd.CleaningInfo {
 	info, err := l.handle(g).Info(l.ctx())
 	l.must(err)
-	return info.Cleaning.DroppedTombstone
+	return info.Cleaning
 }
 
 // checkAppends writes to every log, and to the internal ones that the seed uses.
@@ -230,16 +230,16 @@ func (l *life) checkEntries(where string, t *topic, verify func() []verification
 				if e.fate.onlyInBackup && !t.compacted {
 					l.note("an entry has come back from the backup")
 				}
-				if e.fate.onlyOriginal && t.compacted {
+				if e.fate.lostInBase && !e.fate.inBase && t.compacted {
 					l.note(originalUsed)
 				}
 			case e.fate.untraceable:
 				l.note(lostWithoutTrace)
-			case !named(e) && l.forgetful() && !l.hasCopy(t, e) && e.lsn < r.first:
+			case !named(e) && l.forgetful() && !l.hasCopy(t, g, e) && e.lsn < r.first:
 				l.note("a lost first entry passes for a trimmed one") // docs/use/guarantees.md allows that
 			case !named(e):
 				l.errorf(where+"an entry is skipped in silence", "LSN %d of %s, %+v", e.lsn, g.name, e.fate)
-			case l.hasCopy(t, e):
+			case l.hasCopy(t, g, e):
 				l.errorf(where+"an entry is lost though "+copyOf(t, e), "LSN %d of %s, %+v", e.lsn, g.name, e.fate)
 			default:
 				l.note("a lost entry is named")

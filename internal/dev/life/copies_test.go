@@ -15,7 +15,7 @@ type fate struct {
 	onlyInBackup bool
 	lost         bool // no intact object has it at its LSN
 	inBase       bool // an intact object of a cleaned part has its data
-	onlyOriginal bool // a cleaned part has lost it, and the entry that was cleaned is intact
+	lostInBase   bool // some cleaned part had its data, and has it in no intact object
 	untraceable  bool // see [life.untraceable]
 }
 
@@ -56,14 +56,18 @@ func (l *life) findCopies(all []*object) {
 	internalBefore := internalData(all, users)
 	for _, e := range l.entries {
 		onlyCleaned := !before[place{e.origin, e.lsn}] // if it is encrypted, no search finds it
-		e.fate.inBase = bytes.Contains(internal, []byte(e.data)) || onlyCleaned && !l.lostInternal
+		e.fate.inBase = onlyCleaned && !l.lostInternal
+		for id, data := range internalBefore {
+			isIntact := bytes.Contains(internal[id], []byte(e.data))
+			e.fate.inBase = e.fate.inBase || isIntact
+			e.fate.lostInBase = e.fate.lostInBase || !isIntact && bytes.Contains(data, []byte(e.data))
+		}
 		for _, lsn := range []wpd.LSN{e.lsn, max(e.lsn, e.marker)} { // without its marker, it may not be committed
 			p := place{e.origin, lsn}
 			e.fate.lost = e.fate.lost || !anywhere[p]
 			e.fate.onlyInBackup = e.fate.onlyInBackup || anywhere[p] && !inBucket[p]
 			e.fate.untraceable = e.fate.untraceable || untraceable[p]
 		}
-		e.fate.onlyOriginal = !e.fate.lost && !e.fate.inBase && bytes.Contains(internalBefore, []byte(e.data))
 	}
 	if l.lostForGood {
 		l.note("some entries have no intact copy")
@@ -79,17 +83,19 @@ func (l *life) users() map[wpd.LogID]bool {
 	return users
 }
 
-// hasCopy reports whether the damage has left an intact copy of an entry of t.
-func (l *life) hasCopy(t *topic, e *entry) bool {
-	return !l.lostForGood || !e.fate.untraceable && (!e.fate.lost || t.compacted && e.fate.inBase)
+// hasCopy reports whether the damage has left an intact copy of an entry of g, which is a log of t.
+func (l *life) hasCopy(t *topic, g *log, e *entry) bool {
+	inOtherLog := t.shared && (e.lsn >= g.cleanedTo || e.fate.lostInBase) // docs/use/guarantees.md: such a cleaned part repairs nothing
+	return !l.lostForGood || !e.fate.untraceable && (!e.fate.lost || t.compacted && e.fate.inBase && !inOtherLog)
 }
 
-// internalData returns the slices of the logs that are not the users', which include the cleaned parts.
-func internalData(objects []*object, users map[wpd.LogID]bool) (data []byte) {
+// internalData returns the slices of each log that is not a user's. Each cleaned part is such a log.
+func internalData(objects []*object, users map[wpd.LogID]bool) map[wpd.LogID][]byte {
+	data := map[wpd.LogID][]byte{}
 	for _, o := range filter(objects, holdsEntries) {
 		for _, s := range o.decoded.Slices {
-			if !users[wpd.LogID(s.Log)] {
-				data = append(data, o.data[s.Offset:s.Offset+s.Length]...)
+			if id := wpd.LogID(s.Log); !users[id] {
+				data[id] = append(data[id], o.data[s.Offset:s.Offset+s.Length]...)
 			}
 		}
 	}

@@ -102,7 +102,12 @@ func withDataDir(choose func(*life, []*object) []*object) func(*life, []*object)
 
 // hasCleanedPart reports whether an object has a user's entry in a log that is not a user's. It misses encrypted ones.
 func (l *life) hasCleanedPart(o *object) bool {
-	return bytes.Contains(internalData([]*object{o}, l.users()), []byte("entry-"))
+	for _, data := range internalData([]*object{o}, l.users()) {
+		if bytes.Contains(data, []byte("entry-")) {
+			return true
+		}
+	}
+	return false
 }
 
 func hasKey(pattern string) func(*object) bool {
@@ -148,6 +153,11 @@ func (l *life) damage() {
 	var deck []damageKind
 	for _, kind := range damageKinds {
 		deck = append(deck, slices.Repeat([]damageKind{kind}, kind.weight)...)
+	}
+	for _, t := range l.topics {
+		for _, g := range t.logs {
+			g.cleanedTo = l.cleaningOf(g).To
+		}
 	}
 	state := pick(l, []string{"running", "stopped", "killed"})
 	l.note("damaged while " + state)

@@ -55,6 +55,8 @@ type log struct {
 
 	snapshots   map[wpd.LSN]string // all that were saved, by their next LSN
 	ownSnapshot bool               // the newest was saved to this log
+
+	cleanedTo wpd.LSN // the end of its cleaned part at the time of the damage
 }
 
 // entry is shared by the logs that share it in the bucket.
