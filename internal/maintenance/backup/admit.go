@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -257,7 +258,7 @@ type boot struct {
 // readBoot returns zeros for a damaged object, which says nothing about whose it is.
 func readBoot(ctx context.Context, store segment.Store, key string) (b boot, _ error) {
 	text, err := read(ctx, store, key)
-	if err != nil || json.Unmarshal(text, &b) != nil {
+	if err != nil || !utf8.Valid(text) || json.Unmarshal(text, &b) != nil {
 		return boot{}, err
 	}
 	return b, nil
