@@ -45,7 +45,7 @@ func (l *loss) problem() Problem {
 	case !l.settled:
 		p.Detail += "; its contents are unknown"
 	case p.Kind != KindNewer:
-		p.Detail += "; no entry is lost with it"
+		p.Detail += "; " + noEntryLost + " with it"
 	}
 	return p
 }

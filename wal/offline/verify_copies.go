@@ -135,7 +135,8 @@ func (r *Report) SearchBackup(ctx context.Context, url string, store, bucket seg
 	}
 	r.addCopies(url, keys)
 	r.addIntact(url, slices.DeleteFunc(found.Holders, r.isUnusable))
-	if err := r.searchOriginals(ctx, url, store, bucket); err != nil {
+	restores, err := r.searchOriginals(ctx, url, store, bucket)
+	if err != nil {
 		return err
 	}
 	i := slices.IndexFunc(r.Backups, func(known Backup) bool { return bucketurl.Equal(known.URL, url) })
@@ -153,6 +154,7 @@ func (r *Report) SearchBackup(ctx context.Context, url string, store, bucket seg
 		r.Backups[i] = Backup{URL: url, Time: recorded, Error: fmt.Sprintf(
 			"only an older copy is there, of %s; is the newer one on another disk?", older.Format(backup.TimeLayout))}
 	}
+	r.Backups[i].Restores = restores
 	r.Plan()
 	return nil
 }

@@ -2,10 +2,13 @@ package offline
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -42,23 +45,80 @@ func (v *verifier) searchOriginals(ctx context.Context) error {
 
 // searchOriginals looks for the originals of damaged bases that the bucket has only together with a backup. The report
 // may come from another process, so the metadata are the bucket's. Nothing is collected before those have a base.
-func (r *Report) searchOriginals(ctx context.Context, url string, backup, bucket segment.Store) error {
+// It returns Backup.Restores.
+func (r *Report) searchOriginals(ctx context.Context, url string, store, bucket segment.Store) ([][]string, error) {
 	damaged := r.damagedBases(Problem.lacksCopy)
 	if len(damaged) == 0 {
-		return nil
+		return nil, nil
 	}
 	s, _, err := checkpoint.Newest(ctx, bucket)
 	if err != nil && !errs.Damaged(err) {
-		return err
+		return nil, err
 	}
 	if s == nil { // that is a problem of its own, whose step comes first
-		return nil
+		return nil, nil
 	}
-	undos, err := copies.NewOriginals(s, damaged).Find(ctx, bucket, backup)
+	undos, err := copies.NewOriginals(s, damaged).Find(ctx, bucket, store)
+	if err != nil {
+		return nil, err
+	}
 	for _, u := range undos {
 		r.addOriginals(u, url, u.InBackup)
 	}
-	return err
+	return r.restores(ctx, url, store, s)
+}
+
+// restores returns the commands that read what a backup has of the cleaned parts that have no repair.
+func (r *Report) restores(ctx context.Context, url string, store segment.Store, s *fsm.State) (all [][]string, _ error) {
+	damaged := r.damagedBases(func(p Problem) bool { return p.Repair == RepairAccept })
+	if len(damaged) == 0 {
+		return nil, nil
+	}
+	run, err := copies.OpenIntactRun(ctx, store)
+	if run == nil {
+		return nil, err
+	}
+	var names []string
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(damaged))) {
+		users := slices.Collect(s.BaseUsers(id))
+		for item, p := range s.TrashSharing(id) {
+			if l := item.Logs[p].Log; l.Base.ID() == id {
+				users = append(users, l)
+			}
+		}
+		for _, l := range users {
+			name, err := run.Restorable(ctx, l, r.lostOfCleaned(l))
+			if err != nil {
+				return nil, err
+			}
+			if name != "" {
+				names = append(names, name)
+			}
+		}
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		args := []string{"restore", name, "--from", url}
+		if at := run.Run().Time; !at.IsZero() {
+			args = append(args, "--at", at.UTC().Format(backup.TimeLayout))
+		}
+		all = append(all, append(args, "--as", strings.ReplaceAll(name, "~", "-")+"-restored")) // "~" marks a partition
+	}
+	return all, nil
+}
+
+// lostOfCleaned returns the ranges that a log has lost with blocks of its base. Without its key, that may be any.
+func (r *Report) lostOfCleaned(l *fsm.Log) (lost []fsm.Range) {
+	blocksLost := false
+	for _, p := range r.Problems {
+		blocksLost = blocksLost || p.StoredBy == l.Base.Log && p.PiecesFrom < l.Base.Directory
+		if p.Log == l.ID && p.Attachment == 0 && p.From != 0 && p.From < l.First {
+			lost = append(lost, fsm.Range{From: p.From, To: p.To})
+		}
+	}
+	if len(lost) == 0 && blocksLost {
+		return []fsm.Range{{From: l.Start(), To: l.First}}
+	}
+	return lost
 }
 
 // addOriginals makes a recovery the repair of a base, if a bucket has any of its originals.

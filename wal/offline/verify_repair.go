@@ -46,6 +46,8 @@ type Step struct {
 	// --addr, --bucket, --data-dir, --stateless and --yes. A step has Args or Copies, or neither if no command helps.
 	Args   []string `json:"args,omitempty"`
 	Copies []Copy   `json:"copies,omitempty"`
+	// Before has the Args of commands that save entries which the step gives up. They end no problem.
+	Before [][]string `json:"before,omitempty"`
 }
 
 // Backup is a backup of the cluster, which may have what the bucket has lost.
@@ -56,6 +58,8 @@ type Backup struct {
 	// Skipped means that the operator has named other backups, so that no step waits for a search of this one.
 	Skipped bool   `json:"skipped,omitempty"`
 	Error   string `json:"error,omitempty"` // why it could not be searched
+	// Restores are the Args of commands that read its entries of lost cleaned parts, if no recovery takes those.
+	Restores [][]string `json:"restores,omitempty"`
 }
 
 // chainOf returns the chain that a key or prefix belongs to, or 0.
@@ -232,21 +236,45 @@ func (r *Report) acceptStep() *Step {
 		}
 		return &Step{Args: args, Text: "A backup that was not searched may have what is lost. Search it before you accept any loss. If it is gone, wpd backup forget removes it from the list."}
 	}
+	text, restores := r.beforeAcceptance(problems)
 	if r.FeatureLevel != 0 && r.FeatureLevel < fsm.LevelAcceptedLoss {
-		return &Step{Args: []string{"cluster", "upgrade"}, Text: fmt.Sprintf(
-			"No intact copy is known. To accept the loss, the cluster needs feature level %d, and it has %d.", fsm.LevelAcceptedLoss, r.FeatureLevel)}
+		return &Step{Before: restores, Args: []string{"cluster", "upgrade"}, Text: fmt.Sprintf(
+			"%s To accept the loss, the cluster needs feature level %d, and it has %d.", text, fsm.LevelAcceptedLoss, r.FeatureLevel)}
 	}
 	// Chains are checked in order, so the list has all problems of the first, unless they alone fill it.
 	chain := problems[0].Chain
 	for _, p := range problems {
 		chain = min(chain, p.Chain)
 	}
-	text := "No intact copy is known. If you have another backup, search it with wpd verify --backup URL. Otherwise accept the loss, on the running cluster."
+	text += " If you have another backup, search it with wpd verify --backup URL. Otherwise accept the loss, on the running cluster."
 	if uint64(len(r.Problems)) < r.ProblemsTotal {
 		text += " Copies were searched only for the problems that are listed: --bucket with a higher --keep searches for all."
 	}
-	return &Step{Repair: RepairAccept, Args: []string{"cluster", "accept-loss", strconv.FormatUint(uint64(chain), 10)}, Text: text}
+	return &Step{Repair: RepairAccept, Before: restores, Args: []string{"cluster", "accept-loss", strconv.FormatUint(uint64(chain), 10)}, Text: text}
 }
+
+// beforeAcceptance says what an operator can do about some problems without giving anything up.
+func (r *Report) beforeAcceptance(problems []Problem) (text string, restores [][]string) {
+	var urls []string
+	for _, b := range r.Backups {
+		if len(b.Restores) > 0 {
+			urls = append(urls, b.URL)
+			restores = append(restores, b.Restores...)
+		}
+	}
+	switch {
+	case len(urls) > 0:
+		return "Entries of a lost cleaned part are in the backup " + strings.Join(urls, " and in ") +
+			", and no recovery can put them back. First restore them as a new log, because backups delete them after an acceptance.", restores
+	case !slices.ContainsFunc(problems, func(p Problem) bool { return !strings.Contains(p.Detail, noEntryLost) }):
+		// A collection does not always drop them, so it cannot be the step.
+		return "No entry is lost with these objects. Try wpd gc run --keep-trash first, which may drop them.", nil
+	}
+	return "No intact copy is known.", nil
+}
+
+// noEntryLost is in the detail of a problem whose object has no entry that a log needs.
+const noEntryLost = "no entry is lost"
 
 // otherStep is for the problems that have no repair.
 func (r *Report) otherStep() *Step {

@@ -61,7 +61,7 @@ func (cc *chainCheck) lost(st *position, from, to fragment.LSN, at []*loss) {
 		}
 		p.From, p.To = 0, 0
 		p.Attachment, p.StoredBy = 0, 0
-		p.Detail += fmt.Sprintf("; LSNs [%d, %d) are trimmed or deleted, so no entry is lost", from, to)
+		p.Detail += fmt.Sprintf("; LSNs [%d, %d) are trimmed or deleted, so %s", from, to, noEntryLost)
 	}
 	cc.verifier.lost(p, at...)
 }

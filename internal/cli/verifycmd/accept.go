@@ -41,6 +41,12 @@ func CheckBackups(ctx context.Context, cmd *cobra.Command, a *client.Admin, chai
 	stderr := cmd.ErrOrStderr()
 	fmt.Fprintln(stderr, "warning: the cluster has backups, and one that was not searched may have what is lost; wpd verify --backup URL searches it")
 	printBackups(stderr, r.Backups)
+	for _, b := range r.Backups {
+		if len(b.Restores) > 0 {
+			fmt.Fprintf(stderr, "warning: entries of a lost cleaned part are in the backup %s, which deletes them after an acceptance; first restore them as a new log:\n", b.URL)
+			printCommands(stderr, b.Restores)
+		}
+	}
 	return nil
 }
 

@@ -56,6 +56,7 @@ func printBackups(w io.Writer, backups []offline.Backup) {
 // printNext prints the next step, with commands that can be pasted into a shell.
 func printNext(w io.Writer, ink output.Ink, step *offline.Step) {
 	fmt.Fprintf(w, "\n%s  %s\n", ink.Dim("next   "), step.Text)
+	printCommands(w, step.Before)
 	if len(step.Args) > 0 {
 		fmt.Fprintf(w, "  %s\n", command(step))
 	}
@@ -74,6 +75,12 @@ func printNext(w io.Writer, ink output.Ink, step *offline.Step) {
 	}
 	if files {
 		fmt.Fprintln(w, "  sync")
+	}
+}
+
+func printCommands(w io.Writer, commands [][]string) {
+	for _, args := range commands {
+		fmt.Fprintf(w, "  wpd %s\n", output.ShellWords(args...))
 	}
 }
 
@@ -105,6 +112,8 @@ func advice(r *offline.Report) string {
 	switch step := r.Next; {
 	case step == nil: // a server of an earlier release
 		return "wpd verify --bucket URL also names the next command"
+	case len(step.Before) > 0:
+		return "first save what a backup still has, as the report says: wpd " + output.ShellWords(step.Before[0]...) + "; only then " + command(step)
 	case step.Repair == offline.RepairCopy:
 		return "copy " + output.Plural(len(step.Copies), "object") + " as the report says, and verify again"
 	case step.Repair == offline.RepairRecheck:

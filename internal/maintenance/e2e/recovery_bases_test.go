@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -252,6 +253,56 @@ func TestCleaningStaysIfAnOriginalIsLostToo(t *testing.T) {
 		w.acceptAsAdvised(target)
 		w.requireGoesOn("later=1 z=2")
 	})
+}
+
+// loseBaseAfterOldBackup returns a backup that lacks the newest cleaned entries. It has a base if cleaned is set.
+// between is called before each of two later cleanings.
+func (w *lossWorld) loseBaseAfterOldBackup(cleaned bool, between func()) *blobtest.Mem {
+	target := blobtest.NewMem()
+	w.create("table", byKey)
+	w.put("table", "a=1 b=1 a=2")
+	if cleaned {
+		w.requireRepaired()
+	}
+	w.put("table", "c=1")
+	require.NoError(w, w.backUp(target))
+	for _, words := range []string{"c=2 c=3", "d=1 d=2"} {
+		between()
+		w.put("table", words)
+		w.requireRepaired()
+	}
+	between()
+	w.put("table", "later=1")
+	w.restart()
+	w.lose(w.ofNewestBase()...)
+	w.restart()
+	require.Empty(w, w.holding("b=1"))
+	return target
+}
+
+func TestVerifyNamesTheRestoreOfACleanedPartBeforeAnAcceptance(t *testing.T) {
+	for _, cleaned := range []bool{false, true} {
+		t.Run(fmt.Sprintf("cleaned=%t", cleaned), func(t *testing.T) {
+			inLossWorld(t, -1, func(w *lossWorld) {
+				target := w.loseBaseAfterOldBackup(cleaned, sync.OnceFunc(func() {
+					time.Sleep(time.Second)
+					require.NoError(w, w.backUp(blobtest.NewMem())) // it may have more, so the older one undoes no cleaning
+				}))
+				history, err := backup.ReadHistory(w.Context(), open(target))
+				require.NoError(w, err)
+				at := history.Runs[0].Time.UTC().Format(backup.TimeLayout)
+				for range 2 {
+					next := w.verify(target).Next
+					require.Equal(w, offline.RepairAccept, next.Repair)
+					require.Equal(w, [][]string{{"restore", "table", "--from", "backup", "--at", at, "--as", "table-restored"}}, next.Before)
+					require.NotContains(w, next.Text, "No intact copy")
+					require.ErrorAs(w, w.backUp(target), new(*backup.DamageError))
+				}
+				require.NoError(w, w.node.Close())
+				require.Empty(w, w.recover(target).CleaningsUndone)
+			})
+		})
+	}
 }
 
 // recoverChanged cleans a table, and recovers from metadata that change has made of the node's.
