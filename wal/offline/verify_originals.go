@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// A recovery undoes a cleaning whose base is damaged, if its originals are all intact. Verification makes the same
+// A recovery undoes a cleaning whose base is damaged, as far as its originals are intact. Verification makes the same
 // search, and so advises a recovery only if that helps.
 
 // damagedBases returns the logs that store the lost pieces of some problems.

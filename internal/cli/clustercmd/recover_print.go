@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -152,7 +153,11 @@ func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 		fmt.Fprintln(w, ink.Red("too few journals: ")+text)
 	}
 	for _, name := range r.CleaningsUndone[:min(len(r.CleaningsUndone), recoverLogsShown)] {
-		fmt.Fprintf(w, "cleaning undone: log %s gets back the entries that its damaged cleaned part had replaced\n", name)
+		what := "the entries that its damaged cleaned part had replaced"
+		if slices.Contains(r.CleaningsUndoneInPart, name) {
+			what = "some of " + what + "; a key that was changed or deleted in its lost LSNs may show an earlier value"
+		}
+		fmt.Fprintf(w, "cleaning undone: log %s gets back %s\n", name, what)
 	}
 	if left := len(r.CleaningsUndone) - recoverLogsShown; left > 0 {
 		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))

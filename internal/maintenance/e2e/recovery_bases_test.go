@@ -1,9 +1,12 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -239,19 +242,129 @@ func (w *lossWorld) acceptAsAdvised(target *blobtest.Mem) {
 	require.NoError(w, w.backUp(blobtest.NewMem()))
 }
 
-func TestCleaningStaysIfAnOriginalIsLostToo(t *testing.T) {
+// requireUndoneInPart follows the steps of verification to their end. want is the table after the recovery.
+func (w *lossWorld) requireUndoneInPart(target *blobtest.Mem, want string) {
+	w.Helper()
+	require.NoError(w, w.node.Close())
+	require.Empty(w, w.verify(nil).Intact)
+	require.Equal(w, []string{"cluster", "recover", "--from", "backup"}, w.verify(target).Next.Args)
+	report := w.recover(target)
+	require.Equal(w, []string{"table"}, report.CleaningsUndoneInPart)
+	require.Len(w, report.Lost, 1)
+	words := func() string { return strings.Join(slices.Compact(strings.Fields(w.words("table"))), " ") }
+	require.Equal(w, want, words())
+	w.acceptAll(target)
+	require.Equal(w, want, words())
+}
+
+// acceptAll follows the steps of verification, which must be a few acceptances.
+func (w *lossWorld) acceptAll(target *blobtest.Mem) {
+	w.Helper()
+	for step := 0; !w.verify(nil).OK(); step++ {
+		r := w.verify(target)
+		require.Less(w, step, 4, "%+v", r.Problems)
+		require.Equal(w, offline.RepairAccept, r.Next.Repair, "%+v", r.Problems)
+		e, err := strconv.ParseUint(r.Next.Args[2], 10, 64)
+		require.NoError(w, err)
+		_, err = node.AcceptLoss(w.Context(), w.node, &adminv1.AcceptLossRequest{ChainEpoch: e})
+		require.NoError(w, err)
+	}
+}
+
+func TestCleaningIsUndoneIfAnOriginalIsLostToo(t *testing.T) {
 	inLossWorld(t, -1, func(w *lossWorld) {
 		target := w.loseBaseAfterCollection()
 		for _, key := range (&lossWorld{mem: target}).holding("c=2") {
 			target.Lose(key)
 		}
+		w.requireUndoneInPart(target, "a=1 b=1 a=2 c=1 lost d=1 d=2 later=1")
+		w.requireGoesOn("b=1 a=2 c=1 d=2 later=1 z=2")
+	})
+}
+
+func TestRecoveryTakesWhatAnOldBackupHasOfACleanedPart(t *testing.T) {
+	for cleaned, want := range map[bool]string{false: "a=1 b=1 a=2 c=1 lost later=1", true: "b=1 a=2 c=1 lost later=1"} {
+		for _, restarts := range []bool{false, true} {
+			t.Run(fmt.Sprintf("cleaned=%t,restarts=%t", cleaned, restarts), func(t *testing.T) {
+				inLossWorld(t, -1, func(w *lossWorld) {
+					target := w.loseBaseAfterOldBackup(cleaned, func() {
+						if restarts {
+							w.restart()
+						}
+					})
+					if restarts {
+						require.ErrorAs(w, w.backUp(target), new(*backup.DamageError))
+					}
+					w.requireUndoneInPart(target, want)
+					w.requireGoesOn("b=1 a=2 c=1 later=1 z=2")
+				})
+			})
+		}
+	}
+}
+
+func TestCleaningIsUndoneInPartForForksAndTheTrash(t *testing.T) {
+	inLossWorld(t, -1, func(w *lossWorld) {
+		target := w.loseBaseAfterOldBackup(true, w.restart)
+		for _, name := range []string{"fork", "deleted"} {
+			_, err := w.log("table").Fork(w.Context(), name, wpd.ForkOptions{})
+			require.NoError(w, err)
+		}
+		require.NoError(w, w.node.Client().Delete(w.Context(), "deleted"))
 		require.NoError(w, w.node.Close())
-		require.Empty(w, w.verify(target).Intact)
 		report := w.recover(target)
-		require.Empty(w, report.CleaningsUndone)
-		require.NotEmpty(w, report.Lost)
-		w.acceptAsAdvised(target)
-		w.requireGoesOn("later=1 z=2")
+		require.Equal(w, []string{"deleted (in the trash)", "fork", "table"}, report.CleaningsUndoneInPart)
+		require.Len(w, report.Lost, 3)
+		require.Equal(w, "b=1 a=2 c=1 lost later=1", w.words("fork"))
+		w.acceptAll(target)
+		w.requireGoesOn("b=1 a=2 c=1 later=1 z=2")
+	})
+}
+
+func TestCleaningStaysIfOnlyItsBaseHasAnEntry(t *testing.T) {
+	inLossWorld(t, -1, func(w *lossWorld) {
+		target := blobtest.NewMem()
+		w.create("table", byKey)
+		w.put("table", "a=1 b=1 a=2")
+		require.NoError(w, w.backUp(target))
+		for i := range 8 { // enough for several blocks
+			w.put("table", fmt.Sprintf("%d=%s", i, strings.Repeat("x", 600<<10)))
+		}
+		w.put("table", "last=1")
+		w.requireRepaired()
+		w.restart()
+		key := w.holding("b=1")[0]
+		data, _ := w.mem.Object(key)
+		w.mem.Put(key, bytes.Replace(data, []byte("b=1"), []byte("b=?"), 1))
+		w.restart()
+		words := strings.Fields(w.words("table"))
+		require.True(w, words[0] == "lost" && words[len(words)-1] == "last=1")
+		require.NoError(w, w.node.Close())
+		require.Len(w, w.verify(target).Next.Before, 1)
+		require.Empty(w, w.recover(target).CleaningsUndone)
+	})
+}
+
+// The backup has a base and nothing after it, and the chains of the later entries are gone.
+func TestRecoveryTakesAnOldBaseWhoseSuccessorsLeftNoTrace(t *testing.T) {
+	inLossWorld(t, -1, func(w *lossWorld) {
+		target := blobtest.NewMem()
+		w.create("table", byKey)
+		w.put("table", "a=1 b=1 a=2")
+		w.restart()
+		w.requireRepaired()
+		require.NoError(w, w.backUp(target))
+		for i := range 4 {
+			w.restart()
+			w.put("table", fmt.Sprintf("a=%d c=%d", i+3, i))
+			w.requireRepaired()
+		}
+		w.restart()
+		w.lose(w.ofNewestBase()...)
+		w.restart()
+		w.put("table", "later=1")
+		w.requireUndoneInPart(target, "b=1 a=2 lost later=1")
+		w.requireGoesOn("b=1 a=2 later=1 z=2")
 	})
 }
 

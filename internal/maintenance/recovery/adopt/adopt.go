@@ -114,7 +114,7 @@ type adoption struct {
 	snapshotted  map[fragment.LogID]bool            // the logs whose trims may rely on a snapshot
 	predecessors visibility.Predecessors            // nil until a fork needs them
 	gaps         []LostRange                        // see reportGaps
-	previewed    []copies.Undo                      // see undoCleanings
+	undone       []copies.Undo                      // see undoCleanings
 	report       *Report
 }
 
@@ -136,7 +136,7 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 		}
 	}
 	a.report.finish(a.state)
-	a.dropUndoneLosses()
+	a.reportUndoneLosses()
 	return a.state, a.report, nil
 }
 

@@ -72,6 +72,8 @@ type Report struct {
 	ChainsReindexed []uint64 `json:"chains_reindexed,omitempty"`
 	// CleaningsUndone names the logs whose cleaned part was damaged, and that get back what it had replaced.
 	CleaningsUndone []string `json:"cleanings_undone,omitempty"`
+	// CleaningsUndoneInPart are those of them that keep a lost range. A key that was written there shows its earlier value.
+	CleaningsUndoneInPart []string `json:"cleanings_undone_in_part,omitempty"`
 	// StatesLost names the logs that have lost their state with those indexes: their producers, the state
 	// of their HTTP stream, and their open transactions.
 	StatesLost []string `json:"states_lost,omitempty"`
@@ -178,6 +180,10 @@ func (r *Report) lose(l *fsm.Log, from, to fragment.LSN) {
 
 func (r *Report) removed(identity string) { r.Removed = append(r.Removed, identity) }
 
+func (r *Report) sortLost() {
+	slices.SortFunc(r.Lost, func(a, b LostRange) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.From, b.From)) })
+}
+
 // finish fills in the totals from the final state, and sorts the lists.
 func (r *Report) finish(s *fsm.State) {
 	r.Chains = s.ChainCount()
@@ -193,7 +199,7 @@ func (r *Report) finish(s *fsm.State) {
 	r.nameCleanedLosses(s)
 	slices.SortFunc(r.Logs, func(a, b RecoveredLog) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	slices.Sort(r.Removed)
-	slices.SortFunc(r.Lost, func(a, b LostRange) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.From, b.From)) })
+	r.sortLost()
 	r.FeatureLevel = s.Cluster().Feature
 	r.CollectionPaused = s.Collection().Paused
 	for _, t := range s.Tokens() {

@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// undoCleanings gives the logs whose base is damaged its originals back, if those are all intact. The cleaner then
-// makes a new base. A preview only reports that.
+// undoCleanings gives the logs whose base is damaged its originals back, as far as those are intact. The cleaner
+// then makes a new base. A preview only reports that.
 //
 // Outdated metadata do not tell which chains are retired. They pause collection, so the next recovery can do it.
 func (a *adoption) undoCleanings(ctx context.Context) error {
@@ -36,19 +36,26 @@ func (a *adoption) undoCleanings(ctx context.Context) error {
 		return nil
 	}
 	for _, u := range undos {
-		name := u.Log.Name
-		if u.Item != 0 {
-			name += trash.Mark
+		a.report.CleaningsUndone = append(a.report.CleaningsUndone, nameOfUndone(u))
+		if len(u.Lost) > 0 {
+			a.report.CleaningsUndoneInPart = append(a.report.CleaningsUndoneInPart, nameOfUndone(u))
 		}
-		a.report.CleaningsUndone = append(a.report.CleaningsUndone, name)
 	}
+	a.report.CleaningsUndoneInPart = slices.Compact(slices.Sorted(slices.Values(a.report.CleaningsUndoneInPart)))
 	a.report.CleaningsUndone = slices.Compact(slices.Sorted(slices.Values(a.report.CleaningsUndone)))
+	a.undone = undos
 	if a.in.Preview {
-		a.previewed = undos
 		return nil
 	}
 	a.state = undone
 	return a.indexOriginals(ctx, undos)
+}
+
+func nameOfUndone(u copies.Undo) string {
+	if u.Item != 0 {
+		return u.Log.Name + trash.Mark
+	}
+	return u.Log.Name
 }
 
 // usedBases returns the oldest user of each base, which may be in the trash.
@@ -122,13 +129,26 @@ func withUndos(s *fsm.State, undos []copies.Undo) *fsm.State {
 // noJob is older than any compaction.
 var noJob = fragment.Job{Incarnation: 1, Index: 1}
 
-// dropUndoneLosses takes from a preview's report the cleaned parts that the recovery will get back.
-func (a *adoption) dropUndoneLosses() {
-	a.report.Lost = slices.DeleteFunc(a.report.Lost, func(x LostRange) bool {
-		return slices.ContainsFunc(a.previewed, func(u copies.Undo) bool {
-			return x.ID == u.Log.ID && x.From == u.Log.Start() && x.To == u.Damaged.To
-		})
-	})
+// reportUndoneLosses replaces the losses in the parts that were cleaned by what their originals lack. A preview still
+// has the bases, and the search for losses does not find entries that have left no trace.
+func (a *adoption) reportUndoneLosses() {
+	r := a.report
+	for _, u := range a.undone {
+		var rest []LostRange
+		for _, x := range r.Lost {
+			if x.ID == u.Log.ID && x.From < u.Damaged.To {
+				if x.From = u.Damaged.To; x.To != 0 && x.To <= x.From {
+					continue
+				}
+			}
+			rest = append(rest, x)
+		}
+		for _, x := range u.Lost {
+			rest = append(rest, LostRange{Name: nameOfUndone(u), ID: u.Log.ID, From: x.From, To: x.To})
+		}
+		r.Lost = rest
+	}
+	r.sortLost()
 }
 
 func chainsOf(undos []copies.Undo) (epochs []fragment.Epoch) {

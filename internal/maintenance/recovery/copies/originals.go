@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -19,7 +20,7 @@ import (
 // have dropped their extents, so the directories of the objects tell those. The attributes of the base's log describe
 // the earlier base. Neither takes a key.
 
-// Undo is a log without a cleaning whose originals are all intact.
+// Undo is a log without a cleaning.
 type Undo struct {
 	// Log is the record with the originals in place of the base. It starts at the same LSN as before.
 	Log *fsm.Log
@@ -32,6 +33,10 @@ type Undo struct {
 	// Entries are the originals. InBucket and InBackup are the keys of the objects that have them, in order.
 	Entries            []Entries
 	InBucket, InBackup []string
+	// Lost are the log's LSNs whose originals are intact nowhere, in order.
+	Lost []fsm.Range
+
+	earlierLost bool // a piece of Log.Base is intact nowhere
 }
 
 // Originals is a search for the originals of some bases. It refers to records of the metadata, but not to the state.
@@ -40,9 +45,12 @@ type Originals struct {
 	chains  []*fsm.Chain
 	users   []user
 	// records has the logs that may have stored originals; nil for one that is not even in the trash.
-	records map[fragment.LogID]*fsm.Log
+	records    map[fragment.LogID]*fsm.Log
+	bases      map[fragment.LogID]*fsm.Log // the logs of all bases
+	lastBackup time.Time
 
 	bucket, backup segment.Store
+	run            *IntactRun                   // of backup; may be nil
 	stays          map[fragment.LogID][]Entries // by attachment
 	checked        map[Entries]holding
 }
@@ -58,7 +66,7 @@ type user struct {
 // holding is where some entries are intact.
 type holding struct {
 	inBucket, inBackup []Holder
-	whole              bool
+	lost               []Entries
 }
 
 // NewOriginals prepares a search. It leaves out the ids that are no base, and the bases with an accepted loss.
@@ -83,6 +91,11 @@ func NewOriginals(s *fsm.State, damaged []fragment.LogID) *Originals {
 				o.add(s, u)
 			}
 		}
+	}
+	o.lastBackup = time.UnixMicro(int64(s.LastBackup().Time))
+	o.bases = make(map[fragment.LogID]*fsm.Log)
+	for l := range s.Logs(fsm.BasePrefix) {
+		o.bases[l.ID] = l
 	}
 	return o
 }
@@ -124,7 +137,7 @@ func (u user) lineage() []fragment.LogID {
 	return ids
 }
 
-// Find returns an Undo for each user of the bases whose originals are all intact. backup may be nil. Unless no base
+// Find returns an Undo for each user of the bases that gains by one. backup may be nil. Unless no base
 // has a user, it reads the directory of every fragment and pack, and the originals.
 // Errors: *fragment.VersionError; the stores'.
 func (o *Originals) Find(ctx context.Context, bucket, backup segment.Store) (all []Undo, _ error) {
@@ -137,30 +150,57 @@ func (o *Originals) Find(ctx context.Context, bucket, backup segment.Store) (all
 		return nil, fmt.Errorf("search for the originals of a base: %w", err)
 	}
 	for _, u := range o.users {
-		bases := []*fragment.Base{nil}
-		if earlier := lost.EarlierBase(u.attributes).Trimmed(u.Start()); earlier != nil {
-			bases = []*fragment.Base{earlier, nil} // the earlier one's originals may still be there too
+		undo, err := o.best(ctx, u)
+		if err != nil {
+			return nil, fmt.Errorf("search for the originals of the base of log %q: %w", u.Name, err)
 		}
-		for _, earlier := range bases {
-			undo, whole := o.plan(u, earlier)
-			if !whole {
-				continue
-			}
-			whole, err := o.locate(ctx, &undo)
-			if err != nil {
-				return nil, fmt.Errorf("search for the originals of the base of log %q: %w", u.Name, err)
-			}
-			if whole {
-				all = append(all, undo)
-				break
-			}
+		if undo != nil {
+			all = append(all, *undo)
 		}
 	}
 	return all, nil
 }
 
-func (o *Originals) findStays(ctx context.Context) error {
+// best returns the Undo that leaves the fewest LSNs lost; nil if the log should keep its base.
+func (o *Originals) best(ctx context.Context, u user) (best *Undo, _ error) {
+	// The originals of an earlier base may still be there too, so the last choice is none.
+	for _, earlier := range slices.Compact([]*fragment.Base{lost.EarlierBase(u.attributes).Trimmed(u.Start()), o.earlierInRun(u), nil}) {
+		undo, ok := o.plan(u, earlier)
+		if !ok {
+			continue
+		}
+		if err := o.locate(ctx, &undo); err != nil {
+			return nil, err
+		}
+		switch {
+		case undo.earlierLost:
+		case len(undo.Lost) == 0:
+			return &undo, nil
+		case len(undo.InBackup) > 0 && (best == nil || undo.lackingLSNs() < best.lackingLSNs()):
+			best = &undo
+		}
+	}
+	if best == nil {
+		return nil, nil
+	}
+	if ok, err := o.mayGiveUp(ctx, u); !ok {
+		return nil, err
+	}
+	return best, nil
+}
+
+func (o *Originals) findStays(ctx context.Context) (err error) {
+	if o.backup != nil {
+		if o.run, err = OpenIntactRun(ctx, o.backup); err != nil {
+			return err
+		}
+	}
 	logs := make(map[fragment.LogID]bool)
+	for _, u := range o.users {
+		if b := o.earlierInRun(u); b != nil {
+			logs[b.Log] = true
+		}
+	}
 	for id := range o.records {
 		logs[id] = true
 	}
@@ -200,8 +240,9 @@ func (o *Originals) extents(log fragment.LogID, key fragment.KeyID, from, to fra
 	return all, to <= from
 }
 
-// plan returns the records that a log would have with an earlier base, which may be nil.
-func (o *Originals) plan(u user, earlier *fragment.Base) (_ Undo, whole bool) {
+// plan returns the records that a log would have with an earlier base, which may be nil. Entries that have left no
+// trace are given to a neighbouring extent of the same log, which has then lost them.
+func (o *Originals) plan(u user, earlier *fragment.Base) (_ Undo, ok bool) {
 	l := *u.Unpacked()
 	l.Base = earlier
 	l.First = u.Start()
@@ -217,9 +258,12 @@ func (o *Originals) plan(u user, earlier *fragment.Base) (_ Undo, whole bool) {
 	if len(kept) > 0 {
 		end = kept[0].First
 	}
-	dropped, whole := o.dropped(u, l.First, end)
-	if !whole {
+	dropped, ok := o.dropped(u, l.First, end, kept)
+	if !ok {
 		return undo, false
+	}
+	if len(kept) > 0 && kept[0].First < end {
+		beginAt(&l, kept[0].First)
 	}
 	own := slices.IndexFunc(dropped, func(x fragment.SharedExtent) bool { return x.Log == l.ID })
 	if own < 0 {
@@ -235,10 +279,23 @@ func (o *Originals) plan(u user, earlier *fragment.Base) (_ Undo, whole bool) {
 	return undo, true
 }
 
+// beginAt moves the start of a log's first extent, in a copy of the extents.
+func beginAt(l *fsm.Log, first fragment.LSN) {
+	if len(l.Shared()) == 0 {
+		l.Extents = slices.Clone(l.Extents)
+		l.Extents[0].First = first
+		return
+	}
+	fork := *l.Fork
+	fork.Shared = slices.Clone(fork.Shared)
+	fork.Shared[0].First = first
+	l.Fork = &fork
+}
+
 // planEarlier adds the log of the earlier base.
 func (o *Originals) planEarlier(u user, undo *Undo) (whole bool) {
 	b := undo.Log.Base
-	if l := o.records[b.Log]; l != nil {
+	if l := cmp.Or(o.records[b.Log], o.bases[b.Log]); l != nil {
 		undo.need(sharedOf(l), 1, b.Tail)
 		return true
 	}
@@ -251,8 +308,9 @@ func (o *Originals) planEarlier(u user, undo *Undo) (whole bool) {
 	return whole
 }
 
-// dropped returns the extents of a log's LSNs [from, to), which it or its ancestors have stored.
-func (o *Originals) dropped(u user, from, to fragment.LSN) (all []fragment.SharedExtent, whole bool) {
+// dropped returns the extents of a log's LSNs [from, to), which it or its ancestors have stored. It may move the start
+// of the first of kept, which follow them.
+func (o *Originals) dropped(u user, from, to fragment.LSN, kept []fragment.SharedExtent) (all []fragment.SharedExtent, ok bool) {
 	for _, id := range u.lineage() {
 		// A log without a record counts as no fork. What it has not stored itself is then not found.
 		start, key, keyKnown := fragment.LSN(1), u.Base.Key, id == u.owner || u.Config.Key.IsZero()
@@ -266,7 +324,17 @@ func (o *Originals) dropped(u user, from, to fragment.LSN) (all []fragment.Share
 			continue
 		}
 		extents, whole := o.extents(id, key, start, to)
-		if !whole || !keyKnown || !u.mayNeed(key) {
+		switch {
+		case !keyKnown || !u.mayNeed(key):
+			return nil, false
+		case whole:
+		case o.records[id] == nil: // the rest may be its source's
+			return nil, false
+		case len(extents) > 0:
+			extents[0].First = start
+		case len(all) == 0 && len(kept) > 0 && kept[0].Log == id:
+			kept[0].First = start
+		default:
 			return nil, false
 		}
 		all = append(extents, all...)
@@ -305,8 +373,8 @@ func (u *Undo) need(extents []fragment.SharedExtent, from, to fragment.LSN) {
 	}
 }
 
-// locate sets the keys of an Undo, and reports whether those objects have all its entries.
-func (o *Originals) locate(ctx context.Context, u *Undo) (whole bool, _ error) {
+// locate sets the keys of an Undo, and what those objects lack.
+func (o *Originals) locate(ctx context.Context, u *Undo) error {
 	// All at once, so that each chain is read once.
 	wanted := slices.DeleteFunc(slices.Clone(u.Entries), func(x Entries) bool {
 		_, known := o.checked[x]
@@ -314,29 +382,38 @@ func (o *Originals) locate(ctx context.Context, u *Undo) (whole bool, _ error) {
 	})
 	inBucket, err := o.holders(ctx, o.bucket, wanted)
 	if err != nil {
-		return false, err
+		return err
 	}
 	inBackup, err := o.holders(ctx, o.backup, without(wanted, inBucket))
 	if err != nil {
-		return false, err
+		return err
 	}
 	bucketHas, backupHas := byAttachment(inBucket), byAttachment(inBackup)
 	for _, x := range wanted {
-		h := holding{inBucket: bucketHas[x.Attachment], inBackup: backupHas[x.Attachment]}
-		h.whole = len(without([]Entries{x}, slices.Concat(h.inBucket, h.inBackup))) == 0
+		h := holding{inBucket: within(bucketHas[x.Attachment], x), inBackup: within(backupHas[x.Attachment], x)}
+		h.lost = without([]Entries{x}, slices.Concat(h.inBucket, h.inBackup))
 		o.checked[x] = h
 	}
 	for _, x := range u.Entries {
 		h := o.checked[x]
-		if !h.whole {
-			return false, nil
+		for _, gone := range h.lost {
+			if u.Log != nil && gone.Log == u.Log.Base.ID() {
+				u.earlierLost = true
+			} else {
+				u.lose(gone)
+			}
 		}
 		u.InBucket = appendKeys(u.InBucket, h.inBucket)
 		u.InBackup = appendKeys(u.InBackup, h.inBackup)
 	}
 	u.InBucket = slices.Compact(slices.Sorted(slices.Values(u.InBucket)))
 	u.InBackup = slices.Compact(slices.Sorted(slices.Values(u.InBackup)))
-	return true, nil
+	return nil
+}
+
+// within returns the holders that have any of x.
+func within(holders []Holder, x Entries) []Holder {
+	return slices.DeleteFunc(slices.Clone(holders), func(h Holder) bool { return h.To <= x.From || x.To <= h.From })
 }
 
 // holders is Holders without the fragments from a chain's seal on, for a store that may be nil.
