@@ -103,6 +103,8 @@ type (
 	//		ChainsReindexed []uint64 `json:"chains_reindexed,omitempty"`
 	//		// CleaningsUndone names the logs whose cleaned part was damaged, and that get back what it had replaced.
 	//		CleaningsUndone []string `json:"cleanings_undone,omitempty"`
+	//		// CleaningsUndoneInPart are those of them that keep a lost range. A key that was written there shows its earlier value.
+	//		CleaningsUndoneInPart []string `json:"cleanings_undone_in_part,omitempty"`
 	//		// StatesLost names the logs that have lost their state with those indexes: their producers, the state
 	//		// of their HTTP stream, and their open transactions.
 	//		StatesLost []string `json:"states_lost,omitempty"`
