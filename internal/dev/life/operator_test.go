@@ -150,7 +150,7 @@ func (l *life) follow(r result) {
 		}
 	case next.Repair == "accept" && !l.searchedAll(v): // it says to search any other backup first
 		args := []string{"verify"}
-		for _, dir := range l.existingBackups() {
+		for _, dir := range l.searchableBackups() {
 			args = append(args, "--backup", connect.FileURL(dir))
 		}
 		l.execute(args...)
@@ -168,8 +168,12 @@ func (l *life) existingBackups() []string {
 	})
 }
 
+func (l *life) searchableBackups() []string {
+	return slices.DeleteFunc(l.existingBackups(), func(dir string) bool { return slices.Contains(l.foreign, dir) })
+}
+
 func (l *life) searchedAll(v verification) bool {
-	return !slices.ContainsFunc(l.existingBackups(), func(dir string) bool {
+	return !slices.ContainsFunc(l.searchableBackups(), func(dir string) bool {
 		return !slices.Contains(v.Backups, searchedBackup{connect.FileURL(dir), true})
 	})
 }
@@ -198,6 +202,7 @@ var (
 	keyInText     = regexp.MustCompile(`cluster\.json|\b(chains|index|packs|checkpoints|checkpoint-parts|metadata|nodes|incarnations)/[\w/-]+`)
 	putBackInText = regexp.MustCompile(`(?i)\bput [^;]*back|\brestore (it|the objects?)\b`)
 	commandInText = regexp.MustCompile(`wpd (verify( --bucket (URL|COPY))?|cluster recover|cluster accept-loss \d+|cluster upgrade|gc run|gc resume|key status)|--recheck`)
+	foreignInText = regexp.MustCompile(`search the backup (\S+): invalid: the backup is not of this bucket`)
 	trimInText    = regexp.MustCompile(`trim their entries`)
 )
 
@@ -207,6 +212,11 @@ func (l *life) followText(r result, v verification) {
 	if strings.Contains(r.Why+r.Try, "back up into an empty") {
 		l.take("new backup target", l.backupTarget())
 		l.newBackupTarget()
+		return
+	}
+	if m := foreignInText.FindStringSubmatch(r.Why); m != nil { // the final check still counts the copies in it
+		l.take("verify without a backup", m[1])
+		l.foreign = append(l.foreign, l.dirOf(m[1]))
 		return
 	}
 	if strings.Contains(r.Try, "delete the damaged object") {

@@ -46,6 +46,7 @@ type life struct {
 	dir      string      // has the bucket, the data directory, the backups and the keys
 	bucket   string
 	backups  []string  // the last is the target of the timer
+	foreign  []string  // backups that wpd verify cannot prove to be of this bucket
 	server   *instance // nil while the node does not run
 	source   *mirrorSource
 
