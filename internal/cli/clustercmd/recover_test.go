@@ -79,7 +79,7 @@ func TestReportSaysWhatALossDoesToConsumers(t *testing.T) {
 	r.Lost = []cluster.LostRange{{Name: "kv", From: 5}}
 	var out strings.Builder
 	require.NoError(t, printRecovery(&out, output.Ink{}, r, node.RecoverConfig{}))
-	for _, want := range []string{"perhaps committed: log t", "wpd group reset", "wpd restore --skip-lost"} {
+	for _, want := range []string{"perhaps committed: log t", "wpd group reset", "until the loss is repaired or accepted"} {
 		require.Contains(t, out.String(), want)
 	}
 }
