@@ -142,7 +142,7 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		"wal/attach.go", "wal/fork.go", "wal/internal/reading/committed.go",
 		// They have unpacked logs.
 		"internal/maintenance/recovery/adopt/logs.go", "internal/maintenance/recovery/recovery.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
-		"internal/maintenance/recovery/adopt/collected.go", "internal/maintenance/recovery/adopt/hidden.go",
+		"internal/maintenance/recovery/adopt/collected.go", "internal/maintenance/recovery/adopt/hidden.go", "internal/maintenance/recovery/copies/originals.go",
 		"internal/maintenance/recovery/adopt/collected.go", "wal/offline/logs.go", "wal/offline/metadata.go",
 		// It only names the field.
 		"internal/dev/logfields/logfields.go",

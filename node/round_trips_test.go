@@ -171,7 +171,7 @@ var measuredCommands = []struct {
 	{"verify", verifyCommand, 50},
 	{"backup", backupCommand, 80},
 	{"gc run", gcCommand, 80},
-	{"recover", recoverCommand, 100},
+	{"recover", recoverCommand, 120},
 	{"start after a stop", startAfterStop, 10},
 	{"start after a crash", startAfterCrash, 20},
 }

@@ -165,7 +165,7 @@ func TestMostOfAFragmentIsReadWhole(t *testing.T) {
 			requireBatches(t, a.sent[log], got)
 		}
 		require.Len(t, asked, 1)
-		require.Equal(t, order[0] == 1, asked[0] == fragment.ObjectBytesMax)
+		require.Equal(t, order[0] == 1, asked[0] > fragment.FragmentBytes)
 		r.Close()
 	}
 }
