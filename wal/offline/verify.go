@@ -91,7 +91,6 @@ type verifier struct {
 
 	lastIncarnation string // the key of its object; empty if there was no recovery
 	hasBackupKeys   bool
-	hasBackupRecord bool
 	unaccepted      map[fragment.LogID]bool // the logs that have a problem
 
 	unchecked    int // encrypted batches whose entries were not checked
@@ -183,7 +182,11 @@ const backupRecords = backup.Prefix + "records/"
 
 // lostBackupRecords reports whether the bucket is a backup copy that has lost all its records.
 func (v *verifier) lostBackupRecords() bool {
-	return v.hasBackupKeys && !v.hasBackupRecord && v.Bucket.run == nil && v.opts.Metadata == nil
+	has := func(prefix string) bool {
+		return slices.ContainsFunc(v.strays, func(key string) bool { return strings.HasPrefix(key, prefix) })
+	}
+	hadRuns := has(backup.Prefix+"summary") || has(backup.Prefix+"runs/")
+	return hadRuns && !has(backupRecords) && v.Bucket.run == nil && v.opts.Metadata == nil
 }
 
 func (v *verifier) checkChains(ctx context.Context, chains []*chain) error {
@@ -407,7 +410,6 @@ func (v *verifier) foreign(key string) {
 	switch {
 	case strings.HasPrefix(key, backup.Prefix):
 		v.hasBackupKeys = true
-		v.hasBackupRecord = v.hasBackupRecord || strings.HasPrefix(key, backupRecords)
 		return
 	case key == "probe/unsafe":
 		detail = "records that the bucket failed a startup check; wpd doctor shows details"
