@@ -91,6 +91,8 @@ type verifier struct {
 
 	lastIncarnation string // the key of its object; empty if there was no recovery
 	hasBackupKeys   bool
+	hasBackupRecord bool
+	hasBackupRun    bool                    // its summary, or a run of a history
 	unaccepted      map[fragment.LogID]bool // the logs that have a problem
 
 	unchecked    int // encrypted batches whose entries were not checked
@@ -182,11 +184,7 @@ const backupRecords = backup.Prefix + "records/"
 
 // lostBackupRecords reports whether the bucket is a backup copy that has lost all its records.
 func (v *verifier) lostBackupRecords() bool {
-	has := func(prefix string) bool {
-		return slices.ContainsFunc(v.strays, func(key string) bool { return strings.HasPrefix(key, prefix) })
-	}
-	hadRuns := has(backup.Prefix+"summary") || has(backup.Prefix+"runs/")
-	return hadRuns && !has(backupRecords) && v.Bucket.run == nil && v.opts.Metadata == nil
+	return v.hasBackupRun && !v.hasBackupRecord && v.Bucket.run == nil && v.opts.Metadata == nil
 }
 
 func (v *verifier) checkChains(ctx context.Context, chains []*chain) error {
@@ -410,6 +408,8 @@ func (v *verifier) foreign(key string) {
 	switch {
 	case strings.HasPrefix(key, backup.Prefix):
 		v.hasBackupKeys = true
+		v.hasBackupRecord = v.hasBackupRecord || strings.HasPrefix(key, backupRecords)
+		v.hasBackupRun = v.hasBackupRun || key == backup.Prefix+"summary" || strings.HasPrefix(key, backup.Prefix+"runs/")
 		return
 	case key == "probe/unsafe":
 		detail = "records that the bucket failed a startup check; wpd doctor shows details"
