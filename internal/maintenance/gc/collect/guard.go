@@ -82,7 +82,9 @@ func (c *Collector) newCheck(store segment.Store, s *fsm.State) *check {
 	}
 	k.bases = c.newBaseCheck(k)
 	if c.precedes(s) {
-		point, swept, unfinished := c.point, c.swept, c.unfinished
+		point := c.point
+		swept := c.swept
+		unfinished := c.unfinished
 		k.since = func(e fragment.Epoch) fragment.Job {
 			if was, known := swept[e]; known {
 				return was.firstJob(point)

@@ -313,7 +313,9 @@ func (o *Originals) planEarlier(u user, undo *Undo) (whole bool) {
 func (o *Originals) dropped(u user, from, to fragment.LSN, kept []fragment.SharedExtent) (all []fragment.SharedExtent, ok bool) {
 	for _, id := range u.lineage() {
 		// A log without a record counts as no fork. What it has not stored itself is then not found.
-		start, key, keyKnown := fragment.LSN(1), u.Base.Key, id == u.owner || u.Config.Key.IsZero()
+		start := fragment.LSN(1)
+		key := u.Base.Key
+		keyKnown := id == u.owner || u.Config.Key.IsZero()
 		if l := o.records[id]; l != nil {
 			start = l.Fork.Start()
 			key, keyKnown = l.Config.Key, true
