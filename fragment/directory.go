@@ -16,9 +16,11 @@ type Directory struct {
 	States    []LogState // of the logs that this fragment touched, by log
 	Index     *Index     // the sum of every 64th fragment; all that an index object is about
 	Recovered *Recovered // of a fragment that a sealer made from journals
-	// Journals is how many nodes keep a journal of the chain. Only the opening of a journal chain
+	// Journals is how many nodes or buckets keep a journal of the chain. Only the opening of a journal chain
 	// has it, from feature level 6 on; otherwise it is 0.
 	Journals int
+	// JournalBuckets names them if they are buckets, which needs feature level 8.
+	JournalBuckets []JournalBucket
 	// Level is the cluster's feature level when the chain was opened. Only an opening has it, from
 	// level 7 on; otherwise it is 0.
 	Level uint64
@@ -137,6 +139,7 @@ const (
 	sectionImports   = 0x95
 	sectionTerms     = 0x96
 	sectionDeep      = 0x97
+	sectionBuckets   = 0x98
 	sectionLevel     = 0x3e
 )
 
@@ -171,6 +174,7 @@ func (d *Directory) encode() []byte {
 	section(sectionImports, d.hasImports(), d.appendImports)
 	section(sectionTerms, slices.ContainsFunc(d.Attached, hasTerm64), d.appendTerms)
 	section(sectionDeep, d.hasDeep(), d.appendDeep)
+	section(sectionBuckets, len(d.JournalBuckets) > 0, d.appendJournalBuckets)
 	section(sectionLevel, d.Level > 0, func(b []byte) []byte { return appendUvarint(b, d.Level) })
 	return out
 }
@@ -192,11 +196,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
 		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns, tag == sectionJournals,
-			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports, tag == sectionTerms, tag == sectionDeep, tag == sectionLevel:
+			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports, tag == sectionTerms, tag == sectionDeep, tag == sectionBuckets, tag == sectionLevel:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionDeep, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionBuckets, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -271,6 +275,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.decodeTerms(c)
 	case sectionDeep:
 		d.decodeDeep(c)
+	case sectionBuckets:
+		d.decodeJournalBuckets(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

@@ -37,6 +37,10 @@ func (s *State) grantChain(c *fsmpb.GrantChain) (Result, error) {
 		CutsDone:    s.collection.CutsRequested,
 		Journals:    slices.Clone(c.GetJournals()),
 	}
+	if buckets := c.GetJournalBuckets(); len(buckets) > 0 {
+		granted.JournalBuckets = journalBucketsOf(buckets)
+		granted.JournalNonce = n.Nonce
+	}
 	if err := s.checkNewJournals(granted); err != nil {
 		return Result{}, err
 	}
@@ -114,6 +118,8 @@ func (s *State) seal(c *fsmpb.Seal) (Result, error) {
 	next.State = ChainSealed
 	next.Seal = seal
 	next.Journals = nil
+	next.JournalBuckets = nil
+	next.JournalNonce = fragment.Nonce{}
 	s.putChain(&next)
 	return Result{Epoch: next.Epoch}, nil
 }

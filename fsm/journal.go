@@ -21,6 +21,44 @@ func NewGrantJournalChain(identity string, boot uint64, window uint32, log fragm
 	return c
 }
 
+// LevelJournalBuckets is the feature level at which buckets can keep a chain's journals.
+const LevelJournalBuckets uint64 = 8
+
+// NewGrantJournalBucketsChain is NewGrantChain for a KindJournal chain whose journals are in one to
+// three buckets. It is also refused with *InvalidError.
+func NewGrantJournalBucketsChain(identity string, boot uint64, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) *fsmpb.Command {
+	c := NewGrantChain(identity, boot, window, KindJournal, log)
+	c.GetGrantChain().JournalBuckets = journalBucketsProto(buckets)
+	return c
+}
+
+func journalBucketsProto(buckets []fragment.JournalBucket) (all []*fsmpb.JournalBucket) {
+	for _, b := range buckets {
+		all = append(all, &fsmpb.JournalBucket{Id: b.ID, Url: b.URL})
+	}
+	return all
+}
+
+func journalBucketsOf(buckets []*fsmpb.JournalBucket) (all []fragment.JournalBucket) {
+	for _, b := range buckets {
+		all = append(all, fragment.JournalBucket{ID: b.GetId(), URL: b.GetUrl()})
+	}
+	return all
+}
+
+func (c *Chain) loadJournalBuckets(p *fsmpb.Chain) error {
+	c.JournalBuckets = journalBucketsOf(p.GetJournalBuckets())
+	want := 0
+	if len(c.JournalBuckets) > 0 {
+		want = len(c.JournalNonce)
+	}
+	if have := len(p.GetJournalNonce()); have != want {
+		return fmt.Errorf("the nonce of its journals has %d bytes, want %d", have, want)
+	}
+	copy(c.JournalNonce[:], p.GetJournalNonce())
+	return nil
+}
+
 // NewAcceptJournalLoss lets a KindJournal chain that is being sealed be sealed without
 // enough of its journals. The same again is no change. Refused with *NotFoundError,
 // *ChainStateError, *InvalidError.
@@ -65,7 +103,7 @@ func (s *State) checkNewJournals(c *Chain) error {
 }
 
 func (c *Chain) checkJournals() error {
-	n := len(c.Journals)
+	n := len(c.Journals) + len(c.JournalBuckets)
 	switch {
 	case c.LossAccepted && (c.Kind != KindJournal || c.State == ChainOpen):
 		return fmt.Errorf("a loss of journals is accepted for a chain of kind %d that is %s", c.Kind, c.State)
@@ -74,6 +112,10 @@ func (c *Chain) checkJournals() error {
 			return fmt.Errorf("a chain of kind %d that is %s has %d journals, want none", c.Kind, c.State, n)
 		}
 		return nil
+	case len(c.Journals) == 0 && n > 0:
+		return fragment.CheckJournalBuckets(c.JournalBuckets)
+	case len(c.JournalBuckets) > 0:
+		return errors.New("the chain has journals both on nodes and in buckets")
 	case n != 1 && n != 3:
 		return fmt.Errorf("the chain has %d journals, want 1 or 3", n)
 	case c.Journals[0] != c.Node:

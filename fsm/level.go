@@ -138,6 +138,8 @@ var levels = map[protoreflect.FullName]uint64{
 
 	"wpd.fsm.v1.Command.accept_loss": LevelAcceptedLoss,
 
+	"wpd.fsm.v1.GrantChain.journal_buckets": LevelJournalBuckets,
+
 	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
 	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,
 

@@ -187,6 +187,9 @@ func (l *loader) beginChain(p *fsmpb.Chain) error {
 		Journals:     p.GetJournals(),
 		LossAccepted: p.GetLossAccepted(),
 	}
+	if err := c.loadJournalBuckets(p); err != nil {
+		return err
+	}
 	x := p.GetCompaction()
 	c.Compaction = Compaction{Version: x.GetVersion(), Job: jobOf(x.GetJob()), From: x.GetFrom(), To: x.GetTo()}
 	if last, ok := l.s.chains.Max(); ok && last.Epoch >= c.Epoch {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"slices"
 )
 
 // What each thing is in a snapshot. The loader is the inverse.
@@ -58,6 +59,10 @@ func (c *Chain) proto() *fsmpb.Chain {
 		CutsDone:     c.CutsDone,
 		Journals:     c.Journals,
 		LossAccepted: c.LossAccepted,
+	}
+	if len(c.JournalBuckets) > 0 {
+		p.JournalBuckets = journalBucketsProto(c.JournalBuckets)
+		p.JournalNonce = slices.Clone(c.JournalNonce[:])
 	}
 	if x := c.Compaction; x != (Compaction{}) {
 		p.Compaction = &fsmpb.Compaction{Version: x.Version, Job: jobProto(x.Job), From: x.From, To: x.To}

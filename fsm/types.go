@@ -96,6 +96,10 @@ type Chain struct {
 	// Journals are the identities of the nodes that keep the journals of a KindJournal chain,
 	// the writer first. They never change, and are dropped when the chain is sealed.
 	Journals []string
+	// JournalBuckets stand in place of Journals if buckets keep the journals, and are dropped likewise.
+	// JournalNonce is then the nonce of the writer's boot, which is part of the keys there.
+	JournalBuckets []fragment.JournalBucket
+	JournalNonce   fragment.Nonce
 	// LossAccepted says that an operator lets the chain be sealed without enough journals.
 	LossAccepted bool
 

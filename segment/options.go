@@ -69,6 +69,8 @@ type Options struct {
 	// JournalCopies is recorded in the opening, for a recovery whose metadata lack the chain. It must be 0 without a
 	// Journal, and below feature level 6.
 	JournalCopies int
+	// JournalBuckets are recorded with it, if the journals are in buckets. That needs feature level 8.
+	JournalBuckets []fragment.JournalBucket
 	// Level is the cluster's feature level. It is recorded in the opening, for a recovery without metadata, and must be
 	// 0 below level 7.
 	Level uint64

@@ -66,9 +66,10 @@ func Create(ctx context.Context, store Store, c Chain, opts Options) (*Writer, e
 		Kind: fragment.KindOpening, Epoch: c.Epoch, Nonce: c.Nonce, Cluster: c.Cluster,
 		Incarnation: c.Incarnation, Applied: opts.Applied(), Time: now(),
 	}, &fragment.Directory{
-		Opening:  &fragment.Opening{Node: c.Node, Boot: c.Boot, Window: uint32(c.Window), Type: opts.openingType()},
-		Journals: opts.JournalCopies,
-		Level:    opts.Level,
+		Opening:        &fragment.Opening{Node: c.Node, Boot: c.Boot, Window: uint32(c.Window), Type: opts.openingType()},
+		Journals:       opts.JournalCopies,
+		JournalBuckets: opts.JournalBuckets,
+		Level:          opts.Level,
 	})
 	if err := store.Create(ctx, fragment.ChainKey(c.Epoch, 0), opening.Parts...); err != nil {
 		return nil, err

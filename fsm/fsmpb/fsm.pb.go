@@ -1411,15 +1411,16 @@ func (x *RemoveNode) GetIdentity() string {
 
 // GrantChain gives the next chain epoch to one boot of a node.
 type GrantChain struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Identity      string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
-	Boot          uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
-	Window        uint32                 `protobuf:"varint,3,opt,name=window,proto3" json:"window,omitempty"` // W: fragments in flight at most
-	Kind          uint32                 `protobuf:"varint,4,opt,name=kind,proto3" json:"kind,omitempty"`
-	Log           uint64                 `protobuf:"varint,5,opt,name=log,proto3" json:"log,omitempty"`          // the only log that may be attached, 0 if any may
-	Journals      []string               `protobuf:"bytes,6,rep,name=journals,proto3" json:"journals,omitempty"` // feature level 3; identities, the writer's first
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Identity       string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	Boot           uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
+	Window         uint32                 `protobuf:"varint,3,opt,name=window,proto3" json:"window,omitempty"` // W: fragments in flight at most
+	Kind           uint32                 `protobuf:"varint,4,opt,name=kind,proto3" json:"kind,omitempty"`
+	Log            uint64                 `protobuf:"varint,5,opt,name=log,proto3" json:"log,omitempty"`                                            // the only log that may be attached, 0 if any may
+	Journals       []string               `protobuf:"bytes,6,rep,name=journals,proto3" json:"journals,omitempty"`                                   // feature level 3; identities, the writer's first
+	JournalBuckets []*JournalBucket       `protobuf:"bytes,7,rep,name=journal_buckets,json=journalBuckets,proto3" json:"journal_buckets,omitempty"` // feature level 8; in place of journals
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GrantChain) Reset() {
@@ -1494,6 +1495,66 @@ func (x *GrantChain) GetJournals() []string {
 	return nil
 }
 
+func (x *GrantChain) GetJournalBuckets() []*JournalBucket {
+	if x != nil {
+		return x.JournalBuckets
+	}
+	return nil
+}
+
+// JournalBucket is a bucket that keeps a chain's journal.
+type JournalBucket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Url           string                 `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"` // without secrets; only for messages
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JournalBucket) Reset() {
+	*x = JournalBucket{}
+	mi := &file_fsm_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalBucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalBucket) ProtoMessage() {}
+
+func (x *JournalBucket) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalBucket.ProtoReflect.Descriptor instead.
+func (*JournalBucket) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *JournalBucket) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *JournalBucket) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
 // AcceptJournalLoss lets a chain be sealed without enough of its journals.
 type AcceptJournalLoss struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1504,7 +1565,7 @@ type AcceptJournalLoss struct {
 
 func (x *AcceptJournalLoss) Reset() {
 	*x = AcceptJournalLoss{}
-	mi := &file_fsm_proto_msgTypes[6]
+	mi := &file_fsm_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +1577,7 @@ func (x *AcceptJournalLoss) String() string {
 func (*AcceptJournalLoss) ProtoMessage() {}
 
 func (x *AcceptJournalLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[6]
+	mi := &file_fsm_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +1590,7 @@ func (x *AcceptJournalLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptJournalLoss.ProtoReflect.Descriptor instead.
 func (*AcceptJournalLoss) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{6}
+	return file_fsm_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AcceptJournalLoss) GetEpoch() uint64 {
@@ -1551,7 +1612,7 @@ type BeginSeal struct {
 
 func (x *BeginSeal) Reset() {
 	*x = BeginSeal{}
-	mi := &file_fsm_proto_msgTypes[7]
+	mi := &file_fsm_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1624,7 @@ func (x *BeginSeal) String() string {
 func (*BeginSeal) ProtoMessage() {}
 
 func (x *BeginSeal) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[7]
+	mi := &file_fsm_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1637,7 @@ func (x *BeginSeal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginSeal.ProtoReflect.Descriptor instead.
 func (*BeginSeal) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{7}
+	return file_fsm_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BeginSeal) GetEpoch() uint64 {
@@ -1613,7 +1674,7 @@ type AddCut struct {
 
 func (x *AddCut) Reset() {
 	*x = AddCut{}
-	mi := &file_fsm_proto_msgTypes[8]
+	mi := &file_fsm_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1686,7 @@ func (x *AddCut) String() string {
 func (*AddCut) ProtoMessage() {}
 
 func (x *AddCut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[8]
+	mi := &file_fsm_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1699,7 @@ func (x *AddCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddCut.ProtoReflect.Descriptor instead.
 func (*AddCut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{8}
+	return file_fsm_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AddCut) GetEpoch() uint64 {
@@ -1682,7 +1743,7 @@ type MergeCuts struct {
 
 func (x *MergeCuts) Reset() {
 	*x = MergeCuts{}
-	mi := &file_fsm_proto_msgTypes[9]
+	mi := &file_fsm_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1755,7 @@ func (x *MergeCuts) String() string {
 func (*MergeCuts) ProtoMessage() {}
 
 func (x *MergeCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[9]
+	mi := &file_fsm_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1768,7 @@ func (x *MergeCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeCuts.ProtoReflect.Descriptor instead.
 func (*MergeCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{9}
+	return file_fsm_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MergeCuts) GetEpoch() uint64 {
@@ -1750,7 +1811,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_fsm_proto_msgTypes[10]
+	mi := &file_fsm_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1823,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[10]
+	mi := &file_fsm_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1836,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{10}
+	return file_fsm_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Seal) GetEpoch() uint64 {
@@ -1811,7 +1872,7 @@ type Ref struct {
 
 func (x *Ref) Reset() {
 	*x = Ref{}
-	mi := &file_fsm_proto_msgTypes[11]
+	mi := &file_fsm_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1884,7 @@ func (x *Ref) String() string {
 func (*Ref) ProtoMessage() {}
 
 func (x *Ref) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[11]
+	mi := &file_fsm_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1897,7 @@ func (x *Ref) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ref.ProtoReflect.Descriptor instead.
 func (*Ref) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{11}
+	return file_fsm_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Ref) GetKey() string {
@@ -1879,7 +1940,7 @@ type LogConfig struct {
 
 func (x *LogConfig) Reset() {
 	*x = LogConfig{}
-	mi := &file_fsm_proto_msgTypes[12]
+	mi := &file_fsm_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1891,7 +1952,7 @@ func (x *LogConfig) String() string {
 func (*LogConfig) ProtoMessage() {}
 
 func (x *LogConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[12]
+	mi := &file_fsm_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1904,7 +1965,7 @@ func (x *LogConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogConfig.ProtoReflect.Descriptor instead.
 func (*LogConfig) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{12}
+	return file_fsm_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LogConfig) GetEntryBytesMax() uint32 {
@@ -1998,7 +2059,7 @@ type KeyCompaction struct {
 
 func (x *KeyCompaction) Reset() {
 	*x = KeyCompaction{}
-	mi := &file_fsm_proto_msgTypes[13]
+	mi := &file_fsm_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2010,7 +2071,7 @@ func (x *KeyCompaction) String() string {
 func (*KeyCompaction) ProtoMessage() {}
 
 func (x *KeyCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[13]
+	mi := &file_fsm_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2023,7 +2084,7 @@ func (x *KeyCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyCompaction.ProtoReflect.Descriptor instead.
 func (*KeyCompaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{13}
+	return file_fsm_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeyCompaction) GetEnabled() bool {
@@ -2083,7 +2144,7 @@ type Base struct {
 
 func (x *Base) Reset() {
 	*x = Base{}
-	mi := &file_fsm_proto_msgTypes[14]
+	mi := &file_fsm_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2095,7 +2156,7 @@ func (x *Base) String() string {
 func (*Base) ProtoMessage() {}
 
 func (x *Base) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[14]
+	mi := &file_fsm_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2108,7 +2169,7 @@ func (x *Base) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Base.ProtoReflect.Descriptor instead.
 func (*Base) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{14}
+	return file_fsm_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Base) GetLog() uint64 {
@@ -2214,7 +2275,7 @@ type SetBase struct {
 
 func (x *SetBase) Reset() {
 	*x = SetBase{}
-	mi := &file_fsm_proto_msgTypes[15]
+	mi := &file_fsm_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2287,7 @@ func (x *SetBase) String() string {
 func (*SetBase) ProtoMessage() {}
 
 func (x *SetBase) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[15]
+	mi := &file_fsm_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2300,7 @@ func (x *SetBase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBase.ProtoReflect.Descriptor instead.
 func (*SetBase) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{15}
+	return file_fsm_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetBase) GetLog() uint64 {
@@ -2285,7 +2346,7 @@ type SetValueSpan struct {
 
 func (x *SetValueSpan) Reset() {
 	*x = SetValueSpan{}
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2358,7 @@ func (x *SetValueSpan) String() string {
 func (*SetValueSpan) ProtoMessage() {}
 
 func (x *SetValueSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2310,7 +2371,7 @@ func (x *SetValueSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetValueSpan.ProtoReflect.Descriptor instead.
 func (*SetValueSpan) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{16}
+	return file_fsm_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetValueSpan) GetLog() uint64 {
@@ -2368,7 +2429,7 @@ type ValueSpan struct {
 
 func (x *ValueSpan) Reset() {
 	*x = ValueSpan{}
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2441,7 @@ func (x *ValueSpan) String() string {
 func (*ValueSpan) ProtoMessage() {}
 
 func (x *ValueSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2454,7 @@ func (x *ValueSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValueSpan.ProtoReflect.Descriptor instead.
 func (*ValueSpan) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{17}
+	return file_fsm_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ValueSpan) GetFirst() uint64 {
@@ -2443,7 +2504,7 @@ type LogSnapshot struct {
 
 func (x *LogSnapshot) Reset() {
 	*x = LogSnapshot{}
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2516,7 @@ func (x *LogSnapshot) String() string {
 func (*LogSnapshot) ProtoMessage() {}
 
 func (x *LogSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2529,7 @@ func (x *LogSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogSnapshot.ProtoReflect.Descriptor instead.
 func (*LogSnapshot) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{18}
+	return file_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LogSnapshot) GetData() uint64 {
@@ -2553,7 +2614,7 @@ type PinSnapshot struct {
 
 func (x *PinSnapshot) Reset() {
 	*x = PinSnapshot{}
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2626,7 @@ func (x *PinSnapshot) String() string {
 func (*PinSnapshot) ProtoMessage() {}
 
 func (x *PinSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2639,7 @@ func (x *PinSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinSnapshot.ProtoReflect.Descriptor instead.
 func (*PinSnapshot) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{19}
+	return file_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PinSnapshot) GetLog() uint64 {
@@ -2615,7 +2676,7 @@ type BeginSnapshot struct {
 
 func (x *BeginSnapshot) Reset() {
 	*x = BeginSnapshot{}
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2688,7 @@ func (x *BeginSnapshot) String() string {
 func (*BeginSnapshot) ProtoMessage() {}
 
 func (x *BeginSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2701,7 @@ func (x *BeginSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginSnapshot.ProtoReflect.Descriptor instead.
 func (*BeginSnapshot) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{20}
+	return file_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BeginSnapshot) GetLog() uint64 {
@@ -2685,7 +2746,7 @@ type CommitSnapshot struct {
 
 func (x *CommitSnapshot) Reset() {
 	*x = CommitSnapshot{}
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2697,7 +2758,7 @@ func (x *CommitSnapshot) String() string {
 func (*CommitSnapshot) ProtoMessage() {}
 
 func (x *CommitSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2710,7 +2771,7 @@ func (x *CommitSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitSnapshot.ProtoReflect.Descriptor instead.
 func (*CommitSnapshot) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{21}
+	return file_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CommitSnapshot) GetLog() uint64 {
@@ -2758,7 +2819,7 @@ type DeleteSnapshot struct {
 
 func (x *DeleteSnapshot) Reset() {
 	*x = DeleteSnapshot{}
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2831,7 @@ func (x *DeleteSnapshot) String() string {
 func (*DeleteSnapshot) ProtoMessage() {}
 
 func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2844,7 @@ func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshot.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshot) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeleteSnapshot) GetLog() uint64 {
@@ -2812,7 +2873,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2824,7 +2885,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2837,7 +2898,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Topic) GetId() uint64 {
@@ -2878,7 +2939,7 @@ type ConfigureTopic struct {
 
 func (x *ConfigureTopic) Reset() {
 	*x = ConfigureTopic{}
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2890,7 +2951,7 @@ func (x *ConfigureTopic) String() string {
 func (*ConfigureTopic) ProtoMessage() {}
 
 func (x *ConfigureTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2903,7 +2964,7 @@ func (x *ConfigureTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureTopic.ProtoReflect.Descriptor instead.
 func (*ConfigureTopic) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ConfigureTopic) GetLog() uint64 {
@@ -2961,7 +3022,7 @@ type RegisterBroker struct {
 
 func (x *RegisterBroker) Reset() {
 	*x = RegisterBroker{}
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3034,7 @@ func (x *RegisterBroker) String() string {
 func (*RegisterBroker) ProtoMessage() {}
 
 func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3047,7 @@ func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
 func (*RegisterBroker) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RegisterBroker) GetIdentity() string {
@@ -3032,7 +3093,7 @@ type CreateLog struct {
 
 func (x *CreateLog) Reset() {
 	*x = CreateLog{}
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3044,7 +3105,7 @@ func (x *CreateLog) String() string {
 func (*CreateLog) ProtoMessage() {}
 
 func (x *CreateLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3057,7 +3118,7 @@ func (x *CreateLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLog.ProtoReflect.Descriptor instead.
 func (*CreateLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CreateLog) GetName() string {
@@ -3117,7 +3178,7 @@ type ForkLog struct {
 
 func (x *ForkLog) Reset() {
 	*x = ForkLog{}
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3129,7 +3190,7 @@ func (x *ForkLog) String() string {
 func (*ForkLog) ProtoMessage() {}
 
 func (x *ForkLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3142,7 +3203,7 @@ func (x *ForkLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForkLog.ProtoReflect.Descriptor instead.
 func (*ForkLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ForkLog) GetCreate() *CreateLog {
@@ -3192,7 +3253,7 @@ type ForkTopic struct {
 
 func (x *ForkTopic) Reset() {
 	*x = ForkTopic{}
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3265,7 @@ func (x *ForkTopic) String() string {
 func (*ForkTopic) ProtoMessage() {}
 
 func (x *ForkTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3278,7 @@ func (x *ForkTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForkTopic.ProtoReflect.Descriptor instead.
 func (*ForkTopic) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ForkTopic) GetCreate() *CreateLog {
@@ -3252,7 +3313,7 @@ type DeleteLog struct {
 
 func (x *DeleteLog) Reset() {
 	*x = DeleteLog{}
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3264,7 +3325,7 @@ func (x *DeleteLog) String() string {
 func (*DeleteLog) ProtoMessage() {}
 
 func (x *DeleteLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3277,7 +3338,7 @@ func (x *DeleteLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLog.ProtoReflect.Descriptor instead.
 func (*DeleteLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteLog) GetLog() uint64 {
@@ -3316,7 +3377,7 @@ type ConfigureLog struct {
 
 func (x *ConfigureLog) Reset() {
 	*x = ConfigureLog{}
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3328,7 +3389,7 @@ func (x *ConfigureLog) String() string {
 func (*ConfigureLog) ProtoMessage() {}
 
 func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3341,7 +3402,7 @@ func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLog.ProtoReflect.Descriptor instead.
 func (*ConfigureLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ConfigureLog) GetLog() uint64 {
@@ -3395,7 +3456,7 @@ type Attach struct {
 
 func (x *Attach) Reset() {
 	*x = Attach{}
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3407,7 +3468,7 @@ func (x *Attach) String() string {
 func (*Attach) ProtoMessage() {}
 
 func (x *Attach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3420,7 +3481,7 @@ func (x *Attach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attach.ProtoReflect.Descriptor instead.
 func (*Attach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{31}
+	return file_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Attach) GetLog() uint64 {
@@ -3470,7 +3531,7 @@ type Detach struct {
 
 func (x *Detach) Reset() {
 	*x = Detach{}
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3482,7 +3543,7 @@ func (x *Detach) String() string {
 func (*Detach) ProtoMessage() {}
 
 func (x *Detach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3495,7 +3556,7 @@ func (x *Detach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detach.ProtoReflect.Descriptor instead.
 func (*Detach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{32}
+	return file_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Detach) GetLog() uint64 {
@@ -3533,7 +3594,7 @@ type OpenExclusive struct {
 
 func (x *OpenExclusive) Reset() {
 	*x = OpenExclusive{}
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3545,7 +3606,7 @@ func (x *OpenExclusive) String() string {
 func (*OpenExclusive) ProtoMessage() {}
 
 func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3558,7 +3619,7 @@ func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExclusive.ProtoReflect.Descriptor instead.
 func (*OpenExclusive) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{33}
+	return file_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *OpenExclusive) GetLog() uint64 {
@@ -3610,7 +3671,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3622,7 +3683,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3635,7 +3696,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{34}
+	return file_fsm_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Trim) GetLog() uint64 {
@@ -3686,7 +3747,7 @@ type KeepInTrash struct {
 
 func (x *KeepInTrash) Reset() {
 	*x = KeepInTrash{}
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3698,7 +3759,7 @@ func (x *KeepInTrash) String() string {
 func (*KeepInTrash) ProtoMessage() {}
 
 func (x *KeepInTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3711,7 +3772,7 @@ func (x *KeepInTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepInTrash.ProtoReflect.Descriptor instead.
 func (*KeepInTrash) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{35}
+	return file_fsm_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *KeepInTrash) GetTimeMicros() int64 {
@@ -3746,7 +3807,7 @@ type SetTopicDefaults struct {
 
 func (x *SetTopicDefaults) Reset() {
 	*x = SetTopicDefaults{}
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3758,7 +3819,7 @@ func (x *SetTopicDefaults) String() string {
 func (*SetTopicDefaults) ProtoMessage() {}
 
 func (x *SetTopicDefaults) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3771,7 +3832,7 @@ func (x *SetTopicDefaults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTopicDefaults.ProtoReflect.Descriptor instead.
 func (*SetTopicDefaults) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{36}
+	return file_fsm_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetTopicDefaults) GetFrom() string {
@@ -3799,7 +3860,7 @@ type SetTrashWindow struct {
 
 func (x *SetTrashWindow) Reset() {
 	*x = SetTrashWindow{}
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3811,7 +3872,7 @@ func (x *SetTrashWindow) String() string {
 func (*SetTrashWindow) ProtoMessage() {}
 
 func (x *SetTrashWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3824,7 +3885,7 @@ func (x *SetTrashWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashWindow.ProtoReflect.Descriptor instead.
 func (*SetTrashWindow) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{37}
+	return file_fsm_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetTrashWindow) GetWindowMicros() int64 {
@@ -3859,7 +3920,7 @@ type RestoreTrash struct {
 
 func (x *RestoreTrash) Reset() {
 	*x = RestoreTrash{}
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +3932,7 @@ func (x *RestoreTrash) String() string {
 func (*RestoreTrash) ProtoMessage() {}
 
 func (x *RestoreTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +3945,7 @@ func (x *RestoreTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreTrash.ProtoReflect.Descriptor instead.
 func (*RestoreTrash) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{38}
+	return file_fsm_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RestoreTrash) GetItem() uint64 {
@@ -3960,7 +4021,7 @@ type GroupPatterns struct {
 
 func (x *GroupPatterns) Reset() {
 	*x = GroupPatterns{}
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3972,7 +4033,7 @@ func (x *GroupPatterns) String() string {
 func (*GroupPatterns) ProtoMessage() {}
 
 func (x *GroupPatterns) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3985,7 +4046,7 @@ func (x *GroupPatterns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPatterns.ProtoReflect.Descriptor instead.
 func (*GroupPatterns) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{39}
+	return file_fsm_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GroupPatterns) GetPatterns() []string {
@@ -4006,7 +4067,7 @@ type FinishRestore struct {
 
 func (x *FinishRestore) Reset() {
 	*x = FinishRestore{}
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4018,7 +4079,7 @@ func (x *FinishRestore) String() string {
 func (*FinishRestore) ProtoMessage() {}
 
 func (x *FinishRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4031,7 +4092,7 @@ func (x *FinishRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestore.ProtoReflect.Descriptor instead.
 func (*FinishRestore) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{40}
+	return file_fsm_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FinishRestore) GetItem() uint64 {
@@ -4058,7 +4119,7 @@ type PurgeTrash struct {
 
 func (x *PurgeTrash) Reset() {
 	*x = PurgeTrash{}
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4131,7 @@ func (x *PurgeTrash) String() string {
 func (*PurgeTrash) ProtoMessage() {}
 
 func (x *PurgeTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4144,7 @@ func (x *PurgeTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeTrash.ProtoReflect.Descriptor instead.
 func (*PurgeTrash) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{41}
+	return file_fsm_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PurgeTrash) GetItems() []uint64 {
@@ -4105,7 +4166,7 @@ type CommitInTrash struct {
 
 func (x *CommitInTrash) Reset() {
 	*x = CommitInTrash{}
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4117,7 +4178,7 @@ func (x *CommitInTrash) String() string {
 func (*CommitInTrash) ProtoMessage() {}
 
 func (x *CommitInTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4130,7 +4191,7 @@ func (x *CommitInTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitInTrash.ProtoReflect.Descriptor instead.
 func (*CommitInTrash) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{42}
+	return file_fsm_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CommitInTrash) GetItems() []uint64 {
@@ -4166,7 +4227,7 @@ type TrashCommit struct {
 
 func (x *TrashCommit) Reset() {
 	*x = TrashCommit{}
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4239,7 @@ func (x *TrashCommit) String() string {
 func (*TrashCommit) ProtoMessage() {}
 
 func (x *TrashCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4252,7 @@ func (x *TrashCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashCommit.ProtoReflect.Descriptor instead.
 func (*TrashCommit) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{43}
+	return file_fsm_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TrashCommit) GetProducer() int64 {
@@ -4230,7 +4291,7 @@ type TrashItem struct {
 
 func (x *TrashItem) Reset() {
 	*x = TrashItem{}
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4242,7 +4303,7 @@ func (x *TrashItem) String() string {
 func (*TrashItem) ProtoMessage() {}
 
 func (x *TrashItem) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4255,7 +4316,7 @@ func (x *TrashItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashItem.ProtoReflect.Descriptor instead.
 func (*TrashItem) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{44}
+	return file_fsm_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TrashItem) GetId() uint64 {
@@ -4317,7 +4378,7 @@ type NextIncarnation struct {
 
 func (x *NextIncarnation) Reset() {
 	*x = NextIncarnation{}
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4329,7 +4390,7 @@ func (x *NextIncarnation) String() string {
 func (*NextIncarnation) ProtoMessage() {}
 
 func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4342,7 +4403,7 @@ func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextIncarnation.ProtoReflect.Descriptor instead.
 func (*NextIncarnation) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{45}
+	return file_fsm_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NextIncarnation) GetFrom() uint64 {
@@ -4405,7 +4466,7 @@ type AdoptChain struct {
 
 func (x *AdoptChain) Reset() {
 	*x = AdoptChain{}
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4417,7 +4478,7 @@ func (x *AdoptChain) String() string {
 func (*AdoptChain) ProtoMessage() {}
 
 func (x *AdoptChain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4430,7 +4491,7 @@ func (x *AdoptChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptChain.ProtoReflect.Descriptor instead.
 func (*AdoptChain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{46}
+	return file_fsm_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AdoptChain) GetEpoch() uint64 {
@@ -4507,7 +4568,7 @@ type ReplaceIndexes struct {
 
 func (x *ReplaceIndexes) Reset() {
 	*x = ReplaceIndexes{}
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4519,7 +4580,7 @@ func (x *ReplaceIndexes) String() string {
 func (*ReplaceIndexes) ProtoMessage() {}
 
 func (x *ReplaceIndexes) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4532,7 +4593,7 @@ func (x *ReplaceIndexes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceIndexes.ProtoReflect.Descriptor instead.
 func (*ReplaceIndexes) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{47}
+	return file_fsm_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReplaceIndexes) GetCut() *Cut {
@@ -4573,7 +4634,7 @@ type AdoptLog struct {
 
 func (x *AdoptLog) Reset() {
 	*x = AdoptLog{}
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4585,7 +4646,7 @@ func (x *AdoptLog) String() string {
 func (*AdoptLog) ProtoMessage() {}
 
 func (x *AdoptLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4598,7 +4659,7 @@ func (x *AdoptLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptLog.ProtoReflect.Descriptor instead.
 func (*AdoptLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{48}
+	return file_fsm_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AdoptLog) GetLog() uint64 {
@@ -4717,7 +4778,7 @@ type AdoptExtents struct {
 
 func (x *AdoptExtents) Reset() {
 	*x = AdoptExtents{}
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4729,7 +4790,7 @@ func (x *AdoptExtents) String() string {
 func (*AdoptExtents) ProtoMessage() {}
 
 func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4742,7 +4803,7 @@ func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptExtents.ProtoReflect.Descriptor instead.
 func (*AdoptExtents) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{49}
+	return file_fsm_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AdoptExtents) GetLog() uint64 {
@@ -4806,7 +4867,7 @@ type SetHold struct {
 
 func (x *SetHold) Reset() {
 	*x = SetHold{}
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4818,7 +4879,7 @@ func (x *SetHold) String() string {
 func (*SetHold) ProtoMessage() {}
 
 func (x *SetHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4831,7 +4892,7 @@ func (x *SetHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHold.ProtoReflect.Descriptor instead.
 func (*SetHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{50}
+	return file_fsm_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetHold) GetLog() uint64 {
@@ -4866,7 +4927,7 @@ type ReleaseHold struct {
 
 func (x *ReleaseHold) Reset() {
 	*x = ReleaseHold{}
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4878,7 +4939,7 @@ func (x *ReleaseHold) String() string {
 func (*ReleaseHold) ProtoMessage() {}
 
 func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4891,7 +4952,7 @@ func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
 func (*ReleaseHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{51}
+	return file_fsm_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReleaseHold) GetLog() uint64 {
@@ -4919,7 +4980,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4931,7 +4992,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4944,7 +5005,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{52}
+	return file_fsm_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Expire) GetLogs() []*Expiry {
@@ -4973,7 +5034,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4985,7 +5046,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4998,7 +5059,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{53}
+	return file_fsm_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Expiry) GetLog() uint64 {
@@ -5033,7 +5094,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5045,7 +5106,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5058,7 +5119,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{54}
+	return file_fsm_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Job) GetIncarnation() uint64 {
@@ -5088,7 +5149,7 @@ type BeginCompaction struct {
 
 func (x *BeginCompaction) Reset() {
 	*x = BeginCompaction{}
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5100,7 +5161,7 @@ func (x *BeginCompaction) String() string {
 func (*BeginCompaction) ProtoMessage() {}
 
 func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5113,7 +5174,7 @@ func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCompaction.ProtoReflect.Descriptor instead.
 func (*BeginCompaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{55}
+	return file_fsm_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *BeginCompaction) GetEpoch() uint64 {
@@ -5156,7 +5217,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5229,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5242,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{56}
+	return file_fsm_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Compact) GetEpoch() uint64 {
@@ -5215,7 +5276,7 @@ type RetireChains struct {
 
 func (x *RetireChains) Reset() {
 	*x = RetireChains{}
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5227,7 +5288,7 @@ func (x *RetireChains) String() string {
 func (*RetireChains) ProtoMessage() {}
 
 func (x *RetireChains) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5240,7 +5301,7 @@ func (x *RetireChains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireChains.ProtoReflect.Descriptor instead.
 func (*RetireChains) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{57}
+	return file_fsm_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RetireChains) GetEpochs() []uint64 {
@@ -5262,7 +5323,7 @@ type AcceptLoss struct {
 
 func (x *AcceptLoss) Reset() {
 	*x = AcceptLoss{}
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5274,7 +5335,7 @@ func (x *AcceptLoss) String() string {
 func (*AcceptLoss) ProtoMessage() {}
 
 func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5287,7 +5348,7 @@ func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
 func (*AcceptLoss) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{58}
+	return file_fsm_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AcceptLoss) GetEpoch() uint64 {
@@ -5322,7 +5383,7 @@ type LostObjects struct {
 
 func (x *LostObjects) Reset() {
 	*x = LostObjects{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5334,7 +5395,7 @@ func (x *LostObjects) String() string {
 func (*LostObjects) ProtoMessage() {}
 
 func (x *LostObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5347,7 +5408,7 @@ func (x *LostObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostObjects.ProtoReflect.Descriptor instead.
 func (*LostObjects) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LostObjects) GetKey() string {
@@ -5376,7 +5437,7 @@ type LostEntries struct {
 
 func (x *LostEntries) Reset() {
 	*x = LostEntries{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5388,7 +5449,7 @@ func (x *LostEntries) String() string {
 func (*LostEntries) ProtoMessage() {}
 
 func (x *LostEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5401,7 +5462,7 @@ func (x *LostEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostEntries.ProtoReflect.Descriptor instead.
 func (*LostEntries) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LostEntries) GetAttachment() uint64 {
@@ -5434,7 +5495,7 @@ type RequestCuts struct {
 
 func (x *RequestCuts) Reset() {
 	*x = RequestCuts{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5446,7 +5507,7 @@ func (x *RequestCuts) String() string {
 func (*RequestCuts) ProtoMessage() {}
 
 func (x *RequestCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5459,7 +5520,7 @@ func (x *RequestCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCuts.ProtoReflect.Descriptor instead.
 func (*RequestCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 // CutsDone is a writer's answer to RequestCuts.
@@ -5473,7 +5534,7 @@ type CutsDone struct {
 
 func (x *CutsDone) Reset() {
 	*x = CutsDone{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5485,7 +5546,7 @@ func (x *CutsDone) String() string {
 func (*CutsDone) ProtoMessage() {}
 
 func (x *CutsDone) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5498,7 +5559,7 @@ func (x *CutsDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutsDone.ProtoReflect.Descriptor instead.
 func (*CutsDone) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CutsDone) GetEpoch() uint64 {
@@ -5526,7 +5587,7 @@ type RecordBackup struct {
 
 func (x *RecordBackup) Reset() {
 	*x = RecordBackup{}
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5538,7 +5599,7 @@ func (x *RecordBackup) String() string {
 func (*RecordBackup) ProtoMessage() {}
 
 func (x *RecordBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5551,7 +5612,7 @@ func (x *RecordBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackup.ProtoReflect.Descriptor instead.
 func (*RecordBackup) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{63}
+	return file_fsm_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RecordBackup) GetBackup() *LastBackup {
@@ -5578,7 +5639,7 @@ type ForgetBackupTarget struct {
 
 func (x *ForgetBackupTarget) Reset() {
 	*x = ForgetBackupTarget{}
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5651,7 @@ func (x *ForgetBackupTarget) String() string {
 func (*ForgetBackupTarget) ProtoMessage() {}
 
 func (x *ForgetBackupTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +5664,7 @@ func (x *ForgetBackupTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetBackupTarget.ProtoReflect.Descriptor instead.
 func (*ForgetBackupTarget) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{64}
+	return file_fsm_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ForgetBackupTarget) GetTarget() string {
@@ -5624,7 +5685,7 @@ type LastBackup struct {
 
 func (x *LastBackup) Reset() {
 	*x = LastBackup{}
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5636,7 +5697,7 @@ func (x *LastBackup) String() string {
 func (*LastBackup) ProtoMessage() {}
 
 func (x *LastBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5649,7 +5710,7 @@ func (x *LastBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastBackup.ProtoReflect.Descriptor instead.
 func (*LastBackup) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{65}
+	return file_fsm_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LastBackup) GetTimeMicros() int64 {
@@ -5683,7 +5744,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5695,7 +5756,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5708,7 +5769,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{66}
+	return file_fsm_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -5727,7 +5788,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5739,7 +5800,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5752,7 +5813,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{67}
+	return file_fsm_proto_rawDescGZIP(), []int{68}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -5768,7 +5829,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +5841,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +5854,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{68}
+	return file_fsm_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -5834,7 +5895,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5846,7 +5907,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[69]
+	mi := &file_fsm_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5859,7 +5920,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{69}
+	return file_fsm_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -5879,7 +5940,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5891,7 +5952,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[70]
+	mi := &file_fsm_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5904,7 +5965,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{70}
+	return file_fsm_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RevokeToken) GetName() string {
@@ -5924,7 +5985,7 @@ type ResumeToken struct {
 
 func (x *ResumeToken) Reset() {
 	*x = ResumeToken{}
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5936,7 +5997,7 @@ func (x *ResumeToken) String() string {
 func (*ResumeToken) ProtoMessage() {}
 
 func (x *ResumeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[71]
+	mi := &file_fsm_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5949,7 +6010,7 @@ func (x *ResumeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
 func (*ResumeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{71}
+	return file_fsm_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ResumeToken) GetName() string {
@@ -5975,7 +6036,7 @@ type SetToken struct {
 
 func (x *SetToken) Reset() {
 	*x = SetToken{}
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5987,7 +6048,7 @@ func (x *SetToken) String() string {
 func (*SetToken) ProtoMessage() {}
 
 func (x *SetToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[72]
+	mi := &file_fsm_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6000,7 +6061,7 @@ func (x *SetToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetToken.ProtoReflect.Descriptor instead.
 func (*SetToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{72}
+	return file_fsm_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SetToken) GetName() string {
@@ -6075,7 +6136,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6087,7 +6148,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[73]
+	mi := &file_fsm_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6100,7 +6161,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{73}
+	return file_fsm_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Token) GetName() string {
@@ -6237,7 +6298,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6249,7 +6310,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[74]
+	mi := &file_fsm_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6262,7 +6323,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{74}
+	return file_fsm_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -6586,7 +6647,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +6659,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[75]
+	mi := &file_fsm_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6611,7 +6672,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{75}
+	return file_fsm_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Run) GetItems() []byte {
@@ -6642,7 +6703,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6654,7 +6715,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6667,7 +6728,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{76}
+	return file_fsm_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -6776,7 +6837,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6788,7 +6849,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6801,7 +6862,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{77}
+	return file_fsm_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -6876,7 +6937,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6888,7 +6949,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6901,7 +6962,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{78}
+	return file_fsm_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Node) GetIdentity() string {
@@ -7010,31 +7071,33 @@ func (x *Node) GetKafkaListeners() string {
 }
 
 type Chain struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	Boot          uint64                 `protobuf:"varint,3,opt,name=boot,proto3" json:"boot,omitempty"`
-	Incarnation   uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Window        uint32                 `protobuf:"varint,5,opt,name=window,proto3" json:"window,omitempty"`
-	Kind          uint32                 `protobuf:"varint,6,opt,name=kind,proto3" json:"kind,omitempty"`
-	State         uint32                 `protobuf:"varint,7,opt,name=state,proto3" json:"state,omitempty"`
-	DurableHint   uint64                 `protobuf:"varint,8,opt,name=durable_hint,json=durableHint,proto3" json:"durable_hint,omitempty"`
-	Sealer        string                 `protobuf:"bytes,9,opt,name=sealer,proto3" json:"sealer,omitempty"`
-	SealAt        uint64                 `protobuf:"varint,10,opt,name=seal_at,json=sealAt,proto3" json:"seal_at,omitempty"`
-	SealIndex     *Ref                   `protobuf:"bytes,11,opt,name=seal_index,json=sealIndex,proto3" json:"seal_index,omitempty"`
-	Log           uint64                 `protobuf:"varint,12,opt,name=log,proto3" json:"log,omitempty"`
-	Retired       bool                   `protobuf:"varint,13,opt,name=retired,proto3" json:"retired,omitempty"`
-	CutsDone      uint64                 `protobuf:"varint,14,opt,name=cuts_done,json=cutsDone,proto3" json:"cuts_done,omitempty"`
-	Compaction    *Compaction            `protobuf:"bytes,15,opt,name=compaction,proto3" json:"compaction,omitempty"` // absent while all of it is zero
-	Journals      []string               `protobuf:"bytes,16,rep,name=journals,proto3" json:"journals,omitempty"`
-	LossAccepted  bool                   `protobuf:"varint,17,opt,name=loss_accepted,json=lossAccepted,proto3" json:"loss_accepted,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Epoch          uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Node           string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Boot           uint64                 `protobuf:"varint,3,opt,name=boot,proto3" json:"boot,omitempty"`
+	Incarnation    uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Window         uint32                 `protobuf:"varint,5,opt,name=window,proto3" json:"window,omitempty"`
+	Kind           uint32                 `protobuf:"varint,6,opt,name=kind,proto3" json:"kind,omitempty"`
+	State          uint32                 `protobuf:"varint,7,opt,name=state,proto3" json:"state,omitempty"`
+	DurableHint    uint64                 `protobuf:"varint,8,opt,name=durable_hint,json=durableHint,proto3" json:"durable_hint,omitempty"`
+	Sealer         string                 `protobuf:"bytes,9,opt,name=sealer,proto3" json:"sealer,omitempty"`
+	SealAt         uint64                 `protobuf:"varint,10,opt,name=seal_at,json=sealAt,proto3" json:"seal_at,omitempty"`
+	SealIndex      *Ref                   `protobuf:"bytes,11,opt,name=seal_index,json=sealIndex,proto3" json:"seal_index,omitempty"`
+	Log            uint64                 `protobuf:"varint,12,opt,name=log,proto3" json:"log,omitempty"`
+	Retired        bool                   `protobuf:"varint,13,opt,name=retired,proto3" json:"retired,omitempty"`
+	CutsDone       uint64                 `protobuf:"varint,14,opt,name=cuts_done,json=cutsDone,proto3" json:"cuts_done,omitempty"`
+	Compaction     *Compaction            `protobuf:"bytes,15,opt,name=compaction,proto3" json:"compaction,omitempty"` // absent while all of it is zero
+	Journals       []string               `protobuf:"bytes,16,rep,name=journals,proto3" json:"journals,omitempty"`
+	LossAccepted   bool                   `protobuf:"varint,17,opt,name=loss_accepted,json=lossAccepted,proto3" json:"loss_accepted,omitempty"`
+	JournalBuckets []*JournalBucket       `protobuf:"bytes,18,rep,name=journal_buckets,json=journalBuckets,proto3" json:"journal_buckets,omitempty"`
+	JournalNonce   []byte                 `protobuf:"bytes,19,opt,name=journal_nonce,json=journalNonce,proto3" json:"journal_nonce,omitempty"` // 16 bytes; empty without journal_buckets
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7109,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7122,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{79}
+	return file_fsm_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -7181,6 +7244,20 @@ func (x *Chain) GetLossAccepted() bool {
 	return false
 }
 
+func (x *Chain) GetJournalBuckets() []*JournalBucket {
+	if x != nil {
+		return x.JournalBuckets
+	}
+	return nil
+}
+
+func (x *Chain) GetJournalNonce() []byte {
+	if x != nil {
+		return x.JournalNonce
+	}
+	return nil
+}
+
 type Compaction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -7193,7 +7270,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7205,7 +7282,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7218,7 +7295,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{80}
+	return file_fsm_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -7260,7 +7337,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7272,7 +7349,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7285,7 +7362,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{81}
+	return file_fsm_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -7336,7 +7413,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7348,7 +7425,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7361,7 +7438,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{82}
+	return file_fsm_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Log) GetId() uint64 {
@@ -7509,7 +7586,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7521,7 +7598,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7534,7 +7611,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{83}
+	return file_fsm_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -7568,7 +7645,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7580,7 +7657,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7593,7 +7670,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{84}
+	return file_fsm_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -7621,7 +7698,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7633,7 +7710,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7646,7 +7723,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{85}
+	return file_fsm_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -7678,7 +7755,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7690,7 +7767,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7703,7 +7780,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{86}
+	return file_fsm_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -7758,7 +7835,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7770,7 +7847,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7783,7 +7860,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{87}
+	return file_fsm_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Hold) GetName() string {
@@ -7813,7 +7890,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7825,7 +7902,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7838,7 +7915,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{88}
+	return file_fsm_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -7886,7 +7963,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7898,7 +7975,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7911,7 +7988,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{89}
+	return file_fsm_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -7935,7 +8012,7 @@ type CreateImport struct {
 
 func (x *CreateImport) Reset() {
 	*x = CreateImport{}
-	mi := &file_fsm_proto_msgTypes[90]
+	mi := &file_fsm_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7947,7 +8024,7 @@ func (x *CreateImport) String() string {
 func (*CreateImport) ProtoMessage() {}
 
 func (x *CreateImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[90]
+	mi := &file_fsm_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7960,7 +8037,7 @@ func (x *CreateImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateImport.ProtoReflect.Descriptor instead.
 func (*CreateImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{90}
+	return file_fsm_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *CreateImport) GetCreate() *CreateLog {
@@ -8012,7 +8089,7 @@ type CleanedPart struct {
 
 func (x *CleanedPart) Reset() {
 	*x = CleanedPart{}
-	mi := &file_fsm_proto_msgTypes[91]
+	mi := &file_fsm_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8024,7 +8101,7 @@ func (x *CleanedPart) String() string {
 func (*CleanedPart) ProtoMessage() {}
 
 func (x *CleanedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[91]
+	mi := &file_fsm_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8037,7 +8114,7 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{91}
+	return file_fsm_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *CleanedPart) GetTo() uint64 {
@@ -8088,7 +8165,7 @@ type OpenImport struct {
 
 func (x *OpenImport) Reset() {
 	*x = OpenImport{}
-	mi := &file_fsm_proto_msgTypes[92]
+	mi := &file_fsm_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8100,7 +8177,7 @@ func (x *OpenImport) String() string {
 func (*OpenImport) ProtoMessage() {}
 
 func (x *OpenImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[92]
+	mi := &file_fsm_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8113,7 +8190,7 @@ func (x *OpenImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImport.ProtoReflect.Descriptor instead.
 func (*OpenImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{92}
+	return file_fsm_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *OpenImport) GetLog() uint64 {
@@ -8154,7 +8231,7 @@ type PromoteImport struct {
 
 func (x *PromoteImport) Reset() {
 	*x = PromoteImport{}
-	mi := &file_fsm_proto_msgTypes[93]
+	mi := &file_fsm_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8166,7 +8243,7 @@ func (x *PromoteImport) String() string {
 func (*PromoteImport) ProtoMessage() {}
 
 func (x *PromoteImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[93]
+	mi := &file_fsm_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8179,7 +8256,7 @@ func (x *PromoteImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImport.ProtoReflect.Descriptor instead.
 func (*PromoteImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{93}
+	return file_fsm_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PromoteImport) GetLog() uint64 {
@@ -8202,7 +8279,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_fsm_proto_msgTypes[94]
+	mi := &file_fsm_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8214,7 +8291,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[94]
+	mi := &file_fsm_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8227,7 +8304,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{94}
+	return file_fsm_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Import) GetSource() string {
@@ -8270,7 +8347,7 @@ type SetMirrorState struct {
 
 func (x *SetMirrorState) Reset() {
 	*x = SetMirrorState{}
-	mi := &file_fsm_proto_msgTypes[95]
+	mi := &file_fsm_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8282,7 +8359,7 @@ func (x *SetMirrorState) String() string {
 func (*SetMirrorState) ProtoMessage() {}
 
 func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[95]
+	mi := &file_fsm_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8295,7 +8372,7 @@ func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorState.ProtoReflect.Descriptor instead.
 func (*SetMirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{95}
+	return file_fsm_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SetMirrorState) GetLog() uint64 {
@@ -8332,7 +8409,7 @@ type MirrorState struct {
 
 func (x *MirrorState) Reset() {
 	*x = MirrorState{}
-	mi := &file_fsm_proto_msgTypes[96]
+	mi := &file_fsm_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8344,7 +8421,7 @@ func (x *MirrorState) String() string {
 func (*MirrorState) ProtoMessage() {}
 
 func (x *MirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[96]
+	mi := &file_fsm_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8357,7 +8434,7 @@ func (x *MirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorState.ProtoReflect.Descriptor instead.
 func (*MirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{96}
+	return file_fsm_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *MirrorState) GetOverrides() []string {
@@ -8496,7 +8573,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\afeature\x18\v \x01(\x04R\afeature\"(\n" +
 	"\n" +
 	"RemoveNode\x12\x1a\n" +
-	"\bidentity\x18\x01 \x01(\tR\bidentity\"\x96\x01\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\"\xda\x01\n" +
 	"\n" +
 	"GrantChain\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
@@ -8504,7 +8581,11 @@ const file_fsm_proto_rawDesc = "" +
 	"\x06window\x18\x03 \x01(\rR\x06window\x12\x12\n" +
 	"\x04kind\x18\x04 \x01(\rR\x04kind\x12\x10\n" +
 	"\x03log\x18\x05 \x01(\x04R\x03log\x12\x1a\n" +
-	"\bjournals\x18\x06 \x03(\tR\bjournals\")\n" +
+	"\bjournals\x18\x06 \x03(\tR\bjournals\x12B\n" +
+	"\x0fjournal_buckets\x18\a \x03(\v2\x19.wpd.fsm.v1.JournalBucketR\x0ejournalBuckets\"1\n" +
+	"\rJournalBucket\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
+	"\x03url\x18\x02 \x01(\tR\x03url\")\n" +
 	"\x11AcceptJournalLoss\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\"\\\n" +
 	"\tBeginSeal\x12\x14\n" +
@@ -8966,7 +9047,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\aremoved\x18\f \x01(\bR\aremoved\x12\x16\n" +
 	"\x06broker\x18Z \x01(\rR\x06broker\x12\x14\n" +
 	"\x05kafka\x18[ \x01(\tR\x05kafka\x12(\n" +
-	"\x0fkafka_listeners\x18\xc8\x01 \x01(\tR\x0ekafkaListeners\"\xef\x03\n" +
+	"\x0fkafka_listeners\x18\xc8\x01 \x01(\tR\x0ekafkaListeners\"\xd8\x04\n" +
 	"\x05Chain\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -8988,7 +9069,9 @@ const file_fsm_proto_rawDesc = "" +
 	"compaction\x18\x0f \x01(\v2\x16.wpd.fsm.v1.CompactionR\n" +
 	"compaction\x12\x1a\n" +
 	"\bjournals\x18\x10 \x03(\tR\bjournals\x12#\n" +
-	"\rloss_accepted\x18\x11 \x01(\bR\flossAccepted\"m\n" +
+	"\rloss_accepted\x18\x11 \x01(\bR\flossAccepted\x12B\n" +
+	"\x0fjournal_buckets\x18\x12 \x03(\v2\x19.wpd.fsm.v1.JournalBucketR\x0ejournalBuckets\x12#\n" +
+	"\rjournal_nonce\x18\x13 \x01(\fR\fjournalNonce\"m\n" +
 	"\n" +
 	"Compaction\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12!\n" +
@@ -9109,7 +9192,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),            // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),        // 1: wpd.fsm.v1.InitCluster
@@ -9117,243 +9200,246 @@ var file_fsm_proto_goTypes = []any{
 	(*RegisterBoot)(nil),       // 3: wpd.fsm.v1.RegisterBoot
 	(*RemoveNode)(nil),         // 4: wpd.fsm.v1.RemoveNode
 	(*GrantChain)(nil),         // 5: wpd.fsm.v1.GrantChain
-	(*AcceptJournalLoss)(nil),  // 6: wpd.fsm.v1.AcceptJournalLoss
-	(*BeginSeal)(nil),          // 7: wpd.fsm.v1.BeginSeal
-	(*AddCut)(nil),             // 8: wpd.fsm.v1.AddCut
-	(*MergeCuts)(nil),          // 9: wpd.fsm.v1.MergeCuts
-	(*Seal)(nil),               // 10: wpd.fsm.v1.Seal
-	(*Ref)(nil),                // 11: wpd.fsm.v1.Ref
-	(*LogConfig)(nil),          // 12: wpd.fsm.v1.LogConfig
-	(*KeyCompaction)(nil),      // 13: wpd.fsm.v1.KeyCompaction
-	(*Base)(nil),               // 14: wpd.fsm.v1.Base
-	(*SetBase)(nil),            // 15: wpd.fsm.v1.SetBase
-	(*SetValueSpan)(nil),       // 16: wpd.fsm.v1.SetValueSpan
-	(*ValueSpan)(nil),          // 17: wpd.fsm.v1.ValueSpan
-	(*LogSnapshot)(nil),        // 18: wpd.fsm.v1.LogSnapshot
-	(*PinSnapshot)(nil),        // 19: wpd.fsm.v1.PinSnapshot
-	(*BeginSnapshot)(nil),      // 20: wpd.fsm.v1.BeginSnapshot
-	(*CommitSnapshot)(nil),     // 21: wpd.fsm.v1.CommitSnapshot
-	(*DeleteSnapshot)(nil),     // 22: wpd.fsm.v1.DeleteSnapshot
-	(*Topic)(nil),              // 23: wpd.fsm.v1.Topic
-	(*ConfigureTopic)(nil),     // 24: wpd.fsm.v1.ConfigureTopic
-	(*RegisterBroker)(nil),     // 25: wpd.fsm.v1.RegisterBroker
-	(*CreateLog)(nil),          // 26: wpd.fsm.v1.CreateLog
-	(*ForkLog)(nil),            // 27: wpd.fsm.v1.ForkLog
-	(*ForkTopic)(nil),          // 28: wpd.fsm.v1.ForkTopic
-	(*DeleteLog)(nil),          // 29: wpd.fsm.v1.DeleteLog
-	(*ConfigureLog)(nil),       // 30: wpd.fsm.v1.ConfigureLog
-	(*Attach)(nil),             // 31: wpd.fsm.v1.Attach
-	(*Detach)(nil),             // 32: wpd.fsm.v1.Detach
-	(*OpenExclusive)(nil),      // 33: wpd.fsm.v1.OpenExclusive
-	(*Trim)(nil),               // 34: wpd.fsm.v1.Trim
-	(*KeepInTrash)(nil),        // 35: wpd.fsm.v1.KeepInTrash
-	(*SetTopicDefaults)(nil),   // 36: wpd.fsm.v1.SetTopicDefaults
-	(*SetTrashWindow)(nil),     // 37: wpd.fsm.v1.SetTrashWindow
-	(*RestoreTrash)(nil),       // 38: wpd.fsm.v1.RestoreTrash
-	(*GroupPatterns)(nil),      // 39: wpd.fsm.v1.GroupPatterns
-	(*FinishRestore)(nil),      // 40: wpd.fsm.v1.FinishRestore
-	(*PurgeTrash)(nil),         // 41: wpd.fsm.v1.PurgeTrash
-	(*CommitInTrash)(nil),      // 42: wpd.fsm.v1.CommitInTrash
-	(*TrashCommit)(nil),        // 43: wpd.fsm.v1.TrashCommit
-	(*TrashItem)(nil),          // 44: wpd.fsm.v1.TrashItem
-	(*NextIncarnation)(nil),    // 45: wpd.fsm.v1.NextIncarnation
-	(*AdoptChain)(nil),         // 46: wpd.fsm.v1.AdoptChain
-	(*ReplaceIndexes)(nil),     // 47: wpd.fsm.v1.ReplaceIndexes
-	(*AdoptLog)(nil),           // 48: wpd.fsm.v1.AdoptLog
-	(*AdoptExtents)(nil),       // 49: wpd.fsm.v1.AdoptExtents
-	(*SetHold)(nil),            // 50: wpd.fsm.v1.SetHold
-	(*ReleaseHold)(nil),        // 51: wpd.fsm.v1.ReleaseHold
-	(*Expire)(nil),             // 52: wpd.fsm.v1.Expire
-	(*Expiry)(nil),             // 53: wpd.fsm.v1.Expiry
-	(*Job)(nil),                // 54: wpd.fsm.v1.Job
-	(*BeginCompaction)(nil),    // 55: wpd.fsm.v1.BeginCompaction
-	(*Compact)(nil),            // 56: wpd.fsm.v1.Compact
-	(*RetireChains)(nil),       // 57: wpd.fsm.v1.RetireChains
-	(*AcceptLoss)(nil),         // 58: wpd.fsm.v1.AcceptLoss
-	(*LostObjects)(nil),        // 59: wpd.fsm.v1.LostObjects
-	(*LostEntries)(nil),        // 60: wpd.fsm.v1.LostEntries
-	(*RequestCuts)(nil),        // 61: wpd.fsm.v1.RequestCuts
-	(*CutsDone)(nil),           // 62: wpd.fsm.v1.CutsDone
-	(*RecordBackup)(nil),       // 63: wpd.fsm.v1.RecordBackup
-	(*ForgetBackupTarget)(nil), // 64: wpd.fsm.v1.ForgetBackupTarget
-	(*LastBackup)(nil),         // 65: wpd.fsm.v1.LastBackup
-	(*PauseCollection)(nil),    // 66: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil),    // 67: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),          // 68: wpd.fsm.v1.Collected
-	(*CreateToken)(nil),        // 69: wpd.fsm.v1.CreateToken
-	(*RevokeToken)(nil),        // 70: wpd.fsm.v1.RevokeToken
-	(*ResumeToken)(nil),        // 71: wpd.fsm.v1.ResumeToken
-	(*SetToken)(nil),           // 72: wpd.fsm.v1.SetToken
-	(*Token)(nil),              // 73: wpd.fsm.v1.Token
-	(*Record)(nil),             // 74: wpd.fsm.v1.Record
-	(*Run)(nil),                // 75: wpd.fsm.v1.Run
-	(*Head)(nil),               // 76: wpd.fsm.v1.Head
-	(*Collection)(nil),         // 77: wpd.fsm.v1.Collection
-	(*Node)(nil),               // 78: wpd.fsm.v1.Node
-	(*Chain)(nil),              // 79: wpd.fsm.v1.Chain
-	(*Compaction)(nil),         // 80: wpd.fsm.v1.Compaction
-	(*Cut)(nil),                // 81: wpd.fsm.v1.Cut
-	(*Log)(nil),                // 82: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),       // 83: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),               // 84: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),           // 85: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),       // 86: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),               // 87: wpd.fsm.v1.Hold
-	(*Extent)(nil),             // 88: wpd.fsm.v1.Extent
-	(*End)(nil),                // 89: wpd.fsm.v1.End
-	(*CreateImport)(nil),       // 90: wpd.fsm.v1.CreateImport
-	(*CleanedPart)(nil),        // 91: wpd.fsm.v1.CleanedPart
-	(*OpenImport)(nil),         // 92: wpd.fsm.v1.OpenImport
-	(*PromoteImport)(nil),      // 93: wpd.fsm.v1.PromoteImport
-	(*Import)(nil),             // 94: wpd.fsm.v1.Import
-	(*SetMirrorState)(nil),     // 95: wpd.fsm.v1.SetMirrorState
-	(*MirrorState)(nil),        // 96: wpd.fsm.v1.MirrorState
+	(*JournalBucket)(nil),      // 6: wpd.fsm.v1.JournalBucket
+	(*AcceptJournalLoss)(nil),  // 7: wpd.fsm.v1.AcceptJournalLoss
+	(*BeginSeal)(nil),          // 8: wpd.fsm.v1.BeginSeal
+	(*AddCut)(nil),             // 9: wpd.fsm.v1.AddCut
+	(*MergeCuts)(nil),          // 10: wpd.fsm.v1.MergeCuts
+	(*Seal)(nil),               // 11: wpd.fsm.v1.Seal
+	(*Ref)(nil),                // 12: wpd.fsm.v1.Ref
+	(*LogConfig)(nil),          // 13: wpd.fsm.v1.LogConfig
+	(*KeyCompaction)(nil),      // 14: wpd.fsm.v1.KeyCompaction
+	(*Base)(nil),               // 15: wpd.fsm.v1.Base
+	(*SetBase)(nil),            // 16: wpd.fsm.v1.SetBase
+	(*SetValueSpan)(nil),       // 17: wpd.fsm.v1.SetValueSpan
+	(*ValueSpan)(nil),          // 18: wpd.fsm.v1.ValueSpan
+	(*LogSnapshot)(nil),        // 19: wpd.fsm.v1.LogSnapshot
+	(*PinSnapshot)(nil),        // 20: wpd.fsm.v1.PinSnapshot
+	(*BeginSnapshot)(nil),      // 21: wpd.fsm.v1.BeginSnapshot
+	(*CommitSnapshot)(nil),     // 22: wpd.fsm.v1.CommitSnapshot
+	(*DeleteSnapshot)(nil),     // 23: wpd.fsm.v1.DeleteSnapshot
+	(*Topic)(nil),              // 24: wpd.fsm.v1.Topic
+	(*ConfigureTopic)(nil),     // 25: wpd.fsm.v1.ConfigureTopic
+	(*RegisterBroker)(nil),     // 26: wpd.fsm.v1.RegisterBroker
+	(*CreateLog)(nil),          // 27: wpd.fsm.v1.CreateLog
+	(*ForkLog)(nil),            // 28: wpd.fsm.v1.ForkLog
+	(*ForkTopic)(nil),          // 29: wpd.fsm.v1.ForkTopic
+	(*DeleteLog)(nil),          // 30: wpd.fsm.v1.DeleteLog
+	(*ConfigureLog)(nil),       // 31: wpd.fsm.v1.ConfigureLog
+	(*Attach)(nil),             // 32: wpd.fsm.v1.Attach
+	(*Detach)(nil),             // 33: wpd.fsm.v1.Detach
+	(*OpenExclusive)(nil),      // 34: wpd.fsm.v1.OpenExclusive
+	(*Trim)(nil),               // 35: wpd.fsm.v1.Trim
+	(*KeepInTrash)(nil),        // 36: wpd.fsm.v1.KeepInTrash
+	(*SetTopicDefaults)(nil),   // 37: wpd.fsm.v1.SetTopicDefaults
+	(*SetTrashWindow)(nil),     // 38: wpd.fsm.v1.SetTrashWindow
+	(*RestoreTrash)(nil),       // 39: wpd.fsm.v1.RestoreTrash
+	(*GroupPatterns)(nil),      // 40: wpd.fsm.v1.GroupPatterns
+	(*FinishRestore)(nil),      // 41: wpd.fsm.v1.FinishRestore
+	(*PurgeTrash)(nil),         // 42: wpd.fsm.v1.PurgeTrash
+	(*CommitInTrash)(nil),      // 43: wpd.fsm.v1.CommitInTrash
+	(*TrashCommit)(nil),        // 44: wpd.fsm.v1.TrashCommit
+	(*TrashItem)(nil),          // 45: wpd.fsm.v1.TrashItem
+	(*NextIncarnation)(nil),    // 46: wpd.fsm.v1.NextIncarnation
+	(*AdoptChain)(nil),         // 47: wpd.fsm.v1.AdoptChain
+	(*ReplaceIndexes)(nil),     // 48: wpd.fsm.v1.ReplaceIndexes
+	(*AdoptLog)(nil),           // 49: wpd.fsm.v1.AdoptLog
+	(*AdoptExtents)(nil),       // 50: wpd.fsm.v1.AdoptExtents
+	(*SetHold)(nil),            // 51: wpd.fsm.v1.SetHold
+	(*ReleaseHold)(nil),        // 52: wpd.fsm.v1.ReleaseHold
+	(*Expire)(nil),             // 53: wpd.fsm.v1.Expire
+	(*Expiry)(nil),             // 54: wpd.fsm.v1.Expiry
+	(*Job)(nil),                // 55: wpd.fsm.v1.Job
+	(*BeginCompaction)(nil),    // 56: wpd.fsm.v1.BeginCompaction
+	(*Compact)(nil),            // 57: wpd.fsm.v1.Compact
+	(*RetireChains)(nil),       // 58: wpd.fsm.v1.RetireChains
+	(*AcceptLoss)(nil),         // 59: wpd.fsm.v1.AcceptLoss
+	(*LostObjects)(nil),        // 60: wpd.fsm.v1.LostObjects
+	(*LostEntries)(nil),        // 61: wpd.fsm.v1.LostEntries
+	(*RequestCuts)(nil),        // 62: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),           // 63: wpd.fsm.v1.CutsDone
+	(*RecordBackup)(nil),       // 64: wpd.fsm.v1.RecordBackup
+	(*ForgetBackupTarget)(nil), // 65: wpd.fsm.v1.ForgetBackupTarget
+	(*LastBackup)(nil),         // 66: wpd.fsm.v1.LastBackup
+	(*PauseCollection)(nil),    // 67: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),    // 68: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),          // 69: wpd.fsm.v1.Collected
+	(*CreateToken)(nil),        // 70: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),        // 71: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),        // 72: wpd.fsm.v1.ResumeToken
+	(*SetToken)(nil),           // 73: wpd.fsm.v1.SetToken
+	(*Token)(nil),              // 74: wpd.fsm.v1.Token
+	(*Record)(nil),             // 75: wpd.fsm.v1.Record
+	(*Run)(nil),                // 76: wpd.fsm.v1.Run
+	(*Head)(nil),               // 77: wpd.fsm.v1.Head
+	(*Collection)(nil),         // 78: wpd.fsm.v1.Collection
+	(*Node)(nil),               // 79: wpd.fsm.v1.Node
+	(*Chain)(nil),              // 80: wpd.fsm.v1.Chain
+	(*Compaction)(nil),         // 81: wpd.fsm.v1.Compaction
+	(*Cut)(nil),                // 82: wpd.fsm.v1.Cut
+	(*Log)(nil),                // 83: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),       // 84: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),               // 85: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),           // 86: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),       // 87: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),               // 88: wpd.fsm.v1.Hold
+	(*Extent)(nil),             // 89: wpd.fsm.v1.Extent
+	(*End)(nil),                // 90: wpd.fsm.v1.End
+	(*CreateImport)(nil),       // 91: wpd.fsm.v1.CreateImport
+	(*CleanedPart)(nil),        // 92: wpd.fsm.v1.CleanedPart
+	(*OpenImport)(nil),         // 93: wpd.fsm.v1.OpenImport
+	(*PromoteImport)(nil),      // 94: wpd.fsm.v1.PromoteImport
+	(*Import)(nil),             // 95: wpd.fsm.v1.Import
+	(*SetMirrorState)(nil),     // 96: wpd.fsm.v1.SetMirrorState
+	(*MirrorState)(nil),        // 97: wpd.fsm.v1.MirrorState
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,   // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
 	3,   // 1: wpd.fsm.v1.Command.register_boot:type_name -> wpd.fsm.v1.RegisterBoot
 	5,   // 2: wpd.fsm.v1.Command.grant_chain:type_name -> wpd.fsm.v1.GrantChain
-	7,   // 3: wpd.fsm.v1.Command.begin_seal:type_name -> wpd.fsm.v1.BeginSeal
-	8,   // 4: wpd.fsm.v1.Command.add_cut:type_name -> wpd.fsm.v1.AddCut
-	10,  // 5: wpd.fsm.v1.Command.seal:type_name -> wpd.fsm.v1.Seal
-	26,  // 6: wpd.fsm.v1.Command.create_log:type_name -> wpd.fsm.v1.CreateLog
-	29,  // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
-	30,  // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
-	31,  // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
-	32,  // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
-	33,  // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	34,  // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
+	8,   // 3: wpd.fsm.v1.Command.begin_seal:type_name -> wpd.fsm.v1.BeginSeal
+	9,   // 4: wpd.fsm.v1.Command.add_cut:type_name -> wpd.fsm.v1.AddCut
+	11,  // 5: wpd.fsm.v1.Command.seal:type_name -> wpd.fsm.v1.Seal
+	27,  // 6: wpd.fsm.v1.Command.create_log:type_name -> wpd.fsm.v1.CreateLog
+	30,  // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
+	31,  // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
+	32,  // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
+	33,  // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
+	34,  // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	35,  // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
 	2,   // 13: wpd.fsm.v1.Command.set_feature:type_name -> wpd.fsm.v1.SetFeature
 	4,   // 14: wpd.fsm.v1.Command.remove_node:type_name -> wpd.fsm.v1.RemoveNode
-	9,   // 15: wpd.fsm.v1.Command.merge_cuts:type_name -> wpd.fsm.v1.MergeCuts
-	45,  // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
-	46,  // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
-	48,  // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
-	49,  // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
-	50,  // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
-	51,  // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
-	52,  // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
-	55,  // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
-	56,  // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
-	57,  // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
-	61,  // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
-	62,  // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	66,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	67,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	68,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
-	6,   // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	69,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
-	70,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
-	71,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	72,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
-	33,  // 36: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	27,  // 37: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
-	26,  // 38: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
-	24,  // 39: wpd.fsm.v1.Command.configure_topic:type_name -> wpd.fsm.v1.ConfigureTopic
-	29,  // 40: wpd.fsm.v1.Command.delete_topic:type_name -> wpd.fsm.v1.DeleteLog
-	25,  // 41: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
-	15,  // 42: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
-	28,  // 43: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
-	90,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
-	92,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
-	93,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
-	20,  // 47: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
-	21,  // 48: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
-	22,  // 49: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
-	22,  // 50: wpd.fsm.v1.Command.delete_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
-	16,  // 51: wpd.fsm.v1.Command.set_value_span:type_name -> wpd.fsm.v1.SetValueSpan
-	19,  // 52: wpd.fsm.v1.Command.pin_snapshot:type_name -> wpd.fsm.v1.PinSnapshot
-	37,  // 53: wpd.fsm.v1.Command.set_trash_window:type_name -> wpd.fsm.v1.SetTrashWindow
-	38,  // 54: wpd.fsm.v1.Command.restore_trash:type_name -> wpd.fsm.v1.RestoreTrash
-	41,  // 55: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
-	40,  // 56: wpd.fsm.v1.Command.finish_restore:type_name -> wpd.fsm.v1.FinishRestore
-	42,  // 57: wpd.fsm.v1.Command.commit_in_trash:type_name -> wpd.fsm.v1.CommitInTrash
-	63,  // 58: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
-	64,  // 59: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
-	36,  // 60: wpd.fsm.v1.Command.set_topic_defaults:type_name -> wpd.fsm.v1.SetTopicDefaults
-	95,  // 61: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
-	58,  // 62: wpd.fsm.v1.Command.accept_loss:type_name -> wpd.fsm.v1.AcceptLoss
-	47,  // 63: wpd.fsm.v1.Command.replace_indexes:type_name -> wpd.fsm.v1.ReplaceIndexes
-	11,  // 64: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 65: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11,  // 66: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	23,  // 67: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
-	13,  // 68: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
-	14,  // 69: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
-	18,  // 70: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	12,  // 71: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
-	35,  // 72: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 73: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	26,  // 74: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	26,  // 75: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
-	27,  // 76: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
-	35,  // 77: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	12,  // 78: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	35,  // 79: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	35,  // 80: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
-	27,  // 81: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
-	39,  // 82: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
-	39,  // 83: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
-	81,  // 84: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	81,  // 85: wpd.fsm.v1.ReplaceIndexes.cut:type_name -> wpd.fsm.v1.Cut
-	10,  // 86: wpd.fsm.v1.ReplaceIndexes.seal:type_name -> wpd.fsm.v1.Seal
-	12,  // 87: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	88,  // 88: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	84,  // 89: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	85,  // 90: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	86,  // 91: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	94,  // 92: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
-	14,  // 93: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	18,  // 94: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
-	88,  // 95: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	53,  // 96: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	54,  // 97: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11,  // 98: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	59,  // 99: wpd.fsm.v1.AcceptLoss.objects:type_name -> wpd.fsm.v1.LostObjects
-	60,  // 100: wpd.fsm.v1.AcceptLoss.entries:type_name -> wpd.fsm.v1.LostEntries
-	65,  // 101: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
-	73,  // 102: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	76,  // 103: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	78,  // 104: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	79,  // 105: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	81,  // 106: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	82,  // 107: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	88,  // 108: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	89,  // 109: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	87,  // 110: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	73,  // 111: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	85,  // 112: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	86,  // 113: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	75,  // 114: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	75,  // 115: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
-	18,  // 116: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	17,  // 117: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
-	44,  // 118: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
-	43,  // 119: wpd.fsm.v1.Record.trash_commit:type_name -> wpd.fsm.v1.TrashCommit
-	96,  // 120: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
-	59,  // 121: wpd.fsm.v1.Record.lost_objects:type_name -> wpd.fsm.v1.LostObjects
-	60,  // 122: wpd.fsm.v1.Record.lost_entries:type_name -> wpd.fsm.v1.LostEntries
-	77,  // 123: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	65,  // 124: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
-	65,  // 125: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
-	11,  // 126: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	80,  // 127: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	54,  // 128: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11,  // 129: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12,  // 130: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	94,  // 131: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
-	84,  // 132: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14,  // 133: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	83,  // 134: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	26,  // 135: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
-	91,  // 136: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	91,  // 137: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	96,  // 138: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
-	139, // [139:139] is the sub-list for method output_type
-	139, // [139:139] is the sub-list for method input_type
-	139, // [139:139] is the sub-list for extension type_name
-	139, // [139:139] is the sub-list for extension extendee
-	0,   // [0:139] is the sub-list for field type_name
+	10,  // 15: wpd.fsm.v1.Command.merge_cuts:type_name -> wpd.fsm.v1.MergeCuts
+	46,  // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
+	47,  // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
+	49,  // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
+	50,  // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
+	51,  // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
+	52,  // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
+	53,  // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
+	56,  // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
+	57,  // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
+	58,  // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
+	62,  // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
+	63,  // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
+	67,  // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	68,  // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	69,  // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	7,   // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
+	70,  // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	71,  // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	72,  // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	73,  // 35: wpd.fsm.v1.Command.set_token:type_name -> wpd.fsm.v1.SetToken
+	34,  // 36: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	28,  // 37: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
+	27,  // 38: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
+	25,  // 39: wpd.fsm.v1.Command.configure_topic:type_name -> wpd.fsm.v1.ConfigureTopic
+	30,  // 40: wpd.fsm.v1.Command.delete_topic:type_name -> wpd.fsm.v1.DeleteLog
+	26,  // 41: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
+	16,  // 42: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
+	29,  // 43: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
+	91,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
+	93,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
+	94,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
+	21,  // 47: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
+	22,  // 48: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
+	23,  // 49: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
+	23,  // 50: wpd.fsm.v1.Command.delete_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
+	17,  // 51: wpd.fsm.v1.Command.set_value_span:type_name -> wpd.fsm.v1.SetValueSpan
+	20,  // 52: wpd.fsm.v1.Command.pin_snapshot:type_name -> wpd.fsm.v1.PinSnapshot
+	38,  // 53: wpd.fsm.v1.Command.set_trash_window:type_name -> wpd.fsm.v1.SetTrashWindow
+	39,  // 54: wpd.fsm.v1.Command.restore_trash:type_name -> wpd.fsm.v1.RestoreTrash
+	42,  // 55: wpd.fsm.v1.Command.purge_trash:type_name -> wpd.fsm.v1.PurgeTrash
+	41,  // 56: wpd.fsm.v1.Command.finish_restore:type_name -> wpd.fsm.v1.FinishRestore
+	43,  // 57: wpd.fsm.v1.Command.commit_in_trash:type_name -> wpd.fsm.v1.CommitInTrash
+	64,  // 58: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
+	65,  // 59: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
+	37,  // 60: wpd.fsm.v1.Command.set_topic_defaults:type_name -> wpd.fsm.v1.SetTopicDefaults
+	96,  // 61: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
+	59,  // 62: wpd.fsm.v1.Command.accept_loss:type_name -> wpd.fsm.v1.AcceptLoss
+	48,  // 63: wpd.fsm.v1.Command.replace_indexes:type_name -> wpd.fsm.v1.ReplaceIndexes
+	6,   // 64: wpd.fsm.v1.GrantChain.journal_buckets:type_name -> wpd.fsm.v1.JournalBucket
+	12,  // 65: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	12,  // 66: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	12,  // 67: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	24,  // 68: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	14,  // 69: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
+	15,  // 70: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
+	19,  // 71: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	13,  // 72: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	36,  // 73: wpd.fsm.v1.ConfigureTopic.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	13,  // 74: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	27,  // 75: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	27,  // 76: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
+	28,  // 77: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
+	36,  // 78: wpd.fsm.v1.DeleteLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	13,  // 79: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	36,  // 80: wpd.fsm.v1.ConfigureLog.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	36,  // 81: wpd.fsm.v1.Trim.keep:type_name -> wpd.fsm.v1.KeepInTrash
+	28,  // 82: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
+	40,  // 83: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
+	40,  // 84: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
+	82,  // 85: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	82,  // 86: wpd.fsm.v1.ReplaceIndexes.cut:type_name -> wpd.fsm.v1.Cut
+	11,  // 87: wpd.fsm.v1.ReplaceIndexes.seal:type_name -> wpd.fsm.v1.Seal
+	13,  // 88: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	89,  // 89: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	85,  // 90: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	86,  // 91: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	87,  // 92: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	95,  // 93: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
+	15,  // 94: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
+	19,  // 95: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
+	89,  // 96: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	54,  // 97: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	55,  // 98: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	12,  // 99: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	60,  // 100: wpd.fsm.v1.AcceptLoss.objects:type_name -> wpd.fsm.v1.LostObjects
+	61,  // 101: wpd.fsm.v1.AcceptLoss.entries:type_name -> wpd.fsm.v1.LostEntries
+	66,  // 102: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
+	74,  // 103: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	77,  // 104: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	79,  // 105: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	80,  // 106: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	82,  // 107: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	83,  // 108: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	89,  // 109: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	90,  // 110: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	88,  // 111: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	74,  // 112: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	86,  // 113: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	87,  // 114: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	76,  // 115: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	76,  // 116: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	19,  // 117: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	18,  // 118: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
+	45,  // 119: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
+	44,  // 120: wpd.fsm.v1.Record.trash_commit:type_name -> wpd.fsm.v1.TrashCommit
+	97,  // 121: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
+	60,  // 122: wpd.fsm.v1.Record.lost_objects:type_name -> wpd.fsm.v1.LostObjects
+	61,  // 123: wpd.fsm.v1.Record.lost_entries:type_name -> wpd.fsm.v1.LostEntries
+	78,  // 124: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	66,  // 125: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
+	66,  // 126: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
+	12,  // 127: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	81,  // 128: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	6,   // 129: wpd.fsm.v1.Chain.journal_buckets:type_name -> wpd.fsm.v1.JournalBucket
+	55,  // 130: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	12,  // 131: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	13,  // 132: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	95,  // 133: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	85,  // 134: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	15,  // 135: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	84,  // 136: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	27,  // 137: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
+	92,  // 138: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	92,  // 139: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	97,  // 140: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
+	141, // [141:141] is the sub-list for method output_type
+	141, // [141:141] is the sub-list for method input_type
+	141, // [141:141] is the sub-list for extension type_name
+	141, // [141:141] is the sub-list for extension extendee
+	0,   // [0:141] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -9427,8 +9513,8 @@ func file_fsm_proto_init() {
 		(*Command_AcceptLoss)(nil),
 		(*Command_ReplaceIndexes)(nil),
 	}
-	file_fsm_proto_msgTypes[27].OneofWrappers = []any{}
-	file_fsm_proto_msgTypes[74].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[28].OneofWrappers = []any{}
+	file_fsm_proto_msgTypes[75].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -9456,7 +9542,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   97,
+			NumMessages:   98,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -50,8 +50,11 @@ type FoundChain struct {
 	// LastAttachments has the highest attachment of each log on the chain, also if Stays leaves
 	// it out because the metadata have dropped its extent.
 	LastAttachments map[fragment.LogID]fragment.Attachment
-	// Journals is how many nodes keep a journal of the chain; 0 if its opening does not say.
+	// Journals is how many nodes or buckets keep a journal of the chain; 0 if its opening does not say.
 	Journals int
+	// JournalBuckets names the journals if they are buckets. JournalNonce is then the nonce of the chain's writer.
+	JournalBuckets []fragment.JournalBucket
+	JournalNonce   fragment.Nonce
 	// Level is the cluster's feature level when the chain was opened; 0 if its opening does not say.
 	Level uint64
 	// Incomplete says that the chain may have lost an attach record. A gap at its end does not
@@ -151,6 +154,10 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		}
 		x.StreamFloors = x.StreamFloors || o.Directory.HasStreamFloors()
 		x.Journals = max(x.Journals, o.Directory.Journals)
+		if len(o.Directory.JournalBuckets) > 0 {
+			x.JournalBuckets = o.Directory.JournalBuckets
+			x.JournalNonce = o.Head.Nonce
+		}
 		x.Level = max(x.Level, o.Directory.Level)
 		h := o.Head
 		if x.Incarnation == 0 {
