@@ -27,13 +27,15 @@ const (
 // Budget is a token bucket for the creates of all chains of a node. A nil Budget limits nothing.
 // Safe for concurrent use.
 type Budget struct {
-	every time.Duration // between two tokens
-	burst float64
+	every      time.Duration // between two tokens
+	burst      float64
+	tokenPrice float64 // in dollars
 
-	mu      sync.Mutex
-	tokens  float64 // at least -1, so creates that cannot wait delay the others by one token at most
-	at      time.Time
-	waiting int // reservations
+	mu         sync.Mutex
+	tokens     float64 // at least -1, so creates that cannot wait delay the others by one token at most
+	at         time.Time
+	waiting    int       // reservations
+	journalDue time.Time // see JournalWait
 }
 
 // NewBudget returns a budget of so many dollars a month, or nil for 0.
@@ -41,7 +43,7 @@ func NewBudget(dollars int, p *price.List) *Budget {
 	if dollars == 0 {
 		return nil
 	}
-	b := &Budget{every: tokenEvery(dollars, p), at: time.Now()}
+	b := &Budget{every: tokenEvery(dollars, p), tokenPrice: p.Requests(1+hedgedShare, readsPerCreate, 0, 0), at: time.Now()}
 	b.burst = max(burstMin, float64(burstTime)/float64(b.every))
 	b.tokens = b.burst
 	return b

@@ -29,6 +29,9 @@ var lists = map[string]List{
 	"gs":     {"GCS Standard, one region, 2025", 0.005, 0.0004, 0.005, 0, 0.020},
 }
 
+// express is the list of a directory bucket, whose name ends in --x-s3.
+var express = List{"Amazon S3 Express One Zone, 2025", 0.00113, 0.00003, 0.00113, 0, 0.11}
+
 // FlagSet is a *pflag.FlagSet. Nodes link this package, and should link no command-line library.
 type FlagSet interface {
 	StringSliceVar(p *[]string, name string, value []string, usage string)
@@ -77,6 +80,17 @@ func OrS3(bucket string) (p *List, assumed bool) {
 		return p, false
 	}
 	return new(lists["s3"]), true
+}
+
+// OrExpress returns the list prices of a journal bucket. For one without any it assumes those of S3 Express One Zone.
+func OrExpress(bucket string) (p *List, assumed bool) {
+	if u, err := url.Parse(bucket); err == nil && u.Scheme == "s3" && strings.HasSuffix(u.Host, "--x-s3") {
+		return new(express), false
+	}
+	if p, _ = Of(bucket, nil); p != nil { // only an override can be wrong
+		return p, false
+	}
+	return new(express), true
 }
 
 // Requests returns what so many requests of each kind cost.
