@@ -78,6 +78,28 @@ func R2() Profile {
 	return p
 }
 
+// Zonal returns a model of a fast zonal bucket, such as S3 Express One Zone, used from its own zone or from
+// another one of the region. Its faults are as frequent as those of [S3].
+func Zonal(ownZone bool) Profile {
+	const us = time.Microsecond
+	away := 1500 * us
+	if ownZone {
+		away = 0
+	}
+	latency := func(p50, p95, p99, p999 time.Duration) Latency {
+		return Latency{p50 + away, p95 + away, p99 + away, p999 + away}
+	}
+	p := S3()
+	p.Create = latency(6500*us, 9000*us, 14_000*us, 50_000*us)
+	p.Read = latency(3500*us, 6000*us, 10_000*us, 40_000*us)
+	p.List = latency(8000*us, 14_000*us, 25_000*us, 80_000*us)
+	p.Delete = latency(5000*us, 8000*us, 13_000*us, 50_000*us)
+	p.ListPerKey = 20 * us
+	p.WritesPerSecond = 100_000
+	p.ReadsPerSecond = 200_000
+	return p
+}
+
 // Named returns the profile "s3", "gcs" or "r2".
 func Named(name string) (Profile, error) {
 	switch name {

@@ -24,6 +24,10 @@ type Cluster struct {
 	Running func(identity string) (grpcAddr string, ok bool)
 	// Verdicts returns the sick nodes, by identity. It does not block. nil: there are none.
 	Verdicts func() map[string]health.Verdict
+	// Buckets are the members of new chains, in place of Copies nodes. nil: the node has none.
+	Buckets Buckets
+	// GrantInBuckets gets the epoch of a chain with some of Buckets as its members.
+	GrantInBuckets func(ctx context.Context, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) (fragment.Epoch, error)
 
 	mu      sync.Mutex
 	fencing map[fragment.Epoch][]Member // see Recover

@@ -93,10 +93,14 @@ func fenceOrGiveUp(ctx context.Context, m Member, epoch fragment.Epoch) (Held, e
 // Recover is the function Recover for a sealer that may try many times. A journal that has
 // arrived intact is not fetched again, and stays in memory until Forget.
 func (c *Cluster) Recover(ctx context.Context, epoch fragment.Epoch, identities []string) (Held, error) {
+	return c.recover(ctx, epoch, func() []Member { return c.Members(identities) })
+}
+
+func (c *Cluster) recover(ctx context.Context, epoch fragment.Epoch, all func() []Member) (Held, error) {
 	c.mu.Lock()
 	members := c.fencing[epoch]
 	if members == nil {
-		for _, m := range c.Members(identities) {
+		for _, m := range all() {
 			members = append(members, &fencedMember{Member: m})
 		}
 		if c.fencing == nil {
@@ -117,9 +121,10 @@ func (c *Cluster) Forget(sealed func(fragment.Epoch) bool) {
 
 // CheckGone takes an error of Recover. It returns an error, which wraps the *TooFewError, if a
 // member that gave no answer still runs. Giving up its journal would destroy entries that exist.
+// identities is empty if the members are buckets.
 func (c *Cluster) CheckGone(identities []string, err error) error {
 	short, ok := errors.AsType[*TooFewError](err)
-	if !ok || c.Running == nil {
+	if !ok || c.Running == nil || len(identities) == 0 {
 		return nil
 	}
 	if errors.Is(errors.Join(short.Problems...), errMountedLate) {

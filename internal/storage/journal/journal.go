@@ -1,5 +1,6 @@
 // Package journal keeps a chain's records on the disks of several nodes until their
-// fragments are in the bucket. It does not know what the records mean.
+// fragments are in the bucket. It does not know what the records mean. Package bucketjournal
+// has members that are buckets in place of disks.
 //
 //   - A [Store] holds one node's journals, one file for each chain.
 //   - A [Member] is a store, on this node or on another.
@@ -29,6 +30,8 @@ var (
 	// ErrFull means that the journal has no room until more of it is uploaded. A full disk is
 	// another error: no upload may come, so the writer must not wait for one.
 	ErrFull = errors.New("the journal is full")
+	// ErrFailing means that the member stores no records at present. It may do so again later.
+	ErrFailing = errors.New("it takes no records")
 	// ErrClosed means that the store was closed.
 	ErrClosed = errors.New("the journals are closed")
 )
@@ -57,7 +60,7 @@ type Source interface {
 	Next(ctx context.Context) (Batch, error)
 }
 
-// Member is one of the nodes that keep a chain's journal.
+// Member is one of the nodes or buckets that keep a chain's journal.
 type Member interface {
 	// Replicate opens the chain's journal and stores what src supplies, until ctx ends or
 	// something fails. It always returns an error. ErrFenced and ErrDamaged are final.
@@ -81,3 +84,6 @@ type Held struct {
 
 // Quorum is how many of n members must hold a record to commit it.
 func Quorum(n int) int { return n/2 + 1 }
+
+// FenceQuorum is how many of n members must be fenced, and intact, to meet every Quorum.
+func FenceQuorum(n int) int { return max(1, n-Quorum(n)+1) }

@@ -19,6 +19,10 @@ var le = binary.LittleEndian
 // Size is the length of the encoded record.
 func (r *Record) Size() int { return PrefixBytes + len(r.Head) + len(r.Body) }
 
+// HasContent reports whether the record adds to its fragment. A single byte only marks a fragment, and
+// a chain that gets nothing else never uploads it.
+func (r *Record) HasContent() bool { return len(r.Head)+len(r.Body) > 1 }
+
 // AppendPrefix appends the bytes that precede Head and Body in the encoded record.
 func (r *Record) AppendPrefix(b []byte) []byte {
 	b = le.AppendUint64(b, r.Seq)

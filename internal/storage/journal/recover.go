@@ -59,7 +59,7 @@ func Recover(ctx context.Context, epoch fragment.Epoch, members []Member) (Held,
 			answers <- answer{i, held, err}
 		})
 	}
-	short := &TooFewError{Epoch: epoch, Need: max(1, len(members)-Quorum(len(members))+1), Problems: make([]error, len(members))}
+	short := &TooFewError{Epoch: epoch, Need: FenceQuorum(len(members)), Problems: make([]error, len(members))}
 	var intact, partial Held
 	for range members {
 		a := <-answers

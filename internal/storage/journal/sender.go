@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
-// batchBytes is the size at which a batch takes no further record.
-const batchBytes = 2 << 20
+// BatchBytes is the size at which a batch takes no further record.
+const BatchBytes = 2 << 20
 
 // reconnect paces the attempts to reach a member.
 var reconnect = retry.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
@@ -54,9 +54,7 @@ type backlog struct {
 	fragment uint64
 	records  int
 	bytes    int64
-	// since is when the first record with content came. A single byte only marks a fragment, and
-	// a chain that gets nothing else never uploads it.
-	since time.Time
+	since    time.Time // when the first record with content came
 }
 
 // replica is the Source of one member.
@@ -101,7 +99,7 @@ func (s *Sender) Send(n uint64, head, body []byte) uint64 {
 		s.pending = append(s.pending, backlog{fragment: n})
 	}
 	p := &s.pending[len(s.pending)-1]
-	if p.since.IsZero() && len(head)+len(body) > 1 {
+	if p.since.IsZero() && s.records[len(s.records)-1].HasContent() {
 		p.since = now
 	}
 	p.records++
@@ -248,7 +246,7 @@ func (r *replica) take() (b Batch, ok bool) {
 	r.next = max(r.next, s.first)
 	records := s.records[r.next-s.first:]
 	n := 0
-	for size := 0; n < len(records) && size < batchBytes; n++ {
+	for size := 0; n < len(records) && size < BatchBytes; n++ {
 		size += records[n].Size()
 	}
 	ok = n > 0 || r.told < s.uploaded

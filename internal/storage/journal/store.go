@@ -45,6 +45,7 @@ type Registry interface {
 type Options struct {
 	// Dir holds the files. It is created with the first one, and no other store may use it.
 	// While it is unmounted, moved or replaced, all calls fail with a *localdisk.GoneError.
+	// It is empty for the store of a node without a disk, which only makes Senders and is no Member.
 	Dir string
 	// Registry may be nil for a store that is only fenced. Every missing journal then counts as lost.
 	Registry Registry
@@ -131,6 +132,9 @@ func Open(o Options) (*Store, error) {
 			s.registered[epoch] = true
 			s.journalLocked(epoch)
 		}
+	}
+	if o.Dir == "" {
+		return s, nil
 	}
 	var err error
 	if s.dir, err = openDirectory(o.Dir); err != nil {
@@ -552,5 +556,8 @@ func (s *Store) Close() error {
 		errs = append(errs, j.close())
 		j.lock.release()
 	}
-	return errors.Join(append(errs, s.dir.close())...)
+	if s.dir != nil {
+		errs = append(errs, s.dir.close())
+	}
+	return errors.Join(errs...)
 }

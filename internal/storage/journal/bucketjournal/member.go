@@ -1,0 +1,76 @@
+package bucketjournal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/journal"
+)
+
+// member is one chain's journal.Member. It looks for its bucket when it is used, because that may not have answered yet.
+type member struct {
+	set    *Set
+	named  fragment.JournalBucket
+	nonce  fragment.Nonce
+	writer *writer // nil before the first call of Replicate
+}
+
+// Members implements journal.Buckets.
+func (s *Set) Members(nonce fragment.Nonce, buckets []fragment.JournalBucket) []journal.Member {
+	members := make([]journal.Member, len(buckets))
+	for i, b := range buckets {
+		members[i] = &member{set: s, named: b, nonce: nonce}
+	}
+	return members
+}
+
+// Replicate implements journal.Member. Calls must not overlap, and all must have the same arguments.
+func (m *member) Replicate(ctx context.Context, epoch fragment.Epoch, src journal.Source) error {
+	if m.writer == nil {
+		b, store, err := m.set.find(ctx, m.named)
+		if err != nil {
+			return err
+		}
+		name := chainName{epoch, m.nonce}
+		m.writer = startWriter(ctx, chainSlots{store, name}, m.named.ID, m.set.cfg.Budget, b.CreatePrice)
+		m.set.mu.Lock()
+		b.written[name] = m.writer.activity
+		m.set.mu.Unlock()
+	}
+	return m.writer.replicate(src)
+}
+
+// Fence implements journal.Member.
+func (m *member) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held, error) {
+	b, store, err := m.set.find(ctx, m.named)
+	if err != nil {
+		return journal.Held{}, err
+	}
+	held, err := fenceAndRead(ctx, chainSlots{store, chainName{epoch, m.nonce}}, m.named.ID)
+	if err != nil {
+		return journal.Held{}, fmt.Errorf("journal bucket %s: %w", b.URL, err)
+	}
+	if !held.Intact {
+		held.Damage = fmt.Sprintf("journal bucket %s: %s", b.URL, held.Damage)
+	}
+	return held, nil
+}
+
+func fenceAndRead(ctx context.Context, slots chainSlots, id string) (journal.Held, error) {
+	t, end, err := slots.fence(ctx)
+	if err != nil {
+		return journal.Held{}, err
+	}
+	held, err := slots.read(ctx, t, end)
+	if err != nil {
+		return journal.Held{}, err
+	}
+	// Last, so that a bucket which was emptied at any time before does not pass for a short journal.
+	err = checkIdentity(ctx, slots.store, id)
+	if errors.Is(err, journal.ErrDamaged) {
+		return withDamage(held, err), nil
+	}
+	return held, err
+}

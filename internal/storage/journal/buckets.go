@@ -1,0 +1,54 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Buckets are the buckets that a node's settings name as its journals. Package bucketjournal implements them.
+type Buckets interface {
+	// Status describes each bucket, in the order of the settings. It does not block.
+	Status() []BucketStatus
+	// Members returns the members of a chain whose writer has a nonce. It does not block. A member
+	// that the settings do not name fails when it is used.
+	Members(nonce fragment.Nonce, buckets []fragment.JournalBucket) []Member
+	// Failed reports that the member with an id takes no records. It gets no new chain before it has passed a check.
+	Failed(id string, cause error)
+}
+
+// BucketStatus describes one of the Buckets.
+type BucketStatus struct {
+	fragment.JournalBucket
+	Err error // why it cannot take a new chain; nil if it can
+}
+
+// NotConfigured returns the error for a chain's member that a node's settings do not name.
+func NotConfigured(b fragment.JournalBucket) error {
+	return fmt.Errorf("journal_buckets does not name %s", b.URL)
+}
+
+// JoinProblems joins errors on one line.
+func JoinProblems(problems []error) error {
+	texts := make([]string, len(problems))
+	for i, err := range problems {
+		texts[i] = err.Error()
+	}
+	return errors.New(strings.Join(texts, "; "))
+}
+
+// RecoverFromBuckets is Cluster.Recover for a chain whose members are buckets.
+func RecoverFromBuckets(ctx context.Context, c *Cluster, epoch fragment.Epoch, nonce fragment.Nonce, buckets []fragment.JournalBucket) (Held, error) {
+	return c.recover(ctx, epoch, func() (members []Member) {
+		if c.Buckets != nil {
+			return c.Buckets.Members(nonce, buckets)
+		}
+		for _, b := range buckets {
+			members = append(members, Absent(NotConfigured(b)))
+		}
+		return members
+	})
+}
