@@ -41,8 +41,8 @@ type Config struct {
 	DataDir string
 	// Stateless keeps the node's own state in the bucket too, so that it can start on any machine. The
 	// last instance to start takes the bucket over. The previous instance stops acknowledging appends,
-	// and ends with ErrSuperseded: see [Node.Done]. It cannot be combined with DataDir, journals or
-	// Cluster.
+	// and ends with ErrSuperseded: see [Node.Done]. It cannot be combined with DataDir or Cluster, and
+	// has journals only with JournalBuckets.
 	Stateless bool
 	// ReadOnly reads and follows the logs of a Stateless node through its bucket alone. It changes
 	// nothing in the bucket or the key store, and every call that would change something returns
@@ -82,6 +82,14 @@ type Config struct {
 	JournalCopies int
 	// JournalBytes bounds the file of one journal, 128 MiB to 4 GiB; default 256 MiB.
 	JournalBytes int64
+	// JournalBuckets are the URLs of one to three buckets that keep the journals of what this node
+	// writes, in place of the nodes' disks. An entry is acknowledged when a majority of them has it.
+	// They should be fast, and in different zones. They also serve a Stateless node, and belong to one
+	// deployment: all of its nodes name the same ones. It cannot be combined with GoCloudBucket.
+	JournalBuckets []string
+	// JournalStores are used in place of JournalBuckets, for tests; the caller closes them. They are
+	// not probed.
+	JournalStores []*blobstore.Bucket
 
 	// MemoryLimit is how many bytes the node may use in total. The node lowers its caches and the
 	// budgets of its listeners to fit. Above 1 GiB it raises the window, the buffer and the prefetch,
@@ -226,6 +234,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := c.validateJournals(); err != nil {
+		return err
+	}
+	if err := c.validateJournalBuckets(); err != nil {
 		return err
 	}
 	if err := c.TLS.validateVersion(); err != nil {

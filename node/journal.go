@@ -40,12 +40,14 @@ func (c *Config) validateJournals() error {
 }
 
 // localJournals are the journals on this node's disk. The metadata decide which of them may be
-// opened, and which are deleted. Node.openJournals sets the fields other than opened.
+// opened, and which are deleted. Node.openJournals sets member, logger and store.
 type localJournals struct {
 	member *cluster.Member
 	logger *slog.Logger
-	store  *journal.Store // nil on a stateless node
-	opened chan struct{}  // closed once store is set
+	store  *journal.Store // nil on a read-only instance; without files on a stateless node
+	opened chan struct{}  // closed once store can serve other nodes
+
+	buckets *journalBuckets
 }
 
 // openJournals opens the node's journals. Other nodes can use them from then on, because
@@ -117,8 +119,8 @@ func (j *localJournals) await(ctx context.Context) (journal.Member, error) {
 }
 
 // chainState returns 0 for a chain that this node does not know.
-func (j *localJournals) chainState(epoch fragment.Epoch) (state fsm.ChainState) {
-	j.member.View(func(s *fsm.State) {
+func chainState(m *cluster.Member, epoch fragment.Epoch) (state fsm.ChainState) {
+	m.View(func(s *fsm.State) {
 		if c, ok := s.Chain(epoch); ok {
 			state = c.State
 		}
@@ -131,7 +133,7 @@ func (j *localJournals) admit(ctx context.Context, epoch fragment.Epoch) error {
 	if err := j.member.Confirm(ctx); err != nil {
 		return err
 	}
-	switch state := j.chainState(epoch); state {
+	switch state := chainState(j.member, epoch); state {
 	case fsm.ChainOpen:
 		return nil
 	case 0:
@@ -147,7 +149,7 @@ func (j *localJournals) sweep(ctx context.Context, store *journal.Store) {
 		changed := j.member.Changed()
 		var failed error
 		for _, epoch := range store.Epochs() {
-			if j.chainState(epoch) == fsm.ChainSealed {
+			if chainState(j.member, epoch) == fsm.ChainSealed {
 				failed = errors.Join(failed, store.Delete(ctx, epoch))
 			}
 		}

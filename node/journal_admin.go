@@ -27,6 +27,9 @@ func (j *localJournals) status(logs *wal.Service) *adminv1.Journals {
 				continue
 			}
 			sealing := &adminv1.SealingChain{ChainEpoch: uint64(c.Epoch), Members: c.Journals}
+			for _, b := range c.JournalBuckets {
+				sealing.Members = append(sealing.Members, b.URL)
+			}
 			if err := st.Blocked[c.Epoch]; err != nil {
 				sealing.Problem = err.Error()
 			}

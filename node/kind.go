@@ -6,6 +6,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -19,7 +20,7 @@ type kind interface {
 	// prepareMember completes the configuration of the metadata.
 	prepareMember(*cluster.Config)
 	// prepareLogs sets Node.saver, and completes the configuration of the logs. The metadata are open.
-	prepareLogs(*wal.Config) error
+	prepareLogs(context.Context, *wal.Config) error
 	// superviseLogs starts what watches the open logs, and adds their closers.
 	superviseLogs() error
 	// startServices starts the background work of streams and transactions.
@@ -57,10 +58,16 @@ func (k writerKind) prepareWrites(logs *wal.Config) {
 		logs.Peers = n.peers
 	}
 	logs.Admit = n.admit
-	logs.Budget = n.requestBudget()
+	logs.Budget = n.budget
 	logs.ScrubStore = n.store.Background()
 	logs.Identity.Boot = n.member.Boot()
 	logs.Identity.Nonce = n.member.Nonce()
+}
+
+// serveJournalBuckets is the common, last part of prepareLogs.
+func (k writerKind) serveJournalBuckets(ctx context.Context, journals *journal.Cluster) error {
+	n := k.n
+	return n.journals.buckets.serve(ctx, n.draining, n.member, journals, n.wg.Go)
 }
 
 // superviseWrites is the common, last part of superviseLogs.
@@ -105,7 +112,7 @@ func (k raftKind) useStore(store *blobstore.Bucket) error {
 // prepareMember has nothing to do, because Raft is the default.
 func (raftKind) prepareMember(*cluster.Config) {}
 
-func (k raftKind) prepareLogs(logs *wal.Config) (err error) {
+func (k raftKind) prepareLogs(ctx context.Context, logs *wal.Config) (err error) {
 	k.prepareWrites(logs)
 	n := k.n
 	if logs.Journals, err = n.openJournals(); err != nil {
@@ -116,7 +123,7 @@ func (k raftKind) prepareLogs(logs *wal.Config) (err error) {
 		n.closers = append(n.closers, n.sensors.close)
 		logs.Store = withdrawingBucket{watched, n.router.Withdrawal()}
 	}
-	return nil
+	return k.serveJournalBuckets(ctx, logs.Journals)
 }
 
 func (k raftKind) superviseLogs() error {

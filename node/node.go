@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/transfers"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
@@ -54,6 +55,7 @@ type Node struct {
 	httpMetrics []prometheus.Collector // of the HTTP API, which serves before metrics are registered
 
 	store     *blobstore.Bucket
+	budget    *requestbudget.Budget // nil: none
 	keys      keys.Store
 	keyStore  keyAdmin
 	reserve   *reserve.Store
@@ -203,6 +205,9 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	if err := n.kind.useStore(store); err != nil {
 		return err
 	}
+	n.budget = n.requestBudget()
+	n.journals.buckets = c.openJournalBuckets(ctx, n.store, n.budget)
+	n.closers = append(n.closers, n.journals.buckets.set.Close)
 	logs := c.Log
 	finishKeys, err := n.openKeys(ctx)
 	if err != nil {
@@ -221,7 +226,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	logs.Logger = c.Logger
 	logs.Registerer = c.Registerer
 	logs.Identity = wal.Identity{Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(), Node: n.member.Identity()}
-	if err := n.kind.prepareLogs(&logs); err != nil {
+	if err := n.kind.prepareLogs(ctx, &logs); err != nil {
 		return err
 	}
 	if n.logs, err = wal.Open(ctx, logs); err != nil {

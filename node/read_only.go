@@ -40,7 +40,7 @@ func (c *Config) validateReadOnly() error {
 		return errors.New("an instance is either the stateless node, which writes, or a read-only one: leave one of the two settings out")
 	case c.DataDir != "":
 		return errors.New("a read-only instance has no data directory, because it reads all state from the bucket: leave that setting out")
-	case c.asksForJournals():
+	case c.asksForDiskJournals() || c.Kafka.GroupJournal:
 		return errors.New("a read-only instance has no journals, because it takes no appends: leave out journal_dir, journal_size, journal_copies and kafka_group_journal")
 	case inCluster:
 		return errors.New("a read-only instance cannot join or found a cluster, because it only follows a stateless node's bucket: leave out join, expect, bootstrap and the addresses of Raft and gossip")
@@ -82,7 +82,7 @@ func (k *readOnlyKind) useStore(store *blobstore.Bucket) error {
 
 func (k *readOnlyKind) prepareMember(member *cluster.Config) { member.ReadOnly = true }
 
-func (k *readOnlyKind) prepareLogs(logs *wal.Config) error {
+func (k *readOnlyKind) prepareLogs(_ context.Context, logs *wal.Config) error {
 	k.n.saver = &save.Saver{} // it never runs, and has no error
 	logs.ReadOnly = true
 	return nil

@@ -8,8 +8,10 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -34,17 +36,19 @@ func (c *Config) validateStateless() error {
 		return nil
 	case c.DataDir != "":
 		return errors.New("a stateless node has no data directory, because its state is in the bucket: leave that setting out, or use wpd cluster convert to bring the state there")
-	case c.asksForJournals():
-		return errors.New("a stateless node has no journals, because they need a disk that outlives the process: leave out journal_dir, journal_size, journal_copies and kafka_group_journal")
+	case c.asksForDiskJournals():
+		return errors.New("a stateless node has no journals on a disk, because that must outlive the process: leave out journal_dir, journal_size and journal_copies, and see journal_buckets")
+	case c.Kafka.GroupJournal && !c.hasJournalBuckets():
+		return errors.New("a stateless node has no journals without journal_buckets: set that, or leave out kafka_group_journal")
 	case inCluster:
 		return errors.New("a stateless node cannot join or found a cluster, because Raft needs a data directory: leave out join, expect, bootstrap and the addresses of Raft and gossip, or use wpd cluster convert")
 	}
 	return nil
 }
 
-// asksForJournals ignores three copies, because wpd serve sets that by default.
-func (c *Config) asksForJournals() bool {
-	return c.JournalDir != "" || c.JournalBytes != 0 || c.JournalCopies == 1 || c.Kafka.GroupJournal
+// asksForDiskJournals ignores three copies, because wpd serve sets that by default.
+func (c *Config) asksForDiskJournals() bool {
+	return c.JournalDir != "" || c.JournalBytes != 0 || c.JournalCopies == 1
 }
 
 // statelessKind is a node that keeps its metadata in the bucket.
@@ -63,15 +67,44 @@ func (k statelessKind) useStore(store *blobstore.Bucket) error {
 
 func (k statelessKind) prepareMember(member *cluster.Config) {
 	member.Stateless = true
-	member.BeforeTakeover = k.n.keyStore.beforeTakeover
+	member.BeforeTakeover = func(ctx context.Context, s *fsm.State) error {
+		if check := k.n.keyStore.beforeTakeover; check != nil {
+			if err := check(ctx, s); err != nil {
+				return err
+			}
+		}
+		return k.n.journals.buckets.beforeTakeover(ctx, s)
+	}
 	member.Bucket = afterCheck{k.n.store, k.n.storeChecked}
 }
 
-func (k statelessKind) prepareLogs(logs *wal.Config) error {
+func (k statelessKind) prepareLogs(ctx context.Context, logs *wal.Config) (err error) {
 	k.prepareWrites(logs)
 	logs.Stateless = true
+	if logs.Journals, err = k.openJournals(); err != nil {
+		return err
+	}
 	k.n.saveWhileOpening()
-	return nil
+	return k.serveJournalBuckets(ctx, logs.Journals)
+}
+
+// openJournals returns journals without a disk. Even without journal buckets they can seal a chain whose loss is accepted.
+func (k statelessKind) openJournals() (*journal.Cluster, error) {
+	n := k.n
+	store, err := journal.Open(journal.Options{Logger: n.cfg.Logger})
+	if err != nil {
+		return nil, err
+	}
+	absent := func(string) journal.Member {
+		return journal.Absent(errors.New("a stateless node has no journals on disks"))
+	}
+	journals := &journal.Cluster{Store: store, Member: absent}
+	n.journals.member = n.member
+	n.journals.store = store
+	if !n.cfg.hasJournalBuckets() {
+		return journals, nil
+	}
+	return journals, n.register(store.Collectors()...)
 }
 
 // superviseLogs stops the node once it has a successor. That must last until its logs are closed,

@@ -64,7 +64,7 @@ func createCommand(ctx context.Context, s *Service, name string, c api.LogConfig
 
 // configOf checks settings, and returns them as the metadata keep them.
 func (s *Service) configOf(c api.LogConfig) (fsm.LogConfig, error) {
-	if err := logsettings.Check(c, s.cfg.Stateless); err != nil {
+	if err := logsettings.Check(c, s.cfg.refusesJournals()); err != nil {
 		return fsm.LogConfig{}, err
 	}
 	return storedconfig.Config(c), nil

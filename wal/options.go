@@ -26,8 +26,8 @@ type Config struct {
 	// Journals gives access to the journals of this node and its peers. If it is nil, every log is acknowledged from the
 	// bucket.
 	Journals *journal.Cluster
-	// Stateless says that this node alone changes the metadata, and has no disk. It refuses logs with
-	// api.DurabilityJournal.
+	// Stateless says that this node alone changes the metadata, and has no disk. Without journal buckets
+	// it refuses logs with api.DurabilityJournal.
 	Stateless bool
 	// ReadOnly opens no chain, and polls those of the writer in the bucket. Every call that would write returns
 	// api.ErrReadOnly.
@@ -155,3 +155,9 @@ func (c *Config) validate() error {
 	}
 	return nil
 }
+
+// hasJournalBuckets reports whether buckets keep the journals of the node's chains.
+func (c *Config) hasJournalBuckets() bool { return c.Journals != nil && c.Journals.Buckets != nil }
+
+// refusesJournals reports whether the node has no place for journals.
+func (c *Config) refusesJournals() bool { return c.Stateless && !c.hasJournalBuckets() }

@@ -23,8 +23,8 @@ type localTopics struct {
 }
 
 func newLocalTopics(s *Service) *localTopics {
-	c := &catalog.Catalog{Meta: s.meta, Keys: s.keys, ConfigOf: s.configOf, InfoOf: infoOf, Propose: s.undo.Propose, Stateless: s.cfg.Stateless}
-	if s.cfg.Journals != nil {
+	c := &catalog.Catalog{Meta: s.meta, Keys: s.keys, ConfigOf: s.configOf, InfoOf: infoOf, Propose: s.undo.Propose, Stateless: s.cfg.refusesJournals()}
+	if s.cfg.Journals != nil && !s.cfg.hasJournalBuckets() {
 		c.JournalCopies = s.cfg.Journals.Copies
 	}
 	watchers := &watcherSet{meta: s.meta, tasks: s.tasks, chains: s.chains, reads: s.reads, logs: s.logs}

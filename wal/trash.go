@@ -26,7 +26,7 @@ func newUndo(s *Service) *trashops.Service {
 		return state, err
 	}
 	record := func(ctx context.Context, id fragment.LogID) error { return recordRestored(ctx, s, id) }
-	return &trashops.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.Stateless}
+	return &trashops.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.refusesJournals()}
 }
 
 // recordRestored implements trashops.Service.Record. It gives the log up again, so that its first use places it.

@@ -94,7 +94,7 @@ func (s *Settings) unknownKeys(file configFile) (keys []string) {
 
 func isList(v value) bool {
 	switch v.(type) {
-	case *listValue, textListValue:
+	case *listValue, textListValue, bucketsValue:
 		return true
 	}
 	return false

@@ -145,12 +145,18 @@ func (s *Set) chooseMembers() ([]members.Node, error) {
 	if s.journals.meta == nil || s.cfg.Journals == nil {
 		return nil, errors.New("this node has no journals")
 	}
+	if s.cfg.Stateless && !s.usesBuckets() {
+		return nil, errors.New("a stateless node has no journals without journal_buckets")
+	}
 	j := &s.journals
 	j.mu.Lock()
 	failed, at := j.failed, j.failedAt
 	j.mu.Unlock()
 	if failed != nil && time.Since(at) < JournalRetry {
 		return nil, failed
+	}
+	if s.usesBuckets() {
+		return s.chooseBuckets()
 	}
 	return members.Choose(s.candidates(), s.meta.Self.Node, s.cfg.Journals.Copies)
 }
@@ -163,6 +169,10 @@ func (s *Set) grant(ctx context.Context, c *Chain, k Slot) (err error) {
 	}
 	c.journal = &replication{}
 	if c.journal.members, err = s.chooseMembers(); err != nil {
+		return err
+	}
+	if s.usesBuckets() {
+		c.Epoch, err = s.cfg.Journals.GrantInBuckets(ctx, s.cfg.Window, k.Log, c.journal.buckets())
 		return err
 	}
 	c.Epoch, err = s.journals.meta.GrantJournaled(ctx, s.cfg.Window, k.Log, c.journal.identities())
@@ -185,13 +195,27 @@ func (s *Set) withJournal(c *Chain, o segment.Options) segment.Options {
 			o.JournalCopies = len(c.journal.members)
 		}
 	})
+	o.JournalBuckets = c.journal.buckets()
 	o.Journal = func(committed func(uint64)) segment.Journal {
-		c.journal.Sender = s.cfg.Journals.Store.NewSender(journal.SenderConfig{
-			Epoch: c.Epoch, Members: s.cfg.Journals.Members(c.journal.identities()), Committed: committed,
-		})
+		c.journal.Sender = s.cfg.Journals.Store.NewSender(journal.SenderConfig{Epoch: c.Epoch, Members: s.membersOf(c), Committed: committed})
 		return c.journal
 	}
 	return o
+}
+
+func (s *Set) membersOf(c *Chain) []journal.Member {
+	if s.usesBuckets() {
+		return s.cfg.Journals.Buckets.Members(s.meta.Self.Nonce, c.journal.buckets())
+	}
+	return s.cfg.Journals.Members(c.journal.identities())
+}
+
+// noteFailure keeps a member out of new chains for a while.
+func (s *Set) noteFailure(n members.Node, cause error) {
+	s.journals.failures.Add(n)
+	if s.usesBuckets() {
+		s.cfg.Journals.Buckets.Failed(n.Identity, cause)
+	}
 }
 
 // probeJournals waits until a new chain's first record is committed, so that no log moves to a
@@ -212,8 +236,8 @@ func (s *Set) probeJournals(ctx context.Context, c *Chain) error {
 	var problems []error
 	for i, m := range c.journal.Status() {
 		if n := c.journal.members[i]; m.Held == 0 {
-			s.journals.failures.Add(n)
-			problems = append(problems, fmt.Errorf("node %s: %w", n.Identity, memberProblem(m)))
+			s.noteFailure(n, memberProblem(m))
+			problems = append(problems, fmt.Errorf("%s: %w", n, memberProblem(m)))
 		}
 	}
 	return fmt.Errorf("too few journals of chain %d work: %w", uint64(c.Epoch), errors.Join(problems...))
@@ -228,7 +252,8 @@ func memberProblem(m journal.MemberStatus) error {
 
 // memberFailed reports whether a member takes no records. A full one waits for the bucket.
 func memberFailed(m journal.MemberStatus) bool {
-	return errors.Is(m.Err, journal.ErrDamaged) || m.Stalled >= journalStall && !errors.Is(m.Err, journal.ErrFull)
+	stalled := m.Stalled >= journalStall && !errors.Is(m.Err, journal.ErrFull)
+	return stalled || errors.Is(m.Err, journal.ErrDamaged) || errors.Is(m.Err, journal.ErrFailing)
 }
 
 // tendJournals ends a journal chain that cannot commit any more, or that could have better
@@ -276,8 +301,8 @@ func (s *Set) noteFailures(c *Chain, status []journal.MemberStatus, failed []boo
 			n.Up = true
 			working = append(working, n)
 		case !was:
-			s.journals.failures.Add(n)
-			s.cfg.Logger.Warn("a journal of a chain has failed", "chain", c.Epoch, "node", n.Identity, "err", memberProblem(m))
+			s.noteFailure(n, memberProblem(m))
+			s.cfg.Logger.Warn("a journal of a chain has failed", "chain", c.Epoch, "member", n.String(), "err", memberProblem(m))
 		}
 	}
 	return working
@@ -307,7 +332,7 @@ func (s *Set) NoJournals() error {
 func (c *Chain) FailingJournals() (failing []string) {
 	for i, m := range c.journal.Status() {
 		if memberFailed(m) {
-			failing = append(failing, fmt.Sprintf("node %s, chain %d: %v", c.journal.members[i].Identity, uint64(c.Epoch), memberProblem(m)))
+			failing = append(failing, fmt.Sprintf("%s, chain %d: %v", c.journal.members[i], uint64(c.Epoch), memberProblem(m)))
 		}
 	}
 	return failing

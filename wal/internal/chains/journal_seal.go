@@ -51,10 +51,13 @@ func (s *Set) journalTail(ctx context.Context, c *fsm.Chain, attached bool) (*se
 		mine.Writer.Stop()
 		return segment.TailOf(mine.journal.Held()), nil
 	}
+	if len(c.JournalBuckets) > 0 && !attached {
+		return segment.TailOf(journal.Held{Intact: true}), nil // no log needs its records, and the sweep fences it
+	}
 	if s.cfg.Journals == nil {
 		return nil, fmt.Errorf("seal chain %d: it has journals, and this node cannot reach any", uint64(c.Epoch))
 	}
-	held, err := s.cfg.Journals.Recover(ctx, c.Epoch, c.Journals)
+	held, err := s.recoverJournals(ctx, c)
 	var running error
 	if attached && ctx.Err() == nil {
 		running = s.cfg.Journals.CheckGone(c.Journals, err)
@@ -78,11 +81,19 @@ func (s *Set) journalTail(ctx context.Context, c *fsm.Chain, attached bool) (*se
 	case !attached:
 		held = journal.Held{Intact: true} // no log needs its records
 	default:
-		err = fmt.Errorf("%w (members: %v); start the missing nodes; if their journals are gone, see wpd cluster accept-loss %d", err, c.Journals, uint64(c.Epoch))
+		err = withAdvice(err, c)
 		s.journals.blocked[c.Epoch] = &blockedError{err, time.Now()}
 		return nil, err
 	}
 	return segment.TailOf(held), nil
+}
+
+// withAdvice adds what an operator can do about a chain that has too few journals.
+func withAdvice(short error, c *fsm.Chain) error {
+	if len(c.JournalBuckets) > 0 {
+		return fmt.Errorf("%w; name the missing buckets in journal_buckets, and make them reachable; if they are lost, see wpd cluster accept-loss %d", short, uint64(c.Epoch))
+	}
+	return fmt.Errorf("%w (members: %v); start the missing nodes; if their journals are gone, see wpd cluster accept-loss %d", short, c.Journals, uint64(c.Epoch))
 }
 
 // CheckJournalsGone refuses to accept the loss of a journal whose node still runs.
@@ -95,7 +106,7 @@ func (s *Set) CheckJournalsGone(ctx context.Context, e fragment.Epoch) error {
 		return nil
 	}
 	// A running node may have answered since, or this node may not have asked yet.
-	_, short := s.cfg.Journals.Recover(ctx, e, c.Journals)
+	_, short := s.recoverJournals(ctx, c)
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: ask for the journals of chain %d: %w", api.ErrUnavailable, uint64(e), err)
 	}

@@ -135,6 +135,7 @@ func (s *Set) Open(ctx context.Context) error {
 		})
 	}
 	earlier := s.unsealed()
+	s.reopenJournalChain(earlier)
 	g, opening := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.sealOwnOf(opening, earlier) })
 	g.Go(func() error { return s.open(opening, b) })

@@ -13,13 +13,21 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
-// Node is a node of the cluster.
+// Node is a node of the cluster, or a journal bucket.
 type Node struct {
 	Identity string
 	Boot     uint64
 	Zone     string
-	Up       bool // it renews its lease and, as far as the caller knows, takes records
-	Slow     bool // the leader has found it sick in a way that delays a journal
+	URL      string // of a journal bucket; empty for a node
+	Up       bool   // it renews its lease and, as far as the caller knows, takes records
+	Slow     bool   // the leader has found it sick in a way that delays a journal
+}
+
+func (n Node) String() string {
+	if n.URL != "" {
+		return "journal bucket " + n.URL
+	}
+	return "node " + n.Identity
 }
 
 // Slows reports whether a node that is sick for this cause is slow to keep a journal. A journal needs

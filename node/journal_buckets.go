@@ -1,0 +1,214 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
+	"github.com/wpd-io/wpd/internal/storage/storecheck"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
+)
+
+func (c *Config) hasJournalBuckets() bool { return len(c.JournalBuckets)+len(c.JournalStores) > 0 }
+
+func (c *Config) validateJournalBuckets() error {
+	switch count := len(c.JournalBuckets) + len(c.JournalStores); {
+	case count == 0:
+		return nil
+	case count > fragment.JournalBucketsMax:
+		return fmt.Errorf("journal_buckets names %d buckets, want 1 to %d", count, fragment.JournalBucketsMax)
+	case c.GoCloudBucket != nil:
+		return errors.New("journal buckets tell the bucket from a copy of it by its URL, which GoCloudBucket lacks: use Bucket")
+	}
+	for i, url := range c.JournalBuckets {
+		if err := c.validateJournalBucket(url, c.JournalBuckets[:i]); err != nil {
+			return &bucketjournal.RefusedError{URL: blobstore.Redact(url), Err: err}
+		}
+	}
+	return nil
+}
+
+func (c *Config) validateJournalBucket(url string, earlier []string) error {
+	if err := blobstore.CheckURL(url); err != nil {
+		return err
+	}
+	if length := len(blobstore.Redact(url)); length > fragment.JournalBucketURLMax {
+		return fmt.Errorf("its URL has %d bytes, and the limit is %d", length, fragment.JournalBucketURLMax)
+	}
+	if strings.HasPrefix(url, "mem:") {
+		if !strings.HasPrefix(c.Bucket, "mem:") {
+			return errors.New("it would lose acknowledged entries when the process ends: choose a directory or a cloud's bucket")
+		}
+		return nil // each is a new one
+	}
+	if overlaps(url, c.Bucket) {
+		return errors.New("it overlaps the main bucket: choose a place outside that")
+	}
+	for _, other := range earlier {
+		if overlaps(url, other) {
+			return fmt.Errorf("it overlaps the journal bucket %s: name each journal bucket once", blobstore.Redact(other))
+		}
+	}
+	return nil
+}
+
+// overlaps reports whether the URLs show that one bucket is the other, or lies inside it.
+func overlaps(a, b string) bool {
+	a, b = bucketurl.Place(a), bucketurl.Place(b)
+	return a != "" && b != "" && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
+}
+
+// journalPlaces returns the journal buckets of the settings.
+func (c *Config) journalPlaces() (places []bucketjournal.Place) {
+	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger()}
+	for _, url := range c.JournalBuckets {
+		open := func(ctx context.Context) (*blobstore.Bucket, func() error, error) {
+			b, err := blobstore.Open(ctx, url, opts)
+			if err != nil {
+				return nil, nil, err
+			}
+			return c.guardStore(b), b.Close, nil
+		}
+		places = append(places, journalPlace(blobstore.Redact(url), open))
+	}
+	for i, b := range c.JournalStores {
+		open := func(context.Context) (*blobstore.Bucket, func() error, error) {
+			return c.guardStore(b), func() error { return nil }, nil
+		}
+		places = append(places, journalPlace(cmp.Or(b.URL(), fmt.Sprintf("store-%d", i+1)), open))
+	}
+	return places
+}
+
+func journalPlace(url string, open func(context.Context) (*blobstore.Bucket, func() error, error)) bucketjournal.Place {
+	prices, _ := price.OrExpress(url)
+	return bucketjournal.Place{URL: url, Open: open, CreatePrice: prices.Requests(1, 0, 0, 0)}
+}
+
+// probeJournalBucket is bucketjournal.Config.Probe.
+func (c *Config) probeJournalBucket(ctx context.Context, b *blobstore.Bucket) error {
+	if c.ReadOnly || len(c.JournalStores) > 0 || strings.HasPrefix(b.URL(), "mem:") {
+		return nil
+	}
+	return storecheck.Run(ctx, b)
+}
+
+// journalBuckets are the journal buckets of a node.
+type journalBuckets struct {
+	set    *bucketjournal.Set // it has no places unless the settings name some
+	used   bool               // the settings name some
+	url    string             // of the main bucket
+	origin func() (string, error)
+}
+
+// openJournalBuckets begins to check the buckets, while the metadata are read.
+func (c *Config) openJournalBuckets(ctx context.Context, main *blobstore.Bucket, budget *requestbudget.Budget) *journalBuckets {
+	j := &journalBuckets{used: c.hasJournalBuckets(), url: main.URL()}
+	j.set = bucketjournal.Open(bucketjournal.Config{Places: c.journalPlaces(), Probe: c.probeJournalBucket, Budget: budget, Logger: c.Logger})
+	j.origin = sync.OnceValues(func() (string, error) { return backup.Origin(ctx, main) })
+	if j.used {
+		go j.origin() //nolint:errcheck // check gets the result
+	}
+	return j
+}
+
+// check refuses buckets that are not this deployment's to use.
+func (j *journalBuckets) check(ctx context.Context, cluster fragment.ClusterID) error {
+	if !j.used {
+		return nil
+	}
+	origin, err := j.origin()
+	if err != nil {
+		return &BucketError{URL: j.url, Err: err}
+	}
+	return j.set.Check(ctx, bucketjournal.Owner{Cluster: cluster.String(), Bucket: j.url, Origin: origin})
+}
+
+// beforeTakeover refuses the start of a stateless node that could not seal the running instance's chains.
+func (j *journalBuckets) beforeTakeover(ctx context.Context, s *fsm.State) error {
+	if s.Cluster().ID.IsZero() {
+		return nil // no instance runs
+	}
+	err := j.check(ctx, s.Cluster().ID)
+	for c := range s.Unsealed() {
+		needsJournals := len(c.JournalBuckets) > 0 && !c.LossAccepted && len(chainmeta.Attachments(s, c.Epoch)) > 0
+		if err == nil && needsJournals {
+			err = j.set.Require(ctx, c.Epoch, c.JournalBuckets)
+		}
+	}
+	if err == nil {
+		err = j.set.Claim(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("this start has not replaced a running instance: %w", err)
+	}
+	return nil
+}
+
+// serve makes the buckets the members of the node's new journal chains, if it has any, and sweeps them.
+// ctx bounds the call, and running the sweeps. spawn runs a goroutine that the node waits for.
+func (j *journalBuckets) serve(ctx, running context.Context, m *cluster.Member, journals *journal.Cluster, spawn func(func())) error {
+	if !j.used {
+		return nil
+	}
+	if err := j.check(ctx, m.ClusterID()); err != nil {
+		return err
+	}
+	if err := j.set.Claim(ctx); err != nil {
+		return err
+	}
+	journals.Buckets = j.set
+	journals.GrantInBuckets = func(ctx context.Context, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) (fragment.Epoch, error) {
+		return cluster.GrantInBuckets(ctx, m, window, log, buckets)
+	}
+	unsealed := chainsInBuckets(m)
+	j.set.StartSweeping(func(e fragment.Epoch) bool { return chainState(m, e) == fsm.ChainSealed })
+	spawn(func() { j.sweepAfterSeals(running, m, unsealed) })
+	return nil
+}
+
+// chainsInBuckets returns the unsealed chains with journal buckets.
+func chainsInBuckets(m *cluster.Member) (epochs []fragment.Epoch) {
+	m.View(func(s *fsm.State) {
+		for c := range s.Unsealed() {
+			if len(c.JournalBuckets) > 0 {
+				epochs = append(epochs, c.Epoch)
+			}
+		}
+	})
+	return epochs
+}
+
+// sweepAfterSeals asks for a sweep whenever this node has sealed a chain with journal buckets, until ctx ends.
+func (j *journalBuckets) sweepAfterSeals(ctx context.Context, m *cluster.Member, unsealed []fragment.Epoch) {
+	for {
+		changed := m.Changed()
+		before := unsealed
+		unsealed = chainsInBuckets(m)
+		m.View(func(s *fsm.State) {
+			for _, e := range before {
+				if c, ok := s.Chain(e); ok && c.State == fsm.ChainSealed && c.Sealer == m.Identity() {
+					j.set.SweepSoon()
+				}
+			}
+		})
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

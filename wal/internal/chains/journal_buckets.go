@@ -1,0 +1,63 @@
+package chains
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/wal/internal/members"
+)
+
+// usesBuckets reports whether this node's journal chains have buckets as their members.
+func (s *Set) usesBuckets() bool { return s.cfg.Journals != nil && s.cfg.Journals.Buckets != nil }
+
+// chooseBuckets is chooseMembers for a node with journal buckets.
+func (s *Set) chooseBuckets() (chosen []members.Node, err error) {
+	s.meta.View(func(m *fsm.State) { err = m.Require(fsm.LevelJournalBuckets) })
+	if err != nil {
+		return nil, fmt.Errorf("journal_buckets: %v", err)
+	}
+	return members.ChooseBuckets(s.cfg.Journals.Buckets.Status(), &s.journals.failures)
+}
+
+// buckets returns the members of a chain whose journals are in buckets; otherwise nil.
+func (r *replication) buckets() (all []fragment.JournalBucket) {
+	for _, n := range r.members {
+		if n.URL != "" {
+			all = append(all, fragment.JournalBucket{ID: n.Identity, URL: n.URL})
+		}
+	}
+	return all
+}
+
+// recoverJournals fences the members of a chain, which are nodes or buckets.
+func (s *Set) recoverJournals(ctx context.Context, c *fsm.Chain) (journal.Held, error) {
+	if len(c.JournalBuckets) > 0 {
+		return journal.RecoverFromBuckets(ctx, s.cfg.Journals, c.Epoch, c.JournalNonce, c.JournalBuckets)
+	}
+	return s.cfg.Journals.Recover(ctx, c.Epoch, c.Journals)
+}
+
+// reopenJournalChain begins the shared journal chain if an earlier boot had logs on one. Their first
+// appends then need not wait for it after the seals.
+func (s *Set) reopenJournalChain(earlier []*fsm.Chain) {
+	used := false
+	s.meta.View(func(m *fsm.State) {
+		for _, c := range earlier {
+			if c.Kind != fsm.KindJournal || c.Log != 0 {
+				continue
+			}
+			for range m.LogsOn(c.Epoch) {
+				used = true
+				return
+			}
+		}
+	})
+	if used && s.NoJournals() == nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.newSlotLocked(Slot{journal: true})
+	}
+}
