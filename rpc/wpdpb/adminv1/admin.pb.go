@@ -736,7 +736,9 @@ type Journals struct {
 	// Members of its chains that take no records, each with the reason.
 	Failing []string `protobuf:"bytes,9,rep,name=failing,proto3" json:"failing,omitempty"`
 	// The cluster's journal chains that are being sealed.
-	Sealing       []*SealingChain `protobuf:"bytes,10,rep,name=sealing,proto3" json:"sealing,omitempty"`
+	Sealing []*SealingChain `protobuf:"bytes,10,rep,name=sealing,proto3" json:"sealing,omitempty"`
+	// The buckets of the setting journal_buckets, in its order.
+	Buckets       []*JournalBucket `protobuf:"bytes,11,rep,name=buckets,proto3" json:"buckets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -841,21 +843,111 @@ func (x *Journals) GetSealing() []*SealingChain {
 	return nil
 }
 
+func (x *Journals) GetBuckets() []*JournalBucket {
+	if x != nil {
+		return x.Buckets
+	}
+	return nil
+}
+
+// JournalBucket is a bucket in which a node keeps journals.
+type JournalBucket struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without secrets.
+	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	// The id in its member.json; empty: the node has read none.
+	MemberId string `protobuf:"bytes,2,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// Why it cannot take a new chain; empty: it can.
+	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The node's requests to it in the last hour, and their cost at list prices, with the bytes written.
+	RequestsPerHour float64 `protobuf:"fixed64,4,opt,name=requests_per_hour,json=requestsPerHour,proto3" json:"requests_per_hour,omitempty"`
+	DollarsPerMonth float64 `protobuf:"fixed64,5,opt,name=dollars_per_month,json=dollarsPerMonth,proto3" json:"dollars_per_month,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *JournalBucket) Reset() {
+	*x = JournalBucket{}
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalBucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalBucket) ProtoMessage() {}
+
+func (x *JournalBucket) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalBucket.ProtoReflect.Descriptor instead.
+func (*JournalBucket) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *JournalBucket) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *JournalBucket) GetMemberId() string {
+	if x != nil {
+		return x.MemberId
+	}
+	return ""
+}
+
+func (x *JournalBucket) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *JournalBucket) GetRequestsPerHour() float64 {
+	if x != nil {
+		return x.RequestsPerHour
+	}
+	return 0
+}
+
+func (x *JournalBucket) GetDollarsPerMonth() float64 {
+	if x != nil {
+		return x.DollarsPerMonth
+	}
+	return 0
+}
+
 // SealingChain is a journal chain whose logs wait for its seal.
 type SealingChain struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ChainEpoch uint64                 `protobuf:"varint,1,opt,name=chain_epoch,json=chainEpoch,proto3" json:"chain_epoch,omitempty"`
-	// Identities of the nodes that keep its journals.
+	// Identities of the nodes that keep its journals, or the URLs of its journal buckets.
 	Members []string `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 	// Why it cannot be sealed, if the node that answers is its sealer.
-	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Its members are buckets.
+	InBuckets     bool `protobuf:"varint,4,opt,name=in_buckets,json=inBuckets,proto3" json:"in_buckets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SealingChain) Reset() {
 	*x = SealingChain{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +959,7 @@ func (x *SealingChain) String() string {
 func (*SealingChain) ProtoMessage() {}
 
 func (x *SealingChain) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +972,7 @@ func (x *SealingChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingChain.ProtoReflect.Descriptor instead.
 func (*SealingChain) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SealingChain) GetChainEpoch() uint64 {
@@ -902,6 +994,13 @@ func (x *SealingChain) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *SealingChain) GetInBuckets() bool {
+	if x != nil {
+		return x.InBuckets
+	}
+	return false
 }
 
 // Scrub is how far the node is with reading what it holds against the bucket,
@@ -934,7 +1033,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1045,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +1058,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Scrub) GetOff() bool {
@@ -1058,7 +1157,7 @@ type ScrubProblem struct {
 
 func (x *ScrubProblem) Reset() {
 	*x = ScrubProblem{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1169,7 @@ func (x *ScrubProblem) String() string {
 func (*ScrubProblem) ProtoMessage() {}
 
 func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1182,7 @@ func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubProblem.ProtoReflect.Descriptor instead.
 func (*ScrubProblem) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScrubProblem) GetKind() string {
@@ -1165,7 +1264,7 @@ type Listener struct {
 
 func (x *Listener) Reset() {
 	*x = Listener{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1177,7 +1276,7 @@ func (x *Listener) String() string {
 func (*Listener) ProtoMessage() {}
 
 func (x *Listener) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1190,7 +1289,7 @@ func (x *Listener) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listener.ProtoReflect.Descriptor instead.
 func (*Listener) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Listener) GetName() string {
@@ -1255,13 +1354,15 @@ type Stats struct {
 	// while it is the limit. 0: it is not.
 	FullUplinkBytesPerSecond   uint64 `protobuf:"varint,22,opt,name=full_uplink_bytes_per_second,json=fullUplinkBytesPerSecond,proto3" json:"full_uplink_bytes_per_second,omitempty"`
 	FullDownlinkBytesPerSecond uint64 `protobuf:"varint,23,opt,name=full_downlink_bytes_per_second,json=fullDownlinkBytesPerSecond,proto3" json:"full_downlink_bytes_per_second,omitempty"`
-	unknownFields              protoimpl.UnknownFields
-	sizeCache                  protoimpl.SizeCache
+	// In the order of the setting journal_buckets.
+	JournalBuckets []*JournalBucketCounts `protobuf:"bytes,24,rep,name=journal_buckets,json=journalBuckets,proto3" json:"journal_buckets,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Stats) Reset() {
 	*x = Stats{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1374,7 @@ func (x *Stats) String() string {
 func (*Stats) ProtoMessage() {}
 
 func (x *Stats) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1387,7 @@ func (x *Stats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stats.ProtoReflect.Descriptor instead.
 func (*Stats) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Stats) GetNowMicros() int64 {
@@ -1450,6 +1551,75 @@ func (x *Stats) GetFullDownlinkBytesPerSecond() uint64 {
 	return 0
 }
 
+func (x *Stats) GetJournalBuckets() []*JournalBucketCounts {
+	if x != nil {
+		return x.JournalBuckets
+	}
+	return nil
+}
+
+// JournalBucketCounts are a node's attempts at one of its journal buckets.
+type JournalBucketCounts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without secrets.
+	Url           string         `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	Requests      *RequestCounts `protobuf:"bytes,2,opt,name=requests,proto3" json:"requests,omitempty"`
+	CreatedBytes  uint64         `protobuf:"varint,3,opt,name=created_bytes,json=createdBytes,proto3" json:"created_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JournalBucketCounts) Reset() {
+	*x = JournalBucketCounts{}
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalBucketCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalBucketCounts) ProtoMessage() {}
+
+func (x *JournalBucketCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalBucketCounts.ProtoReflect.Descriptor instead.
+func (*JournalBucketCounts) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *JournalBucketCounts) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *JournalBucketCounts) GetRequests() *RequestCounts {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+func (x *JournalBucketCounts) GetCreatedBytes() uint64 {
+	if x != nil {
+		return x.CreatedBytes
+	}
+	return 0
+}
+
 // RequestCounts are attempts at the bucket, by kind. A listing counts once,
 // however many pages it has.
 type RequestCounts struct {
@@ -1464,7 +1634,7 @@ type RequestCounts struct {
 
 func (x *RequestCounts) Reset() {
 	*x = RequestCounts{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1646,7 @@ func (x *RequestCounts) String() string {
 func (*RequestCounts) ProtoMessage() {}
 
 func (x *RequestCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1659,7 @@ func (x *RequestCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCounts.ProtoReflect.Descriptor instead.
 func (*RequestCounts) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RequestCounts) GetCreate() uint64 {
@@ -1530,7 +1700,7 @@ type WatchStatsRequest struct {
 
 func (x *WatchStatsRequest) Reset() {
 	*x = WatchStatsRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1542,7 +1712,7 @@ func (x *WatchStatsRequest) String() string {
 func (*WatchStatsRequest) ProtoMessage() {}
 
 func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1555,7 +1725,7 @@ func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsRequest.ProtoReflect.Descriptor instead.
 func (*WatchStatsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchStatsRequest) GetIntervalMicros() uint64 {
@@ -1574,7 +1744,7 @@ type WatchStatsResponse struct {
 
 func (x *WatchStatsResponse) Reset() {
 	*x = WatchStatsResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1756,7 @@ func (x *WatchStatsResponse) String() string {
 func (*WatchStatsResponse) ProtoMessage() {}
 
 func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1769,7 @@ func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsResponse.ProtoReflect.Descriptor instead.
 func (*WatchStatsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchStatsResponse) GetStats() *Stats {
@@ -1617,7 +1787,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1799,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1812,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 type GetConfigResponse struct {
@@ -1654,7 +1824,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1836,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1849,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetConfigResponse) GetSettings() []*Setting {
@@ -1702,7 +1872,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1714,7 +1884,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1727,7 +1897,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Setting) GetKey() string {
@@ -1761,7 +1931,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +1943,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +1956,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -1806,7 +1976,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1818,7 +1988,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1831,7 +2001,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -1851,7 +2021,7 @@ type ReadObjectRequest struct {
 
 func (x *ReadObjectRequest) Reset() {
 	*x = ReadObjectRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +2033,7 @@ func (x *ReadObjectRequest) String() string {
 func (*ReadObjectRequest) ProtoMessage() {}
 
 func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +2046,7 @@ func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectRequest.ProtoReflect.Descriptor instead.
 func (*ReadObjectRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReadObjectRequest) GetKey() string {
@@ -1898,7 +2068,7 @@ type ReadObjectResponse struct {
 
 func (x *ReadObjectResponse) Reset() {
 	*x = ReadObjectResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1910,7 +2080,7 @@ func (x *ReadObjectResponse) String() string {
 func (*ReadObjectResponse) ProtoMessage() {}
 
 func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1923,7 +2093,7 @@ func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectResponse.ProtoReflect.Descriptor instead.
 func (*ReadObjectResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReadObjectResponse) GetSize() uint64 {
@@ -1948,7 +2118,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2130,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2143,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 type VerifyResponse struct {
@@ -1989,7 +2159,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2001,7 +2171,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2014,7 +2184,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *VerifyResponse) GetKind() isVerifyResponse_Kind {
@@ -2069,7 +2239,7 @@ type VerifyProgress struct {
 
 func (x *VerifyProgress) Reset() {
 	*x = VerifyProgress{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2251,7 @@ func (x *VerifyProgress) String() string {
 func (*VerifyProgress) ProtoMessage() {}
 
 func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2264,7 @@ func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyProgress.ProtoReflect.Descriptor instead.
 func (*VerifyProgress) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *VerifyProgress) GetObjects() uint64 {
@@ -2125,7 +2295,7 @@ type MeasureRawRequest struct {
 
 func (x *MeasureRawRequest) Reset() {
 	*x = MeasureRawRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2137,7 +2307,7 @@ func (x *MeasureRawRequest) String() string {
 func (*MeasureRawRequest) ProtoMessage() {}
 
 func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2150,7 +2320,7 @@ func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawRequest.ProtoReflect.Descriptor instead.
 func (*MeasureRawRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MeasureRawRequest) GetObjectBytes() uint32 {
@@ -2190,7 +2360,7 @@ type MeasureRawResponse struct {
 
 func (x *MeasureRawResponse) Reset() {
 	*x = MeasureRawResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2202,7 +2372,7 @@ func (x *MeasureRawResponse) String() string {
 func (*MeasureRawResponse) ProtoMessage() {}
 
 func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2215,7 +2385,7 @@ func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawResponse.ProtoReflect.Descriptor instead.
 func (*MeasureRawResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MeasureRawResponse) GetElapsedMicros() uint64 {
@@ -2321,7 +2491,7 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\bLogAhead\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x1f\n" +
 	"\vtime_micros\x18\x02 \x01(\x03R\n" +
-	"timeMicros\"\xe7\x02\n" +
+	"timeMicros\"\x9e\x03\n" +
 	"\bJournals\x12\x12\n" +
 	"\x04logs\x18\x01 \x01(\x04R\x04logs\x12#\n" +
 	"\rfallback_logs\x18\x02 \x01(\x04R\ffallbackLogs\x12'\n" +
@@ -2334,12 +2504,21 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\roldest_micros\x18\b \x01(\x04R\foldestMicros\x12\x18\n" +
 	"\afailing\x18\t \x03(\tR\afailing\x124\n" +
 	"\asealing\x18\n" +
-	" \x03(\v2\x1a.wpd.admin.v1.SealingChainR\asealing\"c\n" +
+	" \x03(\v2\x1a.wpd.admin.v1.SealingChainR\asealing\x125\n" +
+	"\abuckets\x18\v \x03(\v2\x1b.wpd.admin.v1.JournalBucketR\abuckets\"\xb0\x01\n" +
+	"\rJournalBucket\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x12\x1b\n" +
+	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12*\n" +
+	"\x11requests_per_hour\x18\x04 \x01(\x01R\x0frequestsPerHour\x12*\n" +
+	"\x11dollars_per_month\x18\x05 \x01(\x01R\x0fdollarsPerMonth\"\x82\x01\n" +
 	"\fSealingChain\x12\x1f\n" +
 	"\vchain_epoch\x18\x01 \x01(\x04R\n" +
 	"chainEpoch\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x18\n" +
-	"\aproblem\x18\x03 \x01(\tR\aproblem\"\xbf\x02\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x1d\n" +
+	"\n" +
+	"in_buckets\x18\x04 \x01(\bR\tinBuckets\"\xbf\x02\n" +
 	"\x05Scrub\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\bR\x03off\x12\x16\n" +
 	"\x06passes\x18\x02 \x01(\x04R\x06passes\x12!\n" +
@@ -2367,7 +2546,7 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12(\n" +
 	"\x0fadvertised_addr\x18\xc8\x01 \x01(\tR\x0eadvertisedAddr\x12\x19\n" +
-	"\aproblem\x18\xc9\x01 \x01(\tR\aproblem\"\x8a\a\n" +
+	"\aproblem\x18\xc9\x01 \x01(\tR\aproblem\"\xd6\a\n" +
 	"\x05Stats\x12\x1d\n" +
 	"\n" +
 	"now_micros\x18\x01 \x01(\x03R\tnowMicros\x12)\n" +
@@ -2397,7 +2576,12 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x0erss_peak_bytes\x18\x14 \x01(\x04R\frssPeakBytes\x127\n" +
 	"\brequests\x18\x15 \x01(\v2\x1b.wpd.admin.v1.RequestCountsR\brequests\x12>\n" +
 	"\x1cfull_uplink_bytes_per_second\x18\x16 \x01(\x04R\x18fullUplinkBytesPerSecond\x12B\n" +
-	"\x1efull_downlink_bytes_per_second\x18\x17 \x01(\x04R\x1afullDownlinkBytesPerSecond\"g\n" +
+	"\x1efull_downlink_bytes_per_second\x18\x17 \x01(\x04R\x1afullDownlinkBytesPerSecond\x12J\n" +
+	"\x0fjournal_buckets\x18\x18 \x03(\v2!.wpd.admin.v1.JournalBucketCountsR\x0ejournalBuckets\"\x85\x01\n" +
+	"\x13JournalBucketCounts\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x127\n" +
+	"\brequests\x18\x02 \x01(\v2\x1b.wpd.admin.v1.RequestCountsR\brequests\x12#\n" +
+	"\rcreated_bytes\x18\x03 \x01(\x04R\fcreatedBytes\"g\n" +
 	"\rRequestCounts\x12\x16\n" +
 	"\x06create\x18\x01 \x01(\x04R\x06create\x12\x12\n" +
 	"\x04read\x18\x02 \x01(\x04R\x04read\x12\x12\n" +
@@ -2465,7 +2649,7 @@ func file_wpd_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_admin_proto_rawDescData
 }
 
-var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_wpd_admin_v1_admin_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),    // 0: wpd.admin.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),   // 1: wpd.admin.v1.GetStatusResponse
@@ -2475,67 +2659,72 @@ var file_wpd_admin_v1_admin_proto_goTypes = []any{
 	(*Activity)(nil),            // 5: wpd.admin.v1.Activity
 	(*LogAhead)(nil),            // 6: wpd.admin.v1.LogAhead
 	(*Journals)(nil),            // 7: wpd.admin.v1.Journals
-	(*SealingChain)(nil),        // 8: wpd.admin.v1.SealingChain
-	(*Scrub)(nil),               // 9: wpd.admin.v1.Scrub
-	(*ScrubProblem)(nil),        // 10: wpd.admin.v1.ScrubProblem
-	(*Listener)(nil),            // 11: wpd.admin.v1.Listener
-	(*Stats)(nil),               // 12: wpd.admin.v1.Stats
-	(*RequestCounts)(nil),       // 13: wpd.admin.v1.RequestCounts
-	(*WatchStatsRequest)(nil),   // 14: wpd.admin.v1.WatchStatsRequest
-	(*WatchStatsResponse)(nil),  // 15: wpd.admin.v1.WatchStatsResponse
-	(*GetConfigRequest)(nil),    // 16: wpd.admin.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),   // 17: wpd.admin.v1.GetConfigResponse
-	(*Setting)(nil),             // 18: wpd.admin.v1.Setting
-	(*SetLogLevelRequest)(nil),  // 19: wpd.admin.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil), // 20: wpd.admin.v1.SetLogLevelResponse
-	(*ReadObjectRequest)(nil),   // 21: wpd.admin.v1.ReadObjectRequest
-	(*ReadObjectResponse)(nil),  // 22: wpd.admin.v1.ReadObjectResponse
-	(*VerifyRequest)(nil),       // 23: wpd.admin.v1.VerifyRequest
-	(*VerifyResponse)(nil),      // 24: wpd.admin.v1.VerifyResponse
-	(*VerifyProgress)(nil),      // 25: wpd.admin.v1.VerifyProgress
-	(*MeasureRawRequest)(nil),   // 26: wpd.admin.v1.MeasureRawRequest
-	(*MeasureRawResponse)(nil),  // 27: wpd.admin.v1.MeasureRawResponse
-	(*LastBackup)(nil),          // 28: wpd.admin.v1.LastBackup
-	(*SickNode)(nil),            // 29: wpd.admin.v1.SickNode
+	(*JournalBucket)(nil),       // 8: wpd.admin.v1.JournalBucket
+	(*SealingChain)(nil),        // 9: wpd.admin.v1.SealingChain
+	(*Scrub)(nil),               // 10: wpd.admin.v1.Scrub
+	(*ScrubProblem)(nil),        // 11: wpd.admin.v1.ScrubProblem
+	(*Listener)(nil),            // 12: wpd.admin.v1.Listener
+	(*Stats)(nil),               // 13: wpd.admin.v1.Stats
+	(*JournalBucketCounts)(nil), // 14: wpd.admin.v1.JournalBucketCounts
+	(*RequestCounts)(nil),       // 15: wpd.admin.v1.RequestCounts
+	(*WatchStatsRequest)(nil),   // 16: wpd.admin.v1.WatchStatsRequest
+	(*WatchStatsResponse)(nil),  // 17: wpd.admin.v1.WatchStatsResponse
+	(*GetConfigRequest)(nil),    // 18: wpd.admin.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),   // 19: wpd.admin.v1.GetConfigResponse
+	(*Setting)(nil),             // 20: wpd.admin.v1.Setting
+	(*SetLogLevelRequest)(nil),  // 21: wpd.admin.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil), // 22: wpd.admin.v1.SetLogLevelResponse
+	(*ReadObjectRequest)(nil),   // 23: wpd.admin.v1.ReadObjectRequest
+	(*ReadObjectResponse)(nil),  // 24: wpd.admin.v1.ReadObjectResponse
+	(*VerifyRequest)(nil),       // 25: wpd.admin.v1.VerifyRequest
+	(*VerifyResponse)(nil),      // 26: wpd.admin.v1.VerifyResponse
+	(*VerifyProgress)(nil),      // 27: wpd.admin.v1.VerifyProgress
+	(*MeasureRawRequest)(nil),   // 28: wpd.admin.v1.MeasureRawRequest
+	(*MeasureRawResponse)(nil),  // 29: wpd.admin.v1.MeasureRawResponse
+	(*LastBackup)(nil),          // 30: wpd.admin.v1.LastBackup
+	(*SickNode)(nil),            // 31: wpd.admin.v1.SickNode
 }
 var file_wpd_admin_v1_admin_proto_depIdxs = []int32{
-	11, // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
-	12, // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
-	9,  // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
+	12, // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
+	13, // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
+	10, // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
 	7,  // 3: wpd.admin.v1.GetStatusResponse.journals:type_name -> wpd.admin.v1.Journals
 	6,  // 4: wpd.admin.v1.GetStatusResponse.logs_ahead:type_name -> wpd.admin.v1.LogAhead
 	5,  // 5: wpd.admin.v1.GetStatusResponse.history:type_name -> wpd.admin.v1.Activity
 	4,  // 6: wpd.admin.v1.GetStatusResponse.keys:type_name -> wpd.admin.v1.Keys
 	3,  // 7: wpd.admin.v1.GetStatusResponse.outage:type_name -> wpd.admin.v1.Outage
 	2,  // 8: wpd.admin.v1.GetStatusResponse.read_only:type_name -> wpd.admin.v1.ReadOnly
-	28, // 9: wpd.admin.v1.GetStatusResponse.last_backup:type_name -> wpd.admin.v1.LastBackup
-	28, // 10: wpd.admin.v1.GetStatusResponse.backup_targets:type_name -> wpd.admin.v1.LastBackup
-	29, // 11: wpd.admin.v1.GetStatusResponse.sick_nodes:type_name -> wpd.admin.v1.SickNode
-	8,  // 12: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
-	10, // 13: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
-	13, // 14: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
-	12, // 15: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
-	18, // 16: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
-	25, // 17: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
-	0,  // 18: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
-	14, // 19: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
-	16, // 20: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
-	19, // 21: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
-	21, // 22: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
-	23, // 23: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
-	26, // 24: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
-	1,  // 25: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
-	15, // 26: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
-	17, // 27: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
-	20, // 28: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
-	22, // 29: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
-	24, // 30: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
-	27, // 31: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
-	25, // [25:32] is the sub-list for method output_type
-	18, // [18:25] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	30, // 9: wpd.admin.v1.GetStatusResponse.last_backup:type_name -> wpd.admin.v1.LastBackup
+	30, // 10: wpd.admin.v1.GetStatusResponse.backup_targets:type_name -> wpd.admin.v1.LastBackup
+	31, // 11: wpd.admin.v1.GetStatusResponse.sick_nodes:type_name -> wpd.admin.v1.SickNode
+	9,  // 12: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
+	8,  // 13: wpd.admin.v1.Journals.buckets:type_name -> wpd.admin.v1.JournalBucket
+	11, // 14: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
+	15, // 15: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
+	14, // 16: wpd.admin.v1.Stats.journal_buckets:type_name -> wpd.admin.v1.JournalBucketCounts
+	15, // 17: wpd.admin.v1.JournalBucketCounts.requests:type_name -> wpd.admin.v1.RequestCounts
+	13, // 18: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
+	20, // 19: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
+	27, // 20: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
+	0,  // 21: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
+	16, // 22: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
+	18, // 23: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
+	21, // 24: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
+	23, // 25: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
+	25, // 26: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
+	28, // 27: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
+	1,  // 28: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
+	17, // 29: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
+	19, // 30: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
+	22, // 31: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
+	24, // 32: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
+	26, // 33: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
+	29, // 34: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
+	28, // [28:35] is the sub-list for method output_type
+	21, // [21:28] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_admin_proto_init() }
@@ -2545,7 +2734,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 	}
 	file_wpd_admin_v1_backup_proto_init()
 	file_wpd_admin_v1_cluster_proto_init()
-	file_wpd_admin_v1_admin_proto_msgTypes[24].OneofWrappers = []any{
+	file_wpd_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{
 		(*VerifyResponse_Progress)(nil),
 		(*VerifyResponse_Report)(nil),
 	}
@@ -2555,7 +2744,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_admin_proto_rawDesc), len(file_wpd_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
