@@ -110,7 +110,7 @@ func (r *Recovery) checkConversion(ctx context.Context) error {
 	if err != nil || !r.config.Stateless {
 		return err
 	}
-	return r.checkFitsStateless()
+	return r.checkFitsStateless(ctx)
 }
 
 func (r *Recovery) incomplete(format string, args ...any) error {
@@ -185,9 +185,12 @@ func (r *Recovery) checkNothingNewer(f Found) error {
 // namesShown bounds the logs that an error names.
 const namesShown = 10
 
-func (r *Recovery) checkFitsStateless() error {
+func (r *Recovery) checkFitsStateless(ctx context.Context) error {
 	if have := r.base.State.Cluster().Feature; have < metalog.Level {
 		return &fsm.LevelError{Need: metalog.Level, Have: have}
+	}
+	if has, err := r.hasJournalBuckets(ctx); has || err != nil {
+		return err
 	}
 	var names []string
 	for _, l := range adopt.JournalLogs(r.base.State) {
@@ -202,7 +205,7 @@ func (r *Recovery) checkFitsStateless() error {
 		listed += fmt.Sprintf(" and %d more", more)
 	}
 	return &ConversionError{
-		Reason: "a stateless node has no journals, and these logs or topics have durability journal: " + listed,
-		Remedy: "start the node, and run wpd log set NAME --durability bucket, or wpd topic set, for each",
+		Reason: "a stateless node has no journals without journal buckets, and these logs or topics have durability journal: " + listed,
+		Remedy: "give --journal-buckets; or start the node, and run wpd log set NAME --durability bucket, or wpd topic set, for each",
 	}
 }

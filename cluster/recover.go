@@ -29,6 +29,9 @@ type RecoveryConfig struct {
 	Dir string
 	// Stateless puts the result into the bucket, for a stateless node. Dir then only supplies what the bucket lacks.
 	Stateless bool
+	// JournalBuckets says that the new node gets journal buckets, so that a stateless one keeps durability journal.
+	// It does so anyway if the deployment has used some.
+	JournalBuckets bool
 	// Convert refuses metadata that may be incomplete, and takes none of the precautions for
 	// those: see ConversionError and ErrAlreadyConverted.
 	Convert bool

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
@@ -125,10 +126,16 @@ type (
 	//		// for that reason. Nothing tells whether some of them were lost instead.
 	//		MetadataOutdated bool        `json:"metadata_outdated,omitempty"`
 	//		Collected        []LostRange `json:"collected,omitempty"`
-	//		// JournalsDropped names the logs and topics that get durability bucket, because the new node is stateless.
+	//		// JournalsDropped names the logs and topics that get durability bucket, because the new node has no journals.
 	//		JournalsDropped []string `json:"journals_dropped,omitempty"`
 	//		// JournalDefaultDropped says that the defaults for new topics lose durability journal, for the same reason.
 	//		JournalDefaultDropped bool `json:"journal_default_dropped,omitempty"`
+	//		// JournalBucketsMissing says that the journals of a chain in JournalsMissing are buckets.
+	//		JournalBucketsMissing bool `json:"journal_buckets_missing,omitempty"`
+	//		// JournalBucketsNeeded says that the new node is stateless, and that logs or the defaults keep durability journal.
+	//		JournalBucketsNeeded bool `json:"journal_buckets_needed,omitempty"`
+	//		// OriginalJournalBuckets are those that a backup names. The recovery takes nothing from them, and leaves them as they are.
+	//		OriginalJournalBuckets []string `json:"original_journal_buckets,omitempty"`
 	//	}
 	RecoveryReport = adopt.Report
 	// RecoveredLog is a log that a recovery found in the bucket.
@@ -250,14 +257,34 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*fsm.State
 	if r.config.Stateless {
 		level = max(level, metalog.Level)
 	}
+	journalBuckets, err := r.hasJournalBuckets(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
 	return adopt.Run(ctx, adopt.Input{
 		Damage: r.base.Damage, Unproven: r.base.Unproven, Complete: r.config.Convert, Stateless: r.config.Stateless,
-		Bucket: r.config.Bucket, Cluster: r.me.cluster, Found: f,
+		Bucket: r.config.Bucket, Cluster: r.me.cluster, Found: f, JournalBuckets: journalBuckets,
 		Base: r.base.State, BaseName: r.base.Name, BaseReason: r.base.Why, Fresh: r.Fresh(),
 		Local: r.local, RaftIndex: r.index, Level: level, PauseRetention: r.config.PauseRetention,
 		Incarnation: r.goal(f), Boots: boots, Positions: r.config.Positions, Transactions: r.config.Transactions, Preview: preview,
 		Node: fsm.Node{Identity: r.me.Identity, Name: r.me.Name, Boot: r.boot.Number, Nonce: r.boot.nonce, Feature: fsm.FeatureLevel},
 	})
+}
+
+// hasJournalBuckets reports whether a stateless result gets journal buckets, or has had some.
+func (r *Recovery) hasJournalBuckets(ctx context.Context) (bool, error) {
+	s := r.base.State
+	if r.config.JournalBuckets || !r.config.Stateless || !adopt.WantsJournals(s) {
+		return r.config.JournalBuckets, nil
+	}
+	claim, err := r.claimOf(ctx, s.Cluster().Incarnation)
+	if err != nil && !errs.Has[*BucketError](err) { // a damaged claim must not stop a recovery
+		return false, err
+	}
+	if claim.Stateless { // it cannot have got durability journal in another way
+		return true, nil
+	}
+	return adopt.LastJournalsWereBuckets(ctx, r.config.Bucket, s)
 }
 
 // goal returns the incarnation to claim: one above the highest that the bucket or any metadata

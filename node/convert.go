@@ -26,6 +26,10 @@ type ConvertConfig struct {
 	// Stateless moves the metadata from DataDir into the bucket. Otherwise they move from the
 	// bucket into DataDir, which is created if it is missing.
 	Stateless bool
+	// JournalBuckets and JournalStores are as in [RecoverConfig]. They are needed after a crash, and let a
+	// node that had its journals on disks become stateless with durability journal.
+	JournalBuckets []string
+	JournalStores  []*blobstore.Bucket
 	// Name is the node's name. The default is its previous name.
 	Name string
 	// Alive reports whether a node of the cluster responds at a gRPC address. It may be called for
@@ -56,6 +60,7 @@ func Convert(ctx context.Context, c ConvertConfig) (_ *cluster.RecoveryReport, e
 	}
 	r, err := openRecovery(ctx, RecoverConfig{
 		Bucket: c.Bucket, Store: c.Store, DataDir: c.DataDir, Stateless: c.Stateless, Name: c.Name,
+		JournalBuckets: c.JournalBuckets, JournalStores: c.JournalStores,
 		Alive: c.Alive, AliveConcurrent: true, Progress: c.Progress, Logger: c.Logger,
 	}, true)
 	if err != nil {

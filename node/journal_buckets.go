@@ -175,9 +175,18 @@ func (j *journalBuckets) serve(ctx, running context.Context, m *cluster.Member, 
 		return cluster.GrantInBuckets(ctx, m, window, log, buckets)
 	}
 	unsealed := chainsInBuckets(m)
-	j.set.StartSweeping(func(e fragment.Epoch) bool { return chainState(m, e) == fsm.ChainSealed })
+	j.set.StartSweeping(func(e fragment.Epoch) bool { return chainIsOver(m, e) })
 	spawn(func() { j.sweepAfterSeals(running, m, unsealed) })
 	return nil
+}
+
+// chainIsOver reports whether a chain is sealed, or has an epoch that a recovery has skipped.
+func chainIsOver(m *cluster.Member, e fragment.Epoch) (over bool) {
+	m.View(func(s *fsm.State) {
+		c, known := s.Chain(e)
+		over = known && c.State == fsm.ChainSealed || !known && e <= s.HighestEpoch()
+	})
+	return over
 }
 
 // chainsInBuckets returns the unsealed chains with journal buckets.

@@ -6,6 +6,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 )
 
 type (
@@ -33,7 +34,8 @@ type (
 	//		// whose metadata are used, or a new one. Required, unless Stateless is set.
 	//		DataDir string
 	//		// Stateless makes the recovered node stateless. DataDir is then optional, and only a source of
-	//		// metadata. The feature level rises to 6, and all logs get bucket durability.
+	//		// metadata. The feature level rises to 6. All logs get bucket durability, unless the deployment
+	//		// has used journal buckets, or is given some.
 	//		Stateless bool
 	//		// Name is the node's name. It defaults to the name stored in the data directory, or to "n1" for a
 	//		// new directory.
@@ -54,6 +56,12 @@ type (
 	//		// DataDir. A chain that acknowledged from journals needs those of two of its three nodes. The
 	//		// journals of a running node do not count, even with Force.
 	//		JournalDirs []string
+	//		// JournalBuckets are the URLs of the deployment's journal buckets, as in the node's settings. A chain that
+	//		// acknowledged from buckets needs two of its three, or one of its one or two. They count even while its node runs.
+	//		// Those of another bucket are refused, so a recovery of a copy or a backup takes only new ones.
+	//		JournalBuckets []string
+	//		// JournalStores are used like JournalBuckets; the caller closes them.
+	//		JournalStores []*blobstore.Bucket
 	//		// AcceptJournalLoss continues with too few journals, and gives up the entries that only the
 	//		// missing journals held. Without it, Run returns a *JournalLossError.
 	//		AcceptJournalLoss bool
@@ -158,6 +166,8 @@ type (
 	//
 	//	type JournalLossError struct {
 	//		Chains []string // for each chain, what is missing
+	//		// InBuckets says that the journals of such a chain are buckets.
+	//		InBuckets bool
 	//	}
 	//
 	//	func (e *JournalLossError) Error() string
@@ -185,6 +195,11 @@ type recoveryBuckets struct{}
 func (recoveryBuckets) Open(ctx context.Context, c RecoverConfig) (*blobstore.Bucket, func() error, error) {
 	conf := Config{Bucket: c.Bucket, Store: c.Store, Logger: c.Logger, ReadOnly: c.DryRun}
 	return conf.openStore(ctx)
+}
+
+func (recoveryBuckets) JournalPlaces(c RecoverConfig) ([]bucketjournal.Place, error) {
+	conf := Config{Bucket: c.Bucket, JournalBuckets: c.JournalBuckets, JournalStores: c.JournalStores, Logger: c.Logger, ReadOnly: c.DryRun}
+	return conf.journalPlaces(), conf.validateJournalBuckets()
 }
 
 func (recoveryBuckets) Checked(b *blobstore.Bucket) backup.Target { return checkedBucket{b} }

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -39,9 +40,11 @@ func newClusterConvertCommand() *cobra.Command {
 		Short: "Convert a stateless node to one with a data directory, or back",
 		Long: `Move the metadata of a stopped deployment between its bucket and a data directory.
 
---to data-dir gives a stateless node a data directory, so that it can have journals and
-other nodes can join it. --to stateless moves the metadata of a cluster's only node into the
-bucket. Remove all other nodes first, and give all logs durability bucket.
+--to data-dir gives a stateless node a data directory, so that it can have journals on its
+disk and other nodes can join it. --to stateless moves the metadata of a cluster's only node
+into the bucket. Remove all other nodes first. Logs keep durability journal if the node has
+used journal buckets or --journal-buckets is given; otherwise give them durability bucket
+first. After a crash, the command needs the node's journal buckets.
 
 Entries, settings, cursors, groups, tokens and keys stay as they are, and clients go on as
 after a restart. The command refuses if it finds the node running, or cannot tell that the
@@ -56,6 +59,7 @@ metadata are complete. If it is interrupted, run it again; no node starts before
 	to := f.String("to", "", "what the node becomes: stateless or data-dir")
 	f.StringVar(&c.DataDir, "data-dir", "", "data directory that the metadata come from, or go to")
 	f.StringVar(&c.Name, "node-id", "", "name of the node (default: the name that it had)")
+	addJournalBucketsFlag(cmd, &c.JournalBuckets)
 	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{toStateless, toDataDir}, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
@@ -105,7 +109,8 @@ func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfi
 	fmt.Fprintf(w, "converted: node %s with %s goes on as incarnation %d\n", r.Node, output.Plural(r.LogsTotal, "log"), r.Incarnation)
 	printJournalDefault(w, r)
 	if c.Stateless {
-		fmt.Fprintf(w, "now: wpd serve --stateless --bucket %s\n  with its other settings, but without those of the data directory, journals and a cluster\n", output.ShellWords(url))
+		fmt.Fprintf(w, "now: wpd serve --stateless --bucket %s%s\n  with its other settings, but without those of the data directory, journals on disks and a cluster\n",
+			output.ShellWords(url), journalBucketsArgument(r, c.JournalBuckets))
 		fmt.Fprintf(w, "then: delete %s; no node starts on it again\n", output.ShellWords(c.DataDir))
 	} else {
 		fmt.Fprintf(w, "now: wpd serve --bucket %s --data-dir %s\n  with its other settings, but without --stateless\n", output.ShellWords(url), output.ShellWords(c.DataDir))
@@ -121,7 +126,7 @@ func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfi
 
 func printJournalDefault(w io.Writer, r *cluster.RecoveryReport) {
 	if r.JournalDefaultDropped {
-		fmt.Fprintln(w, "defaults for new topics: wpd.durability=journal is removed, because a stateless node has no journals")
+		fmt.Fprintln(w, "defaults for new topics: wpd.durability=journal is removed, because a stateless node has no journals without --journal-buckets")
 	}
 }
 
@@ -129,10 +134,13 @@ func convertAdvice(err error) error {
 	if refusal, ok := errors.AsType[*cluster.ConversionError](err); ok {
 		return exit.Advise(exit.WithCode(exit.Conflict, errors.New(refusal.Reason)), refusal.Remedy)
 	}
+	short, _ := errors.AsType[*node.JournalLossError](err)
 	switch {
-	case errs.Has[*node.AliveError](err):
+	case errs.Has[*node.AliveError](err), errs.Has[*bucketjournal.RefusedError](err):
 		return exit.WithCode(exit.Conflict, err)
-	case errs.Has[*node.JournalLossError](err):
+	case short != nil && short.InBuckets:
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "name the missing buckets in --journal-buckets, and make them reachable; if they are lost, use wpd cluster recover")
+	case short != nil:
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "start the node, so that it uploads its journals, and stop it cleanly")
 	case errs.Has[*fsm.LevelError](err):
 		return exit.Advise(err, "start the node, and run wpd cluster upgrade")

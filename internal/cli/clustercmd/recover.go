@@ -18,11 +18,13 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -50,7 +52,9 @@ with 7, also with --dry-run. The recovery is still complete, and their LSNs are 
 Logs with durability journal may have entries that are only in the nodes' journals. Give
 the journal directories of other stopped nodes with --journal-dir: each chain needs two of
 its three. With fewer, the command refuses unless --accept-journal-loss is given.
-The journals of a node that runs do not count, even with --force.
+The journals of a node that runs do not count, even with --force. If the nodes had
+journal_buckets, give that setting as --journal-buckets. A recovery of a copy or a backup
+refuses the original's journal buckets, and leaves them as they are: it needs new ones.
 If journals are lost, the command lists the cursors and groups that may be ahead of their results.
 
 The command also repairs a bucket that has lost cluster.json, indexes or checkpoints. It
@@ -61,8 +65,9 @@ Cursors and holds that are beyond the end of their log are set back to it, and l
 With --stateless, the result goes into the bucket, and a stateless node starts on it.
 --data-dir is then optional, and a source of metadata and journals. Except in a dry run, it is
 still opened for writing, so give a copy if it must stay as it is. The feature level rises
-to 6, and logs with durability journal get durability bucket. The bucket of a stateless node
-can be recovered with or without --stateless.
+to 6. Logs with durability journal get durability bucket, unless the deployment has used
+journal buckets or --journal-buckets is given. The bucket of a stateless node can be
+recovered with or without --stateless.
 
 It cannot recover facts that only the lost metadata held. Its report lists them under
 "the recovery cannot know". You can interrupt it at any point and run it again.`
@@ -122,6 +127,8 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	dry := f.Bool("dry-run", false, "print the findings and the plan, then stop")
 	force := f.Bool("force", false, "go on although nodes of the cluster are running; they stop, and must rejoin as new nodes")
 	journals := f.StringArray("journal-dir", nil, "journal directory of a stopped node, beside the one in the data directory; may be repeated")
+	var journalBuckets []string
+	addJournalBucketsFlag(cmd, &journalBuckets)
 	acceptLoss := f.Bool("accept-journal-loss", false, "go on with too few journals, and give up the entries that were not uploaded")
 	pauseRetention := f.Bool("pause-retention", false, "pause retention and cleaning until wpd gc resume --retention, even if no entry has expired yet")
 	cmdline.AddYesFlag(cmd)
@@ -134,7 +141,7 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 		}
 		c := node.RecoverConfig{
 			Bucket: *bucket, DataDir: *dir, Stateless: *stateless, Name: *name, Alive: answers, AliveConcurrent: true, Force: *force || *dry,
-			JournalDirs: *journals, AcceptJournalLoss: *acceptLoss, PauseRetention: *pauseRetention, DryRun: *dry,
+			JournalDirs: *journals, JournalBuckets: journalBuckets, AcceptJournalLoss: *acceptLoss, PauseRetention: *pauseRetention, DryRun: *dry,
 		}
 		if err := chooseBackup(cmd, &c); err != nil {
 			return err
@@ -142,6 +149,10 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 		return recoverCluster(cmd, c, args)
 	}
 	return cmd
+}
+
+func addJournalBucketsFlag(cmd *cobra.Command, urls *[]string) {
+	cmd.Flags().Var(config.JournalBucketsFlag(urls), "journal-buckets", "directories or URLs of the journal buckets, with commas between them, as in the node's settings")
 }
 
 func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (err error) {
@@ -318,8 +329,8 @@ func runAdvice(err error) error {
 	if errs.Has[*node.AliveError](err) {
 		return recoverAdvice(err)
 	}
-	if errs.Has[*node.JournalLossError](err) {
-		return exit.Advise(exit.WithCode(exit.Conflict, err), journalAdvice)
+	if short, ok := errors.AsType[*node.JournalLossError](err); ok {
+		return exit.Advise(exit.WithCode(exit.Conflict, err), journalAdvice(short.InBuckets))
 	}
 	if errors.Is(err, backup.ErrRunGone) {
 		return exit.Advise(exit.WithCode(exit.NotFound, err), "run it again for a run that wpd backup list shows: it keeps what the two share. Pause wpd backup meanwhile, or raise its --keep")
@@ -335,6 +346,8 @@ func recoverAdvice(err error) error {
 	switch {
 	case errs.Has[*node.AliveError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; a cluster that has a majority needs no recovery. --force goes on anyway, and stops them for good")
+	case errs.Has[*bucketjournal.RefusedError](err):
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "nothing was changed; leave that bucket out of --journal-buckets")
 	case errs.Has[*cluster.SnapshotError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "use the file and the bucket that belong together")
 	case errs.Has[*cluster.DataDirError](err) && errors.Is(err, fs.ErrNotExist): // only --stateless creates none
@@ -345,8 +358,14 @@ func recoverAdvice(err error) error {
 	return daemon.OpenAdvice(connect.RunError(err))
 }
 
-const journalAdvice = "stop the nodes whose journals are in use, add --journal-dir with the journal directory of another node, " +
-	"or give those entries up with --accept-journal-loss"
+func journalAdvice(inBuckets bool) string {
+	if inBuckets {
+		return "name the missing buckets in --journal-buckets, and make them reachable. If they are lost, or this bucket is a copy, " +
+			"give those entries up with --accept-journal-loss; it keeps what the named buckets hold"
+	}
+	return "stop the nodes whose journals are in use, add --journal-dir with the journal directory of another node, " +
+		"or give those entries up with --accept-journal-loss"
+}
 
 // dryRunAdvice says how to avoid the loss that a dry run has found.
 func dryRunAdvice(r *cluster.RecoveryReport) string {
@@ -354,5 +373,5 @@ func dryRunAdvice(r *cluster.RecoveryReport) string {
 	if r.JournalsLostSince.IsZero() {
 		return copyAdvice
 	}
-	return copyAdvice + ". Journals are missing: " + journalAdvice
+	return copyAdvice + ". Journals are missing: " + journalAdvice(r.JournalBucketsMissing)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/notice"
@@ -87,9 +88,12 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 		fmt.Fprintf(w, "%s%s; the records from there on are not used\n", ink.Red("damaged metadata: "), r.MetadataDamage)
 	}
 	for _, name := range r.JournalsDropped {
-		fmt.Fprintf(w, "durability of %s: bucket in place of journal, because a stateless node has no journals\n", name)
+		fmt.Fprintf(w, "durability of %s: bucket in place of journal, because a stateless node has no journals without --journal-buckets\n", name)
 	}
 	printJournalDefault(w, r)
+	if urls := r.OriginalJournalBuckets; len(urls) > 0 {
+		fmt.Fprintf(w, "journal buckets: %s stay the original's, and nothing is taken from them. Give this deployment its own\n", strings.Join(urls, ", "))
+	}
 	printRepairs(w, ink, r)
 	printCollected(w, ink, r, c)
 	for _, l := range r.Dropped {
@@ -351,13 +355,28 @@ func sameFindings(found, done *cluster.RecoveryReport) bool {
 
 const newTargetAdvice = "backups: give wpd backup a new target. It refuses those of earlier incarnations, which you can still restore from\n"
 
+// journalBucketsArgument returns the end of the command that starts the node.
+func journalBucketsArgument(r *cluster.RecoveryReport, urls []string) string {
+	var shown []string
+	for _, url := range urls {
+		shown = append(shown, blobstore.Redact(url))
+	}
+	switch {
+	case len(shown) > 0:
+		return " --journal-buckets " + output.ShellWords(strings.Join(shown, ","))
+	case r.JournalBucketsNeeded:
+		return "\n  with --journal-buckets: without it, logs with durability journal are acknowledged from the bucket, and no new one is created"
+	}
+	return ""
+}
+
 // sayGoOn says what comes next.
 func sayGoOn(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig) error {
 	if c.Stateless {
 		_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in the bucket
-now: wpd serve --stateless --bucket %s
+now: wpd serve --stateless --bucket %s%s
 then: wpd verify --bucket %[2]s
-`+newTargetAdvice, r.Incarnation, output.ShellWords(c.Bucket))
+`+newTargetAdvice, r.Incarnation, output.ShellWords(c.Bucket), journalBucketsArgument(r, c.JournalBuckets))
 		return err
 	}
 	_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in %s

@@ -4,12 +4,17 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/spf13/pflag"
+
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 )
 
 // bucketsValue is a list of directories or URLs of buckets.
 type bucketsValue struct{ p *[]string }
+
+// JournalBucketsFlag returns the value of journal_buckets for a command that reads no other settings.
+func JournalBucketsFlag(urls *[]string) pflag.Value { return bucketsValue{urls} }
 
 func (v bucketsValue) Set(s string) error {
 	var urls []string

@@ -28,6 +28,8 @@ import (
 // because too few of the journals are available. Nothing was changed in the bucket.
 type JournalLossError struct {
 	Chains []string // for each chain, what is missing
+	// InBuckets says that the journals of such a chain are buckets.
+	InBuckets bool
 }
 
 func (e *JournalLossError) Error() string {
@@ -116,7 +118,7 @@ func lastAttachments(f cluster.Found) map[fragment.LogID]fragment.Attachment {
 	return last
 }
 
-// journalCount returns how many journals a chain has: one or three. In doubt it says three,
+// journalCount returns how many journals a chain has on disks: one or three. In doubt it says three,
 // because one journal of three may lack acknowledged entries.
 func (r *Recovery) journalCount(x *offline.FoundChain) int {
 	if c, known := r.State().Chain(x.Epoch); known {
@@ -152,6 +154,15 @@ func (r *Recovery) membersOf(x *offline.FoundChain, readOnly bool) (members []jo
 	return members[:size]
 }
 
+// tail returns what a chain's journals hold, as journal.Recover does; nil if the chain has been sealed meanwhile.
+func (r *Recovery) tail(ctx context.Context, x *offline.FoundChain, readOnly bool) (*journal.Held, error) {
+	if r.inBuckets(x) {
+		return r.tailInBuckets(ctx, x, readOnly)
+	}
+	held, err := journal.Recover(ctx, x.Epoch, r.membersOf(x, readOnly))
+	return &held, err
+}
+
 // checkJournals fences the journals, and refuses to give up entries unless the caller accepts that.
 func (r *Recovery) checkJournals(ctx context.Context) error {
 	var short JournalLossError
@@ -159,8 +170,9 @@ func (r *Recovery) checkJournals(ctx context.Context) error {
 		if r.cfg.AcceptJournalLoss || !r.needsJournals(x, r.found) {
 			continue
 		}
-		if _, err := journal.Recover(ctx, x.Epoch, r.membersOf(x, false)); err != nil {
+		if _, err := r.tail(ctx, x, false); err != nil {
 			short.Chains = append(short.Chains, err.Error())
+			short.InBuckets = short.InBuckets || r.inBuckets(x)
 		}
 	}
 	if len(short.Chains) > 0 && ctx.Err() == nil {
@@ -175,18 +187,24 @@ func (r *Recovery) checkJournals(ctx context.Context) error {
 }
 
 // withJournals completes the request to seal a chain that needs journals. A chain that was
-// opened after checkJournals may lack them too: the report then lists its logs as lost.
+// opened after checkJournals may lack those on disks too: the report then lists its logs as lost.
 func (s *sealing) withJournals(ctx context.Context, q *segment.SealRequest, x *offline.FoundChain, f cluster.Found) error {
 	if !s.journaled(x) {
 		return nil
 	}
 	if s.needsJournals(x, f) { // such chains are sealed one at a time
-		held, err := journal.Recover(ctx, x.Epoch, s.membersOf(x, s.preview))
+		held, err := s.tail(ctx, x, s.preview)
+		if err != nil && s.inBuckets(x) && !s.preview && !s.cfg.AcceptJournalLoss {
+			return fmt.Errorf("read the journal buckets: %w", err) // they may answer again
+		}
 		if err != nil {
 			s.missing = append(s.missing, err.Error())
+			s.missingBuckets = s.missingBuckets || s.inBuckets(x)
 		}
-		q.Tail = segment.TailOf(held)
-		q.Durable = max(q.Durable, held.Uploaded)
+		if held != nil {
+			q.Tail = segment.TailOf(*held)
+			q.Durable = max(q.Durable, held.Uploaded)
+		}
 	}
 	// Also for a chain that has its seal already: every run must arrive at the same index.
 	exposed := s.exposed(x, f)

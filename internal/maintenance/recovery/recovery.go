@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -47,7 +48,8 @@ type Config struct {
 	// whose metadata are used, or a new one. Required, unless Stateless is set.
 	DataDir string
 	// Stateless makes the recovered node stateless. DataDir is then optional, and only a source of
-	// metadata. The feature level rises to 6, and all logs get bucket durability.
+	// metadata. The feature level rises to 6. All logs get bucket durability, unless the deployment
+	// has used journal buckets, or is given some.
 	Stateless bool
 	// Name is the node's name. It defaults to the name stored in the data directory, or to "n1" for a
 	// new directory.
@@ -68,6 +70,12 @@ type Config struct {
 	// DataDir. A chain that acknowledged from journals needs those of two of its three nodes. The
 	// journals of a running node do not count, even with Force.
 	JournalDirs []string
+	// JournalBuckets are the URLs of the deployment's journal buckets, as in the node's settings. A chain that
+	// acknowledged from buckets needs two of its three, or one of its one or two. They count even while its node runs.
+	// Those of another bucket are refused, so a recovery of a copy or a backup takes only new ones.
+	JournalBuckets []string
+	// JournalStores are used like JournalBuckets; the caller closes them.
+	JournalStores []*blobstore.Bucket
 	// AcceptJournalLoss continues with too few journals, and gives up the entries that only the
 	// missing journals held. Without it, Run returns a *JournalLossError.
 	AcceptJournalLoss bool
@@ -107,6 +115,8 @@ type Recovery struct {
 	journals oldJournals
 	ends     chainEnds // as Look left them
 
+	journalBuckets *bucketjournal.Set // without places unless some are given
+
 	convert bool
 	// clusterObject is the content for a lost or damaged cluster.json; nil if the bucket's is intact.
 	clusterObject []byte
@@ -132,6 +142,8 @@ type Recovery struct {
 type Buckets interface {
 	// Open returns c.Store, or else opens c.Bucket, read-only in a dry run. It fails if the bucket cannot be read.
 	Open(ctx context.Context, c Config) (b *blobstore.Bucket, closeBucket func() error, err error)
+	// JournalPlaces returns the journal buckets of c, read-only in a dry run. It refuses what a node's settings refuse.
+	JournalPlaces(c Config) ([]bucketjournal.Place, error)
 	// Checked returns b with a Probe that remembers a failure.
 	Checked(b *blobstore.Bucket) backup.Target
 	// Unusable returns the error for a bucket that cannot be used because of err.
@@ -169,6 +181,7 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot, Backup: r.backupState,
 		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: txncoordinator.Stored,
 		PauseRetention: c.PauseRetention, Stateless: c.Stateless, Convert: convert, DryRun: c.DryRun,
+		JournalBuckets: c.hasJournalBuckets(),
 	})
 	if err != nil {
 		return nil, err
@@ -181,6 +194,9 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	}
 	if err := r.openOldJournals(); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
+	}
+	if err := r.openJournalBuckets(ctx); err != nil {
+		return nil, err
 	}
 	if err := r.planRepair(ctx); err != nil {
 		return nil, err

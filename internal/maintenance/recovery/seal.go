@@ -34,7 +34,8 @@ type sealing struct {
 	skipped []cluster.LostRange // for lack of journals, in all runs
 	missing []string            // why journals were lacking, in all runs
 
-	journalGaps map[fragment.Epoch]adopt.Gaps // of all runs
+	missingBuckets bool                          // some of the lacking journals are buckets
+	journalGaps    map[fragment.Epoch]adopt.Gaps // of all runs
 }
 
 // chainToSeal is a chain that may need a seal or new indexes.
@@ -142,6 +143,8 @@ func (s *sealing) addTo(report *cluster.RecoveryReport) {
 	}
 	addLost(report, s.skipped)
 	report.JournalsMissing = slices.Sorted(slices.Values(s.missing))
+	report.JournalBucketsMissing = s.missingBuckets
+	report.OriginalJournalBuckets = s.originalsBuckets()
 	report.ClusterObjectLost = s.clusterObject != nil
 }
 

@@ -78,8 +78,8 @@ type Input struct {
 	// Complete says that Base has every committed command. The chains are then only sealed, as
 	// after a restart, and logs, writers, tokens, positions and transactions stay as they are.
 	Complete bool
-	// Stateless says that the new node has no journals.
-	Stateless bool
+	// Stateless says that the new node has no disk. It has journals only with JournalBuckets.
+	Stateless, JournalBuckets bool
 	// Local is the data directory's metadata, or nil. The epochs, log ids and attachments in
 	// it are not used again, even if it is not the base.
 	Local *fsm.State
@@ -143,14 +143,14 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 func (a *adoption) steps(ctx context.Context) []func() error {
 	losses := func() error { return a.losses(ctx) }
 	if a.in.Complete {
-		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.acceptJournalGaps, a.resumeTokens, a.dropJournalDefault, a.state.Check, losses}
+		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.acceptJournalGaps, a.resumeTokens, a.fitJournals, a.state.Check, losses}
 	}
 	setBack := func() error { return a.setBack(ctx) }
 	return []func() error{
 		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.acceptJournalGaps, a.replaceIndexes, a.findSnapshotLogs, a.joinStays, a.logs,
 		func() error { return a.followCollection(ctx) }, a.topics, a.imports,
 		func() error { return a.snapshots(ctx) }, func() error { return a.undoCleanings(ctx) },
-		a.bases, a.retireCollected, a.dropJournals, a.dropJournalDefault,
+		a.bases, a.retireCollected, a.fitJournals,
 		func() error { return a.uncoverEntries(ctx) }, a.pause,
 		func() error { return a.state.Check() }, losses, a.reportGaps, func() error { return a.addMissingBases(ctx) }, setBack,
 		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow, a.defaultTrashWindow,

@@ -94,10 +94,16 @@ type Report struct {
 	// for that reason. Nothing tells whether some of them were lost instead.
 	MetadataOutdated bool        `json:"metadata_outdated,omitempty"`
 	Collected        []LostRange `json:"collected,omitempty"`
-	// JournalsDropped names the logs and topics that get durability bucket, because the new node is stateless.
+	// JournalsDropped names the logs and topics that get durability bucket, because the new node has no journals.
 	JournalsDropped []string `json:"journals_dropped,omitempty"`
 	// JournalDefaultDropped says that the defaults for new topics lose durability journal, for the same reason.
 	JournalDefaultDropped bool `json:"journal_default_dropped,omitempty"`
+	// JournalBucketsMissing says that the journals of a chain in JournalsMissing are buckets.
+	JournalBucketsMissing bool `json:"journal_buckets_missing,omitempty"`
+	// JournalBucketsNeeded says that the new node is stateless, and that logs or the defaults keep durability journal.
+	JournalBucketsNeeded bool `json:"journal_buckets_needed,omitempty"`
+	// OriginalJournalBuckets are those that a backup names. The recovery takes nothing from them, and leaves them as they are.
+	OriginalJournalBuckets []string `json:"original_journal_buckets,omitempty"`
 }
 
 // LostRange is the LSNs [From, To) of a log. To is 0 if the number of lost entries is unknown;

@@ -1,10 +1,14 @@
 package adopt
 
 import (
+	"context"
 	"fmt"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/segment"
 )
 
 // JournalLogs returns the users' logs that have durability journal. Partition 0 stands for its topic.
@@ -19,11 +23,50 @@ func JournalLogs(s *fsm.State) (all []*fsm.Log) {
 	return all
 }
 
-// dropJournals gives durability bucket to the logs of a stateless node, and reports them.
-func (a *adoption) dropJournals() error {
+// WantsJournals reports whether a user's log, or the defaults for new topics, have durability journal.
+func WantsJournals(s *fsm.State) bool {
+	defaults := topics.ParseDefaults(s.TopicDefaults())
+	return defaults.DropJournal() || len(JournalLogs(s)) > 0
+}
+
+// LastJournalsWereBuckets reports whether the newest journal chain had buckets as its members. Once it
+// is sealed, only its opening says so, and the answer is false if that is collected or damaged.
+func LastJournalsWereBuckets(ctx context.Context, bucket segment.Store, s *fsm.State) (bool, error) {
+	var last *fsm.Chain
+	for c := range s.Chains() {
+		if c.Kind == fsm.KindJournal && (last == nil || c.Epoch > last.Epoch) {
+			last = c
+		}
+	}
+	if last == nil || last.State != fsm.ChainSealed {
+		return last != nil && len(last.JournalBuckets) > 0, nil
+	}
+	key := fragment.ChainKey(last.Epoch, 0)
+	b, _, err := bucket.ReadRange(ctx, key, 0, fragment.OwnBytesMax)
+	if err != nil && !errs.Damaged(err) {
+		return false, errs.Object("read", key, err)
+	}
+	opening, damage := fragment.Decode(b)
+	return damage == nil && len(opening.Directory.JournalBuckets) > 0, nil
+}
+
+// fitJournals takes durability journal from a stateless node that has no journal buckets.
+func (a *adoption) fitJournals() error {
 	if !a.in.Stateless {
 		return nil
 	}
+	if a.in.JournalBuckets {
+		a.report.JournalBucketsNeeded = WantsJournals(a.state)
+		return nil
+	}
+	if err := a.dropJournals(); err != nil {
+		return err
+	}
+	return a.dropJournalDefault()
+}
+
+// dropJournals gives all logs durability bucket, and reports them.
+func (a *adoption) dropJournals() error {
 	for _, l := range JournalLogs(a.state) {
 		config := l.Config
 		config.Journal = false
@@ -44,7 +87,7 @@ func (a *adoption) dropJournals() error {
 func (a *adoption) dropJournalDefault() error {
 	stored := a.state.TopicDefaults()
 	defaults := topics.ParseDefaults(stored)
-	if !a.in.Stateless || !defaults.DropJournal() {
+	if !defaults.DropJournal() {
 		return nil
 	}
 	if err := a.do(fsm.NewSetTopicDefaults(stored, defaults.String())); err != nil {

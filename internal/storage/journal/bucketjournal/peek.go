@@ -1,0 +1,89 @@
+package bucketjournal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/journal"
+)
+
+// peekAttempts bounds how often a peek begins again because a running writer has deleted slots.
+const peekAttempts = 8
+
+// Unfenced returns a view of a Set whose members answer a fence without being changed. A writer
+// may go on afterwards, so the answers serve only a preview.
+func Unfenced(s *Set) journal.Buckets { return unfencedSet{s} }
+
+type unfencedSet struct{ *Set }
+
+func (u unfencedSet) Members(nonce fragment.Nonce, buckets []fragment.JournalBucket) []journal.Member {
+	members := make([]journal.Member, len(buckets))
+	for i, b := range buckets {
+		members[i] = unfencedMember{set: u.Set, named: b, nonce: nonce}
+	}
+	return members
+}
+
+type unfencedMember struct {
+	set   *Set
+	named fragment.JournalBucket
+	nonce fragment.Nonce
+}
+
+func (unfencedMember) Replicate(context.Context, fragment.Epoch, journal.Source) error {
+	return errors.ErrUnsupported
+}
+
+func (m unfencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held, error) {
+	b, store, err := m.set.find(ctx, m.named)
+	if err != nil {
+		return journal.Held{}, err
+	}
+	held, err := chainSlots{store, chainName{epoch, m.nonce}}.peek(ctx)
+	if err != nil {
+		return journal.Held{}, fmt.Errorf("journal bucket %s: %w", b.URL, err)
+	}
+	if !held.Intact {
+		held.Damage = fmt.Sprintf("journal bucket %s: %s", b.URL, held.Damage)
+	}
+	return held, nil
+}
+
+// peek returns what a fence would find. Damage counts only if the journal has stood still meanwhile.
+func (c chainSlots) peek(ctx context.Context) (held journal.Held, err error) {
+	var before uint64
+	for range peekAttempts {
+		t, topErr := c.findTop(ctx)
+		if errors.Is(topErr, fs.ErrNotExist) { // deleted since the listing
+			err = topErr
+			continue
+		}
+		if topErr != nil || t.slot > 0 && t.slot == before {
+			return held, cmp.Or(topErr, err)
+		}
+		before = t.slot
+		if held, err = c.readUnfenced(ctx, t); err != nil || held.Intact || t.slot == 0 {
+			break
+		}
+	}
+	return held, err
+}
+
+// readUnfenced reads up to the slot that has the fence, or would get it.
+func (c chainSlots) readUnfenced(ctx context.Context, t top) (journal.Held, error) {
+	end := t.header.done + 1
+	for ; end <= t.slot; end++ {
+		h, err := c.header(ctx, end)
+		if errors.Is(err, fs.ErrNotExist) || h.fence {
+			break
+		}
+		if err != nil && !errors.Is(err, journal.ErrDamaged) { // the read of the records reports damage
+			return journal.Held{}, err
+		}
+	}
+	return c.read(ctx, t, end)
+}
