@@ -1,0 +1,195 @@
+// Package fakeexpress is a directory bucket of S3 Express One Zone in memory, for tests through AWS's SDK.
+//
+// It follows AWS's documentation, and was not compared with the service. It verifies signatures and
+// sessions, lists in a random order, and refuses what a directory bucket lacks. Where the documentation
+// names no error code, the code is a guess, so a client must not depend on it.
+package fakeexpress
+
+import (
+	"cmp"
+	"encoding/xml"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+const (
+	// Bucket is the name of every Server's bucket.
+	Bucket = "journal--use1-az4--x-s3"
+	// AccessKey is the key of Setenv, and the one that a new Server accepts.
+	AccessKey = "FIRST"
+
+	region = "us-east-1"
+)
+
+// Options configures a Server. The zero value is ready to use.
+type Options struct {
+	PutLatency time.Duration // how long a PUT takes
+	PageKeys   int           // the most keys in a page of a listing; 0 means 1,000
+}
+
+// Server is an [http.Handler] for path-style requests. It is safe for concurrent use.
+type Server struct {
+	opts     Options
+	endpoint string
+
+	mu        sync.Mutex
+	accessKey string
+	sessions  map[string]session // by token
+	objects   map[string]object
+	writing   map[string]bool     // the keys with a conditional PUT in flight
+	listings  map[string][]string // the keys that are left, by continuation token
+	intercept func(http.ResponseWriter, *http.Request) bool
+	inactive  bool
+	created   int // sessions
+	refusals  []string
+}
+
+// New returns an empty bucket that does not listen, for a test in fake time.
+func New(opts Options) *Server {
+	opts.PageKeys = cmp.Or(opts.PageKeys, 1000)
+	return &Server{
+		opts: opts, endpoint: "http://127.0.0.1:1", accessKey: AccessKey,
+		sessions: make(map[string]session), objects: make(map[string]object),
+		writing: make(map[string]bool), listings: make(map[string][]string),
+	}
+}
+
+// Start returns an empty bucket that listens on loopback until the test ends. Clients need [Setenv].
+func Start(t testing.TB, opts Options) *Server {
+	s := New(opts)
+	listening := httptest.NewServer(s)
+	t.Cleanup(listening.Close)
+	s.endpoint = listening.URL
+	return s
+}
+
+// URL returns the bucket's URL for blobstore.Open. More parameters can follow after "&".
+func (s *Server) URL() string {
+	return fmt.Sprintf("s3://%s?endpoint=%s&region=%s&use_path_style=true", Bucket, s.endpoint, region)
+}
+
+// Setenv leaves the clients in this process and its children no credentials but [AccessKey], until the test ends.
+func Setenv(t testing.TB) {
+	t.Helper()
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	missing := filepath.Join(t.TempDir(), "missing")
+	t.Setenv("AWS_CONFIG_FILE", missing)
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", missing)
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	t.Setenv("AWS_ACCESS_KEY_ID", AccessKey)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", Secret)
+}
+
+// Intercept has f see each request first, and answer it if f returns true. nil ends that.
+func (s *Server) Intercept(f func(http.ResponseWriter, *http.Request) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.intercept = f
+}
+
+// SetInactive makes the bucket answer 503, as it does for some minutes after 90 days without a request.
+func (s *Server) SetInactive(on bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inactive = on
+}
+
+// Keys returns the keys of all objects, sorted.
+func (s *Server) Keys() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.objects))
+}
+
+// Refusals describes the requests that were refused as malformed, unsupported or unauthorized.
+func (s *Server) Refusals() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.refusals)
+}
+
+// failure is an error response.
+type failure struct {
+	XMLName       xml.Name `xml:"Error"`
+	status        int
+	Code, Message string
+}
+
+func fail(status int, code, message string) *failure {
+	return &failure{status: status, Code: code, Message: message}
+}
+
+func unsupported(what string) *failure {
+	return fail(http.StatusNotImplemented, "NotImplemented", "directory buckets do not support "+what)
+}
+
+// ServeHTTP implements [http.Handler].
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	intercept := s.intercept
+	s.mu.Unlock()
+	if intercept != nil && intercept(w, r) {
+		return
+	}
+	f := s.serve(w, r)
+	if f == nil {
+		return
+	}
+	if slices.Contains([]int{http.StatusBadRequest, http.StatusForbidden, http.StatusNotImplemented}, f.status) {
+		s.mu.Lock()
+		s.refusals = append(s.refusals, fmt.Sprintf("%s %s: %s: %s", r.Method, r.URL.RequestURI(), f.Code, f.Message))
+		s.mu.Unlock()
+	}
+	writeXML(w, f.status, f)
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) *failure {
+	bucket, key, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	s.mu.Lock()
+	inactive := s.inactive
+	s.mu.Unlock()
+	switch {
+	case bucket != Bucket:
+		return fail(http.StatusNotFound, "NoSuchBucket", "there is only "+Bucket)
+	case inactive:
+		return fail(http.StatusServiceUnavailable, "ServiceUnavailable", "the bucket is becoming active")
+	case IsCreateSession(r):
+		return s.createSession(w, r)
+	}
+	if f := s.authorize(r); f != nil {
+		return f
+	}
+	switch {
+	case key == "" && r.Method == http.MethodGet && r.URL.Query().Get("list-type") == "2":
+		return s.list(w, r)
+	case key == "" || r.URL.Query().Has("versionId"):
+		return unsupported("this call")
+	case r.Method == http.MethodPut:
+		return s.put(w, r, key)
+	case r.Method == http.MethodGet || r.Method == http.MethodHead:
+		return s.get(w, r, key)
+	case r.Method == http.MethodDelete:
+		s.delete(w, key)
+		return nil
+	}
+	return unsupported("this call")
+}
+
+func writeXML(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/xml")
+	w.WriteHeader(status)
+	_ = xml.NewEncoder(w).Encode(body) // it fails only if the client is gone
+}
