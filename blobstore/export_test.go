@@ -38,6 +38,27 @@ func TrustForTest(b *Bucket, server *httptest.Server) {
 	b.Raw().(*s3Store).transport.http.TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig
 }
 
+// ServeForTest has a handler answer the requests of a bucket of S3 in plain HTTP, without a network.
+func ServeForTest(b *Bucket, h http.Handler) {
+	b.Raw().(*s3Store).transport.http.RegisterProtocol("http", handlerTransport{h})
+}
+
+type handlerTransport struct{ http.Handler }
+
+func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	if r.Body == nil {
+		r.Body = http.NoBody
+	}
+	defer r.Body.Close()
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	return w.Result(), nil
+}
+
 // GoogleForTest makes a bucket of GCS reach a test's server at every address, and
 // trust it.
 func GoogleForTest(b *Bucket, server *httptest.Server) {

@@ -38,6 +38,9 @@ var ErrURL = errors.New("bad bucket URL")
 // systems, and to clouds only as far as credentials need it: use Bucket.Probe
 // to find out whether a bucket works.
 //
+// A directory bucket (S3 Express One Zone) opens, but refuses Probe and List, because
+// its listings are not sorted. It can serve only as a node's journal bucket.
+//
 // The build tags wpd_no_s3, wpd_no_gcs and wpd_no_azure each leave out one cloud's SDK.
 // The error for a URL of that cloud is then an errors.ErrUnsupported too.
 func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
@@ -50,7 +53,7 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open bucket %s: %w", shown, err)
 	}
-	place := blobcore.Place{URL: shown, Prefix: prefix, Local: u.Scheme == "file" || u.Scheme == "mem"}
+	place := blobcore.Place{URL: shown, Prefix: prefix, Local: u.Scheme == "file" || u.Scheme == "mem", Unsorted: isDirectoryBucket(u)}
 	return blobcore.NewAt(storecall.Wrap(ctx, raw), place, opts), nil
 }
 

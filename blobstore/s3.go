@@ -45,6 +45,9 @@ type s3Store struct {
 	kmsKey *string
 	trails bool // the SDK adds a trailing checksum to creates
 
+	directory   bool   // it is a directory bucket: see s3_express.go
+	endSessions func() // nil if there are no sessions
+
 	// unsignedPayload lets a CRC-32C take the place of the body's hash, also without TLS. A store may ignore that
 	// checksum, so the hash is left out only while checksCRC says that the last response has confirmed it.
 	unsignedPayload bool
@@ -62,11 +65,11 @@ const unsignedBytesMin = 256 << 10
 //
 // A bucket with Object Lock and a default retention demands a checksum. Reading the bucket's configuration would need
 // another permission, so the first refusal reveals it. That create is then sent again with a checksum, and so are all
-// later ones.
+// later ones. A directory bucket has neither Object Lock nor Content-MD5.
 func (s *s3Store) Create(ctx context.Context, key string, parts [][]byte) error {
 	withMD5 := s.needsMD5.Load()
 	got, err := s.put(ctx, key, parts, withMD5)
-	if !withMD5 && mayNeedChecksum(err) {
+	if !withMD5 && !s.directory && mayNeedChecksum(err) {
 		if got, err = s.put(ctx, key, parts, true); !mayNeedChecksum(err) {
 			s.needsMD5.Store(true)
 		}
@@ -230,13 +233,19 @@ func (s *s3Store) Delete(ctx context.Context, key string) error {
 	return confirmDelete(ctx, s, key, s3Response(out.ResultMetadata).StatusCode)
 }
 
-// Close ends the connections.
+// Close ends the connections, and the renewal of a session.
 func (s *s3Store) Close() error {
+	if s.endSessions != nil {
+		s.endSessions()
+	}
 	s.close()
 	return nil
 }
 
 func (s *s3Store) Versioning(ctx context.Context) (string, error) {
+	if s.directory { // it has no versioning, and no call to ask for it
+		return "", nil
+	}
 	out, err := s.client.GetBucketVersioning(ctx, &s3.GetBucketVersioningInput{Bucket: &s.bucket})
 	switch {
 	case err != nil:

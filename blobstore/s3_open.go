@@ -31,7 +31,7 @@ const s3Params = "region endpoint hostname_immutable use_path_style s3ForcePathS
 // AWS_CA_BUNDLE or the profile's ca_bundle.
 func openS3(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 	q := u.Query()
-	s := &s3Store{transport: newTransport(), bucket: u.Host}
+	s := &s3Store{transport: newTransport(), bucket: u.Host, directory: isDirectoryBucket(u)}
 	options := []func(*s3.Options){func(o *s3.Options) {
 		o.HTTPClient = s.transport
 		o.Retryer = aws.NopRetryer{} // only Bucket retries
@@ -66,7 +66,11 @@ func openS3(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 			s.http.TLSClientConfig = &tls.Config{RootCAs: sdk.RootCAs}
 		}
 	}
-	s.client = s3.NewFromConfig(cfg, options...)
+	if s.directory {
+		s.connectDirectory(cfg, options, log)
+	} else {
+		s.client = s3.NewFromConfig(cfg, options...)
+	}
 	return s, nil
 }
 

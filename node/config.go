@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -276,6 +277,9 @@ func (c *Config) openStore(ctx context.Context) (b *blobstore.Bucket, closeStore
 			return nil, nil, err
 		}
 		closeStore = b.Close
+	}
+	if err := blobcore.RequireSorted(b); err != nil {
+		return nil, nil, errors.Join(err, closeStore())
 	}
 	// Fail now if the bucket is missing or may not be read. Creates are retried until they succeed,
 	// so later it would only look slow.

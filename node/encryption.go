@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // EncryptionConfig lets a node create, write and read encrypted logs. It needs a key store and
@@ -141,6 +142,9 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 			return nil, &KeyError{Err: fmt.Errorf("key store: %w", err)}
 		}
 		n.closers = append(n.closers, func(context.Context) error { return place.Close() })
+	}
+	if err := blobcore.RequireSorted(place); err != nil {
+		return nil, &KeyError{Err: fmt.Errorf("key store: %w", err)}
 	}
 	place = n.cfg.guardStore(place)
 	origin, err := backup.Origin(ctx, n.store)

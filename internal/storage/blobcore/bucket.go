@@ -21,6 +21,7 @@ type Bucket struct {
 	contact *contact
 	// condition tests the store again after Probe.
 	condition *conditionWatch
+	unsorted  bool // see Place.Unsorted
 
 	// Stores throttle writes and reads by different rules.
 	writes, reads *limiter
@@ -57,6 +58,9 @@ type Place struct {
 	URL    string // without secrets
 	Prefix string // of all keys; it is hidden from the caller
 	Local  bool   // the store is a directory or memory
+	// Unsorted makes Probe and List fail at once. A listing of few keys could be sorted by chance, and a caller that
+	// stops early would take the wrong key for the first.
+	Unsorted bool
 }
 
 // NewAt is [New] for a store that a driver has opened.
@@ -69,6 +73,7 @@ func NewAt(raw Raw, at Place, opts Options) *Bucket {
 	}
 	b := New(raw, opts)
 	b.url = at.URL
+	b.unsorted = at.Unsorted
 	return b
 }
 

@@ -42,6 +42,9 @@ const (
 // there are creates, and before it reports the first create that the store answers with a version id. If that test
 // fails, so does every create from then on.
 func (b *Bucket) Probe(ctx context.Context) error {
+	if err := RequireSorted(b); err != nil {
+		return err
+	}
 	p := &probe{Bucket: b, prefix: probePrefix + rand.Text() + "-"}
 	ctx, versions := watchVersionIDs(ctx)
 	if err := p.run(ctx); err != nil {

@@ -91,6 +91,10 @@ var ErrOrder = errors.New("out of order")
 // appear.
 func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
+		if err := RequireSorted(b); err != nil {
+			yield("", err)
+			return
+		}
 		a := attempts{b: b, op: opList}
 		for last := after; ; {
 			if ctx.Err() != nil {

@@ -6,6 +6,7 @@ package renewal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -46,7 +47,9 @@ type Source[T comparable] struct {
 	expires time.Time // zero: requests never wait for newer credentials
 	failure error     // of the last fetch
 
+	closed    bool
 	running   chan struct{} // closed when the fetch ends; nil if none runs
+	cancel    func()        // of the running fetch
 	startedAt time.Time     // of the last fetch
 	notBefore time.Time     // of the next
 	recent    int           // fetches since the last quiet time
@@ -74,10 +77,14 @@ func (s *Source[T]) Get(ctx context.Context) (T, error) {
 		}
 		usable := s.fetched && (!passed(s.expires) || s.failure != nil)
 		current, running, notBefore := s.current, s.running, s.notBefore
+		closed := s.closed
 		s.mu.Unlock()
 
 		if usable {
 			return current, nil
+		}
+		if closed {
+			return current, errClosed
 		}
 		if running == nil {
 			if retry.Sleep(ctx, time.Until(notBefore)) != nil {
@@ -123,6 +130,20 @@ func (s *Source[T]) Replace(ctx context.Context, refused T) (T, error) {
 	return refused, failure
 }
 
+var errClosed = errors.New("the client is closed")
+
+// Close cancels a running fetch and waits for it. No fetch begins afterwards. It may be called again.
+func (s *Source[T]) Close() {
+	s.mu.Lock()
+	s.closed = true
+	running, cancel := s.running, s.cancel
+	s.mu.Unlock()
+	if running != nil {
+		cancel()
+		<-running
+	}
+}
+
 func (s *Source[T]) state() (current T, fetched bool, failure error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,7 +155,7 @@ func passed(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }
 // start begins a fetch, unless one is running or the pause has not ended. The caller must hold s.mu.
 func (s *Source[T]) start(refused bool) {
 	now := time.Now()
-	if s.running != nil || now.Before(s.notBefore) {
+	if s.closed || s.running != nil || now.Before(s.notBefore) {
 		return
 	}
 	if now.Sub(s.startedAt) >= quietFor {
@@ -146,13 +167,17 @@ func (s *Source[T]) start(refused bool) {
 	s.recent++
 	s.startedAt = now
 	s.running = make(chan struct{})
-	go s.run(refused, min(Timeout*time.Duration(1+s.timeouts), TimeoutMax))
+	timeout := min(Timeout*time.Duration(1+s.timeouts), TimeoutMax)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	s.cancel = cancel
+	go func() {
+		defer cancel()
+		s.run(ctx, refused, timeout)
+	}()
 }
 
 // run makes one fetch. It has its own context, because many requests share the result.
-func (s *Source[T]) run(refused bool, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
+func (s *Source[T]) run(ctx context.Context, refused bool, timeout time.Duration) {
 	credentials, expires, err := s.fetch(ctx, refused)
 
 	s.mu.Lock()
@@ -161,6 +186,8 @@ func (s *Source[T]) run(refused bool, timeout time.Duration) {
 	case err == nil:
 		s.timeouts = 0
 		s.keep(credentials, expires)
+	case s.closed:
+		s.failure = errClosed
 	case ctx.Err() != nil:
 		// The SDK's error wraps that of the context, which callers would take for the end of their own.
 		s.timeouts++

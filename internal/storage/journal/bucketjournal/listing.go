@@ -13,7 +13,7 @@ import (
 // for whole folders, as a directory bucket of S3 requires. A listing takes memory for all keys of
 // the folder, so the view suits only a journal bucket, where those are bounded.
 func WithSortedListings(store *blobcore.Bucket) *blobcore.Bucket {
-	return store.Through(func(raw blobcore.Raw) blobcore.Raw { return sortedListings{raw} })
+	return blobcore.ThroughSorter(store, func(raw blobcore.Raw) blobcore.Raw { return sortedListings{raw} })
 }
 
 type sortedListings struct{ blobcore.Raw }
