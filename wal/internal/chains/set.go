@@ -139,9 +139,20 @@ func (s *Set) Open(ctx context.Context) error {
 	g, opening := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.sealOwnOf(opening, earlier) })
 	g.Go(func() error { return s.open(opening, b) })
-	err := g.Wait()
-	if err != nil && b.chain != nil { // the next boot seals it
-		err = errors.Join(err, b.chain.Writer.Close(ctx))
+	if err := g.Wait(); err != nil {
+		return errors.Join(err, s.closeUnused(ctx))
+	}
+	return nil
+}
+
+// closeUnused stops the chains that a failed Open has begun. The next boot seals them.
+func (s *Set) closeUnused(ctx context.Context) (err error) {
+	s.mu.Lock()
+	s.tasks.Close() // a chain that is still being opened closes itself
+	begun := slices.Collect(maps.Values(s.chains))
+	s.mu.Unlock()
+	for _, c := range begun {
+		err = errors.Join(err, c.Writer.Close(ctx))
 	}
 	return err
 }
