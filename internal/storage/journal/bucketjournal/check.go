@@ -26,7 +26,9 @@ var (
 
 // runChecks checks a bucket when asked to, and repeatedly while it has a problem.
 func (s *Set) runChecks(b *bucket) {
-	for failures := 0; s.life.Err() == nil; {
+	failures := 0
+	warned := false
+	for s.life.Err() == nil {
 		err := s.checkBucket(b)
 		if s.life.Err() != nil {
 			return
@@ -39,25 +41,25 @@ func (s *Set) runChecks(b *bucket) {
 			claims = s.claims
 		})
 		if problem == nil {
-			if failures > 0 {
+			if warned {
 				s.cfg.Logger.Info("a journal bucket works again", "bucket", b.URL)
 			}
 			failures = 0
+			warned = false
 			b.sweep.send()
 			b.check.wait(s.life)
 			continue
 		}
-		if claims { // until then, the start reports it
-			if failures == 0 {
-				s.cfg.Logger.Warn("a journal bucket cannot be used; checking it again and again", "bucket", b.URL, "err", problem)
-			}
-			failures++
+		if claims && !warned { // until Claim, the start reports it
+			s.cfg.Logger.Warn("a journal bucket cannot be used; checking it again and again", "bucket", b.URL, "err", problem)
+			warned = true
 		}
 		select {
 		case <-b.check:
 		case <-time.After(retryPause.Delay(failures)):
 		case <-s.life.Done():
 		}
+		failures++
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"math"
 	"slices"
 
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
@@ -30,6 +29,7 @@ func (c chainSlots) findTop(ctx context.Context) (top, error) {
 		h, err := c.header(ctx, n)
 		if errors.Is(err, journal.ErrDamaged) {
 			damage = cmp.Or(damage, err)
+			journal.ReportProgress(ctx)
 			continue
 		}
 		return top{slot: n, header: h, damage: damage}, err
@@ -42,25 +42,29 @@ func (c chainSlots) fence(ctx context.Context) (_ top, end uint64, _ error) {
 	if err := c.createFlag(ctx, c.stopKey()); err != nil {
 		return top{}, 0, err
 	}
+	var passed top // a slot that the writer has created since the last listing
 	for {
 		t, err := c.findTop(ctx)
 		if err != nil {
 			return top{}, 0, err
 		}
-		end, overtaken, err := c.createFence(ctx, t)
-		if !overtaken {
+		if passed.slot > t.slot { // the store's listings lag
+			t = top{slot: passed.slot, header: passed.header, damage: t.damage}
+		}
+		end, passed, err = c.createFence(ctx, t)
+		if passed.slot == 0 {
 			return t, end, err
 		}
 		journal.ReportProgress(ctx)
 	}
 }
 
-// createFence creates a fence in the first free slot, or finds it. It gives up if the writer has
-// passed t, because a new listing catches up faster.
-func (c chainSlots) createFence(ctx context.Context, t top) (end uint64, overtaken bool, _ error) {
+// createFence creates a fence in the first free slot, or finds it. If the writer has passed t, it returns
+// the slot that shows so instead, because a new listing catches up faster.
+func (c chainSlots) createFence(ctx context.Context, t top) (end uint64, passed top, _ error) {
 	for n := t.header.done + 1; ; n++ {
 		if n == t.slot && t.header.fence {
-			return n, false, nil
+			return n, top{}, nil
 		}
 		if n == t.slot {
 			continue
@@ -72,35 +76,60 @@ func (c chainSlots) createFence(ctx context.Context, t top) (end uint64, overtak
 		err := c.store.Create(ctx, key, encodeSlot(key, fence, nil)...)
 		exists, taken := errors.AsType[*blobcore.ExistsError](err)
 		if !taken {
-			return n, false, err
+			return n, top{}, err
 		}
 		switch h, err := decodeHeader(key, exists.Head); {
 		case errors.Is(err, journal.ErrDamaged): // the read of the records reports it
+			journal.ReportProgress(ctx)
 		case err != nil || h.fence:
-			return n, false, err
+			return n, top{}, err
 		case n > t.slot:
-			return 0, true, nil
+			return 0, top{slot: n, header: h}, nil
 		}
 	}
 }
 
+// readAtOnce is how many slots a sealer reads before it looks for damage. So the work is bounded by
+// the slots that exist, whatever a header says.
+const readAtOnce = 1024
+
 // storedSlot is a slot as it was read.
 type storedSlot struct {
-	header  header
 	records []journal.Record
 	damage  error
 }
 
-// read returns the records in the slots from t's keep up to end, which it excludes.
+// read returns the records in the slots from t's keep up to end, which it excludes. It ends at the first damage.
 func (c chainSlots) read(ctx context.Context, t top, end uint64) (journal.Held, error) {
-	from := t.header.keep
-	stored := make([]storedSlot, end-from)
-	err := eachSlot(ctx, slotRange(from, end), func(ctx context.Context, n uint64) error {
+	// No slot before the fence knows of a later upload than t does.
+	held := journal.Held{Intact: true, Uploaded: t.header.uploaded, Last: t.header.first - 1}
+	var damage error
+	for from := t.header.keep; from < end && damage == nil; {
+		to := from + min(end-from, readAtOnce)
+		stored, err := c.readSlots(ctx, from, to)
+		if err != nil {
+			return journal.Held{}, err
+		}
+		damage = appendRecords(&held, t.header.first, stored)
+		from = to
+	}
+	if damage == nil && held.Last == 0 {
+		// A chain takes no log before its first record is committed, and a writer keeps its newest slot.
+		// So the slots may have been deleted, and this answer cannot stand for a majority.
+		damage = damaged("it has no record of the chain below %s", c.prefix())
+	}
+	return withDamage(held, cmp.Or(t.damage, damage)), nil
+}
+
+// readSlots reads the slots [from, to).
+func (c chainSlots) readSlots(ctx context.Context, from, to uint64) ([]storedSlot, error) {
+	stored := make([]storedSlot, to-from)
+	err := eachSlot(ctx, slotRange(from, to), func(ctx context.Context, n uint64) error {
 		defer journal.ReportProgress(ctx)
 		s := &stored[n-from]
-		b, _, err := c.store.ReadRange(ctx, c.key(n), 0, math.MaxInt64)
+		b, _, err := c.store.ReadRange(ctx, c.key(n), 0, blobcore.ObjectBytesMax)
 		if err == nil {
-			s.header, s.records, err = decodeSlot(c.key(n), b)
+			_, s.records, err = decodeSlot(c.key(n), b)
 		}
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -112,43 +141,27 @@ func (c chainSlots) read(ctx context.Context, t top, end uint64) (journal.Held, 
 		}
 		return nil
 	})
-	if err != nil {
-		return journal.Held{}, err
-	}
-	held, damage := join(t.header, stored)
-	if damage == nil && held.Last == 0 {
-		// A chain takes no log before its first record is committed, and a writer keeps its newest slot.
-		// So the slots may have been deleted, and this answer cannot stand for a majority.
-		damage = damaged("it has no record of the chain below %s", c.prefix())
-	}
-	return withDamage(held, cmp.Or(t.damage, damage)), nil
+	return stored, err
 }
 
-// join returns the records of consecutive slots that are not uploaded, up to the first damage.
-func join(top header, slots []storedSlot) (journal.Held, error) {
-	held := journal.Held{Intact: true, Uploaded: top.uploaded}
-	first := top.first
-	for _, s := range slots {
-		held.Uploaded = max(held.Uploaded, s.header.uploaded)
-		first = max(first, s.header.first)
-	}
-	held.Last = first - 1
+// appendRecords adds the records of consecutive slots from first on, up to the first damage, which it returns.
+func appendRecords(held *journal.Held, first uint64, slots []storedSlot) error {
 	for _, s := range slots {
 		if s.damage != nil {
-			return held, s.damage
+			return s.damage
 		}
 		for _, r := range s.records {
 			if r.Seq < first {
 				continue
 			}
 			if r.Seq != held.Last+1 {
-				return held, damaged("record %d follows record %d", r.Seq, held.Last)
+				return damaged("record %d follows record %d", r.Seq, held.Last)
 			}
 			held.Records = append(held.Records, r)
 			held.Last = r.Seq
 		}
 	}
-	return held, nil
+	return nil
 }
 
 // withDamage marks an answer as not intact, unless damage is nil.

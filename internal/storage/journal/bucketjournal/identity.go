@@ -68,7 +68,7 @@ func readIdentity(ctx context.Context, store *blobcore.Bucket) (identity, error)
 	var x identity
 	err = json.Unmarshal(b, &x)
 	switch {
-	case err == nil && x.Version > identityVersion:
+	case x.Version > identityVersion: // its other fields may have other types
 		return identity{}, fmt.Errorf("%s: %w, in format version %d; run that wpd on this node", IdentityKey, errNewer, x.Version)
 	case err != nil || x.Version == 0 || fragment.CheckJournalBucketID(x.ID) != nil:
 		return identity{}, damaged("%s is corrupt; repair it, or delete it to make the bucket a new member", IdentityKey)

@@ -62,7 +62,7 @@ type bucket struct {
 	foreign    error    // why the identity is not that of the Set's owner
 	probed     bool     // it has passed Config.Probe since it last failed
 	err        error    // of the last check or failure
-	// written has the chains that this process has written here, until they are swept.
+	// written has the chains that this process has written here, until a sweep after their writer's end.
 	written map[chainName]*activity
 }
 

@@ -95,7 +95,7 @@ func decodeHeader(key string, b []byte) (header, error) {
 		newest:     le.Uint64(b[56:]),
 	}
 	knownKind := b[9] == kindRecords || b[9] == kindFence
-	if !knownKind || h.keep == 0 || h.keep-1 > h.done || h.first == 0 {
+	if b[8] == 0 || !knownKind || h.keep == 0 || h.keep-1 > h.done || h.first == 0 {
 		return header{}, damaged("%s has impossible values in its header", key)
 	}
 	return h, nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -94,22 +95,28 @@ func (s *Set) sweep(ctx context.Context, b *bucket) error {
 		b.check.send()
 		return err
 	}
-	var failures []error
-	for _, name := range chains {
-		if s.sealed(name.epoch) {
-			own := written[name]
-			failures = append(failures, chainSlots{store, name}.sweep(ctx, own != nil && own.over()))
+	// A writer may have created slots after another sweep has deleted the marker.
+	for name := range written {
+		if !slices.Contains(chains, name) {
+			chains = append(chains, name)
 		}
 	}
-	if err := errors.Join(failures...); err != nil {
-		return err
+	var failures []error
+	for _, name := range chains {
+		if !s.sealed(name.epoch) {
+			continue
+		}
+		own := written[name]
+		ended := own != nil && own.life.Err() != nil
+		if err := (chainSlots{store, name}).sweep(ctx, ended && own.over()); err != nil {
+			failures = append(failures, err)
+		} else if ended {
+			s.mu.Lock()
+			delete(b.written, name)
+			s.mu.Unlock()
+		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for name := range written {
-		delete(b.written, name)
-	}
-	return nil
+	return errors.Join(failures...)
 }
 
 // writtenAndSealed returns the part of b.written whose chains are sealed.

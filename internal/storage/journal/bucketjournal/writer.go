@@ -46,7 +46,7 @@ type writer struct {
 	lasts       []uint64 // state.last in each slot from state.keep on
 	running     []*create
 	wasFull     bool   // the newest batch was full, so more records are likely to wait
-	acked       uint64 // the last record in the slots up to state.done
+	acked       uint64 // the records up to it are uploaded, or in the slots up to state.done
 }
 
 // activity tells a sweep whether a writer of this process can still add objects.
@@ -93,12 +93,18 @@ func (w *writer) createMarker() error {
 
 // replicate implements journal.Member.Replicate.
 func (w *writer) replicate(src journal.Source) error {
-	if err := src.Ack(w.acked); err != nil {
-		return err
-	}
-	for {
-		if err := w.collect(src); err != nil {
-			return err
+	for starting := true; ; starting = false {
+		before := w.acked
+		w.collect()
+		problem := w.problem()
+		// A member that still fails must not say where to continue: the Sender would take it for recovered.
+		if w.acked > before || starting && problem == nil {
+			if err := src.Ack(w.acked); err != nil {
+				return err
+			}
+		}
+		if problem != nil {
+			return problem
 		}
 		if err := w.advance(src); err != nil {
 			return err
@@ -106,25 +112,25 @@ func (w *writer) replicate(src journal.Source) error {
 	}
 }
 
-// collect acknowledges the slots that exist without a gap before them. It returns why the member cannot go on.
-func (w *writer) collect(src journal.Source) error {
-	before := w.acked
+// collect counts the slots as done that exist without a gap before them.
+func (w *writer) collect() {
 	for len(w.running) > 0 && w.running[0].ended.Load() {
 		c := w.running[0]
 		if c.err != nil {
 			w.end(c.err)
-			break
+			return
 		}
 		w.running = w.running[1:]
 		w.state.done = c.slot
-		w.acked = c.header.last
+		w.acked = max(w.acked, c.header.last)
 		w.deleter.acknowledged(c.header.keep)
 	}
-	if w.acked > before {
-		if err := src.Ack(w.acked); err != nil {
-			return err
-		}
-	}
+	// The member does not lack records that were uploaded before it got them.
+	w.acked = max(w.acked, w.state.first-1)
+}
+
+// problem returns why the member cannot go on.
+func (w *writer) problem() error {
 	if w.life.Err() != nil {
 		return context.Cause(w.life)
 	}
@@ -147,7 +153,7 @@ func (w *writer) stalled(c *create) error {
 	return fmt.Errorf("%w: a create has not succeeded within %v", journal.ErrFailing, c.limit.Round(time.Second))
 }
 
-// advance starts the next create, or returns when collect has something to do.
+// advance starts the next create, or returns when a create has ended or stalled.
 func (w *writer) advance(src journal.Source) error {
 	if len(w.running) == 0 {
 		return w.advanceIdle(src)
@@ -190,7 +196,7 @@ func (w *writer) advanceIdle(src journal.Source) error {
 	return unlessEnded(ctx, err)
 }
 
-// unlessEnded drops the error of a wait whose context has ended, because collect finds the reason.
+// unlessEnded drops the error of a wait whose context has ended, because problem finds the reason.
 func unlessEnded(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
