@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal"
@@ -82,9 +83,18 @@ func (k *readOnlyKind) useStore(store *blobstore.Bucket) error {
 
 func (k *readOnlyKind) prepareMember(member *cluster.Config) { member.ReadOnly = true }
 
-func (k *readOnlyKind) prepareLogs(_ context.Context, logs *wal.Config) error {
+func (k *readOnlyKind) prepareLogs(ctx context.Context, logs *wal.Config) error {
 	k.n.saver = &save.Saver{} // it never runs, and has no error
 	logs.ReadOnly = true
+	buckets := k.n.journals.buckets
+	if !buckets.used {
+		return nil
+	}
+	if err := buckets.check(ctx, k.n.member.ClusterID()); err != nil {
+		return err
+	}
+	buckets.set.StartReading()
+	logs.Journals = &journal.Cluster{Newest: buckets.set.Newest}
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -67,6 +68,11 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	var journals journal.Newest
+	if cfg.ReadOnly && cfg.Journals != nil { // only the reads may use them
+		journals = cfg.Journals.Newest
+		cfg.Journals = nil
+	}
 	s := &Service{
 		cfg: cfg, tasks: tasks.New(), cache: segment.NewCache(cfg.CacheBytes), segments: segment.NewMetrics(cfg.Registerer),
 		metrics: newMetrics(), fellBack: make(chan struct{}, 1),
@@ -89,7 +95,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, CacheBytes: cfg.CacheBytes, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
-		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted,
+		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted, Journals: journals,
 		Inherited: func(ctx context.Context, m *fsm.Log) (fragment.LogState, error) { return s.undo.Inherited(ctx, m) },
 	})
 	s.scrub = newScrubber(s)

@@ -20,6 +20,11 @@ type Buckets interface {
 	Failed(id string, cause error)
 }
 
+// Newest looks at the members of a chain without fencing them. Every record that was committed before the call
+// belongs to the returned fragment or an earlier one, or is uploaded when the call returns. That holds only if
+// the chain's seal is not committed by then.
+type Newest func(ctx context.Context, epoch fragment.Epoch, nonce fragment.Nonce, members []fragment.JournalBucket) (uint64, error)
+
 // BucketStatus describes one of the Buckets.
 type BucketStatus struct {
 	fragment.JournalBucket

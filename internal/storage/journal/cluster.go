@@ -28,6 +28,8 @@ type Cluster struct {
 	Buckets Buckets
 	// GrantInBuckets gets the epoch of a chain with some of Buckets as its members.
 	GrantInBuckets func(ctx context.Context, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) (fragment.Epoch, error)
+	// Newest is all that a read-only instance has of the journals. Other nodes lack it.
+	Newest Newest
 
 	mu      sync.Mutex
 	fencing map[fragment.Epoch][]Member // see Recover

@@ -48,7 +48,8 @@ type follow struct {
 	node   string // identity of its writer
 	chain  *segment.Follower
 	walks  rounds[struct{}]
-	filled chan struct{} // closed once chain has its first complete view
+	looks  rounds[uint64] // at the journal buckets
+	filled chan struct{}  // closed once chain has its first complete view
 	ctx    context.Context
 	cancel context.CancelFunc
 
@@ -63,6 +64,9 @@ type follow struct {
 	live    bool                    // a feed is open and has caught up
 	full    bool                    // filled is closed
 	walkErr error                   // of the last walk
+
+	grown    chan struct{} // closed when chain may know more objects; nil if no call has waited since
+	complete time.Time     // see markComplete
 }
 
 // follow starts to follow a chain that this node does not write, unless it does so already. Errors:

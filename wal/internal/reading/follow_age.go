@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -49,14 +50,16 @@ func (s *Service) currentAsOf(l *Log, now time.Time) (time.Time, bool) {
 		return current, true
 	case home != nil || st.Chain == nil:
 		return time.Time{}, false // only the seal or another chain has the tail
-	case st.Chain.Kind == fsm.KindJournal:
-		return time.Time{}, false // neither the feed nor the bucket has entries that are not uploaded
 	}
 	f := l.following()
 	if f == nil {
 		return time.Time{}, false
 	}
 	fedAt, walked, _ := f.chain.Current() // before the next check: a new feed may be ahead of the log's tail
+	if st.Chain.Kind == fsm.KindJournal { // neither the feed nor the bucket has entries that are not uploaded
+		fedAt = time.Time{}
+		walked = f.completeAsOf()
+	}
 	if f.chain.CheckEnd(l.id) != nil || !l.trackedBy(f, st.Last.Attachment) {
 		return time.Time{}, false
 	}
@@ -110,9 +113,9 @@ func (s *Service) fresh(ctx context.Context, l *Log, most time.Duration) error {
 	switch {
 	case err == nil, age <= most:
 		return nil
-	case errors.Is(err, api.ErrDeleted), errors.Is(err, api.ErrClosed):
+	case errors.Is(err, api.ErrDeleted), errors.Is(err, api.ErrClosed), errs.Has[*noJournalsError](err):
 		return err
-	case errors.Is(err, fragment.ErrCorrupt):
+	case errors.Is(err, fragment.ErrCorrupt), errs.Has[*notUploadedError](err):
 		return fmt.Errorf("%w: %w", &api.LagError{Age: age, MaxLag: most}, err)
 	}
 	return &api.LagError{Age: age, MaxLag: most}

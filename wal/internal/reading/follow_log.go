@@ -127,6 +127,7 @@ func (l *Log) raiseLocked(end fragment.LSN) {
 func (f *follow) durable(ends []fragment.End) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.grewLocked()
 	for _, e := range ends {
 		if l := f.logs[e.Log]; l != nil {
 			l.mu.Lock()
@@ -143,6 +144,7 @@ func (f *follow) durable(ends []fragment.End) {
 func (f *follow) reset() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.grewLocked()
 	f.turn++
 	for id, l := range f.logs {
 		l.mu.Lock()

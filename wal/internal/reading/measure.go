@@ -16,12 +16,12 @@ import (
 )
 
 // Describe completes the description that infoOf makes of a log's metadata: its writer, tail, extents
-// and sizes. Errors: metadata.ErrStale, among others.
-func (s *Service) Describe(ctx context.Context, l *Log, infoOf func(*fsm.Log) api.LogInfo) (api.LogInfo, error) {
+// and sizes. The tail's age is counted from called. Errors: metadata.ErrStale, among others.
+func (s *Service) Describe(ctx context.Context, l *Log, called time.Time, infoOf func(*fsm.Log) api.LogInfo) (api.LogInfo, error) {
 	if err := s.Load(ctx, l); err != nil {
 		return api.LogInfo{}, err
 	}
-	if err := s.freshTail(ctx, l, 0); err != nil {
+	if err := s.freshByDefault(ctx, l, time.Since(called)); err != nil {
 		return api.LogInfo{}, err
 	}
 	st, err := s.chains.Locate(l.id)

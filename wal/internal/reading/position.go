@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -71,7 +72,10 @@ func (s *Service) position(ctx context.Context, l *Log, m *fsm.Log, r api.ReadRe
 // finds the fragment.
 func (s *Service) Reach(ctx context.Context, l *Log, lsn fragment.LSN) error {
 	began := time.Now()
-	if err := s.Newest(ctx, l); err != nil {
+	switch err := s.Newest(ctx, l); {
+	case errs.Has[*noJournalsError](err):
+		return s.awaitUploadOf(ctx, l, lsn, err)
+	case err != nil:
 		return err
 	}
 	l.mu.Lock()

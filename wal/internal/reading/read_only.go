@@ -104,9 +104,15 @@ func (s *Service) checkWalk(ctx context.Context, used metadata.NotedChain) error
 
 // newestWithoutWriter is newestThere for a read-only instance. If metadata from after the call still have the log where st
 // has it, every entry that was acknowledged before the call is on that chain or an earlier one.
+// A journal chain may have it only in its journals, so the walk and the metadata come after the wait for those.
 func (s *Service) newestWithoutWriter(ctx context.Context, l *Log, st chains.Location) (tail fragment.LSN, done bool, err error) {
 	began := time.Now()
+	journaled := st.Chain.Kind == fsm.KindJournal
 	f, err := s.follow(st.Chain)
+	if err == nil && journaled && s.cfg.Journals != nil {
+		err = f.awaitJournaled(ctx, l, st.Chain)
+	}
+	walkBegan := time.Now()
 	if err == nil {
 		err = f.sync(ctx)
 	}
@@ -117,7 +123,7 @@ func (s *Service) newestWithoutWriter(ctx context.Context, l *Log, st chains.Loc
 		return 0, false, fmt.Errorf("%w: the end of log %q is not known: %w", api.ErrUnavailable, l.name, err)
 	}
 	// The walk has confirmed the metadata, unless it knew the chain's end.
-	if confirmed, ok := s.renewed(s.meta.Self.Node, time.Now()); !ok || !confirmed.After(began) {
+	if confirmed, ok := s.renewed(s.meta.Self.Node, time.Now()); !ok || !confirmed.After(walkBegan) {
 		if err := s.meta.Confirm(ctx); err != nil {
 			return 0, false, err
 		}
@@ -130,25 +136,35 @@ func (s *Service) newestWithoutWriter(ctx context.Context, l *Log, st chains.Loc
 	if err != nil || !stayed || !l.trackedBy(f, st.Last.Attachment) {
 		return 0, false, err
 	}
+	if journaled && s.cfg.Journals == nil {
+		return 0, false, &noJournalsError{l.name}
+	}
+	f.markComplete(began)
 	l.markCurrent(began)
 	tail, err = l.Tail()
 	return tail, err == nil, err
 }
 
-// lagMax returns how old a tail may be that a call starts at, ends at or returns. Nothing keeps the view of a read-only
-// instance current while no reader waits, so there it has a limit even if the caller gives none.
-func (s *Service) lagMax(asked time.Duration) time.Duration {
-	if !s.meta.ReadOnly {
-		return asked
+// freshTail is fresh for a tail that a call starts at, ends at or returns.
+func (s *Service) freshTail(ctx context.Context, l *Log, asked time.Duration) error {
+	if asked != 0 {
+		return s.fresh(ctx, l, asked)
 	}
-	return cmp.Or(asked, plainLagMax)
+	return s.freshByDefault(ctx, l, 0)
 }
 
-// freshTail is fresh with lagMax. A caller that has asked for no MaxLag gets no *api.LagError.
-func (s *Service) freshTail(ctx context.Context, l *Log, asked time.Duration) error {
-	err := s.fresh(ctx, l, s.lagMax(asked))
-	if asked != 0 || !errs.Has[*api.LagError](err) {
+// freshByDefault is freshTail for a call without a MaxLag, which has run for some time. Nothing keeps the view of a
+// read-only instance current while no reader waits, so there it has a limit all the same. It returns no *api.LagError.
+func (s *Service) freshByDefault(ctx context.Context, l *Log, elapsed time.Duration) error {
+	if !s.meta.ReadOnly {
+		return nil
+	}
+	err := s.fresh(ctx, l, plainLagMax+elapsed)
+	if !errs.Has[*api.LagError](err) {
 		return err
+	}
+	if pending, ok := errors.AsType[*notUploadedError](err); ok {
+		return pending
 	}
 	if damage, ok := errors.AsType[*fragment.CorruptError](err); ok {
 		return fmt.Errorf("%w: this read-only instance cannot tell where log %q ends: %w", api.ErrUnavailable, l.name, damage)
@@ -157,8 +173,9 @@ func (s *Service) freshTail(ctx context.Context, l *Log, asked time.Duration) er
 }
 
 // openingLevel returns the level at which a read looks for its start. One from an LSN needs no current tail for that.
-func (s *Service) openingLevel(r api.ReadRequest) api.Level {
-	if s.meta.ReadOnly && r.From == api.FromLSN {
+// Nor does one from the earliest entry wait for an upload.
+func (s *Service) openingLevel(l *Log, r api.ReadRequest) api.Level {
+	if s.meta.ReadOnly && r.From == api.FromLSN || r.From == api.FromEarliest && s.awaitsUploads(l) {
 		r.Level.MaxLag = cmp.Or(r.Level.MaxLag, anyLag)
 	}
 	return r.Level

@@ -10,7 +10,7 @@
 //
 // A follower's view may be stale, and it reports by how much. A linearizable read asks
 // the writer, or the bucket once the writer can no longer write. A read-only instance has
-// only the bucket: see read_only.go.
+// only the bucket, and perhaps the journal buckets: see read_only.go and read_only_journal.go.
 package reading
 
 import (
@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/feedslices"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -38,6 +39,8 @@ type Config struct {
 	CacheBytes                       int64
 	PrefetchBytes, PrefetchNodeBytes int64
 	Keys                             *encryption.Keys
+	// Journals looks at the journal buckets, on a read-only instance that has them; otherwise nil.
+	Journals journal.Newest
 	// Read opens a stream of any log, and ForgetDeleted drops the node's state of one if it is deleted. They are for bases.
 	Read          func(context.Context, api.ReadRequest) (api.Stream, error)
 	ForgetDeleted func(fragment.LogID)

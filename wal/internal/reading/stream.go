@@ -45,6 +45,9 @@ type stream struct {
 	markersDue bool         // at r.To, the stream calls extendOverMarkers
 	skipsFrom  fragment.LSN // r.To before that; 0: not extended
 
+	freshUntil time.Time // see refresh
+	freshAtEnd bool      // the stream was at the end when it set freshUntil
+
 	decrypter fragment.Decrypter
 	lent      *readmem.Buffer // see takeBack
 
@@ -100,7 +103,11 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 
 // startOf returns the LSN at which a read starts, and the tail that the read sees.
 func (s *Service) startOf(ctx context.Context, l *Log, r api.ReadRequest) (start, tail fragment.LSN, err error) {
-	if tail, _, err = s.Tail(ctx, l, s.openingLevel(r)); err == nil {
+	tail, _, err = s.Tail(ctx, l, s.openingLevel(l, r))
+	if errs.Has[*noJournalsError](err) && !r.Level.Linearizable && r.Level.MaxLag == 0 {
+		return s.startInUploaded(ctx, l, r, err)
+	}
+	if err == nil {
 		start, err = s.Position(ctx, l, r, tail)
 	}
 	return start, tail, err
@@ -183,12 +190,12 @@ func (st *stream) count(batches []fragment.Batch) {
 // tail returns the durable tail, which is past next, and its age. At the end of the log, a follower waits
 // for new entries. tail also reports that the log was trimmed or deleted.
 func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duration, err error) {
-	s, l, most := st.s, st.l, st.r.Level.MaxLag
+	s, l := st.s, st.l
 	behind := func(durable fragment.LSN) bool { return st.next < durable }
 	if tail, err = l.Tail(); err != nil {
 		return 0, 0, err
 	}
-	fresh := s.fresh
+	atEnd := false
 	switch {
 	case s.tasks.Err() != nil:
 		return 0, 0, s.tasks.Err()
@@ -207,12 +214,12 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 			return 0, 0, err
 		}
 	default: // it may have moved to another node
-		fresh = s.freshTail
+		atEnd = true
 		if err := s.Load(ctx, l); err != nil {
 			return 0, 0, err
 		}
 	}
-	if err := fresh(ctx, l, most); err != nil {
+	if err := st.refresh(ctx, atEnd); err != nil {
 		return 0, 0, err
 	}
 	age = s.age(l) // before the tail, which may only be newer

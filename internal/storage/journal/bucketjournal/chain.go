@@ -54,6 +54,12 @@ func (c chainSlots) prefix() string      { return slotsPrefix + c.name.String() 
 func (c chainSlots) stopKey() string     { return c.prefix() + stopName }
 func (c chainSlots) key(n uint64) string { return fmt.Sprintf("%s%016x", c.prefix(), n) }
 
+// slotOf is the inverse of key.
+func (c chainSlots) slotOf(key string) (n uint64, ok bool) {
+	n, err := strconv.ParseUint(strings.TrimPrefix(key, c.prefix()), 16, 64)
+	return n, err == nil && n > 0 && key == c.key(n)
+}
+
 // createFlag creates an object whose existence is all that counts.
 func (c chainSlots) createFlag(ctx context.Context, key string) error {
 	if err := c.store.Create(ctx, key, []byte(key)); !errors.Is(err, fs.ErrExist) {
@@ -64,12 +70,11 @@ func (c chainSlots) createFlag(ctx context.Context, key string) error {
 
 // list returns the numbers of the slots in ascending order. It has every slot that exists throughout the call.
 func (c chainSlots) list(ctx context.Context) (slots []uint64, _ error) {
-	prefix := c.prefix()
-	for key, err := range c.store.List(ctx, prefix, "") {
+	for key, err := range c.store.List(ctx, c.prefix(), "") {
 		if err != nil {
 			return nil, err
 		}
-		if n, err := strconv.ParseUint(strings.TrimPrefix(key, prefix), 16, 64); err == nil && n > 0 && key == c.key(n) {
+		if n, ok := c.slotOf(key); ok {
 			slots = append(slots, n)
 		}
 	}

@@ -34,11 +34,11 @@ func (s *Set) runChecks(b *bucket) {
 			return
 		}
 		var problem error
-		var claims bool
+		var started bool
 		s.update(func() {
 			b.err = err
 			problem = s.problemLocked(b)
-			claims = s.claims
+			started = s.claims || s.reads
 		})
 		if problem == nil {
 			if warned {
@@ -50,7 +50,7 @@ func (s *Set) runChecks(b *bucket) {
 			b.check.wait(s.life)
 			continue
 		}
-		if claims && !warned { // until Claim, the start reports it
+		if started && !warned { // until then, the start reports it
 			s.cfg.Logger.Warn("a journal bucket cannot be used; checking it again and again", "bucket", b.URL, "err", problem)
 			warned = true
 		}

@@ -49,6 +49,7 @@ type Set struct {
 	changed chan struct{} // closed and replaced when a bucket's state changes
 	owner   *Owner        // nil before Check
 	claims  bool          // empty buckets are made members
+	reads   bool          // StartReading was called
 }
 
 // bucket is a Place, and what is known of it.
