@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
@@ -118,11 +117,26 @@ type journalBuckets struct {
 func (c *Config) openJournalBuckets(ctx context.Context, main *blobstore.Bucket, budget *requestbudget.Budget) *journalBuckets {
 	j := &journalBuckets{used: c.hasJournalBuckets(), url: main.URL()}
 	j.set = bucketjournal.Open(bucketjournal.Config{Places: c.journalPlaces(), Probe: c.probeJournalBucket, Budget: budget, Logger: c.Logger})
-	j.origin = sync.OnceValues(func() (string, error) { return backup.Origin(ctx, main) })
 	if j.used {
-		go j.origin() //nolint:errcheck // check gets the result
+		j.origin = readOrigin(ctx, main)
 	}
 	return j
+}
+
+// readOrigin begins backup.Origin, and returns a function that waits for the result. It waits on a
+// channel, because fake time stands still while a goroutine waits for a mutex.
+func readOrigin(ctx context.Context, main *blobstore.Bucket) func() (string, error) {
+	var origin string
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		origin, err = backup.Origin(ctx, main)
+	}()
+	return func() (string, error) {
+		<-done
+		return origin, err
+	}
 }
 
 // check refuses buckets that are not this deployment's to use.
