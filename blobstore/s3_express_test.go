@@ -22,6 +22,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/doctor"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/dev/fakeexpress"
 	"github.com/wpd-io/wpd/internal/security/certs"
@@ -109,6 +110,8 @@ func TestExpressRefusesUnsortedUse(t *testing.T) {
 			listing = append(listing, err)
 		}
 		require.Equal(t, []error{err}, listing)
+		_, err = doctor.Examine(t.Context(), view, doctor.Options{})
+		require.ErrorIs(t, err, blobcore.ErrUnsorted)
 	}
 	require.Zero(t, s.Sessions(), "nothing was sent, so no verdict was recorded")
 }

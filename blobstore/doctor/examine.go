@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 const (
@@ -97,6 +98,9 @@ type exam struct {
 // If ctx has a deadline, each check gets only a part of the time, and is unclear if
 // that runs out.
 func Examine(ctx context.Context, bucket *blobstore.Bucket, opts Options) (*Report, error) {
+	if err := blobcore.RequireSorted(bucket); err != nil {
+		return nil, err
+	}
 	opts = opts.withDefaults()
 	// This view does not hedge. A hedged create could bring a deleted object back, and would hide the store's latency.
 	bucket = bucket.Background()

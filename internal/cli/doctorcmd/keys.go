@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // keyStoreFinding is what wpd doctor found out about a key store.
@@ -49,6 +50,8 @@ func (c *doctorConfig) examineKeyStore(cmd *cobra.Command) (_ *keyStoreFinding, 
 	defer func() { err = errors.Join(err, place.Close()) }()
 	if err := place.Probe(ctx); errs.Has[*blobstore.ProbeError](err) {
 		return nil, exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("key store %s: %w", place.URL(), err)), "use another store")
+	} else if errors.Is(err, blobcore.ErrUnsorted) {
+		return nil, fmt.Errorf("key store: %w", err)
 	} else if err != nil {
 		return nil, exit.Advise(exit.WithCode(exit.Unavailable, fmt.Errorf("key store %s: %v", place.URL(), err)), exit.CheckAccess)
 	}

@@ -415,6 +415,8 @@ const CheckAccess = "check the bucket's name, its region and endpoint, the crede
 func AdviseAccess(err error) error {
 	try := CheckAccess
 	switch {
+	case errors.Is(err, blobcore.ErrUnsorted): // access is not the problem
+		return err
 	case isOverQuota(err):
 		try = reserve.QuotaAdvice
 	case notImplementedByStore(err):

@@ -45,8 +45,8 @@ type objects struct{ bucket *blobcore.Bucket }
 // failure does not wrap err, for the reason given at errAbsent.
 func (o objects) failure(ctx context.Context, err error) error {
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, blobcore.ErrUnsorted): // waiting does not help with that
+		return err
 	case ctx.Err() != nil:
 		return fmt.Errorf("%w: %s: %w", keys.ErrUnreachable, o.bucket.URL(), context.Cause(ctx))
 	}
