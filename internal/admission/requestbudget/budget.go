@@ -32,7 +32,7 @@ type Budget struct {
 	tokenPrice float64 // in dollars
 
 	mu         sync.Mutex
-	tokens     float64 // at least -1, so creates that cannot wait delay the others by one token at most
+	tokens     float64 // a chain sees at least -1, so creates that cannot wait delay it by one token at most
 	at         time.Time
 	waiting    int       // reservations
 	journalDue time.Time // see JournalWait
@@ -77,7 +77,7 @@ func (b *Budget) Wait(r *Reservation) time.Duration {
 		defer b.mu.Unlock()
 		b.refillLocked()
 		b.waiting++
-		r.due = b.at.Add(time.Duration(max(float64(b.waiting)-b.tokens, 0) * float64(b.every)))
+		r.due = b.at.Add(time.Duration(max(float64(b.waiting)-max(b.tokens, -1), 0) * float64(b.every)))
 	}
 	return time.Until(r.due)
 }
@@ -95,7 +95,11 @@ func (b *Budget) end(r *Reservation, tokens float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.refillLocked()
-	b.tokens = max(b.tokens-tokens, -1)
+	lowest := min(b.tokens, -1)
+	if b.journalDue.After(b.at) {
+		lowest = -b.burst // the journals have taken this create's token, and must pay it back
+	}
+	b.tokens = max(b.tokens-tokens, lowest)
 	if !r.due.IsZero() {
 		b.waiting--
 		*r = Reservation{}

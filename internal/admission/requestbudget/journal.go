@@ -9,7 +9,7 @@ const journalWaitMax = 2 * time.Second
 //
 // While the tokens are used up, each such create delays the next ones by the time that the budget needs
 // to pay for it. The delay is up to twice as long while there is a debt. That pays for the creates of
-// fragments in many small steps, and leaves half of the budget to busy bucket logs.
+// fragments in many small steps. While chains wait for tokens, all journals together get the share of one more chain.
 func (b *Budget) ChargeJournal(dollars float64) {
 	if b == nil {
 		return
@@ -18,11 +18,12 @@ func (b *Budget) ChargeJournal(dollars float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.refillLocked()
-	b.tokens = max(b.tokens-tokens, -1)
+	b.tokens = max(b.tokens-tokens, -b.burst) // the creates of many journals come at once, and all must be paid
 	if b.tokens >= 0 {
 		return
 	}
-	delay := time.Duration(tokens * (1 - b.tokens) * float64(b.every))
+	slowdown := 1 + max(min(-b.tokens, 1), float64(b.waiting))
+	delay := time.Duration(tokens * slowdown * float64(b.every))
 	ahead := max(b.journalDue.Sub(b.at), 0)
 	b.journalDue = b.at.Add(min(ahead+delay, journalWaitMax))
 }
