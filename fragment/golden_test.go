@@ -182,6 +182,10 @@ func goldens(t testing.TB) map[string]Frozen {
 		"journals": {Object: Encode(goldenHead(KindOpening, 0), &Directory{
 			Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8, Type: OpeningJournal}, Journals: 1,
 		})},
+		"journal_buckets": {Object: Encode(goldenHead(KindOpening, 0), &Directory{
+			Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8, Type: OpeningJournal}, Journals: 2, Level: 8,
+			JournalBuckets: []JournalBucket{{"FIRST234", "s3://a--use1-az4--x-s3?prefix=j/"}, {"second", ""}},
+		})},
 		"terms": {Object: Encode(goldenHead(KindFragment, 6), &Directory{Attached: []Attached{
 			attached[0],
 			{Log: 2, Attachment: 12, Name: "lowest", Generation: 0xffffffff_00000000, First: 1, Trim: 1, Term64: 1 << 32},
@@ -275,6 +279,9 @@ func dump(t testing.TB, f Frozen) []byte {
 	}
 	if d.Journals > 0 {
 		fmt.Fprintf(&out, "journals %d\n", d.Journals)
+	}
+	for _, b := range d.JournalBuckets {
+		fmt.Fprintf(&out, "journal bucket %+v\n", b)
 	}
 	if d.Seal != nil {
 		fmt.Fprintf(&out, "seal %+v\n", *d.Seal)

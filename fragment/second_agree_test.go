@@ -19,6 +19,9 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 	if x := dir.Opening; x != nil {
 		o.Opening = &second.ChainOpening{Boot: second.Boot{Node: x.Node, Number: x.Boot}, Window: uint64(x.Window), Type: uint64(x.Type)}
 		o.Journals = uint64(dir.Journals)
+		for _, b := range dir.JournalBuckets {
+			o.JournalBuckets = append(o.JournalBuckets, second.JournalBucket(b))
+		}
 		o.Level = dir.Level
 	}
 	if x := dir.Seal; x != nil {

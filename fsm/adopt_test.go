@@ -91,6 +91,9 @@ func recoverChains(t *testing.T, s, lost *State) {
 	for c := range lost.Chains() {
 		adopted := *c
 		adopted.Sealer = "z"
+		if _, known := s.Chain(c.Epoch); !known {
+			adopted.Kind = KindObjects // an adopted chain has no journals
+		}
 		mustApply(t, s, NewAdoptChain(adopted))
 		mustApply(t, s, NewAdoptChain(adopted))
 		if c.State == ChainSealed {

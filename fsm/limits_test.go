@@ -54,6 +54,10 @@ func TestLargestRecordsCanBeRead(t *testing.T) {
 		Compaction: Compaction{Version: anyNumber, Job: fragment.Job{Incarnation: anyNumber, Index: anyNumber}, From: anyNumber, To: anyNumber},
 		Journals:   []string{name, name, name}, LossAccepted: true,
 	}
+	inBuckets := *chain
+	inBuckets.Journals = nil
+	bucket := fragment.JournalBucket{ID: longestText(64), URL: longestText(fragment.JournalBucketURLMax)}
+	inBuckets.JournalBuckets = slices.Repeat([]fragment.JournalBucket{bucket}, fragment.JournalBucketsMax)
 	log := &Log{
 		ID: anyNumber, Name: name, Config: largestConfig(), ConfigVersion: anyNumber, Generation: anyNumber, Term64: anyNumber, Released: true,
 		Attachment: anyNumber, First: anyNumber, Created: -1, Expired: -1, Creator: name, Fork: &fragment.Fork{At: anyNumber, Time: -1},
@@ -71,6 +75,7 @@ func TestLargestRecordsCanBeRead(t *testing.T) {
 	for _, r := range []*fsmpb.Record{
 		{Record: &fsmpb.Record_Node{Node: node.proto()}}, {Record: &fsmpb.Record_Chain{Chain: chain.proto()}},
 		{Record: &fsmpb.Record_Log{Log: log.proto()}}, {Record: &fsmpb.Record_Token{Token: token.proto()}},
+		{Record: &fsmpb.Record_Chain{Chain: inBuckets.proto()}},
 	} {
 		_, err := Restore(bytes.NewReader(framed(t, r)))
 		require.ErrorIs(t, err, errOrder, "the record %T was not even read", r.GetRecord())

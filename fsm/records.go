@@ -1,9 +1,10 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"slices"
 )
 
 // What each thing is in a snapshot. The loader is the inverse.

@@ -125,6 +125,8 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 		return NewGrantChain(str("id"), num("boot"), uint32(num("window")), KindObjects, log)
 	case "grant-journal":
 		return NewGrantJournalChain(str("id"), num("boot"), 8, log, strings.Split(str("journals"), "+"))
+	case "grant-buckets":
+		return NewGrantJournalBucketsChain(str("id"), num("boot"), 8, log, journalBucketsNamed(list("buckets")...))
 	case "accept-loss":
 		return NewAcceptJournalLoss(epoch)
 	case "begin-seal":
@@ -283,6 +285,9 @@ func dump(s *State) string {
 		}
 		if c.Kind == KindJournal {
 			fmt.Fprintf(&b, " journals=%v loss-accepted=%t", c.Journals, c.LossAccepted)
+		}
+		if len(c.JournalBuckets) > 0 || c.JournalNonce != (fragment.Nonce{}) {
+			fmt.Fprintf(&b, " buckets=%v nonce=%.1x", c.JournalBuckets, c.JournalNonce[:])
 		}
 		if c.State != ChainOpen {
 			fmt.Fprintf(&b, " hint=%d sealer=%s", c.DurableHint, c.Sealer)

@@ -230,7 +230,7 @@ func framed(t require.TestingT, records ...*fsmpb.Record) []byte {
 // FuzzRestore feeds whole frames (the checksum is put right) with arbitrary
 // content: a typed error or a state that keeps its invariants, no panic.
 func FuzzRestore(f *testing.F) {
-	for _, s := range []*State{New(), populated(f, 0), populated(f, 2), withRuns(f, 6)} {
+	for _, s := range []*State{New(), populated(f, 0), populated(f, 2), withRuns(f, 6), withJournalBuckets(f)} {
 		b := snapshotOf(f, s)
 		f.Add(b[:len(b)-4])
 	}
@@ -259,6 +259,7 @@ func FuzzApply(f *testing.F) {
 		NewBeginSeal(3, 4, "n1-a"), NewRegisterBoot(Node{Identity: "n1-a", Name: "n1", Boot: 3}),
 		NewSetFeature(1, 1), NewInitCluster(fragment.ClusterID{15: 7}, 1), NewOpenExclusive(1, 2, 2),
 		NewRemoveNode("n1-a"), NewGrantChain("n1-a", 2, 8, KindObjects, 1), NewMergeCuts(1, 1, 4, Ref{Key: "index/m", Size: 1}),
+		NewGrantJournalBucketsChain("n1-a", 2, 8, 0, journalBucketsNamed("A", "B")),
 		NewNextIncarnation(1, 9, 9, 9, []string{"n1-a"}, "n1-a"),
 		NewAdoptChain(Chain{Epoch: 4, Node: "n2-b", Boot: 1, Incarnation: 1, Window: 8, Kind: KindObjects, Sealer: "n1-a"}),
 		NewAdoptLog(Log{ID: 1, Name: "a", Config: LogConfig{EntryBytesMax: 1}, First: 1, Extents: []Extent{{Epoch: 1, Attachment: 1, First: 1}}}),

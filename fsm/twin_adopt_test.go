@@ -32,7 +32,7 @@ func (w *twin) nextIncarnation(c *fsmpb.NextIncarnation) bool {
 
 func (w *twin) adoptChain(c *fsmpb.AdoptChain) bool {
 	if ch := w.chains[c.Epoch]; ch != nil {
-		return ch.node == c.Node && ch.boot == c.Boot && ch.incarnation == c.Incarnation && ch.log == c.Log
+		return ch.node == c.Node && ch.boot == c.Boot && ch.incarnation == c.Incarnation && ch.log == c.Log && ch.buckets == nil
 	}
 	if c.Epoch == 0 || c.Epoch > w.epochs || c.Boot == 0 || c.Incarnation == 0 || c.Incarnation > w.incarnation ||
 		c.Log > w.ids || w.live(c.Sealer) == nil {

@@ -87,7 +87,11 @@ func (w *twin) randomCommand(r *rand.Rand) *fsmpb.Command {
 		if r.IntN(3) == 0 {
 			only = id
 		}
-		return NewGrantChain(node, max(boot, 1)-uint64(r.IntN(8)/7), 8, KindObjects, only)
+		boot = max(boot, 1) - uint64(r.IntN(8)/7)
+		if r.IntN(4) == 0 {
+			return NewGrantJournalBucketsChain(node, boot, 8, only, journalBucketsNamed(twinNodes[:r.IntN(5)]...))
+		}
+		return NewGrantChain(node, boot, 8, KindObjects, only)
 	case 4:
 		return NewBeginSeal(held, r.Uint64N(9), node)
 	case 5, 6:

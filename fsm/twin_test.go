@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
@@ -37,6 +38,8 @@ type twinChain struct {
 	sealer      string
 	cuts        [][2]uint64
 	at          uint64
+	buckets     []fragment.JournalBucket // of a journal chain
+	nonce       byte
 }
 
 type twinLog struct {
@@ -211,8 +214,13 @@ func (w *twin) grant(c *fsmpb.GrantChain) bool {
 	if c.Log != 0 && (w.logs[c.Log] == nil || !w.logs[c.Log].dedicated) {
 		return false
 	}
+	if n := len(c.JournalBuckets); ChainKind(c.Kind) == KindJournal && (n < 1 || n > 3) {
+		return false
+	}
 	w.epochs++
 	w.chains[w.epochs] = &twinChain{node: c.Identity, boot: c.Boot, incarnation: w.incarnation, log: c.Log, state: ChainOpen}
+	w.chains[w.epochs].buckets = journalBucketsOf(c.JournalBuckets)
+	w.chains[w.epochs].nonce = w.nodes[c.Identity].nonce
 	return true
 }
 
@@ -369,6 +377,12 @@ func (w *twin) dump() string {
 		fmt.Fprintf(&b, "chain %d of %s boot=%d incarnation=%d %s", e, c.node, c.boot, c.incarnation, c.state)
 		if c.log != 0 {
 			fmt.Fprintf(&b, " log=%d", c.log)
+		}
+		if c.buckets != nil {
+			b.WriteString(" journals=[] loss-accepted=false")
+		}
+		if c.buckets != nil && c.state != ChainSealed {
+			fmt.Fprintf(&b, " buckets=%v nonce=%02x", c.buckets, c.nonce)
 		}
 		if c.state != ChainOpen {
 			fmt.Fprintf(&b, " hint=%d sealer=%s", c.hint, c.sealer)

@@ -1,6 +1,9 @@
 package second
 
-import "slices"
+import (
+	"regexp"
+	"slices"
+)
 
 type (
 	// ChainOpening says who writes a chain, and how.
@@ -8,6 +11,8 @@ type (
 		Boot
 		Window, Type uint64
 	}
+	// JournalBucket is a bucket that keeps a journal of a chain.
+	JournalBucket struct{ ID, URL string }
 	// Boot is one start of a node.
 	Boot struct {
 		Node   string
@@ -111,6 +116,8 @@ func (o *Object) directory(b []byte) {
 			must(slices.ContainsFunc(o.Attached, func(a Attached) bool { return a.Term > 0 }), "no term")
 		case 0x97:
 			o.deepPipelines(s)
+		case 0x98:
+			o.journalBuckets(s)
 		case 0x3e:
 			o.Level = s.uvarint()
 			must(o.Opening != nil && o.Level > 0, "a feature level in an opening")
@@ -119,6 +126,19 @@ func (o *Object) directory(b []byte) {
 			continue
 		}
 		s.end()
+	}
+}
+
+var journalBucketID = regexp.MustCompile(`^[0-9A-Za-z]{1,64}$`)
+
+func (o *Object) journalBuckets(c *cursor) {
+	o.JournalBuckets = list(c, func() JournalBucket { return JournalBucket{c.text(), c.text()} })
+	n := uint64(len(o.JournalBuckets))
+	must(n >= 1 && n <= 3 && n == o.Journals, "%d buckets for %d journals", n, o.Journals)
+	seen := map[string]bool{}
+	for _, b := range o.JournalBuckets {
+		must(journalBucketID.MatchString(b.ID) && !seen[b.ID] && len(b.URL) <= 512, "the journal bucket %q", b.ID)
+		seen[b.ID] = true
 	}
 }
 

@@ -42,6 +42,8 @@ type Object struct {
 	Journals  uint64 // how many the chain has; 0 if its opening does not say
 	Level     uint64 // the cluster's feature level; 0 if the opening does not say
 	Root      *Root
+
+	JournalBuckets []JournalBucket // empty unless the journals are in buckets
 }
 
 // Sizes of the parts of an object.

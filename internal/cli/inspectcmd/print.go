@@ -175,6 +175,11 @@ func (p *inspectPrinter) directory(d *fragment.Directory) {
 	if d.Journals > 0 {
 		p.table("Journals", []string{"copies"}, [][]string{{num(uint64(d.Journals))}})
 	}
+	var buckets [][]string
+	for _, b := range d.JournalBuckets {
+		buckets = append(buckets, []string{b.ID, b.URL})
+	}
+	p.table("Journal buckets", []string{"<id", "<url"}, buckets)
 	if s := d.Seal; s != nil {
 		p.table("Sealer", []string{"<node", "boot"}, [][]string{{s.Node, num(s.Boot)}})
 	}
