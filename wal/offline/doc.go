@@ -22,7 +22,7 @@
 //   - A collected range is never reported as lost. A missing object counts only after the
 //     staleness check; if that fails, the work goes on from a newer checkpoint.
 //   - Reading and verifying work while nodes write, compact and collect. They see a prefix
-//     that includes everything that was durable when Open or Verify began.
+//     that includes everything that was in the bucket when Open or Verify began.
 //   - Open keeps a few bytes per log and 64 fragments that are not compacted. Verify keeps
 //     nothing per fragment: it holds the indexes that cover one object at a time.
 //
@@ -31,4 +31,7 @@
 // The bucket does not record deletions, trims, settings and empty logs that are newer than
 // its newest checkpoint, except what a later attachment of the log records. The loss of an
 // unsealed chain's last fragments cannot be detected if nothing refers to them.
+//
+// Entries that are acknowledged from journals reach the bucket later, and after a crash only when
+// their chain is sealed. Log.MayBeIncomplete says whether a log can have such entries.
 package offline

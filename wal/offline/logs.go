@@ -33,9 +33,13 @@ type Log struct {
 	Compaction fragment.Compaction
 	Import     *fragment.Import // nil unless an import created the log, or the source of this fork
 	Term64     uint64           // 0 unless the log's term is too high for Generation
-	places     []*place         // of the extents
-	shared     []sharedPlace
-	txns       *fragment.TxnState
+	// MayBeIncomplete says that journals may have acknowledged entries from End on, because the log is on a journal
+	// chain that is not sealed. Read ends without an error all the same.
+	MayBeIncomplete bool
+
+	places []*place // of the extents
+	shared []sharedPlace
+	txns   *fragment.TxnState
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
@@ -97,7 +101,7 @@ func (b *Bucket) withExtents(l *fsm.Log, places []*place) []*place {
 }
 
 func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
-	l := &Log{ID: id, First: 1, Metadata: b.meta.logs[id], places: places}
+	l := &Log{ID: id, First: 1, Metadata: b.meta.logs[id], MayBeIncomplete: b.mayBeIncomplete(places), places: places}
 	if m := l.Metadata; m != nil {
 		l.Name = m.Name
 		l.EntryBytesMax = m.Config.EntryBytesMax

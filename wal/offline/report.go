@@ -99,6 +99,8 @@ type Report struct {
 	Batches    uint64 `json:"batches"`
 	Entries    uint64 `json:"entries"`
 	Lost       uint64 `json:"lost"` // entries; ranges of unknown size are not counted
+	// IncompleteLogs counts the logs with Log.MayBeIncomplete. Their entries in journals are neither counted nor checked.
+	IncompleteLogs uint64 `json:"incomplete_logs,omitempty"`
 	// Runs is how many runs of a backup's history were checked; 0 for any other bucket, and with Options.At.
 	Runs uint64 `json:"runs,omitempty"`
 

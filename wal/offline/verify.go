@@ -121,6 +121,9 @@ func (v *verifier) run(ctx context.Context) error {
 		if _, isData := fsm.SnapshotOwner(l.Name); isData || fsm.IsBase(l.Name) {
 			v.r.Logs--
 		}
+		if l.MayBeIncomplete {
+			v.r.IncompleteLogs++
+		}
 		v.bounds(l)
 		v.sharedEnds(l)
 	}

@@ -305,8 +305,11 @@ func (cc *chainCheck) finish(ctx context.Context) error {
 	case c.sealed:
 		cc.r.Sealed++
 	case next == nil:
-		cc.r.note(Problem{Kind: NoteOpen, Object: fragment.ChainPrefix(c.epoch), Detail: fmt.Sprintf(
-			"is not sealed: it is in use, or its writer stopped without sealing it; objects so far: %d", c.end)})
+		detail := fmt.Sprintf("is not sealed: it is in use, or its writer stopped without sealing it; objects so far: %d", c.end)
+		if cc.journalsMayHaveMore(c) {
+			detail += "; its journals may have acknowledged entries that the bucket lacks"
+		}
+		cc.r.note(Problem{Kind: NoteOpen, Object: fragment.ChainPrefix(c.epoch), Detail: detail})
 	case cc.tail == nil && cc.r.findings() == short:
 		// A node seals the chains of its earlier boots before it opens a new one.
 		cc.problem(Problem{Kind: KindMissing, Object: cc.at, Repair: RepairRecover, Detail: fmt.Sprintf(

@@ -174,6 +174,7 @@ func connect(cmd *cobra.Command, dial func(Target, context.Context) (*wpd.Client
 		var n *node.Node
 		if n, closer, err = open(t, ctx); err == nil {
 			c = n.Client()
+			warnOfUnsealed(cmd, n)
 		}
 	} else if c, err = dial(t, ctx); err == nil {
 		closer = c.Close

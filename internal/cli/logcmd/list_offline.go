@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
@@ -28,6 +29,8 @@ type offlineLogJSON struct {
 	// LostAtEnd has the lost objects that may have held the log's newest entries. If there are any, the tail and the
 	// number of entries are lower bounds.
 	LostAtEnd []string `json:"lost_at_end,omitempty"`
+	// MayBeIncomplete says that they are lower bounds because journals may have further acknowledged entries.
+	MayBeIncomplete bool `json:"may_be_incomplete,omitempty"`
 
 	// These hide the fields of jsonlines.Log that only a node knows.
 	Bytes        any `json:"bytes,omitempty"`
@@ -53,7 +56,7 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 			return err
 		}
 		var rows [][]string
-		var unknownEnds []string
+		var unknownEnds, incomplete []string
 		uncleaned := false
 		logs := b.Logs()
 		for i, l := range logs {
@@ -66,12 +69,15 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 			if len(lost) > 0 {
 				unknownEnds = append(unknownEnds, cmp.Or(l.Name, l.Ref()))
 			}
+			if l.MayBeIncomplete {
+				incomplete = append(incomplete, cmp.Or(l.Name, l.Ref()))
+			}
 			if !output.WantsObjects(cmd) {
-				rows = append(rows, offlineLogRow(info, len(lost) > 0))
+				rows = append(rows, offlineLogRow(info, len(lost) > 0 || l.MayBeIncomplete))
 				uncleaned = uncleaned || hasUncleaned(info)
 				continue
 			}
-			j := offlineLogJSON{Log: jsonlines.LogOf(info), LostAtEnd: lost}
+			j := offlineLogJSON{Log: jsonlines.LogOf(info), LostAtEnd: lost, MayBeIncomplete: l.MayBeIncomplete}
 			if l.Metadata != nil {
 				j.Checkpoint = b.Checkpoint().Key
 			}
@@ -80,6 +86,9 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 			}
 		}
 		printErr := printLogRows(cmd, rows, uncleaned)
+		if len(incomplete) > 0 {
+			notice.OnlyInJournals(cmd.ErrOrStderr(), firstFew(incomplete))
+		}
 		return errors.Join(reportLost(cmd, b.LostObjects(), unknownEnds), printErr)
 	})
 }

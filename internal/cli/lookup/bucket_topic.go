@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -63,6 +64,9 @@ func TopicInBucket(cmd *cobra.Command, b *offline.Bucket, name string) ([]*offli
 	}
 	if first.Import.Active() {
 		warnOfImport(cmd, name)
+	}
+	if slices.ContainsFunc(partitions, func(l *offline.Log) bool { return l.MayBeIncomplete }) {
+		notice.OnlyInJournals(cmd.ErrOrStderr(), "topic "+LogName(name))
 	}
 	return partitions, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -54,6 +55,9 @@ func PartitionInBucket(cmd *cobra.Command, b *offline.Bucket, ref string) (*offl
 	log, err := b.Find(ref)
 	if err == nil && log.Import.Active() {
 		warnOfImport(cmd, ref)
+	}
+	if err == nil && log.MayBeIncomplete {
+		notice.OnlyInJournals(cmd.ErrOrStderr(), "log "+ref)
 	}
 	if err != nil || fsm.CheckName(ref) != nil {
 		return log, err

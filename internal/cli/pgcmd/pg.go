@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -85,7 +86,10 @@ func addDSNFlag(cmd *cobra.Command) *string {
 func withPGSource(cmd *cobra.Command, f func(context.Context, postgres.Source, *wpd.Client) error) error {
 	if url := connect.OfflineURL(cmd); url != "" {
 		return connect.WithOfflineBucket(cmd, url, output.NewProgress(cmd), func(ctx context.Context, b *offline.Bucket) error {
-			return f(ctx, postgres.BucketSource(b), nil)
+			warn := sync.OnceFunc(func() {
+				pgLogger(cmd).Warn("the newest acknowledged WAL may be missing, because it may be only in journals; to include it, give the --addr of a running node")
+			})
+			return f(ctx, postgres.BucketSource(b, warn), nil)
 		})
 	}
 	return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error { return f(ctx, postgres.ClientSource(c), c) })

@@ -106,6 +106,7 @@ func (x *Exporter) Report() Report {
 	r.Trimmed, r.Lost, r.Values = slices.Clone(x.trimmed), lost, x.tally.values(r.Columns)
 	r.Filter, r.MissedDeletions = filterCounts(x.cfg.Filter), x.dest.expired.missed > 0
 	r.OpenTransaction = r.Tail > 0 && x.cfg.Source.EndsAtTransaction()
+	r.MayBeIncomplete = r.Tail > 0 && x.cfg.Source.MayBeIncomplete()
 	if t := x.dest.tally; t != nil {
 		r.Total = &Total{t.values(r.Columns), x.dest.fileCount - t.files}
 	}

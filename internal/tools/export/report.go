@@ -52,6 +52,8 @@ type Report struct {
 	MissedDeletions bool `json:"missed_deletions,omitempty"`
 	// OpenTransaction says that one begins at Tail, and holds back the later entries.
 	OpenTransaction bool `json:"open_transaction,omitempty"`
+	// MayBeIncomplete says that journals may have acknowledged entries from Tail on. A later run adds them.
+	MayBeIncomplete bool `json:"may_be_incomplete,omitempty"`
 }
 
 // Progress is how far a run has got.

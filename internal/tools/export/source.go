@@ -29,6 +29,8 @@ type Source interface {
 	EndsAtTransaction() bool
 	// MayLag reports whether Bounds may lack entries that were acknowledged before the call.
 	MayLag() bool
+	// MayBeIncomplete reports whether journals may have acknowledged entries beyond the last Bounds.
+	MayBeIncomplete() bool
 }
 
 // FromLog reads through a node. It sees every entry that was acknowledged before Bounds was called,
@@ -66,6 +68,8 @@ func (*logSource) Skips() bool { return true }
 func (s *logSource) EndsAtTransaction() bool { return s.held }
 
 func (*logSource) MayLag() bool { return false }
+
+func (*logSource) MayBeIncomplete() bool { return false }
 
 func (s *logSource) Incarnation(ctx context.Context) (id uint64, _ error) {
 	r, err := s.log.Reader(ctx, wpd.Tail, readopts.WithIncarnation(&id))
@@ -115,6 +119,8 @@ func (s *bucketSource) Skips() bool { return s.log.Transactional() }
 func (s *bucketSource) EndsAtTransaction() bool { return s.log.Stable() < s.log.End }
 
 func (*bucketSource) MayLag() bool { return true }
+
+func (s *bucketSource) MayBeIncomplete() bool { return s.log.MayBeIncomplete }
 
 func (s *bucketSource) Incarnation(ctx context.Context) (uint64, error) {
 	var last uint64

@@ -33,6 +33,7 @@ type PartitionReport struct {
 	Lost            []Offsets `json:"lost,omitempty"`
 	MissedDeletions bool      `json:"missed_deletions,omitempty"`
 	OpenTransaction bool      `json:"open_transaction,omitempty"` // it begins at End
+	MayBeIncomplete bool      `json:"may_be_incomplete,omitempty"`
 }
 
 // Offsets is the offsets from From up to, but not including, To.
@@ -69,6 +70,7 @@ func (t *TopicExporter) Report() TopicReport {
 			if log.Tail > 0 {
 				part.End = new(log.Tail - 1)
 				part.OpenTransaction = log.OpenTransaction
+				part.MayBeIncomplete = log.MayBeIncomplete
 			}
 		}
 		r.Partitions = append(r.Partitions, part)

@@ -98,6 +98,7 @@ func (l *fakeLog) Cleaned(context.Context) (c wpd.CleaningInfo, _ error) {
 func (*fakeLog) Incarnation(context.Context) (uint64, error) { return 0, nil }
 func (*fakeLog) Skips() bool                                 { return false }
 func (*fakeLog) EndsAtTransaction() bool                     { return false }
+func (*fakeLog) MayBeIncomplete() bool                       { return false }
 func (*fakeLog) MayLag() bool                                { return false }
 
 // world is a log and a destination.

@@ -37,12 +37,16 @@ func ClientSource(client *wpd.Client) Source {
 	}
 }
 
-// BucketSource reads what is uploaded. Entries that are only in journals are not part of it.
-func BucketSource(bucket *offline.Bucket) Source {
+// BucketSource reads what is uploaded. Entries that are only in journals are not part of it,
+// so it calls incomplete, perhaps concurrently, whenever it opens a log that may have some.
+func BucketSource(bucket *offline.Bucket, incomplete func()) Source {
 	return func(_ context.Context, name string) (*logView, error) {
 		log, err := bucket.Find(name)
 		if err != nil {
 			return nil, err
+		}
+		if log.MayBeIncomplete {
+			incomplete()
 		}
 		return &logView{name, log.ID, max(log.End, 1), func(ctx context.Context, from, to wpd.LSN, limit uint64) iter.Seq2[wpd.Entry, error] {
 			return func(yield func(wpd.Entry, error) bool) {
