@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/ownjson"
 )
 
 // clusterObject is the content of cluster.json. Founders are the first voters. Each founder
@@ -78,7 +79,7 @@ func readJSON(ctx context.Context, o Objects, key string, v any) (found bool, er
 	case size > fragment.OwnBytesMax:
 		return true, &BucketError{Key: key, Reason: fmt.Sprintf("has %d bytes and is not one of wpd's", size)}
 	}
-	if err := json.Unmarshal(b, v); err != nil {
+	if err := ownjson.Unmarshal(b, v); err != nil {
 		return true, &BucketError{Key: key, Reason: fmt.Sprintf("is damaged or not one of wpd's: %v", err)}
 	}
 	return true, nil

@@ -2,7 +2,6 @@ package offline
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/ownjson"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -270,7 +270,7 @@ func readJSON(ctx context.Context, store segment.Store, key string, v any) (size
 	case size > fragment.OwnBytesMax:
 		return size, &jsonError{key, fmt.Sprintf("%d bytes, at most %d are ever written", size, fragment.OwnBytesMax)}
 	}
-	if err := json.Unmarshal(data, v); err != nil {
+	if err := ownjson.Unmarshal(data, v); err != nil {
 		return size, &jsonError{key, err.Error()}
 	}
 	return size, nil

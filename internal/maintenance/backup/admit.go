@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bootnonce"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/base/ownjson"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -93,7 +94,7 @@ func owner(ctx context.Context, store segment.Store) (string, error) {
 		return "", err
 	}
 	var o struct{ Cluster string }
-	if json.Unmarshal(b, &o) != nil {
+	if ownjson.Unmarshal(b, &o) != nil {
 		return "", nil // the file of another program, or too damaged to name a cluster
 	}
 	return o.Cluster, nil
@@ -196,7 +197,7 @@ func (c *Config) checkHistory(ctx context.Context, state *fsm.State) error {
 			if err := errors.Join(errA, errB); err != nil {
 				return err
 			}
-			same = bytes.Equal(a, b) || !json.Valid(a) || !json.Valid(b) // a damaged one says nothing
+			same = bytes.Equal(a, b) || !ownjson.Valid(a) || !ownjson.Valid(b) // a damaged one says nothing
 		}
 		if !same {
 			return refuse("the target has a history that the cluster's bucket lacks (%s): a node or a recovery has used it"+elsewhere+

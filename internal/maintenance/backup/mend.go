@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/ownjson"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
@@ -277,7 +278,7 @@ func (c *Config) writeGuard(ctx context.Context, cluster fragment.ClusterID) err
 func plausible(cluster fragment.ClusterID, key string, b []byte) bool {
 	identity, n, err := fragment.ParseBootKey(key)
 	if err != nil {
-		return json.Valid(b)
+		return ownjson.Valid(b)
 	}
 	var boot struct {
 		Cluster, Identity string

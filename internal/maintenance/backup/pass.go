@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -18,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/ownjson"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -206,19 +206,19 @@ func (p *pass) copyJSON(ctx context.Context, key string, listed bool) error {
 	}
 	b, err := read(ctx, p.Source, key)
 	switch {
-	case !p.ofCluster && key == fragment.ClusterKey && (errs.Damaged(err) || err == nil && !json.Valid(b)):
+	case !p.ofCluster && key == fragment.ClusterKey && (errs.Damaged(err) || err == nil && !ownjson.Valid(b)):
 		return nil // the recovery writes it again
 	case err != nil:
 		return err
-	case !json.Valid(b) && !p.ofCluster && !strings.HasPrefix(key, keys.InUsePrefix): // the recovery makes it history
+	case !ownjson.Valid(b) && !p.ofCluster && !strings.HasPrefix(key, keys.InUsePrefix): // the recovery makes it history
 		p.Logger.Warn("an object is damaged in the backup; no entry and no start depends on it", "object", key)
 		return p.store(ctx, key, b, listed)
-	case !json.Valid(b) && p.ofCluster && isHistory(p.state, key):
+	case !ownjson.Valid(b) && p.ofCluster && isHistory(p.state, key):
 		if !p.suspect[key] {
 			p.Logger.Warn("an object is damaged in the cluster's bucket; no entry and no start depends on it", "object", key)
 		}
 		return p.keepRemains(ctx, key, b)
-	case !json.Valid(b):
+	case !ownjson.Valid(b):
 		return p.salvage(ctx, key, b, errors.New("it is not JSON"), nil)
 	case bytes.Equal(b, there):
 		return p.unmark(ctx, key)

@@ -2,7 +2,6 @@ package copies
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/ownjson"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
@@ -51,7 +51,7 @@ func readIntact(ctx context.Context, store segment.Store, cluster fragment.Clust
 func isIntact(cluster fragment.ClusterID, key string, data []byte) (bool, error) {
 	if isRecord(key) {
 		var o struct{ Cluster string }
-		valid := json.Unmarshal(data, &o) == nil
+		valid := ownjson.Unmarshal(data, &o) == nil
 		return valid && (o.Cluster == cluster.String() || strings.HasPrefix(key, keys.InUsePrefix)), nil
 	}
 	if _, id, isPart := indexstore.ParsePartKey(key); isPart {
