@@ -32,6 +32,9 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	if err != nil {
 		return api.Opened{}, err
 	}
+	if o, ok := s.borrowUnconfirmed(ctx, l, r); ok {
+		return o, nil
+	}
 	handovers := l.handoverCount()
 	o, err := s.openProducer(ctx, l, handovers, r)
 	nameRefused := r.Name != "" && errs.Has[*api.LimitError](err)
@@ -42,6 +45,27 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 		return api.Opened{}, err
 	}
 	return s.openProducer(ctx, l, handovers, r)
+}
+
+// borrowUnconfirmed lends a stateless node's anonymous producer for a journal log, if nothing refuses that. A
+// confirmation would read the main bucket, and so take longer than the append. None is needed: the open stores nothing,
+// no other node changes the metadata, and a successor's fence stops the append.
+func (s *Service) borrowUnconfirmed(ctx context.Context, l *log, r api.OpenRequest) (api.Opened, bool) {
+	borrows := r.Reuse && r.Name == "" && r.ID == 0 && !r.Exclusive && r.Term64 == 0
+	if !borrows || !s.meta.SoleProposer {
+		return api.Opened{}, false
+	}
+	l.mu.Lock()
+	c := l.chain
+	l.mu.Unlock()
+	if c == nil || !c.Journaled() {
+		return api.Opened{}, false
+	}
+	if open, err := s.stillOpen(ctx, l, c); !open || err != nil {
+		return api.Opened{}, false // the usual way meets the error again
+	}
+	o, _, again, refusal := l.raise(c, r, s.cfg.NamedProducersMax)
+	return o, !again && refusal == nil
 }
 
 // openProducer is one attempt of OpenProducer.
