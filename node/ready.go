@@ -39,6 +39,9 @@ func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 	// An outage of the bucket usually hits all nodes. If all were unready, a load balancer would cut the clients
 	// off from the journal logs, which every node can still serve or forward.
 	needsBucket := !n.servesJournalLogs()
+	if n.cfg.Stateless && !needsBucket {
+		needsBucket = logs.JournalStatus().Logs == 0 // without the bucket, the metadata do not learn that a chain has ended
+	}
 	var errs []error
 	if v, sick := cluster.Verdicts(n.member)[n.member.Identity()]; sick && !v.Probation {
 		errs = append(errs, fmt.Errorf("%w: the cluster gives this node no logs: %w", api.ErrUnavailable, &health.SickError{Verdict: v}))
@@ -48,7 +51,12 @@ func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmPatience)
 	defer cancel()
-	err := n.member.Confirm(ctx)
+	confirm := n.member.Confirm
+	if n.cfg.Stateless && !needsBucket {
+		// A confirmation needs the bucket. The look for a successor asks for one anyway, and fails the member if it finds one.
+		confirm = func(context.Context) error { return n.member.Err() }
+	}
+	err := confirm(ctx)
 	switch stalled := cluster.Stalled(n.member); {
 	case err != nil && stalled != nil: // the node then loses sight of a leader that the others have
 		errs = append(errs, fmt.Errorf("metadata: %w: %v", api.ErrUnavailable, stalled))
