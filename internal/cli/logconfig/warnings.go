@@ -32,11 +32,14 @@ func WarnOfTooFewNodes(ctx context.Context, cmd *cobra.Command, a *client.Admin)
 	if err != nil || len(nodes) >= journalCopiesMax {
 		return
 	}
+	if status, err := a.Status(ctx); err == nil && len(status.GetJournals().GetBuckets()) > 0 {
+		return // its journals need no nodes
+	}
 	have := output.Plural(len(nodes), "node")
 	copies, known := journalCopies(ctx, a)
 	switch {
 	case !known:
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the cluster has %s, so appends are acknowledged from the bucket unless it runs with --journal-copies %d\n", have, len(nodes))
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the cluster has %s, so appends are acknowledged from the bucket unless it runs with --journal-copies %d or --journal-buckets\n", have, len(nodes))
 	case copies > len(nodes):
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: journals need %d nodes and the cluster has %s, so appends are acknowledged from the bucket; add nodes, or restart with --journal-copies %d\n",
 			copies, have, len(nodes))

@@ -168,7 +168,7 @@ func checkDurability(c api.LogConfig, stateless bool) error {
 		return fmt.Errorf("%w: %s, want bucket or journal", api.ErrInvalid, c.Durability)
 	}
 	if c.Durability == api.DurabilityJournal && stateless {
-		return fmt.Errorf("%w: durability journal needs a disk that outlives the process, and this node is stateless: choose durability bucket", api.ErrInvalid)
+		return fmt.Errorf("%w: durability journal needs a disk that outlives the process or journal buckets, and this node is stateless: choose durability bucket, or start it with journal_buckets", api.ErrInvalid)
 	}
 	return nil
 }

@@ -36,7 +36,8 @@ type Catalog struct {
 	Propose func(context.Context, *fsmpb.Command) (fsm.Result, error)
 	// Stateless says that the node has no journals.
 	Stateless bool
-	// JournalCopies is the number of journals that a new chain needs; 0: the node has none.
+	// JournalCopies is the number of nodes that a new journal chain needs. It is 0 without journals, and with journal
+	// buckets: a dead node then takes no records with it, so Kafka's clients see the replicas of any other topic.
 	JournalCopies int
 
 	advertising, advertisingNamed registration // of the default Kafka listener, and of the named ones
