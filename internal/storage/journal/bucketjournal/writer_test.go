@@ -185,7 +185,14 @@ func TestLargestBatches(t *testing.T) {
 
 func TestWriterDeletesNothingAfterStop(t *testing.T) {
 	withRig(t, 1, func(t *testing.T, r *rig) {
-		w := r.start().write()
+		p := r.start()
+		p.route(func(_ context.Context, q request) error {
+			if q.is("read", rigKeys.stopKey()) {
+				time.Sleep(time.Second) // a delete that does not wait for the answer has time to land
+			}
+			return q.do()
+		})
+		w := p.write()
 		w.put(1, 1)
 		r.zones[0].Put(rigKeys.stopKey(), []byte("stop"))
 		w.Uploaded(1)
