@@ -58,7 +58,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		s.Refusal = router.Starting
 	} else {
 		s.ChainEpoch, s.Scrub = uint64(logs.Epoch()), scrubOf(logs)
-		s.Journals = n.journals.status(logs)
+		s.Journals = n.journals.status(logs, &n.requests)
 		s.CutFailure = logs.Stats().CutFailure
 		ahead := logs.LogsAhead()
 		for _, l := range ahead[:min(len(ahead), logsAheadMax)] {
@@ -116,6 +116,8 @@ func (n *Node) counters() *adminv1.Stats {
 		AckP50Micros:  uint64(w.AckP50.Microseconds()), AckP99Micros: uint64(w.AckP99.Microseconds()),
 		AckMaxMicros: uint64(w.AckMax.Microseconds()),
 		Requests:     &adminv1.RequestCounts{Create: r.Create, Read: r.Read, List: r.List, Delete: r.Delete},
+
+		JournalBuckets: n.journals.buckets.counts(),
 
 		FullUplinkBytesPerSecond:   directions.Up.State().FullRate(),
 		FullDownlinkBytesPerSecond: directions.Down.State().FullRate(),

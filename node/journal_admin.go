@@ -1,22 +1,30 @@
 package node
 
 import (
+	"cmp"
 	"context"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal"
 )
 
 // status is the part of Status about journals.
-func (j *localJournals) status(logs *wal.Service) *adminv1.Journals {
+func (j *localJournals) status(logs *wal.Service, requests *requestHistory) *adminv1.Journals {
+	buckets := j.buckets.status(requests.journalRates())
 	if j.store == nil {
-		return &adminv1.Journals{}
+		return &adminv1.Journals{Buckets: buckets}
 	}
 	st, disk := logs.JournalStatus(), j.store.Stats()
 	m := &adminv1.Journals{
+		Buckets: buckets,
+
 		Logs: uint64(st.Logs), FallbackLogs: uint64(st.Fallback), FallbackReason: st.Reason, Failing: st.Failing,
 		Files: uint64(disk.Journals), FileBytes: uint64(disk.FileBytes), FsyncMicros: uint64(disk.Fsync.Microseconds()),
 		NotUploadedBytes: uint64(disk.PendingBytes), OldestMicros: uint64(disk.OldestAge.Microseconds()),
@@ -26,7 +34,7 @@ func (j *localJournals) status(logs *wal.Service) *adminv1.Journals {
 			if c.Kind != fsm.KindJournal || c.State != fsm.ChainSealing {
 				continue
 			}
-			sealing := &adminv1.SealingChain{ChainEpoch: uint64(c.Epoch), Members: c.Journals}
+			sealing := &adminv1.SealingChain{ChainEpoch: uint64(c.Epoch), Members: c.Journals, InBuckets: len(c.JournalBuckets) > 0}
 			for _, b := range c.JournalBuckets {
 				sealing.Members = append(sealing.Members, b.URL)
 			}
@@ -37,6 +45,55 @@ func (j *localJournals) status(logs *wal.Service) *adminv1.Journals {
 		}
 	})
 	return m
+}
+
+// meterPlace has a journal bucket's requests counted. The bucket is opened in the background, so it also
+// gives it the values of the start's context, such as a command's logger, which the main bucket gets too.
+func meterPlace(start context.Context, p *bucketjournal.Place) *bucketmeter.Meter {
+	meter := &bucketmeter.Meter{URL: p.URL}
+	open := p.Open
+	p.Open = func(attempt context.Context) (*blobstore.Bucket, func() error, error) {
+		ctx, cancel := context.WithCancel(context.WithoutCancel(start))
+		defer cancel()
+		defer context.AfterFunc(attempt, cancel)()
+		b, closeBucket, err := open(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		return meter.Watch(b), closeBucket, nil
+	}
+	return meter
+}
+
+// problems returns, for each journal bucket, why it cannot be used, or nil.
+func (j *journalBuckets) problems() (all []error) {
+	for i, b := range j.set.Status() {
+		all = append(all, cmp.Or(b.Err, j.meters[i].Failure()))
+	}
+	return all
+}
+
+// status describes the journal buckets. rates has an element for each.
+func (j *journalBuckets) status(rates []journalRate) (all []*adminv1.JournalBucket) {
+	problems := j.problems()
+	for i, b := range j.set.Status() {
+		x := &adminv1.JournalBucket{Url: b.URL, MemberId: b.ID, RequestsPerHour: rates[i].requests, DollarsPerMonth: price.Round(rates[i].dollars)}
+		if problems[i] != nil {
+			x.Problem = problems[i].Error()
+		}
+		all = append(all, x)
+	}
+	return all
+}
+
+// counts is the part of Stats about the journal buckets.
+func (j *journalBuckets) counts() (all []*adminv1.JournalBucketCounts) {
+	for _, m := range j.meters {
+		c := m.Counts()
+		requests := &adminv1.RequestCounts{Create: c.Create, Read: c.Read, List: c.List, Delete: c.Delete}
+		all = append(all, &adminv1.JournalBucketCounts{Url: m.URL, Requests: requests, CreatedBytes: c.CreatedBytes})
+	}
+	return all
 }
 
 // AcceptJournalLoss lets a chain be sealed although too few of its journals answer, and waits for

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -13,10 +14,13 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
@@ -53,21 +57,23 @@ func (c *Config) validateJournalBucket(url string, earlier []string) error {
 		}
 		return nil // each is a new one
 	}
-	if overlaps(url, c.Bucket) {
+	dir := bucketurl.Dir(url)
+	switch info, err := os.Stat(dir); {
+	case err == nil && !info.IsDir():
+		return errors.New("it is a file: choose a directory")
+	case keystore.Overlap(url, c.Bucket):
 		return errors.New("it overlaps the main bucket: choose a place outside that")
+	case keystore.Overlap(url, c.Encryption.KeyStore):
+		return errors.New("it overlaps the key store: choose a place outside that")
+	case localdisk.Inside(dir, c.DataDir), localdisk.Inside(dir, c.CacheDir), localdisk.Inside(dir, c.JournalDir):
+		return errors.New("it is inside a directory of the node, and would be lost with that: choose one outside")
 	}
 	for _, other := range earlier {
-		if overlaps(url, other) {
+		if keystore.Overlap(url, other) {
 			return fmt.Errorf("it overlaps the journal bucket %s: name each journal bucket once", blobstore.Redact(other))
 		}
 	}
 	return nil
-}
-
-// overlaps reports whether the URLs show that one bucket is the other, or lies inside it.
-func overlaps(a, b string) bool {
-	a, b = bucketurl.Place(a), bucketurl.Place(b)
-	return a != "" && b != "" && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
 }
 
 // journalPlaces returns the journal buckets of the settings.
@@ -111,12 +117,17 @@ type journalBuckets struct {
 	used   bool               // the settings name some
 	url    string             // of the main bucket
 	origin func() (string, error)
+	meters []*bucketmeter.Meter // in the order of the settings
 }
 
 // openJournalBuckets begins to check the buckets, while the metadata are read.
 func (c *Config) openJournalBuckets(ctx context.Context, main *blobstore.Bucket, budget *requestbudget.Budget) *journalBuckets {
 	j := &journalBuckets{used: c.hasJournalBuckets(), url: main.URL()}
-	j.set = bucketjournal.Open(bucketjournal.Config{Places: c.journalPlaces(), Probe: c.probeJournalBucket, Budget: budget, Logger: c.Logger})
+	places := c.journalPlaces()
+	for i := range places {
+		j.meters = append(j.meters, meterPlace(ctx, &places[i]))
+	}
+	j.set = bucketjournal.Open(bucketjournal.Config{Places: places, Probe: c.probeJournalBucket, Budget: budget, Logger: c.Logger})
 	if j.used {
 		j.origin = readOrigin(ctx, main)
 	}

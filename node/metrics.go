@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/internal/admission/readquota"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
 	"github.com/wpd-io/wpd/internal/telemetry/limits"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
@@ -17,6 +18,9 @@ import (
 // registerMetrics exports the node's identity and state.
 func (n *Node) registerMetrics() error {
 	set := metricset.Set{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns, sickCollector{n.member}, backupCollector{n.member}}}
+	if j := n.journals.buckets; j.used {
+		set.All = append(set.All, &bucketmeter.Collector{Meters: j.meters, Problems: j.problems})
+	}
 	if n.auth != nil {
 		set.All = append(set.All, n.auth.Collectors()...)
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/wal/api"
@@ -23,8 +25,10 @@ const (
 	costWarningEvery = time.Hour
 )
 
-// requestHistory remembers the bucket's request counters over the last hour.
+// requestHistory remembers the request counters of the bucket and the journal buckets over the last hour.
 type requestHistory struct {
+	journals []*bucketmeter.Meter // set before the first sample
+
 	mu      sync.Mutex
 	samples []requestSample // the oldest first; never empty once the node is open
 
@@ -34,10 +38,12 @@ type requestHistory struct {
 type requestSample struct {
 	at time.Time
 	blobstore.Requests
+	journals []bucketmeter.Counts
 }
 
 // sampleRequests keeps the history until the node closes. The requests of the start are left out.
 func (n *Node) sampleRequests() {
+	n.requests.journals = n.journals.buckets.meters
 	n.requests.add(n.store.Requests())
 	n.wg.Go(func() {
 		for retry.Sleep(n.draining, sampleEvery) == nil {
@@ -67,12 +73,24 @@ func (n *Node) requestBudget() *requestbudget.Budget {
 // warnOfCost logs that requests are expensive, until ctx ends. A bucket without list prices costs nothing.
 func (h *requestHistory) warnOfCost(ctx context.Context, store *blobstore.Bucket, url string, c *Config) {
 	prices, assumed := price.OrS3(url)
-	for pause := rateWindowMin; !assumed && retry.Sleep(ctx, pause) == nil; {
+	if assumed {
+		prices = &price.List{}
+	}
+	mode := requestbudget.ModeOf(c.Stateless, c.ReadOnly, len(h.journals) > 0)
+	mayCost := !assumed || len(h.journals) > 0
+	for pause := rateWindowMin; mayCost && retry.Sleep(ctx, pause) == nil; {
 		pause = rateWindowMin
 		r := h.rates(store)
 		dollars := prices.Requests(r.Create, r.Read, r.List, r.Delete) * price.HoursPerMonth
-		if text := requestbudget.Warning(dollars, c.RequestBudget, requestbudget.ModeOf(c.Stateless, c.ReadOnly)); text != "" {
-			c.Logger.Warn(text, "prices", prices.Source)
+		source := prices.Source
+		for _, j := range h.journalRates() {
+			if j.prices != "" {
+				dollars += j.dollars
+				source = cmp.Or(source, j.prices)
+			}
+		}
+		if text := requestbudget.Warning(dollars, c.RequestBudget, mode); text != "" {
+			c.Logger.Warn(text, "prices", source)
 			pause = costWarningEvery
 		}
 	}
@@ -81,7 +99,11 @@ func (h *requestHistory) warnOfCost(ctx context.Context, store *blobstore.Bucket
 func (h *requestHistory) add(r blobstore.Requests) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.samples = append(h.samples, requestSample{time.Now(), r})
+	sample := requestSample{at: time.Now(), Requests: r}
+	for _, m := range h.journals {
+		sample.journals = append(sample.journals, m.Counts())
+	}
+	h.samples = append(h.samples, sample)
 	for time.Since(h.samples[0].at) >= rateWindow {
 		h.samples = h.samples[1:]
 	}
@@ -91,8 +113,39 @@ func (h *requestHistory) add(r blobstore.Requests) {
 func (h *requestHistory) rates(store *blobstore.Bucket) api.RequestRates {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	now, then := store.Requests(), h.samples[0]
-	hours := max(time.Since(then.at), rateWindowMin).Hours()
+	then := h.samples[0]
+	return perHour(then.Requests, store.Requests(), then.hoursSince())
+}
+
+// journalRate is a node's use of one journal bucket.
+type journalRate struct {
+	requests float64 // per hour
+	dollars  float64 // per month, with the bytes written
+	prices   string  // whose; empty if the bucket has none, and those of S3 Express One Zone are assumed
+}
+
+// journalRates returns the use of each journal bucket since the oldest sample.
+func (h *requestHistory) journalRates() (all []journalRate) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	hours := h.samples[0].hoursSince()
+	for i, m := range h.journals {
+		then, now := h.samples[0].journals[i], m.Counts()
+		r := perHour(then.Requests, now.Requests, hours)
+		p, assumed := price.OrExpress(m.URL)
+		dollars := p.Requests(r.Create, r.Read, r.List, r.Delete) + p.Written(float64(now.CreatedBytes-then.CreatedBytes)/hours)
+		rate := journalRate{requests: r.Create + r.Read + r.List + r.Delete, dollars: dollars * price.HoursPerMonth}
+		if !assumed {
+			rate.prices = p.Source
+		}
+		all = append(all, rate)
+	}
+	return all
+}
+
+func (s requestSample) hoursSince() float64 { return max(time.Since(s.at), rateWindowMin).Hours() }
+
+func perHour(then, now blobstore.Requests, hours float64) api.RequestRates {
 	return api.RequestRates{
 		Create: float64(now.Create-then.Create) / hours, Read: float64(now.Read-then.Read) / hours,
 		List: float64(now.List-then.List) / hours, Delete: float64(now.Delete-then.Delete) / hours,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -61,6 +62,27 @@ func TestLogWarnsOfRequestCost(t *testing.T) {
 			<-done
 			require.Equal(t, c.warnings, strings.Count(log.String(), "level=WARN"), c)
 			require.Equal(t, c.warnings, strings.Count(log.String(), "$130 a month at this rate: set request_budget"), c)
+		})
+	}
+}
+
+// Fifty creates a second cost $146 a month in a directory bucket.
+func TestLogWarnsOfJournalBucketCost(t *testing.T) {
+	for url, warnings := range map[string]int{"s3://a--use1-az4--x-s3": 1, "file:///a": 0} {
+		bubble.Test(t, func(t *testing.T) {
+			main := blobstore.New(blobtest.NewMem(), blobstore.Options{})
+			meter := &bucketmeter.Meter{URL: url}
+			member := meter.Watch(blobstore.New(blobtest.NewMem(), blobstore.Options{}))
+			h := requestHistory{journals: []*bucketmeter.Meter{meter}}
+			h.add(main.Requests())
+			for i := range 3000 {
+				require.NoError(t, member.Create(t.Context(), fmt.Sprint(i), nil))
+			}
+			var log strings.Builder
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+			defer cancel()
+			h.warnOfCost(ctx, main, "file:///b", &Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			require.Equal(t, warnings, strings.Count(log.String(), "and the journal buckets cost $146 a month"), log.String())
 		})
 	}
 }

@@ -359,6 +359,14 @@ groups:
           summary: A journal of a chain of {{ $labels.instance }} takes no records.
           runbook: docs/operations/monitor.md#wpdjournalmemberfailing
 
+      - alert: WpdJournalBucketDown
+        expr: wpd_journal_bucket_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the journal bucket {{ $labels.bucket }}."
+          runbook: docs/operations/monitor.md#wpdjournalbucketdown
+
       - alert: WpdJournalUploadLate
         expr: wpd_journal_oldest_pending_seconds > 60
         for: 2m

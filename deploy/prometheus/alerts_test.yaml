@@ -902,6 +902,25 @@ tests:
       - {alertname: WpdJournalMemberFailing, eval_time: 10m, exp_alerts: []}
       - {alertname: WpdJournalMemberFailing, eval_time: 9m, exp_alerts: []}
 
+  - name: WpdJournalBucketDown fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_journal_bucket_up{job="wpd", instance="n1", bucket="s3://a"}', values: '1 0x10'}
+    alert_rule_test:
+      - alertname: WpdJournalBucketDown
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, instance: n1, bucket: "s3://a"}
+            exp_annotations:
+              summary: n1 cannot use the journal bucket s3://a.
+              runbook: docs/operations/monitor.md#wpdjournalbucketdown
+  - name: WpdJournalBucketDown ignores a short failure
+    interval: 1m
+    input_series:
+      - {series: 'wpd_journal_bucket_up{job="wpd", instance="n1", bucket="s3://a"}', values: '1x7 0 0 1'}
+    alert_rule_test:
+      - {alertname: WpdJournalBucketDown, eval_time: 9m, exp_alerts: []}
+
   - name: WpdJournalUploadLate fires
     interval: 1m
     input_series:

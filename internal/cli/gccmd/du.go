@@ -70,7 +70,8 @@ that are listed; the total always covers everything.
   OBJECTS      objects with entries of it; a shared one counts for each of its logs
   REQUESTS/H   requests to the bucket, averaged over the last hour. A log has its share
                of the creates. Reads, listings and deletes count only in the total.
-  $/MONTH      storage and requests at list prices, without traffic
+  $/MONTH      storage and requests at list prices, without traffic, and without journal
+               buckets: wpd status prices those
   UNCLEANED    the share of LIVE that waits for cleaning, if a log is compacted by key
 
 The row (trash) has what only the trash keeps, which counts for no log. A second table

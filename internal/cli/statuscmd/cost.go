@@ -1,6 +1,7 @@
 package statuscmd
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
@@ -10,38 +11,93 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
-// requestCost is what a node's requests to the bucket would cost if their rate stayed as it is.
+// requestCost is what a node's requests would cost if their rate stayed as it is.
 type requestCost struct {
-	Requests notice.RequestRates `json:"requests_per_hour"`
+	Requests notice.RequestRates `json:"requests_per_hour"` // to the bucket alone
 	Prices   string              `json:"prices,omitempty"`
-	Dollars  *float64            `json:"request_dollars_per_month,omitempty"` // nil: no price is known
+	Dollars  *float64            `json:"request_dollars_per_month,omitempty"` // with the journal buckets; nil: no price is known
 	Budget   int                 `json:"request_budget,omitempty"`
 	Warning  string              `json:"warning,omitempty"`
+
+	JournalBuckets []journalCost `json:"journal_buckets,omitempty"`
+}
+
+// journalCost is one journal bucket's part of a requestCost.
+type journalCost struct {
+	URL          string              `json:"url"`
+	Requests     notice.RequestRates `json:"requests_per_hour"`
+	BytesPerHour float64             `json:"created_bytes_per_hour"`
+	Prices       string              `json:"prices,omitempty"`
+	Dollars      *float64            `json:"request_dollars_per_month,omitempty"` // with the bytes; nil: no price is known
+}
+
+func hoursBetween(from, to *adminv1.Stats) float64 {
+	return max(float64(to.GetNowMicros()-from.GetNowMicros()), 1) / 3600e6
+}
+
+func ratesOf(from, to *adminv1.RequestCounts, hours float64) notice.RequestRates {
+	return notice.RequestRates{
+		Create: float64(to.GetCreate()-from.GetCreate()) / hours,
+		Read:   float64(to.GetRead()-from.GetRead()) / hours,
+		List:   float64(to.GetList()-from.GetList()) / hours,
+		Delete: float64(to.GetDelete()-from.GetDelete()) / hours,
+	}
+}
+
+// journalCostsOf compares two looks at a node. overrides are those of --prices.
+func journalCostsOf(from, to *adminv1.Stats, overrides []string) (costs []journalCost, _ error) {
+	hours := hoursBetween(from, to)
+	earlier := from.GetJournalBuckets()
+	later := to.GetJournalBuckets()
+	for i := range min(len(earlier), len(later)) {
+		a, b := earlier[i], later[i]
+		p, err := price.OfJournal(b.GetUrl(), overrides)
+		if err != nil {
+			return nil, err
+		}
+		r := ratesOf(a.GetRequests(), b.GetRequests(), hours)
+		bytes := float64(b.GetCreatedBytes()-a.GetCreatedBytes()) / hours
+		c := journalCost{URL: b.GetUrl(), Requests: r.Rounded(), BytesPerHour: output.Round(bytes)}
+		if p != nil {
+			c.Prices = p.Source
+			c.Dollars = new(price.Round(r.DollarsPerMonth(p) + p.Written(bytes)*price.HoursPerMonth))
+		}
+		costs = append(costs, c)
+	}
+	return costs, nil
 }
 
 // costOf compares two looks at a node. It is nil if the node does not count its requests.
-func costOf(from, to *adminv1.Stats, p *price.List, budget int, mode requestbudget.Mode) *requestCost {
-	a, b := from.GetRequests(), to.GetRequests()
-	if b == nil {
+func costOf(from, to *adminv1.Stats, p *price.List, budget int, mode requestbudget.Mode, journals ...journalCost) *requestCost {
+	if to.GetRequests() == nil {
 		return nil
 	}
-	hours := max(float64(to.GetNowMicros()-from.GetNowMicros()), 1) / 3600e6
-	r := notice.RequestRates{
-		Create: float64(b.GetCreate()-a.GetCreate()) / hours,
-		Read:   float64(b.GetRead()-a.GetRead()) / hours,
-		List:   float64(b.GetList()-a.GetList()) / hours,
-		Delete: float64(b.GetDelete()-a.GetDelete()) / hours,
-	}
-	c := &requestCost{Requests: r.Rounded(), Budget: budget}
+	r := ratesOf(from.GetRequests(), to.GetRequests(), hoursBetween(from, to))
+	c := &requestCost{Requests: r.Rounded(), Budget: budget, JournalBuckets: journals}
+	var dollars float64
 	if p != nil {
-		c.Prices, c.Dollars = p.Source, new(price.Round(r.DollarsPerMonth(p)))
+		c.Prices = p.Source
+		dollars = r.DollarsPerMonth(p)
+	}
+	for _, j := range journals {
+		if j.Dollars != nil {
+			c.Prices = cmp.Or(c.Prices, j.Prices)
+			dollars += *j.Dollars
+		}
+	}
+	if c.Prices != "" {
+		c.Dollars = new(price.Round(dollars))
 		c.Warning = requestbudget.Warning(*c.Dollars, budget, mode)
 	}
 	return c
 }
 
 func (c *requestCost) text(ink output.Ink) string {
-	rate := output.Digits(c.Requests.Sum()/3600) + " requests/s"
+	perHour := c.Requests.Sum()
+	for _, j := range c.JournalBuckets {
+		perHour += j.Requests.Sum()
+	}
+	rate := output.Digits(perHour/3600) + " requests/s"
 	if c.Budget > 0 {
 		rate += fmt.Sprintf(" with a budget of $%d", c.Budget)
 	}
@@ -49,4 +105,12 @@ func (c *requestCost) text(ink output.Ink) string {
 		return rate + "  " + ink.Dim(notice.NoPrices)
 	}
 	return fmt.Sprintf("%s, %s a month at this rate  %s", rate, price.Text(*c.Dollars), ink.Dim("(list prices of requests: "+c.Prices+")"))
+}
+
+func (j journalCost) text(ink output.Ink) string {
+	text := fmt.Sprintf("of that at %s: %s requests/s, %s/s written", j.URL, output.Digits(j.Requests.Sum()/3600), output.Size(int64(j.BytesPerHour/3600)))
+	if j.Dollars == nil {
+		return text
+	}
+	return fmt.Sprintf("%s, %s  %s", text, price.Text(*j.Dollars), ink.Dim("("+j.Prices+")"))
 }

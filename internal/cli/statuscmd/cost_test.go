@@ -43,3 +43,32 @@ func TestStatusNamesStatelessNode(t *testing.T) {
 		require.Equal(t, want, strings.Contains(text.String(), "stateless"), text.String())
 	}
 }
+
+func TestStatusShowsJournalBuckets(t *testing.T) {
+	const a, b = "s3://a--use1-az4--x-s3", "file:///b"
+	from, to := statsAt(1), statsAt(2)
+	to.Requests = &adminv1.RequestCounts{Create: 1}
+	from.JournalBuckets = []*adminv1.JournalBucketCounts{{Url: a}, {Url: b}}
+	to.JournalBuckets = []*adminv1.JournalBucketCounts{
+		{Url: a, Requests: &adminv1.RequestCounts{Create: 100}, CreatedBytes: 1 << 20},
+		{Url: b, Requests: &adminv1.RequestCounts{Create: 9}},
+	}
+	journals, err := journalCostsOf(from, to, nil)
+	require.NoError(t, err)
+	s3, _ := price.OrS3("s3://x")
+	s := statusOf(&adminv1.GetStatusResponse{Journals: &adminv1.Journals{
+		Buckets: []*adminv1.JournalBucket{{Url: a}, {Url: b, Problem: "it was emptied"}},
+		Sealing: []*adminv1.SealingChain{{ChainEpoch: 7, Members: []string{a, b}, InBuckets: true}},
+	}}, nodestats.Rates{})
+	s.Cost = costOf(from, to, s3, 0, requestbudget.WithJournalBuckets, journals...)
+	var text strings.Builder
+	require.NoError(t, s.print(&text, output.Ink{}))
+	// $12.96 for the bucket. The first journal bucket takes $292.90 for its creates, and $8.10 for their bytes.
+	for _, want := range []string{
+		a + "  works", b + "  cannot be used: it was emptied", "check those buckets",
+		"110 requests/s, $313.96 a month", "1.00 MiB/s written, $301.00", "and the journal buckets cost $314",
+	} {
+		require.Contains(t, text.String(), want)
+	}
+	require.NotRegexp(t, "fsync|nodes", text.String())
+}

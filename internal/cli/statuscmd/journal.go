@@ -21,6 +21,16 @@ type journalStatus struct {
 	OldestMicros     uint64             `json:"oldest_us"`
 	Failing          []string           `json:"failing,omitempty"`
 	Sealing          []sealingChainJSON `json:"sealing,omitempty"`
+
+	Buckets []journalBucketJSON `json:"buckets,omitempty"`
+}
+
+// journalBucketJSON is a bucket of the setting journal_buckets.
+type journalBucketJSON struct {
+	URL      string `json:"url"`
+	MemberID string `json:"member_id,omitempty"`
+	Usable   bool   `json:"usable"`
+	Problem  string `json:"problem,omitempty"`
 }
 
 // sealingChainJSON is a journal chain whose logs wait for its seal.
@@ -28,6 +38,8 @@ type sealingChainJSON struct {
 	Chain   uint64   `json:"chain_epoch"`
 	Members []string `json:"members"`
 	Problem string   `json:"problem,omitempty"` // only its sealer knows
+
+	InBuckets bool `json:"in_buckets,omitempty"`
 }
 
 func journalOf(m *adminv1.Journals) *journalStatus {
@@ -39,7 +51,10 @@ func journalOf(m *adminv1.Journals) *journalStatus {
 		FsyncMicros: m.GetFsyncMicros(), NotUploadedBytes: m.GetNotUploadedBytes(), OldestMicros: m.GetOldestMicros(), Failing: m.GetFailing(),
 	}
 	for _, c := range m.GetSealing() {
-		j.Sealing = append(j.Sealing, sealingChainJSON{c.GetChainEpoch(), c.GetMembers(), c.GetProblem()})
+		j.Sealing = append(j.Sealing, sealingChainJSON{c.GetChainEpoch(), c.GetMembers(), c.GetProblem(), c.GetInBuckets()})
+	}
+	for _, b := range m.GetBuckets() {
+		j.Buckets = append(j.Buckets, journalBucketJSON{b.GetUrl(), b.GetMemberId(), b.GetProblem() == "", b.GetProblem()})
 	}
 	return j
 }
@@ -49,13 +64,23 @@ func (j *journalStatus) lines(ink output.Ink) (lines []string) {
 	if j == nil {
 		return nil
 	}
-	if j.Logs > 0 || j.Files > 0 {
+	if j.Logs > 0 || j.Files > 0 || len(j.Buckets) > 0 {
 		pending := "all uploaded"
 		if j.NotUploadedBytes > 0 {
 			pending = fmt.Sprintf("%s not uploaded, the oldest for %s", output.Size(int64(j.NotUploadedBytes)), output.Micros(float64(j.OldestMicros)))
 		}
-		lines = append(lines, fmt.Sprintf("%s, %s; fsync %s, %s in %s", output.Plural(int(j.Logs), "log"), pending,
-			output.Micros(float64(j.FsyncMicros)), output.Size(int64(j.FileBytes)), output.Plural(int(j.Files), "file")))
+		text := output.Plural(int(j.Logs), "log") + ", " + pending
+		if j.Files > 0 || len(j.Buckets) == 0 {
+			text += fmt.Sprintf("; fsync %s, %s in %s", output.Micros(float64(j.FsyncMicros)), output.Size(int64(j.FileBytes)), output.Plural(int(j.Files), "file"))
+		}
+		lines = append(lines, text)
+	}
+	for _, b := range j.Buckets {
+		state := ink.Green("works")
+		if !b.Usable {
+			state = ink.Red("cannot be used: " + b.Problem)
+		}
+		lines = append(lines, b.URL+"  "+state)
 	}
 	if j.FallbackLogs > 0 {
 		lines = append(lines, ink.Red(fmt.Sprintf("%s acknowledged from the bucket instead: %s", output.Plural(int(j.FallbackLogs), "log"), j.FallbackReason)))
@@ -65,8 +90,12 @@ func (j *journalStatus) lines(ink output.Ink) (lines []string) {
 	}
 	for _, c := range j.Sealing {
 		lines = append(lines, ink.Red(fmt.Sprintf("chain %d is being sealed from the journals of %s; its logs wait", c.Chain, strings.Join(c.Members, ", "))))
+		remedy := "start those nodes"
+		if c.InBuckets {
+			remedy = "check those buckets"
+		}
 		// The advice is part of the problem, because only the sealer knows whether the journals are gone.
-		lines = append(lines, cmp.Or(c.Problem, "if this lasts, start those nodes; wpd status at the node that seals the chain says what is missing"))
+		lines = append(lines, cmp.Or(c.Problem, "if this lasts, "+remedy+"; wpd status at the node that seals the chain says what is missing"))
 	}
 	return lines
 }

@@ -106,8 +106,9 @@ func NewCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show a summary of a node",
 		Long: `Show a node's identity, state, storage locations and current activity. Rates are
-measured over half a second. The cost is that of this node's requests to the bucket for
-a month at that rate, at list prices; wpd du has the whole cluster's, with storage.
+measured over half a second. The cost is that of this node's requests to the bucket and
+to its journal buckets for a month at that rate, at list prices. wpd du has the whole
+cluster's with storage, but without journal buckets.
 While the node's link to the bucket is the limit, the command says so, with its rate.
 
 The command also lists the objects that the node's scrub found damaged, missing or not
@@ -166,7 +167,12 @@ func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus
 		return nil, err
 	}
 	n := statusOf(s, nodestats.Between(first, last))
-	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()), requestbudget.ModeOf(n.Stateless, n.ReadOnly != nil))
+	journals, err := journalCostsOf(first, last, prices)
+	if err != nil {
+		return nil, err
+	}
+	mode := requestbudget.ModeOf(n.Stateless, n.ReadOnly != nil, len(journals) > 0)
+	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()), mode, journals...)
 	n.FullLink = fullLinkOf(last)
 	n.GC = readGCProblems(ctx, a, n.Node)
 	return n, nil
@@ -301,6 +307,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	}
 	if s.Cost != nil {
 		line("cost", "%s", s.Cost.text(ink))
+		for _, j := range s.Cost.JournalBuckets {
+			line("", "%s", j.text(ink))
+		}
 		if s.Cost.Warning != "" {
 			line("", "%s", ink.Red(s.Cost.Warning))
 		}

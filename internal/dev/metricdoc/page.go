@@ -30,7 +30,7 @@ var sections = []section{
 	{"Appends, reads and the scrub", []string{"wpd_wal_"}, ""},
 	{"Single logs", []string{"wpd_log_"}, "These need the setting [`log_metrics`](../operations/monitor.md#metrics-of-single-logs)."},
 	{"Chains", []string{"wpd_segment_"}, ""},
-	{"Journals", []string{"wpd_journal_"}, "See [Journals](../operations/journals.md)."},
+	{"Journals", []string{"wpd_journal_"}, "See [Journals](../operations/journals.md). Those with the label `bucket` need the setting `journal_buckets`."},
 	{"The object store", []string{"wpd_blobstore_"}, ""},
 	{"The disk cache", []string{"wpd_diskcache_"}, "These need the setting `cache_dir`."},
 	{"The cluster", []string{"wpd_cluster_"}, ""},

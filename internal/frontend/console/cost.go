@@ -39,13 +39,49 @@ func costOf(s Survey) (c requestCost, problems []problem) {
 		r := m.GC.Requests
 		c.PerHour += r.Create + r.Read + r.List + r.Delete
 		c.Dollars += c.perMonth(r)
-		mode := requestbudget.ModeOf(nodestats.Stateless(m.Status), m.Status.GetReadOnly() != nil)
-		if text := requestbudget.Warning(c.perMonth(r), int(m.Status.GetRequestBudgetDollars()), mode); text != "" && !c.Assumed && m.Err == nil {
+		var billed float64 // without assumed prices
+		if !c.Assumed {
+			billed = c.perMonth(r)
+		}
+		buckets := journalBucketsOf(m, c.Assumed)
+		for _, b := range buckets {
+			c.PerHour += b.PerHour
+			c.Dollars += b.Dollars
+			if !b.assumed {
+				billed += b.Dollars
+			}
+		}
+		mode := requestbudget.ModeOf(nodestats.Stateless(m.Status), m.Status.GetReadOnly() != nil, len(buckets) > 0)
+		if text := requestbudget.Warning(billed, int(m.Status.GetRequestBudgetDollars()), mode); text != "" && m.Err == nil {
 			name := m.Node.GetNodeId()
 			problems = append(problems, problem{Severity: warning, Node: name, Text: "Node " + name + "'s " + text + "."})
 		}
 	}
 	return c, problems
+}
+
+// journalBucket is a journal bucket as one node sees it.
+type journalBucket struct {
+	Node    string  `json:"node"`
+	URL     string  `json:"url"`
+	Problem string  `json:"problem"`
+	PerHour float64 `json:"requestsPerHour"`
+	Dollars float64 `json:"requestDollarsPerMonth"`
+	assumed bool    // it has no list prices
+}
+
+// journalBucketsOf returns a node's journal buckets. One without list prices is free, unless the
+// whole cost is only for comparison.
+func journalBucketsOf(m Member, comparison bool) (all []journalBucket) {
+	for _, x := range m.Status.GetJournals().GetBuckets() {
+		b := journalBucket{Node: m.Node.GetNodeId(), URL: x.GetUrl(), Problem: x.GetProblem(), PerHour: x.GetRequestsPerHour()}
+		_, b.assumed = price.OrExpress(b.URL)
+		if comparison || !b.assumed {
+			b.Dollars = x.GetDollarsPerMonth()
+		}
+		all = append(all, b)
+	}
+	return all
 }
 
 // usage is the total of wpd du.

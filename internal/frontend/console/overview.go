@@ -30,6 +30,8 @@ type overview struct {
 	Cost     requestCost  `json:"cost"`
 	Logs     logCounts    `json:"logCounts"`
 	Backup   *lastBackup  `json:"lastBackup,omitempty"`
+
+	JournalBuckets []journalBucket `json:"journalBuckets,omitempty"`
 }
 
 type nodeStatus struct {
@@ -147,6 +149,7 @@ func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) 
 			samples[x.Node.GetIdentity()] = this
 		}
 		o.Nodes = append(o.Nodes, n)
+		o.JournalBuckets = append(o.JournalBuckets, journalBucketsOf(x, cost.Assumed)...)
 		o.Problems = append(o.Problems, nodeProblems(x, this.waiting, uploadInterval)...)
 	}
 	sortProblems(o.Problems)

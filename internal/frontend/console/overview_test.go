@@ -77,6 +77,19 @@ func TestExpensiveRequests(t *testing.T) {
 	require.Empty(t, problems, "a directory costs nothing")
 }
 
+func TestJournalBucketsCountInCost(t *testing.T) {
+	m := member("n1", &adminv1.GetStatusResponse{Journals: &adminv1.Journals{Buckets: []*adminv1.JournalBucket{
+		{Url: "s3://a--use1-az4--x-s3", DollarsPerMonth: 300},
+		{Url: "file:///b", DollarsPerMonth: 300, Problem: "it was emptied"},
+	}}})
+	m.GC.Requests.Create = 0
+	cost, problems := costOf(surveyOf(m))
+	require.InDelta(t, 300, cost.Dollars, 1e-9, "a directory costs nothing")
+	require.Len(t, problems, 1)
+	require.Contains(t, problems[0].Text, "and the journal buckets cost $300")
+	require.Equal(t, []problem{{Severity: warning, Node: "n1", Text: "Node n1 cannot use the journal bucket file:///b: it was emptied."}}, nodeProblems(m, 0, time.Second))
+}
+
 func TestCharts(t *testing.T) {
 	// active is a node that has appended 10 entries a second in the intervals that end at from to to.
 	active := func(name string, from, to int64, ack uint64) Member {

@@ -116,6 +116,11 @@ func nodeProblems(m Member, waiting, uploadInterval time.Duration) (all []proble
 	for _, member := range j.GetFailing() {
 		add(warning, "has a journal member that takes no records: %s.", member)
 	}
+	for _, b := range j.GetBuckets() {
+		if b.GetProblem() != "" {
+			add(warning, "cannot use the journal bucket %s: %s.", b.GetUrl(), b.GetProblem())
+		}
+	}
 	for _, l := range s.GetListeners() {
 		if l.GetProblem() != "" {
 			add(warning, "has a problem at its %s listener: %s.", l.GetName(), l.GetProblem())

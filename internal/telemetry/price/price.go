@@ -19,18 +19,19 @@ type List struct {
 	Source                     string  // whose prices, and of which year
 	Create, Read, List, Delete float64 // per 1,000 requests
 	Storage                    float64 // per GiB and month
+	Write                      float64 // per GiB written
 }
 
 // lists are the public prices of each provider's first region, by the scheme of a bucket's
 // URL. docs/operations/cost.md has the same ones.
 var lists = map[string]List{
-	"s3":     {"Amazon S3 Standard, 2025", 0.005, 0.0004, 0.005, 0, 0.023},
-	"azblob": {"Azure Blob, Hot, LRS, 2025", 0.0055, 0.00044, 0.0055, 0, 0.018},
-	"gs":     {"GCS Standard, one region, 2025", 0.005, 0.0004, 0.005, 0, 0.020},
+	"s3":     {"Amazon S3 Standard, 2025", 0.005, 0.0004, 0.005, 0, 0.023, 0},
+	"azblob": {"Azure Blob, Hot, LRS, 2025", 0.0055, 0.00044, 0.0055, 0, 0.018, 0},
+	"gs":     {"GCS Standard, one region, 2025", 0.005, 0.0004, 0.005, 0, 0.020, 0},
 }
 
 // express is the list of a directory bucket, whose name ends in --x-s3.
-var express = List{"Amazon S3 Express One Zone, 2025", 0.00113, 0.00003, 0.00113, 0, 0.11}
+var express = List{"Amazon S3 Express One Zone, 2025", 0.00113, 0.00003, 0.00113, 0, 0.11, 0.0032}
 
 // FlagSet is a *pflag.FlagSet. Nodes link this package, and should link no command-line library.
 type FlagSet interface {
@@ -40,12 +41,12 @@ type FlagSet interface {
 // AddFlag adds --prices, whose value is for [Of].
 func AddFlag(f FlagSet, overrides *[]string) {
 	f.StringSliceVar(overrides, "prices", nil, "list prices: s3, azblob, gs, or KIND=USD per 1,000 requests (storage: per GiB and month), "+
-		"for example create=0.0054,read=0.00043 (default: those of the bucket's provider)")
+		"for example create=0.0054,read=0.00043; journal_KIND is for journal buckets (default: those of the bucket's provider)")
 }
 
 // Of returns the prices of a bucket's provider, changed by each override in turn. An override
 // names a provider, or is KIND=USD. The result is nil if no price is known.
-func Of(bucket string, overrides []string) (_ *List, err error) {
+func Of(bucket string, overrides []string) (*List, error) {
 	scheme := ""
 	if u, err := url.Parse(bucket); err == nil {
 		scheme = u.Scheme
@@ -59,19 +60,57 @@ func Of(bucket string, overrides []string) (_ *List, err error) {
 			}
 			continue
 		}
-		of := map[string]*float64{"create": &p.Create, "read": &p.Read, "list": &p.List, "delete": &p.Delete, "storage": &p.Storage}[kind]
-		if of == nil {
-			return nil, fmt.Errorf("--prices: no kind of price %q: want create, read, list, delete or storage", kind)
+		target := &p
+		if strings.HasPrefix(kind, journalPrefix) {
+			target = &List{} // only to check it
 		}
-		if *of, err = strconv.ParseFloat(price, 64); err != nil || strings.ContainsAny(price, "xX") || !(*of >= 0 && *of < 1e6) {
-			return nil, fmt.Errorf("--prices: %q is no price", price)
+		if err := target.set(kind, price); err != nil {
+			return nil, err
 		}
-		p.Source, known = "--prices", true
+		known = known || target == &p
 	}
 	if !known {
 		return nil, nil
 	}
 	return &p, nil
+}
+
+// journalPrefix begins the kinds of price that are for journal buckets.
+const journalPrefix = "journal_"
+
+// set overrides one price.
+func (p *List) set(kind, text string) error {
+	of := map[string]*float64{
+		"create": &p.Create, "read": &p.Read, "list": &p.List, "delete": &p.Delete, "storage": &p.Storage,
+		"journal_create": &p.Create, "journal_read": &p.Read, "journal_list": &p.List, "journal_delete": &p.Delete, "journal_write": &p.Write,
+	}[kind]
+	if of == nil {
+		return fmt.Errorf("--prices: no kind of price %q: want create, read, list or delete, each also behind journal_, storage, or journal_write per GiB", kind)
+	}
+	dollars, err := strconv.ParseFloat(text, 64)
+	if err != nil || strings.ContainsAny(text, "xX") || !(dollars >= 0 && dollars < 1e6) {
+		return fmt.Errorf("--prices: %q is no price", text)
+	}
+	*of = dollars
+	p.Source = "--prices"
+	return nil
+}
+
+// OfJournal is Of for a journal bucket, which only the overrides journal_KIND change. With any override, a bucket without
+// list prices gets those of S3 Express One Zone, because the user asks what it would cost in a cloud.
+func OfJournal(bucket string, overrides []string) (*List, error) {
+	p, assumed := OrExpress(bucket)
+	if assumed && len(overrides) == 0 {
+		return nil, nil
+	}
+	for _, s := range overrides {
+		if kind, price, _ := strings.Cut(s, "="); strings.HasPrefix(kind, journalPrefix) {
+			if err := p.set(kind, price); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return p, nil
 }
 
 // OrS3 returns the list prices of a bucket's provider. For a bucket without any it assumes S3's.
@@ -97,6 +136,9 @@ func OrExpress(bucket string) (p *List, assumed bool) {
 func (p *List) Requests(create, read, list, delete float64) float64 {
 	return (p.Create*create + p.Read*read + p.List*list + p.Delete*delete) / 1000
 }
+
+// Written returns what it costs to write so many bytes, beside the requests.
+func (p *List) Written(bytes float64) float64 { return p.Write * bytes / (1 << 30) }
 
 // StoragePerMonth returns what it costs to keep so many bytes for a month.
 func (p *List) StoragePerMonth(bytes uint64) float64 { return p.Storage * float64(bytes) / (1 << 30) }

@@ -44,6 +44,33 @@ func TestPrices(t *testing.T) {
 	}
 }
 
+func TestJournalPrices(t *testing.T) {
+	for _, c := range []struct {
+		bucket    string
+		overrides []string
+		dollars   float64 // of 1,000 creates with 1 GiB; 0: no prices are known
+	}{
+		{"s3://a--use1-az4--x-s3", nil, 0.00433},
+		{"s3://a--use1-az4--x-s3", []string{"gs", "create=9"}, 0.00433},
+		{"s3://a", nil, 0.005},
+		{"file:///a", nil, 0},
+		{"file:///a", []string{"s3"}, 0.00433},
+		{"azblob://a", []string{"journal_create=0.003", "journal_write=1"}, 1.003},
+	} {
+		p, err := OfJournal(c.bucket, c.overrides)
+		require.NoError(t, err, c)
+		require.Equal(t, c.dollars == 0, p == nil, c)
+		if p != nil {
+			require.InDelta(t, c.dollars, p.Requests(1000, 0, 0, 0)+p.Written(1<<30), 1e-9, c)
+		}
+	}
+	main, err := Of("file:///x", []string{"journal_create=1"})
+	require.NoError(t, err)
+	require.Nil(t, main)
+	_, err = Of("", []string{"journal_create=x"})
+	require.ErrorContains(t, err, "no price")
+}
+
 // The prices are those of docs/operations/cost.md, and its sizing follows from them.
 func TestPricesDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/operations/cost.md")
@@ -55,6 +82,7 @@ func TestPricesDocumented(t *testing.T) {
 		require.Contains(t, p.Source, strings.TrimPrefix(row, "Amazon "))
 		require.Zero(t, p.Delete)
 	}
+	require.Contains(t, string(page), fmt.Sprintf("| %v | %.5f | free | %.3f, and %v per GB written |", express.Create, express.Read, express.Storage, express.Write))
 	for _, text := range sizing(lists["s3"]) {
 		assert.True(t, strings.Contains(string(page), text), "the page lacks: %s", text)
 	}
