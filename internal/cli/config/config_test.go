@@ -179,7 +179,7 @@ func TestEveryFieldHasASetting(t *testing.T) {
 	others := map[string]bool{ // not settings, but what a process gives a node
 		"node.Store": true, "node.Listener": true, "node.Log": true, "node.Limits": true, "node.GC": true, "node.Cluster": true, "node.TLS": true, "node.Auth": true, "node.HTTPAPI": true, "node.Reflection": true, "node.Version": true, "node.Commit": true,
 		"node.Settings": true, "node.FreeSpace": true, "node.Level": true, "node.Logger": true, "node.Registerer": true, "node.NoSync": true, "node.SnapshotEntries": true, "node.Write": true, "node.JournalWrite": true, "node.CacheIO": true, "node.Wall": true,
-		"node.Jobs": true, "wal.Jobs": true,
+		"node.JournalStores": true, "node.Jobs": true, "wal.Jobs": true,
 		"node.Encryption": true, "wal.Keys": true, "wal.ReadOnly": true, "wal.Stateless": true, "wal.EncryptByDefault": true, "encryption.Store": true, "encryption.MasterKey": true, "node.GoCloudBucket": true, "node.Kafka": true, "kafka.Listener": true, "node.TracerProvider": true,
 		"cluster.Network": true, "cluster.Heartbeat": true, "cluster.FoundingLevel": true, "wal.Store": true, "wal.ScrubStore": true, "wal.Meta": true, "wal.Peers": true, "wal.Identity": true, "wal.Logger": true, "wal.Admit": true, "wal.Budget": true, "wal.SpareBytes": true, "wal.OnJournalBuffer": true, "wal.DiskCache": true, "wal.Journals": true, "wal.Registerer": true,
 	}
@@ -194,7 +194,7 @@ func TestEveryFieldHasASetting(t *testing.T) {
 		}
 	}
 	different := map[string]string{ // a value that is not the default
-		"bool": "true", "address": "127.0.0.1:1", "word": "error", "time": "7s", "bytes": "9MiB", "count": "11", "dir": "/x", "URL": "mem://", "name": "x",
+		"bool": "true", "address": "127.0.0.1:1", "word": "error", "time": "7s", "bytes": "9MiB", "count": "11", "dir": "/x", "URL": "mem://", "URLs": "mem://", "name": "x",
 		"addresses": "127.0.0.1:1", "number": "3", "dollars": "50", "file": "/x", "origins": "https://app.test",
 		"listeners": "x=127.0.0.1:1", "names": "x", "claim": "client_id", "type": "at+jwt",
 	}

@@ -17,7 +17,7 @@ func (s *Settings) journalGroup() group {
 		{key: "journal_size", value: sizeOrDefault(&n.JournalBytes, journal.MaxBytesMin, journal.MaxBytesMax), unset: "256MiB",
 			help: "Maximum size of one journal's file. A node keeps its own journal and about two of other nodes. A file grows only as far as needed. When two of a writer's journals are full, its appends wait for the bucket. 0: the default."},
 		{key: "journal_buckets", value: bucketsValue{&n.JournalBuckets}, unset: "none", show: redactAll,
-			help: "One to three fast buckets, in different zones, that keep the journals in place of the nodes' disks. A majority of them must store an entry. They also serve a stateless node. Set it alike at all nodes; see [journals.md](../operations/journals.md#journals-in-buckets)."},
+			help: "One to three fast buckets, in different zones, that keep the journals in place of the nodes' disks. A majority of them must store an entry. They also serve a stateless node. Set it alike at all nodes. A relative directory must exist or begin with `./`; see [journals.md](../operations/journals.md#journals-in-buckets)."},
 		{key: "upload_interval", value: duration(&n.Log.UploadInterval, time.Millisecond, 10*time.Minute),
 			help: "Longest time before the upload of an entry that was acknowledged from journals begins. Longer means fewer requests, and more entries that rest on the journals alone."},
 	}}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 )
 
 // bucketsValue is a list of directories or URLs of buckets.
@@ -16,20 +18,49 @@ type bucketsValue struct{ p *[]string }
 // JournalBucketsFlag returns the value of journal_buckets for a command that reads no other settings.
 func JournalBucketsFlag(urls *[]string) pflag.Value { return bucketsValue{urls} }
 
+// Set adds to the list, so that a repeated flag drops no bucket. It refuses nothing, because its error would be
+// printed with the whole text, secrets included. The node checks the URLs.
 func (v bucketsValue) Set(s string) error {
-	var urls []string
-	for item := range strings.SplitSeq(s, ",") {
-		if item = strings.TrimSpace(item); item == "" || item == None {
-			continue
-		}
-		var url string
-		if err := (dirOrURL{text(&url, "URL", v.values())}).Set(item); err != nil {
-			return err
-		}
-		urls = append(urls, url)
+	if s = strings.TrimSpace(s); s == "" || s == None {
+		*v.p = nil
+		return nil
 	}
-	*v.p = urls
+	for _, item := range splitBuckets(s) {
+		url, err := cmdline.BucketURL(item)
+		if err != nil {
+			url = connect.FileURL(item) // it is no directory
+		}
+		*v.p = append(*v.p, strings.ReplaceAll(url, ",", "%2C"))
+	}
 	return nil
+}
+
+// splitBuckets splits a list at its commas, except at one in a URL's query that no other bucket follows.
+func splitBuckets(list string) (items []string) {
+	for piece := range strings.SplitSeq(list, ",") {
+		piece = strings.TrimSpace(piece)
+		last := len(items) - 1
+		switch {
+		case piece == "":
+		case last >= 0 && hasQuery(items[last]) && !namesBucket(piece):
+			items[last] += "," + piece
+		default:
+			items = append(items, piece)
+		}
+	}
+	return items
+}
+
+func hasQuery(item string) bool { return strings.Contains(item, "://") && strings.Contains(item, "?") }
+
+// namesBucket reports whether a text begins as a URL does, or is a directory by the rule of cmdline.BucketURL.
+func namesBucket(text string) bool {
+	scheme, _, found := strings.Cut(text, "://")
+	if found {
+		return !strings.ContainsAny(scheme, "=&@")
+	}
+	url, err := cmdline.BucketURL(text)
+	return err != nil || url != text
 }
 
 func (v bucketsValue) String() string { return strings.Join(*v.p, ",") }

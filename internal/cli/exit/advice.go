@@ -67,7 +67,8 @@ func targetFlags(cmd *cobra.Command, try string) (flags []string) {
 func AdviseIncomplete(cmd *cobra.Command, err error) error {
 	try := "wpd status names the chains that wait for their writer or for journals; run the command again once there are none"
 	if cmd.Flags().Changed("bucket") {
-		try = "if the node keeps its journals outside its data directory, run the command again with --journal-dir DIR"
+		try = "if the node keeps its journals outside its data directory, run the command again with --journal-dir DIR; " +
+			"if it keeps them in buckets, start it with wpd serve and give its --addr"
 	}
 	return Advise(WithCode(Unknown, err), try)
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -165,6 +166,8 @@ var kinds = []kind{
 	{errs.Has[*wpd.LimitError], Limit, ""},
 	{anyOf(blobstore.ErrTooLarge), Limit, ""},
 	{anyOf(blobstore.ErrURL), Usage, "a directory such as ./NAME, file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
+	{errs.Has[*bucketjournal.RefusedError], Usage, "correct --journal-buckets, because another start will be refused too; wpd doctor --bucket URL --journal-buckets URLS checks them"},
+	{errs.Has[*bucketjournal.MissingError], Unavailable, tryMissingJournals},
 	{anyOf(wpd.ErrReadOnly), Conflict, "--addr with the address of the stateless node"},
 	{anyOf(wpd.ErrLogClosed), Conflict, "append to another log; wpd log fork makes one with the same entries"},
 	{anyOf(wpd.ErrKey), Unavailable, "wpd key status checks the key store and the master key"},
@@ -209,6 +212,9 @@ var kinds = []kind{
 	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check the owner and the mode of that file or directory, and that its disk is writable"},
 	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
 }
+
+const tryMissingJournals = "name those buckets in --journal-buckets, and make them reachable; if they are lost for good, " +
+	"run wpd cluster recover --bucket URL --stateless --journal-buckets URLS --accept-journal-loss, with the buckets that are left"
 
 func isDamagedRecord(err error) bool { return metalog.DamagedRecord(err) != nil }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -40,6 +41,9 @@ func TestClassify(t *testing.T) {
 		{&cluster.LockedError{}, 4},
 		{&cluster.OtherClusterError{}, 4},
 		{&cluster.CopiedError{}, 4},
+		{&bucketjournal.RefusedError{Err: errors.New("foreign")}, 2},
+		{&bucketjournal.RefusedError{Err: &blobstore.ProbeError{}}, 7},
+		{&bucketjournal.MissingError{Err: fs.ErrNotExist}, 5},
 		{wpd.ErrUnavailable, 5},
 		{wpd.ErrClosed, 5},
 		{wpd.ErrArchived, 5},

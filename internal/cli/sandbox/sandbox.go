@@ -62,6 +62,7 @@ func Open(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node
 	// A node fences and deletes the journals of its earlier boots, so it must not see the real ones.
 	journals := os.DirFS(cmp.Or(c.JournalDir, filepath.Join(dir, journal.DirName)))
 	c.JournalDir = ""
+	c.JournalBuckets, c.JournalStores = nil, nil
 	if err := os.CopyFS(filepath.Join(c.DataDir, journal.DirName), journals); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, fmt.Errorf("copy the journals of %s: %w", dir, err)
 	}

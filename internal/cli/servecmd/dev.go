@@ -50,7 +50,7 @@ An interrupt, SIGTERM or the closing of its terminal shuts it down gracefully.`,
 	}
 	cmd.Flags().IntVar(&d.nodes, "nodes", 1, "number of nodes, 1 to 9; several nodes run in separate processes, on ports 10 apart")
 	cmd.Flags().StringVar(&d.dir, "dir", "", "directory for all data; created if missing (default: a temporary directory)")
-	d.AddFlagsOf(cmd, "listen", "http_listen", "http_api", "http_cors_origin", "kafka_listen", "advertise_kafka_listen", "kafka_listeners", "advertise_kafka_listeners", "kafka_auto_create", "kafka_partitions", "encrypt_new_logs", "insecure", config.UnsafeKey, "log_level", "log_format")
+	d.AddFlagsOf(cmd, "listen", "http_listen", "http_api", "http_cors_origin", "kafka_listen", "advertise_kafka_listen", "kafka_listeners", "advertise_kafka_listeners", "kafka_auto_create", "kafka_partitions", "encrypt_new_logs", "journal_buckets", "insecure", config.UnsafeKey, "log_level", "log_format")
 	return cmd
 }
 
@@ -70,6 +70,9 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 		if d.nodes > 1 && cmd.Flags().Changed(flag) {
 			return exit.Usagef(cmd, "--%s is for one node, not for --nodes %d", flag, d.nodes)
 		}
+	}
+	if len(d.Node.JournalBuckets) > 0 && d.dir == "" {
+		return exit.Usagef(cmd, "--journal-buckets needs --dir: they would stay bound to a deployment that is removed at exit")
 	}
 	ctx, stop := daemon.UntilTerminalCloses(cmd.Context())
 	defer stop()
@@ -163,6 +166,9 @@ func (d *dev) runNodes(cmd *cobra.Command, n int, lost bool) error {
 	defer devcluster.StopNodes(nodes)
 	for _, x := range nodes {
 		x.Args = append(x.Args, d.keyArgs()...)
+		for _, url := range d.Node.JournalBuckets {
+			x.Args = append(x.Args, "--journal-buckets", url)
+		}
 		if err := x.Start(w); err != nil {
 			return err
 		}
