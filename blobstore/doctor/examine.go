@@ -46,6 +46,8 @@ type Options struct {
 	SpeedTime time.Duration
 	// large is how many bytes a large object has, in tests. Zero means 8 MiB.
 	large int
+	// journal is set by ExamineJournal.
+	journal bool
 	// Progress, if not nil, is called with the current step.
 	Progress func(what string, done, of int)
 }
@@ -119,7 +121,11 @@ func Examine(ctx context.Context, bucket *blobstore.Bucket, opts Options) (*Repo
 		x.promises(ctx)
 		x.report.Clock = clockOf(bucket)
 		if !x.stalled {
-			_ = x.limited(ctx, x.speeds) // the report has those that were measured
+			measure := x.speeds
+			if opts.journal {
+				measure = x.journalSpeed
+			}
+			_ = x.limited(ctx, measure) // the report has those that were measured
 			x.report.Signing = signingOf(bucket, x.report.Speeds)
 		}
 	}
@@ -142,7 +148,11 @@ func (x *exam) promises(ctx context.Context) {
 	x.test(ctx, "read-after-create", "an object can be read as soon as it was created", x.readAfterCreate)
 	x.test(ctx, "ranges", "any range can be read; past the end there is nothing", x.ranges)
 	x.test(ctx, "list-after-create", "an object is listed as soon as it was created", x.listAfterCreate)
-	x.test(ctx, "list-order", "listings are whole, and in the order of the keys' bytes", x.listOrder)
+	if x.opts.journal {
+		x.test(ctx, "list-race", "a listing has every key that exists throughout, while others come and go", x.listRace)
+	} else {
+		x.test(ctx, "list-order", "listings are whole, and in the order of the keys' bytes", x.listOrder)
+	}
 	x.test(ctx, "delete", "what was deleted is gone", x.deletes)
 	x.test(ctx, "stays", "what was created is the same at the end", x.stays)
 }

@@ -85,7 +85,7 @@ func (x *exam) listOrder(ctx context.Context) (string, error) {
 			return "", err
 		}
 		if !slices.IsSorted(got) {
-			return "", brokenf("the listing is not sorted: %s; if this is a directory bucket (S3 Express One Zone), use a general purpose bucket",
+			return "", brokenf("the listing is not sorted: %s; if this is a directory bucket (S3 Express One Zone), use a general purpose bucket, and name this one in --journal-buckets",
 				difference(got, slices.Sorted(slices.Values(got))))
 		}
 		want := slices.DeleteFunc(slices.Clone(keys), func(k string) bool { return !strings.HasPrefix(k, l.prefix) || k <= l.after })

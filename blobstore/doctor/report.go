@@ -46,7 +46,7 @@ type Report struct {
 	Signing *Signing `json:"payload_signing,omitempty"`
 
 	// SmallCreates are the times of the measured creates of small objects, eight at once, in the order in which
-	// they ended.
+	// they ended. ExamineJournal sends one at a time.
 	SmallCreates []time.Duration `json:"-"`
 }
 

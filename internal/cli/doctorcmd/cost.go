@@ -3,10 +3,13 @@ package doctorcmd
 import (
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/wpd-io/wpd/blobstore/doctor"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
@@ -14,6 +17,8 @@ import (
 type costForecast struct {
 	Prices  string                 `json:"prices,omitempty"` // whose; "": the bucket has none
 	Choices []requestbudget.Choice `json:"choices"`
+
+	journals bool // it is for logs with durability journal
 }
 
 // forecastCost returns nil if the bucket is unsafe, or its speed was not measured. prices may be nil.
@@ -27,6 +32,33 @@ func forecastCost(r *doctor.Report, prices *price.List) *costForecast {
 		f.Prices = prices.Source
 	}
 	return f
+}
+
+// forecastJournalCost is forecastCost for logs with durability journal. It returns nil unless every journal bucket can be used.
+func forecastJournalCost(r *doctor.Report, prices *price.List, findings []*journalFinding, overrides []string) (*costForecast, error) {
+	var journals []requestbudget.JournalBucket
+	var sources []string
+	for _, f := range findings {
+		if f.err != nil {
+			return nil, nil
+		}
+		p, err := price.OfJournal(f.URL, overrides)
+		if err != nil {
+			return nil, err
+		}
+		journals = append(journals, requestbudget.JournalBucket{URL: f.URL, Creates: f.Report.SmallCreates, Prices: p})
+		if p != nil {
+			sources = append(sources, p.Source)
+		}
+	}
+	choices := requestbudget.JournalChoices(r.Bucket, prices, journals, journal.Quorum(len(journals)))
+	if len(choices) == 0 || r.Verdict() == doctor.Broken {
+		return nil, nil
+	}
+	if prices != nil {
+		sources = append(sources, prices.Source)
+	}
+	return &costForecast{Prices: strings.Join(slices.Compact(sources), "; "), Choices: choices, journals: true}, nil
 }
 
 func (f *costForecast) print(w io.Writer, ink output.Ink) error {
@@ -49,7 +81,16 @@ func (f *costForecast) print(w io.Writer, ink output.Ink) error {
 		note = "Requests only; prices: " + f.Prices + ". A budget delays no occasional append and no full fragment.\n" +
 			"If requests are free, as on a server of your own, set no limit. docs/operations/cost.md has the whole bill."
 	}
-	if _, err := fmt.Fprintf(w, "\n%s\n", ink.Bold("choose a setting: a forecast for each node that takes a steady trickle of appends")); err != nil {
+	title := "choose a setting: a forecast for each node that takes a steady trickle of appends"
+	if f.journals {
+		title = "the same for logs with durability journal, in these journal buckets"
+		note = "These buckets have no list prices; --prices s3 shows what they would cost on S3 Express One Zone."
+		if f.Prices != "" {
+			note = "Requests to all journal buckets, and the uploads; prices: " + f.Prices + ".\n" +
+				"An occasional append takes one create. S3 Express One Zone also charges for the bytes written."
+		}
+	}
+	if _, err := fmt.Fprintf(w, "\n%s\n", ink.Bold(title)); err != nil {
 		return err
 	}
 	err := output.Table(w, ink, []output.Column{

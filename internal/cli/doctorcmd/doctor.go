@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
@@ -34,7 +35,8 @@ type doctorConfig struct {
 	prices    []string
 	prove     time.Duration
 
-	clearVerdict bool
+	clearVerdict   bool
+	journalBuckets []string
 }
 
 // NewCommand returns wpd doctor.
@@ -64,12 +66,18 @@ then on. Once the store is repaired, --clear-verdict deletes that record.
 With --key-store it also checks that the key store works, and warns if it keeps versions
 of deleted objects, because those defeat the erasure of a log.
 
+With --journal-buckets it tests those too, each within --timeout. Their listings need no
+order, but must be whole while keys come and go. It says whose member each is, changes
+no member.json, and adds a forecast for logs with durability journal. It exits with 2
+if a node would refuse one, because it is repeated or another deployment's.
+
 --prove tests wpd on the store instead. For the given time it appends to a stateless node
 and then to a cluster of three, while it kills, pauses and replaces their processes,
 collects garbage and makes backups. It then recovers both, and checks every acknowledged
 entry. It says beforehand how many requests and dollars that takes at most, and stops
 there. It removes what it wrote, also after one Ctrl-C. Its report shows the same run on
-a model of S3 beside yours, and has no bucket name or credential.
+a model of S3 beside yours, and has no bucket name or credential. With
+--journal-buckets, the stateless node keeps its log's journals in those, below scratch/.
 
 Exit codes: 0 if all promises were kept, 7 if one was broken, now or in that record
 (use another store), and 5 if the store could not be used or the test did not finish.
@@ -77,6 +85,7 @@ A pass does not prove that the store always behaves, and the command cannot test
 whether stored data survives a power loss.`,
 		Example: `  wpd doctor --bucket 's3://wpd?region=eu-central-1'
   wpd doctor --bucket 's3://wpd?region=eu-central-1' --prove 2m
+  wpd doctor --bucket 's3://wpd' --journal-buckets 's3://a--use1-az4--x-s3,s3://b--use1-az5--x-s3'
   wpd doctor --bucket file:///mnt/nfs/wpd --quick
   wpd doctor --bucket gs://wpd -o json | jq '.findings[] | select(.verdict != "kept")'`,
 		Args: cobra.NoArgs,
@@ -85,6 +94,7 @@ whether stored data survives a power loss.`,
 	f := cmd.Flags()
 	f.StringVar(&c.bucket, "bucket", "", "the bucket: a directory, or file:///path, s3://, gs://, azblob://")
 	f.StringVar(&c.keyStore, "key-store", "", "directory or URL of the key store of encrypted logs (default $WPD_KEY_STORE)")
+	f.Var(config.JournalBucketsFlag(&c.journalBuckets), "journal-buckets", "directories or URLs of the journal buckets, with commas between them (default $WPD_JOURNAL_BUCKETS)")
 	f.IntVar(&c.rounds, "rounds", 250, "number of keys to race for (with --quick: 40)")
 	f.IntVar(&c.processes, "processes", 4, "number of racing processes, including this one (with --quick: 2)")
 	f.BoolVar(&c.quick, "quick", false, "run a shorter test")
@@ -127,6 +137,9 @@ func (c *doctorConfig) options(cmd *cobra.Command) (doctor.Options, error) {
 }
 
 func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
+	if err := c.readJournalBuckets(cmd); err != nil {
+		return err
+	}
 	if cmd.Flags().Changed("prove") {
 		return c.runProof(cmd)
 	}
@@ -149,31 +162,28 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, bucket.Close()) }()
-	crew, err := startCrew(ctx, c.bucket, c.processes-1)
+	r, err := c.examine(ctx, cmd, c.bucket, bucket, o, doctor.Examine)
 	if err != nil {
 		return err
 	}
-	o.Crew = crew.members()
-	progress := &doctorProgress{line: output.NewProgress(cmd), stderr: cmd.ErrOrStderr()}
-	o.Progress = progress.step
-	r, err := doctor.Examine(ctx, bucket, o)
-	progress.end()
-	if cerr := crew.end(); err == nil && ctx.Err() == nil {
-		err = cerr
+	journals, err := c.examineJournals(cmd, bucket, o)
+	if err != nil {
+		return err
 	}
-	switch {
-	case cmd.Context().Err() != nil:
-		return errors.Join(cmd.Context().Err(), err)
-	case err != nil:
-		return exit.AdviseAccess(err)
+	journalCost, err := forecastJournalCost(r, prices, journals, c.prices)
+	if err != nil {
+		return err
 	}
 	result := struct {
 		*doctor.Report
 		KeyStore *keyStoreFinding `json:"key_store,omitempty"`
 		Cost     *costForecast    `json:"cost,omitempty"`
-	}{r, keyStore, forecastCost(r, prices)}
+
+		JournalBuckets []*journalFinding `json:"journal_buckets,omitempty"`
+		JournalCost    *costForecast     `json:"journal_cost,omitempty"`
+	}{r, keyStore, forecastCost(r, prices), journals, journalCost}
 	err = output.Result(cmd, result, func(w io.Writer, ink output.Ink) error {
-		return errors.Join(printDoctor(w, ink, r), keyStore.print(w, ink), result.Cost.print(w, ink))
+		return errors.Join(printDoctor(w, ink, r), keyStore.print(w, ink), result.Cost.print(w, ink), printJournals(w, ink, journals), journalCost.print(w, ink))
 	})
 	if err != nil {
 		return err
@@ -181,8 +191,39 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	if err := doctorVerdict(r); err != nil {
 		return err
 	}
-	return c.earlierVerdict(cmd, bucket)
+	if err := c.earlierVerdict(cmd, bucket); err != nil {
+		return err
+	}
+	return journalsVerdict(journals)
 }
+
+// examination is doctor.Examine or doctor.ExamineJournal.
+type examination func(context.Context, *blobstore.Bucket, doctor.Options) (*doctor.Report, error)
+
+// examine runs an examination of the bucket at url, with the other processes.
+func (c *doctorConfig) examine(ctx context.Context, cmd *cobra.Command, url string, bucket *blobstore.Bucket, o doctor.Options, run examination) (*doctor.Report, error) {
+	crew, err := startCrew(ctx, url, c.processes-1)
+	if err != nil {
+		return nil, err
+	}
+	o.Crew = crew.members()
+	progress := &doctorProgress{line: output.NewProgress(cmd), stderr: cmd.ErrOrStderr()}
+	o.Progress = progress.step
+	r, err := run(ctx, bucket, o)
+	progress.end()
+	if cerr := crew.end(); err == nil && ctx.Err() == nil {
+		err = cerr
+	}
+	switch {
+	case cmd.Context().Err() != nil:
+		return nil, errors.Join(cmd.Context().Err(), err)
+	case err != nil:
+		return nil, exit.AdviseAccess(err)
+	}
+	return r, nil
+}
+
+const tryClearVerdict = "use another store; if this one was repaired since, run again with --clear-verdict"
 
 // earlierVerdict deals with the failure that a startup check has recorded on a bucket that has
 // now passed. A pass may be luck, so only the operator clears it.
@@ -201,8 +242,7 @@ func (c *doctorConfig) earlierVerdict(cmd *cobra.Command, bucket *blobstore.Buck
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "cleared the verdict of an earlier check: nodes start on this bucket again")
 	case verdict != nil:
-		return exit.Advise(&node.UnsafeBucketError{URL: bucket.URL(), Err: verdict},
-			"use another store; if this one was repaired since, run again with --clear-verdict")
+		return exit.Advise(&node.UnsafeBucketError{URL: bucket.URL(), Err: verdict}, tryClearVerdict)
 	}
 	return nil
 }
