@@ -50,6 +50,14 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	}
 	progress := output.NewProgress(cmd)
 	o := proof.Options{Bucket: c.bucket, Prefix: proof.NewPrefix(), Duration: c.prove, Limits: proof.Limits(c.prove)}
+	o.JournalBuckets = c.journalBuckets
+	for _, url := range c.journalBuckets {
+		p, err := price.OfJournal(url, c.prices)
+		if err != nil {
+			return exit.UsageError(cmd, err)
+		}
+		o.JournalPrices = append(o.JournalPrices, p)
+	}
 	o.Progress = func(step string) { progress.Say("%s", step) }
 	fmt.Fprintln(cmd.ErrOrStderr(), announcement(o, prices))
 	ctx, stop := untilHangup(cmd.Context())
@@ -83,6 +91,14 @@ func announcement(o proof.Options, prices *price.List) string {
 	if prices != nil {
 		cost = fmt.Sprintf("They cost at most %s (prices: %s).", price.Text(o.Limits.Dollars(prices)), prices.Source)
 	}
-	return fmt.Sprintf("This injects faults for %v, and then checks the result. It writes only below %s, and removes that.\nIt stops at %s requests. %s",
+	text := fmt.Sprintf("This injects faults for %v, and then checks the result. It writes only below %s, and removes that.\nIt stops at %s requests. %s",
 		o.Duration, o.WholePrefix(), output.Count(o.Limits.Total()), cost)
+	for i, url := range o.JournalBuckets {
+		text += fmt.Sprintf("\nIn the journal bucket %s it writes only below %s, with the same limit", blobstore.Redact(url), proof.Options{Bucket: url, Prefix: o.Prefix}.WholePrefix())
+		if p := o.JournalPrices[i]; p != nil {
+			text += ", for at most " + price.Text(o.Limits.Dollars(p))
+		}
+		text += "."
+	}
+	return text
 }

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
@@ -24,34 +24,45 @@ var errStillListed = errors.New("the store still lists objects that it has delet
 // cleanUp removes the run's objects. No process may be running.
 func (r *run) cleanUp(ctx context.Context) error {
 	r.say(stepCleanUp)
-	r.ledger.setLimits(r.Limits)
 	ctx, cancel := context.WithTimeout(ctx, stepWait+r.Duration)
 	defer cancel()
-	if err := r.sweep(ctx); err != nil {
-		r.result.Left = r.Prefix
-		return fmt.Errorf("objects may be left below %s: %w", r.ledger.prefix, err)
+	places := r.opened()
+	failures := make([]error, len(places))
+	var sweeps sync.WaitGroup
+	for i, p := range places {
+		p.ledger.setLimits(r.Limits)
+		sweeps.Go(func() {
+			if err := p.sweep(ctx); err != nil {
+				failures[i] = fmt.Errorf("objects may be left below %s: %w", p.ledger.prefix, err)
+			}
+		})
 	}
-	return nil
+	sweeps.Wait()
+	err := errors.Join(failures...)
+	if err != nil {
+		r.result.Left = r.Prefix
+	}
+	return err
 }
 
 // sweep deletes the keys that the ledger knows, because the listings may be stale. It then lists those that a late
 // create has brought back.
-func (r *run) sweep(ctx context.Context) error {
-	if dir := bucketurl.Dir(r.url("")); dir != "" {
-		return os.RemoveAll(dir) // with the directories, which a delete leaves
+func (p *place) sweep(ctx context.Context) error {
+	if p.localDir != "" {
+		return os.RemoveAll(p.localDir) // with the directories, which a delete leaves
 	}
-	keys, creates := r.ledger.unsweptKeys()
+	keys, creates := p.ledger.unsweptKeys()
 	if creates == 0 {
 		return nil
 	}
-	if err := eachKey(ctx, keys, r.bucket.Delete); err != nil {
+	if err := eachKey(ctx, keys, p.bucket.Delete); err != nil {
 		return err
 	}
 	for range listingsMax {
 		if err := retry.Sleep(ctx, lateCreateWait); err != nil {
 			return err
 		}
-		found, err := rawlimit.Sweep(ctx, r.bucket, "", requestsAtOnce)
+		found, err := rawlimit.Sweep(ctx, p.bucket, "", requestsAtOnce)
 		if found == 0 || err != nil {
 			return err
 		}

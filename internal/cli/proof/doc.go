@@ -7,5 +7,7 @@
 // So the ledger can enforce the limits and the prefix, knows every key that has to be removed, and notices when an
 // answer of the store contradicts an earlier one.
 //
+// With journal buckets, the stateless node's log has durability journal. Each of them has a ledger of its own.
+//
 // A second run does the same on the model of S3, over a temporary directory. Its figures are those to compare with.
 package proof

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -23,8 +24,9 @@ func (e *brokenError) Error() string { return e.saw }
 // It learns of a request before that is sent, and of its outcome after it has arrived. So if a request began at a
 // later moment than another ended, it also did at the store.
 type ledger struct {
-	prefix string      // of all keys
-	stop   func(error) // ends the run; it must not block
+	prefix   string      // of all keys
+	stop     func(error) // ends the run; it must not block
+	unsorted bool        // it is a journal bucket's, whose listings have no order
 
 	mu       sync.Mutex
 	now      moment
@@ -108,6 +110,9 @@ func (l *ledger) end(a answer) {
 	}
 	if saw != "" && l.broken == nil {
 		l.broken = &brokenError{saw}
+		if l.unsorted {
+			l.broken.saw = path.Base(l.prefix) + ": " + saw
+		}
 		l.stop(l.broken)
 	}
 }
@@ -145,6 +150,12 @@ func (l *ledger) readLocked(a answer) string {
 
 func (l *ledger) listedLocked(a answer) string {
 	q := a.Request
+	if l.unsorted {
+		if !a.Whole {
+			return ""
+		}
+		slices.Sort(a.Keys)
+	}
 	if !slices.IsSorted(a.Keys) {
 		return "a listing was not in the order of its keys' bytes"
 	}

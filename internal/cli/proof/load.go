@@ -30,6 +30,7 @@ type load struct {
 	client *wpd.Client
 	admin  *client.Admin
 	log    *wpd.Log
+	config wpd.LogConfig
 }
 
 // fault is a thing that happens to a deployment under load.
@@ -73,6 +74,9 @@ func (r *run) underLoad(ctx context.Context, deployment string, addrs []string, 
 func (r *run) startLoad(ctx context.Context, deployment string, addrs []string) (_ *load, closeLoad func(), err error) {
 	life, cancel := context.WithCancel(ctx)
 	l := &load{}
+	if deployment == deploymentStateless && len(r.journals) > 0 {
+		l.config.Durability = wpd.DurabilityJournal
+	}
 	err = r.step(ctx, deployment+": first append", func(ctx context.Context) error {
 		if err := persist(ctx, func() error { return l.connect(ctx, life, addrs) }); err != nil {
 			return err
@@ -105,13 +109,16 @@ func (l *load) connect(ctx, life context.Context, addrs []string) error {
 	context.AfterFunc(life, func() { _ = admin.Close() }) // likewise
 	l.admin = admin
 	l.client = wpd.NewClient(service)
-	l.log, err = l.client.CreateOrOpen(ctx, logName, wpd.LogConfig{})
+	l.log, err = l.client.CreateOrOpen(ctx, logName, l.config)
 	return err
 }
 
 // measureAppends leaves out the appends that the last fault has delayed.
 func (r *run) measureAppends(ctx context.Context, figure string, l *load) error {
 	if err := l.Flows(ctx); err != nil {
+		return err
+	}
+	if err := l.awaitJournals(ctx); err != nil {
 		return err
 	}
 	since := time.Now()

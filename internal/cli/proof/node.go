@@ -22,6 +22,8 @@ type nodeConfig struct {
 	Model  bool
 	Listen string
 
+	JournalBuckets []string
+
 	// These are empty for a stateless node.
 	Name, DataDir string
 	Raft, Gossip  string
@@ -40,7 +42,7 @@ const modelHedgePercent = 15
 
 func (c nodeConfig) node() node.Config {
 	config := node.Config{
-		Bucket: c.Bucket, Listen: c.Listen, Name: c.Name, DataDir: c.DataDir, Stateless: c.DataDir == "",
+		Bucket: c.Bucket, Listen: c.Listen, Name: c.Name, DataDir: c.DataDir, Stateless: c.DataDir == "", JournalBuckets: c.JournalBuckets,
 		Cluster: node.Cluster{RaftListen: c.Raft, GossipListen: c.Gossip, Join: c.Join, Expect: len(c.Join)},
 	}
 	if c.Model {

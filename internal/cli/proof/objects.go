@@ -20,26 +20,26 @@ const (
 )
 
 // reach fails soon if a kind of request is denied, so that the run writes nothing that it cannot remove.
-func (r *run) reach(ctx context.Context) error {
+func (p *place) reach(ctx context.Context) error {
 	const key = "first"
-	for _, err := range r.bucket.List(ctx, "", "") {
+	for _, err := range p.bucket.List(ctx, "", "") {
 		if err != nil {
 			return err
 		}
 	}
-	if err := r.createFirst(ctx, key); err != nil {
+	if err := p.createFirst(ctx, key); err != nil {
 		return err
 	}
-	if _, _, err := r.bucket.ReadRange(ctx, key, 0, 1); err != nil {
+	if _, _, err := p.bucket.ReadRange(ctx, key, 0, 1); err != nil {
 		return err
 	}
-	return r.bucket.Delete(ctx, key)
+	return p.bucket.Delete(ctx, key)
 }
 
-func (r *run) createFirst(ctx context.Context, key string) error {
+func (p *place) createFirst(ctx context.Context, key string) error {
 	for try := 1; ; try++ {
 		attempt, cancel := context.WithTimeout(ctx, requestWait)
-		err := r.bucket.Raw().Create(attempt, key, [][]byte{[]byte(key)})
+		err := p.bucket.Raw().Create(attempt, key, [][]byte{[]byte(key)})
 		cancel()
 		if err == nil || errors.Is(err, fs.ErrExist) {
 			return nil
@@ -52,10 +52,16 @@ func (r *run) createFirst(ctx context.Context, key string) error {
 
 // readObjects reads every object that the store has acknowledged and nothing has deleted.
 func (r *run) readObjects(ctx context.Context) error {
-	return eachKey(ctx, r.ledger.storedKeys(), func(ctx context.Context, key string) error {
-		_, _, err := r.bucket.ReadRange(ctx, key, 0, blobstore.ObjectBytesMax)
-		return err
-	})
+	for _, p := range r.opened() {
+		err := eachKey(ctx, p.ledger.storedKeys(), func(ctx context.Context, key string) error {
+			_, _, err := p.bucket.ReadRange(ctx, key, 0, blobstore.ObjectBytesMax)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func eachKey(ctx context.Context, keys []string, do func(ctx context.Context, key string) error) error {

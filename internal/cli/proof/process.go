@@ -32,7 +32,7 @@ func (r *run) start(ctx context.Context, config nodeConfig) (*process, error) {
 	r.processes = append(r.processes, p)
 	go func() {
 		defer close(p.ended)
-		p.relay(r.ledger)
+		p.relay(r)
 		c.End()
 		if err := p.wait(); err != nil {
 			r.stop(err)
@@ -56,7 +56,7 @@ func (p *process) wait() error {
 }
 
 // relay passes the process's events to the ledger, until its output ends.
-func (p *process) relay(l *ledger) {
+func (p *process) relay(l recorder) {
 	in, out := json.NewDecoder(p.child.Out), json.NewEncoder(p.child.Stdin)
 	send := func(v any) { _ = out.Encode(v) } // it fails only if the process has ended, whose last events still count
 	send(p.config)

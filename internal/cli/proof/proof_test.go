@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
@@ -90,6 +91,8 @@ func TestProof(t *testing.T) {
 	fakes3.Setenv(t)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "hunter2")
 	t.Run("passes", testPasses)
+	t.Run("with journal buckets", testWithJournalBuckets)
+	t.Run("with a journal bucket that loses an object", testJournalBucketLosesAnObject)
 	t.Run("fails on unsafe stores", testFailsOnUnsafeStores)
 	t.Run("stops at its limits", testStopsAtItsLimits)
 	t.Run("cleans up when interrupted", testCleansUpWhenInterrupted)
@@ -120,6 +123,53 @@ func testPasses(t *testing.T) {
 		require.Equal(t, 1, r.Faults["cluster"]["kill"])
 		require.Positive(t, r.Times["cluster: append"].Count)
 	}
+}
+
+func testWithJournalBuckets(t *testing.T) {
+	t.Parallel()
+	var slots atomic.Int64
+	s := newStore(t, nil)
+	member := newStore(t, func(_ *store, _ http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/slots/") {
+			slots.Add(1)
+		}
+		return false
+	})
+	dir := t.TempDir()
+	code, stdout, stderr := clitest.Run("doctor", "--bucket", s.url, "--journal-buckets", member.url+","+dir, "--prove", "1s", "-o", "json")
+	require.Zero(t, code, "%s%s", stdout, stderr)
+	require.Regexp(t, `In the journal bucket s3://.* below tenant/scratch/proof-\w+/, .* for at most \$0`, stderr)
+	s.requireAsBefore(t)
+	member.requireAsBefore(t)
+	member.requireAnonymous(t, stdout)
+	left, err := filepath.Glob(filepath.Join(dir, "scratch", "*"))
+	require.NoError(t, err)
+	require.Empty(t, left)
+
+	var report proof.Report
+	require.NoError(t, json.Unmarshal([]byte(stdout), &report))
+	require.Greater(t, slots.Load(), int64(20))
+	require.LessOrEqual(t, int(member.requests.Load()), report.Store.JournalRequests[0].Total(), "every process's requests are counted")
+	require.Positive(t, report.Model.Times["journal bucket 2: create"].Count)
+	require.Equal(t, 1, report.Store.Faults["stateless node"]["kill"])
+}
+
+func testJournalBucketLosesAnObject(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, nil)
+	member := newStore(t, func(s *store, w http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodPut || !strings.Contains(r.URL.Path, "/slots/") {
+			return false
+		}
+		s.ServeHTTP(w, r)
+		s.direct(http.MethodDelete, r.URL.Path)
+		return true
+	})
+	code, stdout, stderr := clitest.Run("doctor", "--bucket", s.url, "--journal-buckets", member.url, "--prove", "1m")
+	require.Equal(t, exit.DataLoss, code, "%s%s", stdout, stderr)
+	require.Regexp(t, `(?m)^verdict +FAILED at ".+": journal-1: .* slots/`, stdout)
+	s.requireAsBefore(t)
+	member.requireAsBefore(t)
 }
 
 func TestProofOnEmulators(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"math/rand/v2"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -16,21 +17,42 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
-// recording returns a context in which all buckets tell r of their requests. With model, they behave like S3.
+// recording returns a context in which all buckets tell r of their requests. With model, they behave like S3, and
+// journal buckets like zonal ones.
 func recording(ctx context.Context, r recorder, model bool) context.Context {
 	return storecall.WithWrapper(ctx, func(raw blobstore.Raw) blobstore.Raw {
-		if model {
-			raw = cloudmodel.New(raw, cloudmodel.S3(), rand.Uint64())
+		if !model {
+			return recorded{raw, raw, r}
 		}
-		return recorded{raw, r}
+		zonal := cloudmodel.New(unowned{raw}, cloudmodel.Zonal(false), rand.Uint64())
+		return modelStore{recorded{cloudmodel.New(raw, cloudmodel.S3(), rand.Uint64()), zonal, r}}
 	})
 }
 
 // recorded is a store whose requests pass a recorder.
 type recorded struct {
 	blobstore.Raw
+	journals blobstore.Raw // gets the requests for the keys of journal buckets
 	recorder recorder
 }
+
+// storeOf tells by a key what a bucket is for, because its wrapper does not learn its URL.
+func (s recorded) storeOf(key string) blobstore.Raw {
+	if strings.Contains(key, "/"+partJournal) {
+		return s.journals
+	}
+	return s.Raw
+}
+
+// modelStore has two models of one store.
+type modelStore struct{ recorded }
+
+func (s modelStore) Close() error { return errors.Join(s.journals.Close(), s.Raw.Close()) }
+
+// unowned is a store that its other user closes.
+type unowned struct{ blobstore.Raw }
+
+func (unowned) Close() error { return nil }
 
 // do sends a request with send, which fills in what is special to its kind.
 func (s recorded) do(ctx context.Context, q request, send func(*answer) error) error {
@@ -83,13 +105,13 @@ func (s recorded) Create(ctx context.Context, key string, parts [][]byte) error 
 		for _, p := range parts {
 			a.Content.Size += int64(len(p))
 		}
-		return s.Raw.Create(ctx, key, parts)
+		return s.storeOf(key).Create(ctx, key, parts)
 	})
 }
 
 func (s recorded) ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
 	err = s.do(ctx, request{Kind: kindRead, Key: key}, func(a *answer) (err error) {
-		data, size, err = s.Raw.ReadRange(ctx, key, offset, length)
+		data, size, err = s.storeOf(key).ReadRange(ctx, key, offset, length)
 		a.Content = content{Size: size, Sum: fragment.Checksum(data)}
 		a.Whole = offset == 0 && int64(len(data)) == size
 		return err
@@ -98,14 +120,14 @@ func (s recorded) ReadRange(ctx context.Context, key string, offset, length int6
 }
 
 func (s recorded) Delete(ctx context.Context, key string) error {
-	return s.do(ctx, request{Kind: kindDelete, Key: key}, func(*answer) error { return s.Raw.Delete(ctx, key) })
+	return s.do(ctx, request{Kind: kindDelete, Key: key}, func(*answer) error { return s.storeOf(key).Delete(ctx, key) })
 }
 
 func (s recorded) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		err := s.do(ctx, request{Kind: kindList, Key: prefix, After: after}, func(a *answer) error {
 			start := time.Now()
-			for key, err := range s.Raw.List(ctx, prefix, after) {
+			for key, err := range s.storeOf(prefix).List(ctx, prefix, after) {
 				if err != nil {
 					return err
 				}

@@ -42,6 +42,16 @@ func NewReport(o Options, prices *price.List, store, model *Result, took time.Du
 	if prices != nil {
 		r.Dollars = new(price.Round(store.Requests.Dollars(prices)))
 	}
+	for i, requests := range store.JournalRequests {
+		if i >= len(o.JournalPrices) || o.JournalPrices[i] == nil {
+			continue
+		}
+		dollars := requests.Dollars(o.JournalPrices[i])
+		if r.Dollars != nil {
+			dollars += *r.Dollars
+		}
+		r.Dollars = new(price.Round(dollars))
+	}
 	return r
 }
 
@@ -85,12 +95,18 @@ func (r *Report) Print(w io.Writer, ink output.Ink) error {
 		store += ", at an endpoint of its own"
 	}
 	requests := fmt.Sprintf("%s of at most %s", output.Count(s.Requests.Total()), output.Count(r.Limits.Total()))
+	for i, journal := range s.JournalRequests {
+		requests += fmt.Sprintf(", %s to journal bucket %d", output.Count(journal.Total()), i+1)
+	}
 	if r.Dollars != nil {
 		requests += ", for " + price.Text(*r.Dollars)
 	}
 	removed := "everything that it wrote"
 	if s.Left != "" {
 		removed = ink.Red("perhaps not everything: delete what is left below " + s.Left + ", which follows the URL's prefix if that has one")
+		if len(s.JournalRequests) > 0 {
+			removed += ink.Red(", also in the journal buckets")
+		}
 	}
 	fields := [][2]string{
 		{"wpd", strings.TrimSpace(r.Wpd.Version+" "+r.Wpd.Commit) + ", on " + r.Wpd.Platform + " with " + output.Plural(r.Cores, "core")},
@@ -111,10 +127,12 @@ func (r *Report) Print(w io.Writer, ink output.Ink) error {
 
 func (r *Report) printTimes(w io.Writer, ink output.Ink) error {
 	var rows [][]string
-	for _, figure := range []string{
-		string(kindCreate), string(kindRead), string(kindList), string(kindDelete),
-		figureStatelessAppend, figureStatelessKill, figureClusterAppend, figureClusterKill, figureClusterPause,
-	} {
+	figures := []string{string(kindCreate), string(kindRead), string(kindList), string(kindDelete)}
+	for i := range r.Store.JournalRequests {
+		figures = append(figures, figureJournalCreate(i))
+	}
+	figures = append(figures, figureStatelessAppend, figureStatelessKill, figureClusterAppend, figureClusterKill, figureClusterPause)
+	for _, figure := range figures {
 		if t := r.Store.Times[figure]; t.Count > 0 {
 			rows = append(rows, slices.Concat([]string{figure, output.Count(t.Count)}, timeCells(r.Store, figure), timeCells(r.Model, figure)))
 		}

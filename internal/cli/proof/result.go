@@ -50,6 +50,8 @@ type Result struct {
 	Failures     map[string]int            `json:"failed_requests,omitempty"`
 	Left         string                    `json:"left,omitempty"` // may still have objects; it follows the URL's own prefix
 
+	JournalRequests []Requests `json:"journal_bucket_requests,omitempty"` // to each journal bucket; they are not in Requests
+
 	brokeAPromise bool
 }
 

@@ -1,6 +1,7 @@
 package proof
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -19,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
 // Options describe a proof.
@@ -28,6 +30,10 @@ type Options struct {
 	Duration time.Duration // of the faults; each kind happens at least once
 	Limits   Requests
 	Progress func(step string) // may be nil
+
+	// JournalBuckets keep the journals of the stateless node's log, below Prefix. Each has Limits of its own.
+	JournalBuckets []string
+	JournalPrices  []*price.List // one for each, which may be nil
 }
 
 // NewPrefix returns a prefix that no other run has.
@@ -76,15 +82,17 @@ func Run(ctx context.Context, o Options) (store, model *Result) {
 	return store, model
 }
 
-// run is a proof on one store. Only ledger and stop are safe for concurrent use.
+// run is a proof on one store. Only the ledgers and stop are safe for concurrent use.
 type run struct {
 	Options
-	model  bool
-	addrs  []string          // for the nodes
-	dir    string            // temporary
-	bucket *blobstore.Bucket // the prefix
-	ledger *ledger
-	stop   context.CancelCauseFunc
+	place       // in the main bucket
+	journals    []*place
+	journalURLs []string // of those places
+
+	model bool
+	addrs []string // for the nodes
+	dir   string   // temporary
+	stop  context.CancelCauseFunc
 
 	processes []*process
 	times     map[string][]time.Duration // of wpd's figures
@@ -101,7 +109,7 @@ func (r *run) once(ctx context.Context) *Result {
 		r.result.Times[figure] = summarize(times)
 	}
 	if r.ledger != nil {
-		if broken := r.ledger.fill(r.result); broken != nil {
+		if broken := cmp.Or(r.ledger.fill(r.result), r.fillJournals()); broken != nil {
 			err = broken
 		}
 	}
@@ -118,11 +126,13 @@ func (r *run) inTempDir(ctx context.Context) (err error) {
 		r.Bucket = connect.FileURL(r.dir)
 	}
 	r.ledger = newLedger(r.WholePrefix(), r.Limits.beforeCleanup(), r.stop)
-	ctx = recording(ctx, r.ledger, r.model)
+	r.localDir = bucketurl.Dir(r.url(""))
+	r.planJournals()
+	ctx = recording(ctx, r, r.model)
 	if r.bucket, err = blobstore.Open(ctx, r.url(""), blobstore.Options{HedgePercent: -1}); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, r.bucket.Close()) }()
+	defer func() { err = errors.Join(err, r.closeBuckets()) }()
 	err = r.steps(ctx)
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -138,6 +148,11 @@ func (r *run) inTempDir(ctx context.Context) (err error) {
 func (r *run) steps(ctx context.Context) error {
 	if err := r.step(ctx, "reach the store", r.reach); err != nil {
 		return err
+	}
+	if len(r.journals) > 0 {
+		if err := r.step(ctx, "reach the journal buckets", r.reachJournals); err != nil {
+			return err
+		}
 	}
 	stopCanary := r.startCanary(ctx)
 	defer stopCanary()

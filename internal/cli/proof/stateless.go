@@ -53,7 +53,7 @@ func (r *run) stateless(ctx context.Context, addrs []string) error {
 
 // startNext starts an instance, and waits until it serves.
 func (t *statelessTest) startNext(ctx context.Context) (err error) {
-	t.current, err = t.start(ctx, nodeConfig{Bucket: t.url(partStateless), Model: t.model, Listen: t.addrs[t.starts%statelessAddrs]})
+	t.current, err = t.start(ctx, nodeConfig{Bucket: t.url(partStateless), Model: t.model, Listen: t.addrs[t.starts%statelessAddrs], JournalBuckets: t.journalURLs})
 	if err != nil {
 		return err
 	}

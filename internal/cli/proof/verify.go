@@ -51,6 +51,9 @@ func (r *run) verify(ctx context.Context, part string, load *devcluster.Steady) 
 func (r *run) verifyEntries(ctx context.Context, part string, load *devcluster.Steady) (err error) {
 	config := nodeConfig{Bucket: r.url(part), Model: r.model}.node()
 	config.RequireExisting = true
+	if part == partStateless {
+		config.JournalBuckets = r.journalURLs
+	}
 	n, err := node.Open(ctx, config)
 	if err != nil {
 		return err
