@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,6 +26,7 @@ import (
 type journalReader struct {
 	*instance
 	zoneRequests atomic.Int64
+	zoneFaults   []*blobtest.Faults
 }
 
 func (b *statelessBucket) openJournalReader(zones ...*zonalBucket) (_ *journalReader, err error) {
@@ -40,6 +42,7 @@ func (b *statelessBucket) openJournalReader(zones ...*zonalBucket) (_ *journalRe
 			}
 			return retry.Sleep(ctx, 7*time.Millisecond)
 		})
+		r.zoneFaults = append(r.zoneFaults, faults)
 		c.JournalStores = append(c.JournalStores, blobstore.New(faults, blobstore.Options{}))
 	}
 	r.instance, err = b.openReader(c)
@@ -177,6 +180,36 @@ func TestReadOnlyJournalsInLostZones(t *testing.T) {
 		r.zones[0].lost.Store(true)
 		r.zones[2].lost.Store(true)
 		r.requireUnavailable("2 of its 3 journal buckets must answer")
+	})
+}
+
+// A slot that is deleted after the listing gives no bound, so only a later walk finds its entries.
+func TestReadOnlyListsJournalSlotThatIsDeleted(t *testing.T) {
+	withJournalReader(t, 1, func(t *testing.T, r *journalRig) {
+		r.requireCurrent()
+		id, err := r.reader.Logs().Lookup(t.Context(), "fast")
+		require.NoError(t, err)
+		r.put(1)
+		slots := r.zones[0].keys(t, "slots/")
+		highest := slots[len(slots)-1]
+		header := r.reader.zoneFaults[0].Add(blobtest.Fault{Prefix: highest, Hang: true})
+		chains := r.reader.faults.Add(blobtest.Fault{Prefix: "chains/", Hang: true})
+		var reading sync.WaitGroup
+		reading.Go(func() {
+			tail, err := r.reader.Logs().Tail(t.Context(), id, api.Level{Linearizable: true})
+			assert.NoError(t, err)
+			assert.GreaterOrEqual(t, tail, wpd.LSN(3))
+		})
+		require.NoError(t, header.Wait(t.Context(), 1))
+		for slices.Contains(r.zones[0].keys(t, "slots/"), highest) {
+			r.put(1)
+		}
+		header.Remove()
+		header.Release()
+		time.Sleep(time.Second)
+		chains.Remove()
+		chains.Release()
+		reading.Wait()
 	})
 }
 

@@ -24,7 +24,7 @@ type Config struct {
 	Identity Identity
 	Peers    Peers // nil: this node is alone
 	// Journals gives access to the journals of this node and its peers. If it is nil, every log is acknowledged from the
-	// bucket.
+	// bucket. With ReadOnly, only its Newest is used.
 	Journals *journal.Cluster
 	// Stateless says that this node alone changes the metadata, and has no disk. Without journal buckets
 	// it refuses logs with api.DurabilityJournal.
