@@ -60,13 +60,18 @@ func (a *activity) over() bool { return a.life.Err() != nil && a.pending.Load() 
 
 // create is a request in flight. Slot 0 stands for the chain's marker.
 type create struct {
-	slot    uint64
-	header  header
-	limit   time.Duration
-	waiting context.Context // ends with the create, or after limit
-	ended   atomic.Bool
-	err     error // valid once ended
+	slot        uint64
+	header      header
+	limit       time.Duration
+	waiting     context.Context // ends with the create, or when it has been the oldest for limit
+	stopWaiting context.CancelFunc
+	stall       *time.Timer // nil until it is the oldest
+	ended       atomic.Bool
+	err         error // valid once ended
 }
+
+// becomeOldest starts the time limit. Until then the create may have waited behind others on a slow link.
+func (c *create) becomeOldest() { c.stall = time.AfterFunc(c.limit, c.stopWaiting) }
 
 // startWriter begins to create the chain's marker. The writer lives until ctx ends.
 func startWriter(ctx context.Context, slots chainSlots, id string, budget *requestbudget.Budget, createPrice float64) *writer {
@@ -120,7 +125,11 @@ func (w *writer) collect() {
 			w.end(c.err)
 			return
 		}
+		c.stall.Stop()
 		w.running = w.running[1:]
+		if len(w.running) > 0 {
+			w.running[0].becomeOldest()
+		}
 		w.state.done = c.slot
 		w.acked = max(w.acked, c.header.last)
 		w.deleter.acknowledged(c.header.keep)
@@ -279,12 +288,14 @@ func slotCreateError(key string, err error) error {
 
 // start runs a create on its own goroutine.
 func (w *writer) start(c *create, do func() error) {
-	waiting, stopWaiting := context.WithTimeout(w.life, c.limit)
-	c.waiting = waiting
+	c.waiting, c.stopWaiting = context.WithCancel(w.life)
+	if len(w.running) == 0 {
+		c.becomeOldest()
+	}
 	w.running = append(w.running, c)
 	w.activity.pending.Add(1)
 	go func() {
-		defer stopWaiting()
+		defer c.stopWaiting()
 		if c.err = do(); c.err == nil {
 			w.activity.pending.Add(-1)
 		}

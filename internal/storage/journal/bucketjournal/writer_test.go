@@ -68,6 +68,31 @@ func TestSlotsAreAcknowledgedInOrder(t *testing.T) {
 	})
 }
 
+func TestMemberBehindASlowLinkDoesNotFail(t *testing.T) {
+	withRig(t, 1, func(t *testing.T, r *rig) {
+		const batches = 10
+		p := r.start()
+		w := p.write()
+		p.route(func(_ context.Context, q request) error {
+			for n := range uint64(batches) {
+				if createOf(2 + n)(q) {
+					time.Sleep(time.Duration(1+n) * time.Second)
+				}
+			}
+			return q.do()
+		})
+		for range batches {
+			w.send(1, fullBody)
+		}
+		for range batches * 10 {
+			time.Sleep(100 * time.Millisecond)
+			require.NoError(t, w.Status()[0].Err)
+		}
+		time.Sleep(time.Second)
+		w.requireCommitted(1 + batches)
+	})
+}
+
 // A member that seemed to lack records would count as stalled, and its chain would be replaced.
 func TestZoneThatReturnsSkipsUploadedRecords(t *testing.T) {
 	withRig(t, 3, func(t *testing.T, r *rig) {
