@@ -114,7 +114,7 @@ func (t *topic) checkJournal(ctx context.Context, name string) {
 	case err != nil:
 		t.warnOnce("cannot tell whether the setting wpd.durability=journal has carried over: %v", err)
 	case copied.GetConfig().GetDurability() != logv1.Durability_DURABILITY_JOURNAL:
-		t.warnOnce("the setting wpd.durability=journal does not carry over: a stateless node has no journals")
+		t.warnOnce("the setting wpd.durability=journal does not carry over: a stateless node has no journals without journal_buckets")
 	}
 }
 

@@ -195,7 +195,7 @@ func (r *restore) carryOut(ctx context.Context) error {
 	}
 	r.report.RetentionPaused = isPaused(info)
 	if !r.report.Existed && r.logs[0].Config.Journal && info.Config.Durability != api.DurabilityJournal {
-		r.note("%s had durability journal, and has durability bucket now, because the node is stateless", r.As)
+		r.note("%s had durability journal, and has durability bucket now, because the node is stateless and has no journal_buckets", r.As)
 	}
 	return nil
 }

@@ -135,7 +135,7 @@ func (r *restore) create(ctx context.Context) error {
 	}
 	if r.Stateless && r.item.Logs[0].Config.Journal {
 		command.GetRestoreTrash().NoJournal = true
-		r.warn("%q had durability journal, and has durability bucket now, because this node is stateless.", r.answer.Name)
+		r.warn("%q had durability journal, and has durability bucket now, because this node is stateless and has no journal_buckets.", r.answer.Name)
 	}
 	done, err := r.Meta.ProposeAtLevel(ctx, command)
 	if err != nil {
