@@ -136,7 +136,9 @@ func convertAdvice(err error) error {
 	}
 	short, _ := errors.AsType[*node.JournalLossError](err)
 	switch {
-	case errs.Has[*node.AliveError](err), errs.Has[*bucketjournal.RefusedError](err):
+	case errs.Has[*bucketjournal.RefusedError](err):
+		return recoverAdvice(err)
+	case errs.Has[*node.AliveError](err):
 		return exit.WithCode(exit.Conflict, err)
 	case short != nil && short.InBuckets:
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "name the missing buckets in --journal-buckets, and make them reachable; if they are lost, use wpd cluster recover")

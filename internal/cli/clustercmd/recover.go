@@ -347,7 +347,7 @@ func recoverAdvice(err error) error {
 	case errs.Has[*node.AliveError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; a cluster that has a majority needs no recovery. --force goes on anyway, and stops them for good")
 	case errs.Has[*bucketjournal.RefusedError](err):
-		return exit.Advise(exit.WithCode(exit.Conflict, err), "nothing was changed; leave that bucket out of --journal-buckets")
+		return exit.Advise(exit.WithCode(exit.Usage, err), "nothing was changed; correct --journal-buckets, or leave it out")
 	case errs.Has[*cluster.SnapshotError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "use the file and the bucket that belong together")
 	case errs.Has[*cluster.DataDirError](err) && errors.Is(err, fs.ErrNotExist): // only --stateless creates none
