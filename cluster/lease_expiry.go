@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -293,8 +294,14 @@ func newSealerPicker(t *leaseTable, s *fsm.State, self string, now time.Duration
 
 // sealer chooses the live node that has the fewest chains to seal. It avoids the chain's
 // writer and the current sealer as long as another node is alive. If no node is alive, it
-// chooses the leader.
+// chooses the leader. For a chain with journal buckets all nodes take turns, because any of
+// them may be the only one whose settings name those.
 func (p *sealerPicker) sealer(c *fsm.Chain) string {
+	if i := slices.Index(p.nodes, c.Sealer); i >= 0 && len(c.JournalBuckets) > 0 {
+		next := p.nodes[(i+1)%len(p.nodes)]
+		p.busy[next]++
+		return next
+	}
 	best, rank := p.self, 3
 	for _, n := range p.nodes {
 		r := 0

@@ -106,6 +106,9 @@ func (n *Node) AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.
 	if err != nil {
 		return nil, err
 	}
+	if err := checkSameJournalBuckets(ctx, n, fragment.Epoch(chain)); err != nil {
+		return nil, err
+	}
 	lost, err := logs.AcceptJournalLoss(ctx, fragment.Epoch(chain))
 	var all []*adminv1.LostRange
 	n.member.View(func(s *fsm.State) {

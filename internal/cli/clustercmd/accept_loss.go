@@ -41,6 +41,8 @@ rebuild.
 If too few of a chain's journals answer, the command lets the chain be sealed. Until then
 its logs take no appends. If the missing nodes can be started with their journals, do that
 instead: then nothing is lost. The command refuses while one of them still answers Raft.
+If the journals are buckets, name those that are left in journal_buckets first. The command
+refuses while one node can use such a bucket and another does not name it.
 The entries in the journals that are left are kept. Later ones that were acknowledged
 may be lost. Each log on the chain then skips 4,294,967,296 LSNs, so that none is used
 twice, and readers get data loss for that range. The command lists the ranges. A writer

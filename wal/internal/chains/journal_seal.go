@@ -96,7 +96,7 @@ func withAdvice(short error, c *fsm.Chain) error {
 	return fmt.Errorf("%w (members: %v); start the missing nodes; if their journals are gone, see wpd cluster accept-loss %d", short, c.Journals, uint64(c.Epoch))
 }
 
-// CheckJournalsGone refuses to accept the loss of a journal whose node still runs.
+// CheckJournalsGone refuses to accept the loss of a journal whose node still runs, or of buckets that answer.
 func (s *Set) CheckJournalsGone(ctx context.Context, e fragment.Epoch) error {
 	c, ok := s.meta.Chain(e)
 	if !ok || c.Kind != fsm.KindJournal || c.State != fsm.ChainSealing || s.cfg.Journals == nil {
@@ -109,6 +109,9 @@ func (s *Set) CheckJournalsGone(ctx context.Context, e fragment.Epoch) error {
 	_, short := s.recoverJournals(ctx, c)
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: ask for the journals of chain %d: %w", api.ErrUnavailable, uint64(e), err)
+	}
+	if short == nil && len(c.JournalBuckets) > 0 { // a sealer that does not reach them would give their entries up
+		return fmt.Errorf("%w: nothing is lost: this node reaches enough journal buckets of chain %d, and seals it at its turn", api.ErrForbidden, uint64(e))
 	}
 	if err := s.cfg.Journals.CheckGone(c.Journals, short); err != nil {
 		return fmt.Errorf("%w: %w", api.ErrForbidden, err)
