@@ -73,10 +73,11 @@ func TestMemberBehindASlowLinkDoesNotFail(t *testing.T) {
 		const batches = 10
 		p := r.start()
 		w := p.write()
+		began := time.Now()
 		p.route(func(_ context.Context, q request) error {
-			for n := range uint64(batches) {
+			for n := range uint64(batches) { // one slot arrives each second
 				if createOf(2 + n)(q) {
-					time.Sleep(time.Duration(1+n) * time.Second)
+					time.Sleep(time.Until(began.Add(time.Duration(1+n) * time.Second)))
 				}
 			}
 			return q.do()
