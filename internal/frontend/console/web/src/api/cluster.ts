@@ -59,6 +59,16 @@ export interface LastBackup {
   beforeRecovery: boolean;
 }
 
+/** A journal bucket as one node sees it. */
+export interface JournalBucket {
+  node: string;
+  url: string;
+  /** Empty: the node can use it. */
+  problem: string;
+  requestsPerHour: number;
+  requestDollarsPerMonth: number;
+}
+
 export interface Overview {
   cluster: {
     clusterId: string;
@@ -82,6 +92,7 @@ export interface Overview {
   cost: Priced & { requestsPerHour: number };
   /** Absent below feature level 6. */
   lastBackup?: LastBackup;
+  journalBuckets?: JournalBucket[];
 }
 
 export interface Usage extends Priced {

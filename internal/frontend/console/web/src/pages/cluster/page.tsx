@@ -5,6 +5,7 @@ import { useQuery } from "../../hooks/use-query";
 import { count } from "../../lib/format";
 import { useCli } from "../../session";
 import { GarbageCollection } from "./gc";
+import { JournalBuckets } from "./journal-buckets";
 import { Members } from "./members";
 
 export function ClusterPage() {
@@ -16,6 +17,7 @@ export function ClusterPage() {
         {(overview) => (
           <>
             <Members overview={overview} onChange={query.reload} />
+            {overview.journalBuckets && <JournalBuckets buckets={overview.journalBuckets} />}
             <div class="columns">
               <Metadata cluster={overview.cluster} />
               <GarbageCollection />

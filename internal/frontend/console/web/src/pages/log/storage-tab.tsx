@@ -16,7 +16,7 @@ const kinds: Record<StoredRange["kind"], { color: string; meaning: string }> = {
   shared: { color: "series-4", meaning: "In the bucket, shared with the log that this one was forked from" },
   compacted: { color: "series-3", meaning: "In the bucket, rewritten into large objects" },
   fragments: { color: "series-1", meaning: "In the bucket, as they were flushed" },
-  journal: { color: "series-2", meaning: "On the nodes' disks, not uploaded yet" },
+  journal: { color: "series-2", meaning: "In journals, not uploaded yet" },
   lost: { color: "bad", meaning: "Reading these entries reports data loss" },
 };
 

@@ -7,7 +7,7 @@ import { count, dollars, plural, size } from "../../lib/format";
 import { sentence } from "../../lib/sentence";
 import { useCli, useIdentity } from "../../session";
 
-export function Cost({ overview: { cost, bucket } }: { overview: Overview }) {
+export function Cost({ overview: { cost, bucket, journalBuckets } }: { overview: Overview }) {
   const { admin } = useIdentity();
   const cli = useCli();
   const [usage, setUsage] = useState<Usage>();
@@ -31,6 +31,9 @@ export function Cost({ overview: { cost, bucket } }: { overview: Overview }) {
       <Facts
         items={{
           Requests: `${dollars(cost.requestDollarsPerMonth)} for ${count(cost.requestsPerHour)} an hour, the average of the last hour`,
+          "Journal buckets":
+            journalBuckets &&
+            `${dollars(journalBuckets.reduce((sum, b) => sum + b.requestDollarsPerMonth, 0))} of that, at their own prices`,
           Storage: usage
             ? `${dollars(usage.storageDollarsPerMonth)} for ${size(usage.bytes)} in ${plural(usage.objects, "object")}; ${size(usage.reclaimableBytes)} can be freed`
             : "Not measured, because that lists the whole bucket",
