@@ -22,7 +22,7 @@ import (
 func TestSyntaxOfEveryFlag(t *testing.T) {
 	root := rootcmd.New(nil, io.Discard, io.Discard)
 	require.Zero(t, cmdline.Execute(t.Context(), root, []string{"version"}))
-	texts := []string{"string", "stringSlice", "stringArray", "name", "dir", "file", "URL", "address", "addresses", "origins", "word", "listeners", "names", "claim", "type"}
+	texts := []string{"string", "stringSlice", "stringArray", "name", "dir", "file", "URL", "URLs", "address", "addresses", "origins", "word", "listeners", "names", "claim", "type"}
 	numbers := 0
 	eachCommand(root, func(cmd *cobra.Command) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {

@@ -23,6 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/doctorcmd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/proof"
+	"github.com/wpd-io/wpd/internal/dev/fakeexpress"
 	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
@@ -89,7 +90,7 @@ func (s *store) requireAnonymous(t *testing.T, report string) {
 // TestProof runs its parts in parallel, because they mostly wait. Such tests cannot set variables themselves.
 func TestProof(t *testing.T) {
 	fakes3.Setenv(t)
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "hunter2")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", fakeexpress.Secret)
 	t.Run("passes", testPasses)
 	t.Run("with journal buckets", testWithJournalBuckets)
 	t.Run("with a journal bucket that loses an object", testJournalBucketLosesAnObject)
@@ -136,7 +137,10 @@ func testWithJournalBuckets(t *testing.T) {
 		return false
 	})
 	dir := t.TempDir()
-	code, stdout, stderr := clitest.Run("doctor", "--bucket", s.url, "--journal-buckets", member.url+","+dir, "--prove", "1s", "-o", "json")
+	express := fakeexpress.Start(t, fakeexpress.Options{PageKeys: 30})
+	express.SetAccessKey(os.Getenv("AWS_ACCESS_KEY_ID"))
+	members := strings.Join([]string{member.url, dir, express.URL()}, ",")
+	code, stdout, stderr := clitest.Run("doctor", "--bucket", s.url, "--journal-buckets", members, "--prove", "1s", "-o", "json")
 	require.Zero(t, code, "%s%s", stdout, stderr)
 	require.Regexp(t, `In the journal bucket s3://.* below tenant/scratch/proof-\w+/, .* for at most \$0`, stderr)
 	s.requireAsBefore(t)
@@ -145,12 +149,14 @@ func testWithJournalBuckets(t *testing.T) {
 	left, err := filepath.Glob(filepath.Join(dir, "scratch", "*"))
 	require.NoError(t, err)
 	require.Empty(t, left)
+	require.Empty(t, express.Keys())
 
 	var report proof.Report
 	require.NoError(t, json.Unmarshal([]byte(stdout), &report))
 	require.Greater(t, slots.Load(), int64(20))
 	require.LessOrEqual(t, int(member.requests.Load()), report.Store.JournalRequests[0].Total(), "every process's requests are counted")
 	require.Positive(t, report.Model.Times["journal bucket 2: create"].Count)
+	require.Greater(t, report.Store.Times["journal bucket 3: create"].Count, 20)
 	require.Equal(t, 1, report.Store.Faults["stateless node"]["kill"])
 }
 
