@@ -70,7 +70,8 @@ func AcceptLoss(ctx context.Context, n *Node, r *adminv1.AcceptLossRequest) (*ad
 	if err := recordLoss(ctx, n.member, e, objects, entries); err != nil {
 		return nil, err
 	}
-	if err := n.checkpoint(ctx); err != nil { // wpd verify --bucket looks for the record there
+	// wpd verify --bucket looks for the record in the ordinary checkpoints, and n.checkpoint may write an interim one.
+	if err := n.saver.SaveOrdinary(ctx); err != nil {
 		return nil, notNow("the loss is accepted, but no checkpoint has that yet", err)
 	}
 	return loss, nil

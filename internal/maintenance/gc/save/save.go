@@ -128,6 +128,13 @@ func (s *Saver) SaveUrgent(ctx context.Context) error {
 	return nil
 }
 
+// SaveOrdinary returns once an ordinary checkpoint has all changes that this node has applied. Unlike SaveNow it has
+// no limit, so it is only for rare calls of an operator.
+func (s *Saver) SaveOrdinary(ctx context.Context) error {
+	cluster, collection := s.current()
+	return s.save(ctx, checkpoint.ID{Incarnation: cluster.Incarnation, Index: collection.Changed}, false)
+}
+
 // Final writes a checkpoint, unless the bucket has all changes. It needs no majority, because
 // what a node has applied is committed. Of the nodes that stop, the leader has applied the most.
 func (s *Saver) Final(ctx context.Context) error {
