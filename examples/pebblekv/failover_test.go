@@ -10,8 +10,10 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -20,6 +22,9 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/node"
 )
 
 const (
@@ -33,11 +38,56 @@ const (
 // Each primary has its own clients, which go on until it has exited.
 func TestFailover(t *testing.T) {
 	t.Parallel()
+	t.Run("bucket", func(t *testing.T) { testFailover(t) })
+	t.Run("journal buckets", func(t *testing.T) {
+		members, flag := newJournalBuckets(t)
+		testFailover(t, flag)
+		for _, dir := range members {
+			fenced, err := filepath.Glob(filepath.Join(dir, "slots", "*", "stop"))
+			require.NoError(t, err)
+			require.NotEmpty(t, fenced, "no primary was replaced while it used %s", dir)
+		}
+	})
+}
+
+// newJournalBuckets returns three directories, and the flag that names them.
+func newJournalBuckets(t *testing.T) (dirs []string, flag string) {
+	dirs = []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	return dirs, "-journal-buckets=file://" + strings.Join(dirs, ",file://")
+}
+
+// The primary is killed as soon as it has saved a snapshot, and the reader does not know the journal buckets.
+func TestSnapshotDoesNotDependOnJournalBuckets(t *testing.T) {
+	t.Parallel()
+	bucket := t.TempDir()
+	_, flag := newJournalBuckets(t)
+	p := startProcess(t, bucket, t.TempDir(), flag)
+	p.awaitLog(servingPrimary)
+	const writes = 20 // those of one snapshot
+	for range writes {
+		p.want(http.StatusOK, "PUT /kv/key", "value")
+	}
+	p.awaitLog(saved)
+	p.kill()
+
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	n, err := node.Open(ctx, node.Config{Bucket: "file://" + bucket, ReadOnly: true})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	log, err := n.Client().Log(ctx, logName)
+	require.NoError(t, err)
+	tail, err := log.Tail(ctx, wpd.AtLeast(writes))
+	require.NoError(t, err)
+	require.EqualValues(t, writes+1, tail)
+}
+
+func testFailover(t *testing.T, flags ...string) {
 	cycles := 1
 	if os.Getenv("WPD_TEST_FULL") == "1" {
 		cycles = 34 // more than 100 kills, and more than 100 overlapping starts
 	}
-	d := &deployment{t: t, bucket: t.TempDir(), counts: map[string]int{}}
+	d := &deployment{t: t, bucket: t.TempDir(), flags: flags, counts: map[string]int{}}
 	d.history = &history{t: t, began: time.Now(), byKey: map[string][]porcupine.Operation{}, counts: map[string]int{}}
 	t.Cleanup(d.clients.Wait)
 	d.lead(d.start())
@@ -75,6 +125,7 @@ func TestFailover(t *testing.T) {
 type deployment struct {
 	t       *testing.T
 	bucket  string
+	flags   []string // of every server
 	history *history
 	counts  map[string]int
 
@@ -102,7 +153,7 @@ func (d *deployment) start(flags ...string) *process {
 		dir = d.t.TempDir()
 		d.counts["starts on an empty disk"]++
 	}
-	p := startProcess(d.t, d.bucket, dir, flags...)
+	p := startProcess(d.t, d.bucket, dir, append(flags, d.flags...)...)
 	d.all = append(d.all, p)
 	return p
 }

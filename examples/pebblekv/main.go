@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/wpd-io/wpd/node"
@@ -21,15 +22,20 @@ import (
 const exitSuperseded = 10
 
 type config struct {
-	bucket        string
-	dir           string
-	replica       bool
-	snapshotEvery uint64
+	bucket         string
+	journalBuckets []string
+	dir            string
+	replica        bool
+	snapshotEvery  uint64
 }
 
 func main() {
 	var c config
 	flag.StringVar(&c.bucket, "bucket", "", "the bucket's `URL`, such as s3://our-wal?region=eu-central-1 or file:///abs/path")
+	flag.Func("journal-buckets", "the `URLs` of one to three fast buckets that acknowledge writes, with commas between them", func(urls string) error {
+		c.journalBuckets = strings.Split(urls, ",")
+		return nil
+	})
 	flag.StringVar(&c.dir, "dir", "", "Pebble's `directory`, which may be lost at any time")
 	flag.BoolVar(&c.replica, "replica", false, "follow the primary instead of replacing it")
 	flag.Uint64Var(&c.snapshotEvery, "snapshot-every", 100_000, "save a snapshot after this many `writes`")

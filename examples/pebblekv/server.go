@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -67,8 +68,9 @@ func unlessEnded(ctx context.Context, err error) error {
 }
 
 // runReplica follows the log through the bucket alone. It goes on when the primary is replaced.
+// The journal buckets only tell it whether it has caught up.
 func (s *server) runReplica(ctx context.Context) error {
-	n, err := node.Open(ctx, node.Config{Bucket: s.bucket, ReadOnly: true, Logger: slog.Default()})
+	n, err := node.Open(ctx, node.Config{Bucket: s.bucket, JournalBuckets: s.journalBuckets, ReadOnly: true, Logger: slog.Default()})
 	if err != nil {
 		return err
 	}
@@ -77,12 +79,20 @@ func (s *server) runReplica(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.store.follow(ctx, log, func(next wpd.LSN) { slog.Info("serving as a replica", "next", next) })
+	for {
+		err := s.store.follow(ctx, log, func(next wpd.LSN) { slog.Info("serving as a replica", "next", next) })
+		if !errors.Is(err, wpd.ErrUnavailable) || ctx.Err() != nil {
+			return err
+		}
+		// For example, a dead primary's last writes are only in the journal buckets until it has a successor.
+		slog.Warn("the replica cannot catch up for now", "err", err)
+		time.Sleep(time.Second)
+	}
 }
 
 // runPrimary takes the bucket over from the previous primary, whether that is dead, paused or busy.
 func (s *server) runPrimary(ctx context.Context) (err error) {
-	n, err := node.Open(ctx, node.Config{Bucket: s.bucket, Stateless: true, Logger: slog.Default()})
+	n, err := node.Open(ctx, node.Config{Bucket: s.bucket, JournalBuckets: s.journalBuckets, Stateless: true, Logger: slog.Default()})
 	if err != nil {
 		return err
 	}
@@ -92,7 +102,7 @@ func (s *server) runPrimary(ctx context.Context) (err error) {
 		}
 		err = errors.Join(err, n.Close())
 	}()
-	log, err := n.Client().CreateOrOpen(ctx, logName, wpd.LogConfig{})
+	log, err := s.openLog(ctx, n.Client())
 	if err != nil {
 		return err
 	}
@@ -120,7 +130,25 @@ func (s *server) runPrimary(ctx context.Context) (err error) {
 	return unlessEnded(ctx, tasks.Wait())
 }
 
-// saveSnapshots keeps the log short. Writes go on meanwhile.
+// openLog creates the log if need be, and gives it the durability that the flags ask for.
+func (s *server) openLog(ctx context.Context, client *wpd.Client) (*wpd.Log, error) {
+	durability := wpd.DurabilityBucket
+	if len(s.journalBuckets) > 0 {
+		durability = wpd.DurabilityJournal
+	}
+	log, err := client.CreateOrOpen(ctx, logName, wpd.LogConfig{Durability: durability})
+	if err != nil {
+		return nil, err
+	}
+	info, err := log.Info(ctx)
+	if err != nil || info.Config.Durability == durability {
+		return log, err
+	}
+	return log, log.Configure(ctx, func(c *wpd.LogConfig) { c.Durability = durability })
+}
+
+// saveSnapshots keeps the log short. Writes go on meanwhile. wpd commits a snapshot and its trim only once the
+// entries that it covers are in the main bucket, so neither depends on the journal buckets.
 func (s *server) saveSnapshots(ctx context.Context, log *wpd.Log, w *wpd.Writer) error {
 	saved, err := log.Snapshots(ctx)
 	if err != nil {
