@@ -278,11 +278,25 @@ func (c *Config) writeGuard(ctx context.Context, cluster fragment.ClusterID) err
 func plausible(cluster fragment.ClusterID, key string, b []byte) bool {
 	identity, n, err := fragment.ParseBootKey(key)
 	if err != nil {
-		return ownjson.Valid(b)
+		return readable(cluster, key, b)
 	}
 	var boot struct {
 		Cluster, Identity string
 		Boot              uint64
 	}
 	return json.Unmarshal(b, &boot) == nil && boot.Cluster == cluster.String() && boot.Identity == identity && boot.Boot == n
+}
+
+// readable reports whether a JSON object can be parsed and, if it is an incarnation's, names its cluster and number.
+// wpd verify reports a copy that has any other.
+func readable(cluster fragment.ClusterID, key string, b []byte) bool {
+	n, err := fragment.ParseIncarnationKey(key)
+	if err != nil {
+		return ownjson.Valid(b)
+	}
+	var claim struct {
+		Cluster     string
+		Incarnation uint64
+	}
+	return ownjson.Unmarshal(b, &claim) == nil && claim.Cluster == cluster.String() && claim.Incarnation == n
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -17,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/ownjson"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -205,20 +205,23 @@ func (p *pass) copyJSON(ctx context.Context, key string, listed bool) error {
 		}
 	}
 	b, err := read(ctx, p.Source, key)
+	valid := readable(p.state.Cluster().ID, key, b)
 	switch {
-	case !p.ofCluster && key == fragment.ClusterKey && (errs.Damaged(err) || err == nil && !ownjson.Valid(b)):
+	case !p.ofCluster && key == fragment.ClusterKey && (errs.Damaged(err) || err == nil && !valid):
 		return nil // the recovery writes it again
 	case err != nil:
 		return err
-	case !ownjson.Valid(b) && !p.ofCluster && !strings.HasPrefix(key, keys.InUsePrefix): // the recovery makes it history
+	case !valid && !p.ofCluster && !strings.HasPrefix(key, keys.InUsePrefix): // the recovery makes it history
 		p.Logger.Warn("an object is damaged in the backup; no entry and no start depends on it", "object", key)
 		return p.store(ctx, key, b, listed)
-	case !ownjson.Valid(b) && p.ofCluster && isHistory(p.state, key):
+	case !valid && p.ofCluster && isHistory(p.state, key):
 		if !p.suspect[key] {
 			p.Logger.Warn("an object is damaged in the cluster's bucket; no entry and no start depends on it", "object", key)
 		}
 		return p.keepRemains(ctx, key, b)
-	case !ownjson.Valid(b):
+	case !valid && json.Valid(b):
+		return p.salvage(ctx, key, b, errors.New("one of its fields is damaged"), nil)
+	case !valid:
 		return p.salvage(ctx, key, b, errors.New("it is not JSON"), nil)
 	case bytes.Equal(b, there):
 		return p.unmark(ctx, key)
