@@ -40,6 +40,7 @@ const (
 	collection    feature = "collection"
 	backups       feature = "backups"
 	backupHistory feature = "history"
+	journals      feature = "journals" // see hasMembers
 )
 
 func drawFeatures(rnd *rand.Rand) map[feature]bool {
@@ -96,6 +97,14 @@ var actions = []action{
 	{"gc run", collection, 1, nil, (*life).collectNow},
 	{"back up", backups, 2, nil, (*life).backUpNow},
 	{"restore from the backup", backups, 1, isRestorable, (*life).restoreFromBackup},
+	{"switch the durability", journals, 1, takesAppends, (*life).switchDurability},
+	{"kill after appends", journals, 1, isJournaled, (*life).killAndStart},
+	{"recover after a kill", journals, 1, isJournaled, (*life).recoverAfterKill},
+	{"convert", journals, 1, isJournaled, (*life).convert},
+	{"start a successor", journals, 3, isJournaled, (*life).overlap},
+	{"lose a zone", journals, 1, isJournaled, (*life).loseZone},
+	{"empty a member", journals, 1, isJournaled, (*life).emptyMember},
+	{"change the members", journals, 1, isJournaled, (*life).changeMembers},
 }
 
 func isAny(*topic) bool          { return true }
@@ -145,6 +154,25 @@ func (l *life) lastChanges() {
 	if l.features[holds] && l.config.Stateless {
 		l.holdOrRelease(l.anyTopic(takesAppends))
 	}
+	if losesCleanedPart(l.seed) {
+		l.cleanNewLog()
+	}
+}
+
+// losesCleanedPart reports whether a seed's first damage is to a cleaned part that no backup has, and whose originals
+// are not collected yet. Chance alone brings that about too rarely.
+func losesCleanedPart(seed uint64) bool { return seed%50 == 6 }
+
+func (l *life) cleanNewLog() {
+	t := &topic{name: l.unique("t"), logs: []*log{newLog()}, settings: settings{compacted: true}}
+	l.must(l.command(append([]string{"log", "create", t.name}, cleaningFlags...)...).err())
+	l.add(t)
+	l.must(l.command("topic", "set", t.name, "--config", "segment.ms=100").err()) // or the background would spare so few entries
+	for range 6 {                                                                 // more entries than keys
+		l.appendToAny(t)
+	}
+	l.pause(2 * time.Second)
+	l.clean(nil)
 }
 
 func (l *life) ensureTopic() {
@@ -207,6 +235,9 @@ func (l *life) create(*topic) {
 	}
 	if t.compacted = l.features[cleaning] && l.oneIn(2); t.compacted {
 		args = append(args, cleaningFlags...)
+	}
+	if t.journaled = l.features[journals] && !l.oneIn(5); t.journaled {
+		args = append(args, "--durability", "journal")
 	}
 	if l.oneIn(8) {
 		args = append(args, "--dedicated")

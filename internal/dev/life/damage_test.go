@@ -159,6 +159,11 @@ func (l *life) damage() {
 			g.cleanedTo = l.cleaningOf(g).To
 		}
 	}
+	var unuploaded []*entry
+	if t := l.anyTopic(isJournaled); t != nil {
+		l.appendUnuploaded(t)
+		unuploaded = l.findUnuploaded()
+	}
 	state := pick(l, []string{"running", "stopped", "killed"})
 	l.note("damaged while " + state)
 	switch state {
@@ -170,6 +175,9 @@ func (l *life) damage() {
 	}
 	synctest.Wait() // the node does nothing more until time passes
 	all := l.objects()
+	if losesCleanedPart(l.seed) {
+		l.inflict(damageKind{name: "newest cleaned part", choose: lastOf(1, l.hasCleanedPart)}, all)
+	}
 	for left := pick(l, []int{1, 1, 2, 3}); left > 0; {
 		if kind := pick(l, deck); l.inflict(kind, all) {
 			l.note("damage: " + kind.name)
@@ -185,6 +193,9 @@ func (l *life) damage() {
 	l.damaged = true
 	l.lostCheckpoint = slices.ContainsFunc(l.newestCheckpoint(all), func(o *object) bool { return o.damaged })
 	l.findCopies(all)
+	if l.features[journals] {
+		l.setUnuploadedFates(unuploaded, all, l.damageMembers())
+	}
 }
 
 // inflict reports whether there was anything of the kind to damage.

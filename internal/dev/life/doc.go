@@ -4,6 +4,8 @@
 // objects or the data directory, and lets the timers run on. An operator follows the advice of each error. In the end
 // the node must serve every entry of which an intact copy was left, and name every other one.
 //
+// Every fourth seed keeps journals in buckets. It also loses, empties and changes those, and overlaps its starts.
+//
 //	go test ./internal/dev/life -run TestLife -seed 17 -v    # one seed, with its history
 //	go test ./internal/dev/life -run TestLife -seeds 1000    # many, with a summary of the failures by kind
 //

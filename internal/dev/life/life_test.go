@@ -54,7 +54,7 @@ func TestLife(t *testing.T) {
 		for _, kind := range damageKinds {
 			require.Positive(t, all.counts["damage: "+kind.name], "no seed has damaged: %s", kind.name)
 		}
-		for _, what := range []string{holdKept, overrideKept, lostWithoutTrace, cleanedPastLoss, originalUsed, tombstoneGone} {
+		for _, what := range []string{holdKept, overrideKept, lostWithoutTrace, cleanedPastLoss, originalUsed, tombstoneGone, keptByMembers, ackedInOverlap, lostWithMembers} {
 			require.Positive(t, all.counts[what], "in no seed: %s", what)
 		}
 	}

@@ -27,6 +27,7 @@ type topic struct {
 	settings
 	encrypted bool
 	mirrored  bool
+	journaled bool
 	shared    bool // a fork or a restored log has its entries too, so an erasure would not end them
 	expired   bool // it has had the short retention, which a recovery from old metadata may bring back
 }

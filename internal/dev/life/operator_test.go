@@ -16,7 +16,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
-// The operator knows only what the messages say, and its own flags: the bucket, the data directory and the backups.
+// The operator knows only what the messages say, and its own flags: the bucket, the data directory, the backups and
+// the journal buckets.
 // Nothing in this file may look at the damage.
 
 const (
@@ -214,6 +215,10 @@ func (l *life) followText(r result, v verification) {
 		l.newBackupTarget()
 		return
 	}
+	if strings.Contains(r.Command, "recover") && strings.Contains(r.Why+r.Try, "--accept-journal-loss") {
+		l.execute("cluster", "recover", "--accept-journal-loss")
+		return
+	}
 	if m := foreignInText.FindStringSubmatch(r.Why); m != nil { // the final check still counts the copies in it
 		l.take("verify without a backup", m[1])
 		l.foreign = append(l.foreign, l.dirOf(m[1]))
@@ -345,6 +350,7 @@ func (l *life) recover(args []string) result {
 // recoverArgs adds the operator's own flags to those of a recovery.
 func (l *life) recoverArgs(args ...string) []string {
 	args = append(args, "--bucket", l.config.Bucket, "--yes")
+	args = append(args, l.memberFlags()...)
 	if l.config.Stateless {
 		return append(args, "--stateless")
 	}

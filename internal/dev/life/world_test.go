@@ -49,6 +49,7 @@ type life struct {
 	foreign  []string  // backups that wpd verify cannot prove to be of this bucket
 	server   *instance // nil while the node does not run
 	source   *mirrorSource
+	members  []*member // the journal buckets
 
 	doing     string         // the action or the part of the check, for the kind of a failure
 	steps     map[string]int // how often the operator has taken each
@@ -85,6 +86,12 @@ func newLife(t *testing.T, base *clitest.World, seed uint64) *life {
 	if l.features[backups] {
 		l.newBackupTarget()
 	}
+	if losesCleanedPart(seed) {
+		l.config.GC.Interval = time.Hour
+	}
+	if hasMembers(seed) {
+		l.drawMembers()
+	}
 	l.logf("seed %d: stateless %t, a cut every %d fragments, %+v, features %v", seed, l.config.Stateless, l.config.Log.CutFragments, l.config.GC, l.features)
 	return l
 }
@@ -114,19 +121,25 @@ func (l *life) ctx() context.Context {
 type instance struct {
 	*node.Node
 	jobs   *jobs.Set
-	store  *blobstore.Bucket
+	stores []*blobstore.Bucket
+	paused gate // shut while none of its requests get out
 	killed atomic.Bool
 }
 
 var errKilled = errors.New("the node was killed")
 
 // open starts a node whose writes all fail once it is killed.
-func (l *life) open(c node.Config) (_ *instance, err error) {
+func (l *life) open(c node.Config, members ...*member) (*instance, error) {
 	in := &instance{jobs: &jobs.Set{}}
-	if in.store, err = blobstore.Open(l.ctx(), c.Bucket, blobstore.Options{HedgePercent: -1}); err != nil {
+	store, err := blobstore.Open(l.ctx(), c.Bucket, blobstore.Options{HedgePercent: -1})
+	if err != nil {
 		return nil, err
 	}
-	c.Store = in.store.Through(func(raw blobstore.Raw) blobstore.Raw { return mortalStore{raw, &in.killed} })
+	in.stores = append(in.stores, store)
+	c.Store = store.Through(func(raw blobstore.Raw) blobstore.Raw {
+		return delayedStore{mortalStore{raw, &in.killed}, in.paused.pass}
+	})
+	c.JournalStores = l.openMembers(in, members)
 	if !c.Stateless {
 		c.Write = func(write func() error) error {
 			if in.killed.Load() {
@@ -142,15 +155,22 @@ func (l *life) open(c node.Config) (_ *instance, err error) {
 	if in.Node, err = node.Open(l.ctx(), c); err != nil {
 		_ = c.Listener.Close()       // Open may have closed it
 		_ = c.Kafka.Listener.Close() // likewise
-		return nil, errors.Join(err, in.store.Close())
+		return nil, errors.Join(err, in.closeStores())
 	}
 	return in, nil
 }
 
-func (in *instance) close() error { return errors.Join(in.Close(), in.store.Close()) }
+func (in *instance) close() error { return errors.Join(in.Close(), in.closeStores()) }
+
+func (in *instance) closeStores() (err error) {
+	for _, store := range in.stores {
+		err = errors.Join(err, store.Close())
+	}
+	return err
+}
 
 func (l *life) start() (err error) {
-	l.server, err = l.open(l.config)
+	l.server, err = l.open(l.config, l.members...)
 	l.logf("start: %v", orOK(err))
 	return err
 }
