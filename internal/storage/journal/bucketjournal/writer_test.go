@@ -76,7 +76,7 @@ func TestMemberBehindASlowLinkDoesNotFail(t *testing.T) {
 		began := time.Now()
 		p.route(func(_ context.Context, q request) error {
 			for n := range uint64(batches) { // one slot arrives each second
-				if createOf(2 + n)(q) {
+				if createOf(1 + n)(q) {
 					time.Sleep(time.Until(began.Add(time.Duration(1+n) * time.Second)))
 				}
 			}
@@ -90,7 +90,7 @@ func TestMemberBehindASlowLinkDoesNotFail(t *testing.T) {
 			require.NoError(t, w.Status()[0].Err)
 		}
 		time.Sleep(time.Second)
-		w.requireCommitted(1 + batches)
+		w.requireCommitted(batches)
 	})
 }
 
