@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // zonalBucket is a journal bucket whose zone can be lost.
@@ -194,6 +195,23 @@ func TestWrongJournalBucketsDoNotReplaceRunningInstance(t *testing.T) {
 		w.moveTo(in)
 		require.Equal(t, wpd.DurabilityJournal, w.put(1))
 		require.Equal(t, w.entries, in.get(t, "fast"))
+		require.NoError(t, in.Close())
+	})
+}
+
+func TestBorrowedProducerOfJournalLogCanBeReturned(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		in := newStatelessBucket(t).startWithZones(newZonalBuckets(1)...)
+		w := &journalWriter{t: t}
+		w.moveTo(in)
+		require.Equal(t, wpd.DurabilityJournal, w.put(1))
+		log, err := in.Client().Log(t.Context(), "fast")
+		require.NoError(t, err)
+		opened, err := in.Logs().OpenProducer(t.Context(), api.OpenRequest{Log: log.ID(), Reuse: true})
+		require.NoError(t, err)
+		require.True(t, opened.Closable)
+		require.True(t, opened.DeepPipeline)
+		require.EqualValues(t, 2, opened.Tail)
 		require.NoError(t, in.Close())
 	})
 }

@@ -32,9 +32,6 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	if err != nil {
 		return api.Opened{}, err
 	}
-	if o, ok := s.borrowUnconfirmed(ctx, l, r); ok {
-		return o, nil
-	}
 	handovers := l.handoverCount()
 	o, err := s.openProducer(ctx, l, handovers, r)
 	nameRefused := r.Name != "" && errs.Has[*api.LimitError](err)
@@ -118,6 +115,9 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 // epochs are refused from then on, so they cannot change that state. A refusal also waits until the state that it depends
 // on is durable.
 func (s *Service) raise(ctx context.Context, l *log, handovers uint64, arrived metadata.Moment, r api.OpenRequest) (api.Opened, error) {
+	if o, ok := s.borrowUnconfirmed(ctx, l, r); ok {
+		return o, nil
+	}
 	for {
 		c, err := s.confirmWriter(ctx, l, handovers, arrived)
 		if err != nil {
