@@ -109,11 +109,11 @@ func (s *Service) Info(ctx context.Context, id fragment.LogID) (api.LogInfo, err
 
 // info describes a log from this node's metadata. It reads every index that holds a part of the log.
 func (s *Service) info(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
-	return s.infoAsOf(ctx, id, time.Now())
+	return infoAsOf(ctx, s, id, time.Now())
 }
 
 // infoAsOf is info for a call that began earlier.
-func (s *Service) infoAsOf(ctx context.Context, id fragment.LogID, called time.Time) (info api.LogInfo, err error) {
+func infoAsOf(ctx context.Context, s *Service, id fragment.LogID, called time.Time) (info api.LogInfo, err error) {
 	err = s.meta.RetryStale(ctx, func() error {
 		l, err := s.logs.find(ctx, id)
 		if err == nil {
@@ -155,7 +155,7 @@ func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]
 	g.SetLimit(infosAtOnce)
 	for i, id := range ids {
 		g.Go(func() (err error) {
-			if all[i], err = s.infoAsOf(ctx, id, called); errors.Is(err, fs.ErrNotExist) {
+			if all[i], err = infoAsOf(ctx, s, id, called); errors.Is(err, fs.ErrNotExist) {
 				return nil // deleted meanwhile
 			}
 			return err

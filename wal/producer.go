@@ -47,7 +47,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 // borrowUnconfirmed lends a stateless node's anonymous producer for a journal log, if nothing refuses that. A
 // confirmation would read the main bucket, and so take longer than the append. None is needed: the open stores nothing,
 // no other node changes the metadata, and a successor's fence stops the append.
-func (s *Service) borrowUnconfirmed(ctx context.Context, l *log, r api.OpenRequest) (api.Opened, bool) {
+func borrowUnconfirmed(ctx context.Context, s *Service, l *log, r api.OpenRequest) (api.Opened, bool) {
 	borrows := r.Reuse && r.Name == "" && r.ID == 0 && !r.Exclusive && r.Term64 == 0
 	if !borrows || !s.meta.SoleProposer {
 		return api.Opened{}, false
@@ -115,7 +115,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 // epochs are refused from then on, so they cannot change that state. A refusal also waits until the state that it depends
 // on is durable.
 func (s *Service) raise(ctx context.Context, l *log, handovers uint64, arrived metadata.Moment, r api.OpenRequest) (api.Opened, error) {
-	if o, ok := s.borrowUnconfirmed(ctx, l, r); ok {
+	if o, ok := borrowUnconfirmed(ctx, s, l, r); ok {
 		return o, nil
 	}
 	for {
