@@ -2,7 +2,7 @@
 // meanwhile. At the end, an audit compares the logs with what the clients were told.
 // This package is not for applications, and stays importable only for compatibility.
 //
-//   - TestChaos and TestChaosSecured inject random faults that overlap (chaos_*).
+//   - TestChaos, TestChaosSecured and TestChaosWithJournalBuckets inject random faults that overlap (chaos_*).
 //   - The TestWeather tests script one kind of fault at a time: kills, pauses, late creates,
 //     clock jumps and upgrades.
 //   - TestOutage makes object stores slow or unreachable (outage_*).
