@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -49,6 +51,9 @@ type life struct {
 	kill context.CancelFunc
 	node *node.Node    // nil until it is open
 	gone chan struct{} // closed once nothing of it is left
+	// stopping counts the calls of Close that Stop has begun. A second Close would wait for the first on a
+	// mutex, which stops a bubble's clock.
+	stopping sync.WaitGroup
 }
 
 func newNode(c *Cluster, i, expect int) *Node {
@@ -135,7 +140,7 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 	logger := c.journal.logger(n.Name, slog.LevelInfo, c.opts.logger)
 	conf := node.Config{
 		Name: n.Name, DataDir: n.Dir, Logger: logger,
-		Store:        l.bucket(n.store, *n.storeOptions, logger),
+		Store:        l.bucket(StoreHost, n.store, *n.storeOptions, logger),
 		CloseTimeout: 10 * time.Second,
 		// A bubble's time stands still while a disk writes: a year of commands
 		// would take as long as the disk likes, and no test here turns off its power.
@@ -151,8 +156,14 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 		return nil, err
 	}
 	if c.opts.keyStore != nil {
-		store := l.bucket(c.opts.keyStore, c.opts.bucketOptions(), logger)
+		store := l.bucket(StoreHost, c.opts.keyStore, c.opts.bucketOptions(), logger)
 		conf.Encryption = node.EncryptionConfig{Store: store, MasterKey: masterKey}
+	}
+	if c.opts.journalStores != nil {
+		stores := c.opts.journalStores(n.index)
+		for _, host := range slices.Sorted(maps.Keys(stores)) {
+			conf.JournalStores = append(conf.JournalStores, l.bucket(host, stores[host], c.opts.bucketOptions(), logger))
+		}
 	}
 	if c.opts.config != nil {
 		c.opts.config(n.index, &conf)
@@ -160,10 +171,10 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 	return node.Open(ctx, conf)
 }
 
-// bucket returns a bucket whose requests cross the network, and end with the life.
-func (l *life) bucket(raw blobstore.Raw, o blobstore.Options, logger *slog.Logger) *blobstore.Bucket {
+// bucket returns a bucket whose requests cross the network to a host, and end with the life.
+func (l *life) bucket(to string, raw blobstore.Raw, o blobstore.Options, logger *slog.Logger) *blobstore.Bucket {
 	o.Logger = logger
-	return blobstore.New(&line{raw: raw, host: l.host, dead: l.dead}, o)
+	return blobstore.New(&line{raw: raw, to: to, host: l.host, dead: l.dead}, o)
 }
 
 // Kill disconnects the node from everything and drops it: see [Cluster.Kill]. What is
@@ -199,19 +210,22 @@ func (l *life) end(up *node.Node) {
 	dead, cancel := context.WithCancel(context.Background())
 	cancel()
 	_ = up.Logs().Close(dead) // gives up at once, as it must
-	_ = up.Close()            // it can't do what it wants to
+	l.stopping.Wait()
+	_ = up.Close() // it can't do what it wants to
 }
 
 // Stop stops the node in good order: what it writes is handed over.
 func (n *Node) Stop() error {
 	n.mu.Lock()
 	l := n.life
-	n.mu.Unlock()
-	up := n.Node()
-	if up == nil {
+	if l == nil || l.dead.Err() != nil || l.node == nil {
+		n.mu.Unlock()
 		return errors.New("it does not run")
 	}
-	err := up.Close()
+	l.stopping.Add(1)
+	n.mu.Unlock()
+	err := l.node.Close()
+	l.stopping.Done()
 	n.mu.Lock()
 	killed := l.dead.Err() != nil
 	l.kill()

@@ -19,6 +19,7 @@ type options struct {
 	hedgePercent  int
 	wrapStore     func(blobstore.Raw) blobstore.Raw
 	nodeStore     func(i int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw
+	journalStores func(i int) map[string]blobstore.Raw
 	secure        bool
 	keyStore      *blobtest.Mem // nil: the nodes have no keys
 }
@@ -72,6 +73,12 @@ func WithStoreWrapper(wrap func(blobstore.Raw) blobstore.Raw) Option {
 // defaults of wpd serve.
 func WithNodeStore(wrap func(i int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw) Option {
 	return func(o *options) { o.nodeStore = wrap }
+}
+
+// WithJournalStores gives the nodes journal buckets. stores is called for each life of node i, and returns them
+// by the names of their hosts in the network. A kill or a pause of the node also cuts it off from those.
+func WithJournalStores(stores func(i int) map[string]blobstore.Raw) Option {
+	return func(o *options) { o.journalStores = stores }
 }
 
 // bucketOptions returns the options of a node's buckets, without a logger.

@@ -69,6 +69,7 @@ func (h *Host) pass(ctx context.Context, l *link) error {
 // blobstore.Raw.
 type line struct {
 	raw  blobstore.Raw
+	to   string          // the store's host
 	host *Host           // nil: the store is no way off
 	dead context.Context // ends with the life
 }
@@ -77,7 +78,7 @@ func (l *line) carry(ctx context.Context, back bool) error {
 	if l.host == nil {
 		return nil
 	}
-	return l.host.carry(ctx, StoreHost, back)
+	return l.host.carry(ctx, l.to, back)
 }
 
 // do makes a request: there, and back with the answer, which may get lost. None

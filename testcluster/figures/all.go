@@ -66,6 +66,13 @@ var (
 	StatelessFollowerReads    = Figure{Name: "stateless: linearizable reads at read-only instances", Min: 2000, Test: stateless}
 	StatelessRestores         = Figure{Name: "stateless: restores from a snapshot", Min: 2000, Test: stateless}
 
+	ZoneSeeds         = Figure{Name: "journal buckets: seeds", Min: 300, Test: zones}
+	ZoneRecovered     = Figure{Name: "journal buckets: chains sealed from them, with entries not uploaded", Min: 500, Test: zones}
+	ZoneFencesMet     = Figure{Name: "journal buckets: writers that met a fence", Min: 50, Test: zones}
+	ZoneLostStarts    = Figure{Name: "journal buckets: starts with a lost zone", Min: 50, Test: zones}
+	ZoneFallbacks     = Figure{Name: "journal buckets: fallbacks to the main bucket", Min: 50, Test: zones}
+	ZoneFollowerReads = Figure{Name: "journal buckets: linearizable reads at read-only instances", Min: 1000, Test: zones}
+
 	Lives         = Figure{Name: "an operator's life: seeds", Min: 1000, Test: life}
 	LivesRepaired = Figure{Name: "an operator's life: seeds that needed a repair", Min: 500, Test: life}
 
@@ -110,6 +117,7 @@ const (
 	simulation = "./testcluster/sim TestSimulation"
 	quietRuns  = "./testcluster/sim TestQuietRuns"
 	stateless  = "./testcluster/sim TestStateless"
+	zones      = "./testcluster/sim TestJournalBuckets"
 	linear     = "./testcluster/internal/faults TestHistories"
 	planted    = "./testcluster/internal/faults TestPlanted"
 	crashes    = "./testcluster/internal/faults TestCrashPoints"
@@ -128,6 +136,7 @@ func All() []Figure {
 		SimWithJournals, SimWithoutJournals, SimGivenUp, SimBackups,
 		QuietRecoveries, QuietFiveNodes, QuietOneJournal, QuietNoCheckpoint, QuietIdleMoves,
 		StatelessSeeds, StatelessSuperseded, StatelessSupersededStarts, StatelessStrayFences, StatelessFollowerReads, StatelessRestores,
+		ZoneSeeds, ZoneRecovered, ZoneFencesMet, ZoneLostStarts, ZoneFallbacks, ZoneFollowerReads,
 		Lives, LivesRepaired,
 		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,

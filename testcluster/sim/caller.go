@@ -149,7 +149,7 @@ func (c *caller) create(ctx context.Context) error {
 	config := wpd.LogConfig{RetentionAge: time.Duration(len(c.own)%2) * retentionAge}
 	x.encrypted = len(c.own)%4 < 2
 	config.Encrypt = x.encrypted
-	if len(c.own)%3 == 0 && !c.w.stateless {
+	if len(c.own)%3 == 0 && c.w.hasJournals() {
 		config.Durability = wpd.DurabilityJournal
 	}
 	_, err := c.client.Create(ctx, x.name, config)

@@ -132,9 +132,14 @@ func (c *copier) copyCluster(rnd *rand.Rand, checks ...recoveries.Check) {
 			c.w.Errorf("copy the journals of %s: %v", name(i), err)
 		}
 	}
+	if c.w.zones != nil {
+		for _, z := range c.w.zones.all() {
+			whole.JournalStores = append(whole.JournalStores, blobstore.New(scatter(z.Clone()), blobstore.Options{}))
+		}
+	}
 	for log, chain := range c.w.seals.Exposed() {
 		bare.MayLose = append(bare.MayLose, log)
-		if c.intactJournals(dir, chain) <= c.journalCopies/2 {
+		if c.w.zones == nil && c.intactJournals(dir, chain) <= c.journalCopies/2 {
 			whole.MayLose = append(whole.MayLose, log)
 		}
 		if c.w.seals.HasHole(chain) {

@@ -42,6 +42,11 @@
 // the same clients and store faults. Its instances start while others are dead, paused, busy, closing or
 // starting: see stateless_takeovers.go. Each runs clients of its own, and read-only instances follow.
 //
+// A run with journal buckets is one of a cluster or a stateless node, whose nodes have one to three of them. Each has the faults
+// of a cloud's store, and unsorted listings. Zones are lost and return, members are emptied or replaced, and the main bucket
+// fails alone: see zones_faults.go and stateless_zones.go. No node may delete a fence. In the end the logs must be back on journals,
+// sealed chains must be swept, and idle nodes must create nothing. A brief run has few clients and one short storm.
+//
 // A workload is a client with rules about what it may observe, for example goroutines that share a Writer:
 // see workload.go. Each runs alone on a stateless node, with only the faults that it needs. Those that
 // make no faults of their own also take part in the storms.

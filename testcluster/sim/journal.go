@@ -32,6 +32,9 @@ const (
 // switched are the logs whose durability changes. The first begins with journals.
 var switched = []string{"a", expiring, "c", testcluster.ExclusiveLog}
 
+// hasJournals reports whether logs can be acknowledged from journals.
+func (w *world) hasJournals() bool { return !w.stateless || w.zones != nil }
+
 // uploadInterval is long with most seeds, so that faults meet entries that only journals have.
 func (w *world) uploadInterval() time.Duration {
 	return []time.Duration{time.Second, 15 * time.Second, 40 * time.Second}[w.seed/3%3]
@@ -54,6 +57,9 @@ func (w *world) switchDurability(ctx context.Context, client *wpd.Client, rnd *r
 		case err != nil && ctx.Err() == nil && !excused(err):
 			w.Errorf("set the durability of log %s: %v", name, err)
 		}
+	}
+	if w.stateless {
+		set(database, wpd.DurabilityJournal)
 	}
 	for i, name := range switched {
 		if i == 0 || rnd.IntN(2) == 0 {

@@ -29,7 +29,7 @@ func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
 		Pause: 12 * time.Second, Backoff: 2 * time.Second, Timeout: 24 * time.Second, Session: 40 * time.Second,
 	}
 	if w.stateless {
-		load.NoJournals = true
+		load.NoJournals = !w.hasJournals()
 		load.Backoff /= 4 // most of the brokers' addresses refuse
 	}
 	if w.seed/8%2 == 0 { // a group costs more than the other Kafka clients together

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
 
 // hostCount is on how many hosts the instances of a stateless run start. Clients know all of them.
@@ -49,9 +50,21 @@ type deployment struct {
 
 // runStateless is like run, for a stateless node.
 func runStateless(t testcluster.TB, seed uint64, result *Result) {
-	d := &deployment{world: newWorld(t, seed, result)}
+	newWorld(t, seed, result).runDeployment()
+}
+
+func (w *world) runDeployment() { w.deploy((*deployment).live) }
+
+// deploy makes a stateless node, lets live use it, and audits it.
+func (w *world) deploy(live func(*deployment)) {
+	result := w.result
+	d := &deployment{world: w}
 	d.stateless = true
 	d.records = newRecords(d.bucket)
+	d.seals = recoveries.Watch(d.records)
+	if d.zones != nil {
+		d.zones.deployment = d
+	}
 	d.facts = &facts{w: d.world}
 	d.primary = newPrimary(d.world)
 	defer func() {
@@ -61,13 +74,12 @@ func runStateless(t testcluster.TB, seed uint64, result *Result) {
 	}()
 	d.makeHosts()
 	defer d.killAll()
-	d.live()
-	if t.Failed() {
+	live(d)
+	if d.Failed() {
 		return // of what was broken already, the first is told
 	}
-	d.tally()
 	if err := d.audit(); err != nil {
-		t.Errorf("%v", err)
+		d.Errorf("%v", err)
 	}
 }
 
@@ -76,7 +88,7 @@ func (d *deployment) makeHosts() {
 		d.cloud = cloudmodel.New(raw, cloudProfile(), d.seed)
 		return d.cloud
 	}
-	d.startCluster(1, d.configure, testcluster.WithStore(d.records), testcluster.WithStoreWrapper(cloud), testcluster.WithLinks(peers, peers))
+	d.startCluster(1, d.configure, testcluster.WithStoreWrapper(cloud), testcluster.WithLinks(peers, peers))
 	for i := range hostCount {
 		if i > 0 {
 			d.Add()
@@ -98,6 +110,9 @@ func (d *deployment) configure(i int, c *node.Config) {
 	c.DataDir = ""
 	c.Cluster = node.Cluster{}
 	c.GC.Interval = time.Duration(8+d.seed%4*4) * time.Second
+	if d.brief {
+		c.GC.Interval *= 4
+	}
 }
 
 // takesTurns reports whether each kind of takeover happens once and alone, in place of storms.
@@ -105,15 +120,8 @@ func (d *deployment) takesTurns() bool { return d.seed%4 == 2 }
 
 // live has the clients work through all takeovers, and makes their last checks.
 func (d *deployment) live() {
-	var stop context.CancelFunc
-	d.working, stop = context.WithCancel(d.Context())
-	defer func() {
-		stop()
-		d.Heal()
-		d.workers.Wait()
-		d.closing.Wait()
-	}()
-	d.workers.Go(func() { d.watch(d.working) })
+	stop := d.beginWork()
+	defer d.endWork(stop)
 	if err := d.besideIdle(); err != nil {
 		d.Errorf("a start beside an idle instance: %v", err)
 	}
@@ -159,6 +167,23 @@ func (d *deployment) live() {
 		d.Errorf("a whole cycle after all faults have ended: %v", err)
 	}
 	d.finishClients()
+	if !d.Failed() {
+		d.tally()
+	}
+}
+
+// beginWork begins to watch the instances. stop ends that, and the clients.
+func (d *deployment) beginWork() (stop context.CancelFunc) {
+	d.working, stop = context.WithCancel(d.Context())
+	d.workers.Go(func() { d.watch(d.working) })
+	return stop
+}
+
+func (d *deployment) endWork(stop context.CancelFunc) {
+	stop()
+	d.Heal()
+	d.workers.Wait()
+	d.closing.Wait()
 }
 
 // calm starts up to three instances at once while nothing goes wrong. One of them must end all others, and go on serving.
@@ -210,6 +235,9 @@ func (d *deployment) tally() {
 	d.did(deletions, d.count("wpd_gc_deleted_objects_total"))
 	d.did(strayFences, d.records.strayCount())
 	d.tallyCloud()
+	if d.hasJournals() {
+		d.tallyJournals()
+	}
 	space := d.result.Space
 	if space[compactions] < compactionsMin || space[deletions] < deletionsMin || space[factsAcknowledged] == 0 || space[snapshotRestores] == 0 || space[followerReads] == 0 {
 		d.Errorf("too little was done: %v", space)

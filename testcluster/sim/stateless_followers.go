@@ -28,16 +28,21 @@ const (
 func (d *deployment) startFollowers() {
 	for range followerCount {
 		h := &host{Node: d.Node(d.Add())}
-		h.Faults.Hook(func(_ context.Context, op blobtest.Op) error {
-			if op.Kind == blobtest.Create || op.Kind == blobtest.Delete {
-				d.Errorf("the read-only instance on %s has tried to %s %s", h.Name, op.Kind, op.Key)
-			}
-			return nil
-		})
+		h.Faults.Hook(d.forbidChanges(h.Name))
 		d.followers = append(d.followers, h)
 		rnd := rand.New(rand.NewPCG(d.seed, 1<<58|uint64(len(d.followers))))
 		d.workers.Go(func() { d.follow(d.working, h) })
 		d.workers.Go(func() { d.readAtFollower(d.working, rnd, h) })
+	}
+}
+
+// forbidChanges returns a hook for the requests of a read-only instance.
+func (d *deployment) forbidChanges(host string) func(context.Context, blobtest.Op) error {
+	return func(_ context.Context, op blobtest.Op) error {
+		if op.Kind == blobtest.Create || op.Kind == blobtest.Delete {
+			d.Errorf("the read-only instance on %s has tried to %s %s", host, op.Kind, op.Key)
+		}
+		return nil
 	}
 }
 

@@ -37,7 +37,7 @@ type takeover struct {
 }
 
 func (d *deployment) takeovers() []takeover {
-	return []takeover{
+	all := []takeover{
 		{"start-after-kill", d.afterKill},
 		{"start-beside-closing", d.besideClosing},
 		{"start-beside-busy", d.besideBusy},
@@ -50,6 +50,10 @@ func (d *deployment) takeovers() []takeover {
 		{"follower-paused-across-collections", d.followerPaused},
 		{"follower-restarted", d.followerRestarted},
 	}
+	if d.zones != nil {
+		all = append(all, d.zoneTakeovers()...)
+	}
+	return all
 }
 
 // alone makes a takeover happen while nothing else goes wrong. One instance must serve afterwards.
@@ -93,6 +97,9 @@ func (d *deployment) drawStorm(rnd *rand.Rand) (all []event) {
 		if !slices.ContainsFunc(all, e.collides) {
 			all = append(all, e)
 		}
+	}
+	if d.zones != nil {
+		all = d.zones.addToStorm(all, dice, 0, d.disturbing(dice.mainOutage()))
 	}
 	slices.SortFunc(all, func(a, b event) int { return cmp.Compare(a.at, b.at) })
 	return all
@@ -189,12 +196,7 @@ func (d *deployment) besideBusy(ctx context.Context, rnd *rand.Rand) bool {
 	busy, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	client := old.up.Client()
-	load := testcluster.Load{Ledger: d.ledger, Logs: logs[:1], Anonymous: 1, InFlight: 2, Life: 1<<16 + rnd.IntN(1<<30), Seed: d.seed}
-	d.workers.Go(func() {
-		if err := load.Run(busy, client); err != nil {
-			d.Errorf("the load of the busy %v: %v", old, err)
-		}
-	})
+	d.keepBusy(busy, rnd, old)
 	for range 2 {
 		d.workers.Go(func() {
 			for d.facts.makeToken(busy, client) {
@@ -203,6 +205,16 @@ func (d *deployment) besideBusy(ctx context.Context, rnd *rand.Rand) bool {
 	}
 	sleepUpTo(ctx, rnd, 300*time.Millisecond)
 	return opens(ctx, d.startOne()) && len(d.bucket.Keys(metalog.StopPrefix)) > asked
+}
+
+// keepBusy appends through an instance without a pause, until ctx ends.
+func (d *deployment) keepBusy(ctx context.Context, rnd *rand.Rand, in *instance) {
+	load := testcluster.Load{Ledger: d.ledger, Logs: logs[:1], Anonymous: 1, InFlight: 2, Life: 1<<16 + rnd.IntN(1<<30), Seed: d.seed}
+	d.workers.Go(func() {
+		if err := load.Run(ctx, in.up.Client()); err != nil {
+			d.Errorf("the load of the busy %v: %v", in, err)
+		}
+	})
 }
 
 // besideIdle starts an instance beside a paused one, before any other client runs. Only such an

@@ -35,7 +35,7 @@ func newTable(w *world) *table {
 	t.Seed = w.seed
 	t.Quick = 55 * time.Second // two clocks can be two minutes apart
 	t.Config.Compaction = wpd.Compaction{Enabled: true, TombstoneAge: 3 * time.Minute, MaxLag: 30 * time.Second}
-	if w.seed/4%2 == 1 && !w.stateless {
+	if w.seed/4%2 == 1 && w.hasJournals() {
 		t.Config.Durability = wpd.DurabilityJournal
 	}
 	return t

@@ -74,7 +74,7 @@ func (u *undoer) create(ctx context.Context) error {
 		return err
 	}
 	config := wpd.LogConfig{}
-	if !u.w.stateless && u.w.seed%2 == 0 {
+	if u.w.hasJournals() && u.w.seed%2 == 0 {
 		config.Durability = wpd.DurabilityJournal
 	}
 	log, err := u.client.CreateOrOpen(ctx, fmt.Sprint("mistaken-", u.steps), config)

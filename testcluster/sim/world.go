@@ -79,6 +79,8 @@ type world struct {
 	result  *Result
 	// stateless says that the nodes are hosts on which the instances of one stateless node run.
 	stateless bool
+	// brief says that the run has only a few clients, and one short storm.
+	brief bool
 	// losesObjects says that the store loses objects, so that reports of damage have a cause.
 	losesObjects atomic.Bool
 
@@ -94,6 +96,7 @@ type world struct {
 	bucket     *blobtest.Mem
 	seals      *recoveries.Store
 	cloud      *cloudmodel.Store // nil unless the seed runs on the cloud profile
+	zones      *zones            // nil unless the nodes have journal buckets
 	ruined     sync.Map          // by epoch, the node's directory in which a fault has damaged the chain's journal
 	hungDisks  sync.Map          // by node's number, a *hangingDisk
 	storeLinks sync.Map          // by node's number, a *storeLink
@@ -122,15 +125,20 @@ func (w *world) startCluster(nodes int, configure func(int, *node.Config), more 
 		testcluster.WithLinks(peers, store), testcluster.WithBackoff(backoff), testcluster.WithHedging(),
 		testcluster.WithLogger(slog.New(alarms{w})), testcluster.WithEncryption(),
 	}
+	if w.zones != nil {
+		options = append(options, testcluster.WithJournalStores(w.zones.stores))
+	}
 	w.Cluster = testcluster.New(w.TB, nodes, append(options, more...)...)
 }
 
 // run runs a cluster through everything that a seed has in store for it, and
 // fails t if a promise was broken. It is to be called in a bubble.
-func run(t testcluster.TB, seed uint64, result *Result) {
-	rnd := rand.New(rand.NewPCG(seed, 0))
+func run(t testcluster.TB, seed uint64, result *Result) { newWorld(t, seed, result).runCluster() }
+
+func (w *world) runCluster() {
+	result := w.result
+	rnd := rand.New(rand.NewPCG(w.seed, 0))
 	nodes := []int{3, 3, 3, 3, 3, 3, 4, 5}[rnd.IntN(8)]
-	w := newWorld(t, seed, result)
 	w.startCluster(nodes, w.configure, append(w.cloudOptions(), testcluster.WithNodeStore(w.addLink))...)
 	w.copier = newCopier(w, 3)
 	defer func() {
@@ -140,13 +148,17 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 	for i := range nodes {
 		w.keepers = append(w.keepers, newKeeper(w, i))
 	}
-	w.live(draw(rnd, nodes))
-	if t.Failed() {
+	events := draw(rnd, nodes)
+	if w.zones != nil {
+		events = w.zones.addToStorms(events, nodes)
+	}
+	w.live(events)
+	if w.Failed() {
 		return // of what was broken already, the first is told
 	}
-	report, err := w.Audit(t.Context(), w.ledger, testcluster.Expect{AcknowledgedMin: ackedMin + result.Space[kafkaload.Produced]})
+	report, err := w.Audit(w.Context(), w.ledger, testcluster.Expect{AcknowledgedMin: ackedMin + result.Space[kafkaload.Produced]})
 	if err != nil {
-		t.Errorf("%v", err)
+		w.Errorf("%v", err)
 	}
 	w.logf("audited: %d entries of %d logs", report.Entries, report.Logs)
 	w.tally()
@@ -170,15 +182,19 @@ func (w *world) tally() {
 		w.Errorf("too little was compacted or deleted: %v", space)
 	}
 	w.tallyCloud()
+	w.tallyJournals()
+	if n := w.count("wpd_wal_lost_ranges_total"); n > 0 {
+		w.Errorf("readers were told of %d lost ranges", n)
+	}
+}
+
+func (w *world) tallyJournals() {
 	journals, memory := w.seals.Chains()
 	w.did(fromJournals, journals)
 	w.did(fromMemory, memory)
 	w.did(journaled, w.ledger.Journaled())
 	if n := w.ledger.Journaled(); n < journaledMin {
 		w.Errorf("only %d entries were acknowledged from journals", n)
-	}
-	if n := w.count("wpd_wal_lost_ranges_total"); n > 0 {
-		w.Errorf("readers were told of %d lost ranges", n)
 	}
 }
 
@@ -251,6 +267,9 @@ func (w *world) configure(i int, c *node.Config) {
 	}
 	c.SnapshotEntries = w.seed % 2 * 4
 	c.Registerer = w.newRegistry()
+	for k, b := range c.JournalStores {
+		c.JournalStores[k] = b.Through(scatter)
+	}
 }
 
 // newRegistry returns a registry whose metrics count finds.
@@ -346,6 +365,9 @@ func (w *world) finishClients() {
 	}
 	w.countEncrypted(last)
 	w.forks.end(last)
+	if w.zones != nil && !w.Failed() {
+		w.zones.end()
+	}
 }
 
 // running returns the nodes that run and take writes.
@@ -415,14 +437,19 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 	start(8, w.forks.run, w.consumer.run, w.table.write, w.table.replay)
 	start(20, (&undoer{forks: forks{w: w, client: w.Dial("undoer")}}).run)
 	w.startWorkloads(ctx, all)
+	if w.zones != nil {
+		all.Go(func() { w.zones.countFallbacks(ctx) })
+	}
+	if w.hasJournals() {
+		switcher := w.Dial("switcher") // before the first fault, which may stop all nodes
+		start(7, func(ctx context.Context, rnd *rand.Rand) { w.switchDurability(ctx, switcher, rnd) })
+	}
 	if w.stateless {
-		return // the other clients need journals or several nodes
+		return // the other clients need several nodes
 	}
 	if w.relay, err = newRelay(ctx, w); err != nil {
 		w.Fatalf("create the relay's logs: %v", err)
 	}
-	switcher := w.Dial("switcher") // before the first fault, which may stop all nodes
-	start(7, func(ctx context.Context, rnd *rand.Rand) { w.switchDurability(ctx, switcher, rnd) })
 	start(21, (&restorer{forks{w: w, client: w.Dial("restorer")}}).run)
 	start(12, w.copier.copyAtRandom, w.copier.backUpAtRandom, w.moveIdleLogs)
 }

@@ -16,10 +16,11 @@ import (
 
 // Copy is what is left of a cluster after a disaster, and what its recovery must bring back.
 type Copy struct {
-	Bucket      blobstore.Raw
-	Keys        node.EncryptionConfig
-	DataDir     string // for the recovered node
-	JournalDirs []string
+	Bucket        blobstore.Raw
+	Keys          node.EncryptionConfig
+	DataDir       string // for the recovered node
+	JournalDirs   []string
+	JournalStores []*blobstore.Bucket
 
 	// Ledger is the original's. Moment was its Now when the copy began.
 	Ledger *testcluster.Ledger
@@ -63,7 +64,9 @@ func (c Copy) Recover(ctx context.Context, checks ...Check) (*cluster.RecoveryRe
 }
 
 func (c Copy) run(ctx context.Context, store *blobstore.Bucket, acceptLoss bool) (_ *cluster.RecoveryReport, err error) {
-	r, err := node.OpenRecovery(ctx, node.RecoverConfig{Store: store, DataDir: c.DataDir, JournalDirs: c.JournalDirs, AcceptJournalLoss: acceptLoss})
+	r, err := node.OpenRecovery(ctx, node.RecoverConfig{
+		Store: store, DataDir: c.DataDir, JournalDirs: c.JournalDirs, JournalStores: c.JournalStores, AcceptJournalLoss: acceptLoss,
+	})
 	if err != nil {
 		return nil, err
 	}
