@@ -86,6 +86,7 @@ func (j *journals) openFailed(err error) error {
 type replication struct {
 	*journal.Sender
 	members []members.Node
+	pool    journal.Buckets // nil unless the members are buckets
 }
 
 func (r *replication) Append(n uint64, head, body []byte) { r.Send(n, head, body) }
@@ -172,6 +173,7 @@ func (s *Set) grant(ctx context.Context, c *Chain, k Slot) (err error) {
 		return err
 	}
 	if s.usesBuckets() {
+		c.journal.pool = s.cfg.Journals.Buckets
 		c.Epoch, err = s.cfg.Journals.GrantInBuckets(ctx, s.cfg.Window, k.Log, c.journal.buckets())
 		return err
 	}

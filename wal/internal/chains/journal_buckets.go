@@ -3,6 +3,7 @@ package chains
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -30,6 +31,23 @@ func (r *replication) buckets() (all []fragment.JournalBucket) {
 		}
 	}
 	return all
+}
+
+var errEmptied = fmt.Errorf("%w: the bucket was emptied", journal.ErrDamaged)
+
+// Status is Sender.Status, and also has the buckets that were found emptied. An idle Sender does not notice that.
+func (r *replication) Status() []journal.MemberStatus {
+	status := r.Sender.Status()
+	if r.pool == nil {
+		return status
+	}
+	buckets := r.pool.Status()
+	for i, n := range r.members {
+		if !slices.ContainsFunc(buckets, func(b journal.BucketStatus) bool { return b.ID == n.Identity }) {
+			status[i].Err = errEmptied
+		}
+	}
+	return status
 }
 
 // recoverJournals fences the members of a chain, which are nodes or buckets.
