@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// checkSameJournalBuckets refuses to accept the loss of a chain's journal buckets while a running node does not name
-// one that another node can use. Any node may be the sealer, and it keeps only what its own buckets hold.
+// checkSameJournalBuckets refuses to accept the loss of a chain's journal buckets while a running node cannot use
+// one that another node can. Any node may be the sealer, and it keeps only what its own buckets hold.
 func checkSameJournalBuckets(ctx context.Context, n *Node, e fragment.Epoch) error {
 	var members []fragment.JournalBucket
 	n.member.View(func(s *fsm.State) {
@@ -31,9 +31,9 @@ func checkSameJournalBuckets(ctx context.Context, n *Node, e fragment.Epoch) err
 	for _, user := range all {
 		for _, b := range user.buckets {
 			isMember := slices.ContainsFunc(members, func(m fragment.JournalBucket) bool { return m.ID == b.GetMemberId() })
-			lacking := slices.IndexFunc(all, func(other nodeBuckets) bool { return !other.names(b) })
+			lacking := slices.IndexFunc(all, func(other nodeBuckets) bool { return !other.canUse(b) })
 			if isMember && b.GetProblem() == "" && lacking >= 0 {
-				return fmt.Errorf("%w: node %s can use the journal bucket %s of chain %d, and node %s would give up its entries: set journal_buckets alike at both, or stop %[5]s",
+				return fmt.Errorf("%w: node %s can use the journal bucket %s of chain %d, and node %s would give up its entries: set journal_buckets alike at both and let both reach it, or stop %[5]s",
 					api.ErrForbidden, user.node, b.GetUrl(), uint64(e), all[lacking].node)
 			}
 		}
@@ -47,9 +47,9 @@ type nodeBuckets struct {
 	buckets []*adminv1.JournalBucket
 }
 
-func (n nodeBuckets) names(b *adminv1.JournalBucket) bool {
+func (n nodeBuckets) canUse(b *adminv1.JournalBucket) bool {
 	return slices.ContainsFunc(n.buckets, func(own *adminv1.JournalBucket) bool {
-		return own.GetMemberId() == b.GetMemberId() || own.GetUrl() == b.GetUrl()
+		return own.GetMemberId() == b.GetMemberId() && own.GetProblem() == ""
 	})
 }
 

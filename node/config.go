@@ -48,7 +48,7 @@ type Config struct {
 	// ReadOnly reads and follows the logs of a Stateless node through its bucket alone. It changes
 	// nothing in the bucket or the key store, and every call that would change something returns
 	// [wpd.ErrReadOnly]. A recovery or conversion of the bucket ends it: see [Node.Done]. It cannot be
-	// combined with Stateless, DataDir, journals, Cluster, Kafka or AllowBench.
+	// combined with Stateless, DataDir, journals on disks, Cluster, Kafka or AllowBench.
 	ReadOnly bool
 	// Name is the node's name. It defaults to the name stored in the data directory or used by the
 	// last stateless instance, and to "n1" for a new node.

@@ -48,6 +48,9 @@ func (c *Config) validateJournalBucket(url string, earlier []string) error {
 	if err := blobstore.CheckURL(url); err != nil {
 		return err
 	}
+	if _, query, _ := strings.Cut(url, "?"); strings.Contains(query, ",") {
+		return errors.New("it has a comma: if another bucket follows, begin that with its scheme, such as s3://; otherwise write the comma as %2C")
+	}
 	if length := len(blobstore.Redact(url)); length > fragment.JournalBucketURLMax {
 		return fmt.Errorf("its URL has %d bytes, and the limit is %d", length, fragment.JournalBucketURLMax)
 	}
@@ -82,6 +85,9 @@ func (c *Config) journalPlaces() (places []bucketjournal.Place) {
 	for _, url := range c.JournalBuckets {
 		open := func(ctx context.Context) (*blobstore.Bucket, func() error, error) {
 			b, err := blobstore.Open(ctx, url, opts)
+			if errors.Is(err, blobstore.ErrURL) {
+				return nil, nil, bucketjournal.WrongSettingError{Err: err}
+			}
 			if err != nil {
 				return nil, nil, err
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -214,4 +215,34 @@ func TestBorrowedProducerOfJournalLogCanBeReturned(t *testing.T) {
 		require.EqualValues(t, 2, opened.Tail)
 		require.NoError(t, in.Close())
 	})
+}
+
+func TestJournalBucketWithUnknownParameterIsRefused(t *testing.T) {
+	_, err := node.Open(t.Context(), node.Config{Bucket: "mem://", JournalBuckets: []string{"s3://a?regoin=r&endpoint=http://127.0.0.1:1"}})
+	require.ErrorIs(t, err, blobstore.ErrURL)
+	require.ErrorContains(t, err, "regoin")
+}
+
+func TestIdleChainLeavesAnEmptiedJournalBucket(t *testing.T) {
+	for _, members := range []int{1, 3} {
+		bubble.Test(t, func(t *testing.T) {
+			b := newStatelessBucket(t)
+			zones := newZonalBuckets(members)
+			old := b.startWithZones(zones...)
+			w := &journalWriter{t: t}
+			w.moveTo(old)
+			w.put(1)
+			time.Sleep(25 * time.Minute) // until the chain gets no more records
+			for _, key := range zones[0].keys(t, "") {
+				require.NoError(t, zones[0].mem.Delete(t.Context(), key))
+			}
+			time.Sleep(11 * time.Minute)
+			old.kill()
+			zones[members-1].lost.Store(members > 1)
+
+			in := b.startWithZones(zones...)
+			require.Equal(t, w.entries, in.get(t, "fast"))
+			require.NoError(t, in.Close())
+		})
+	}
 }

@@ -30,12 +30,16 @@ func (v bucketsValue) Set(s string) error {
 		if err != nil {
 			url = connect.FileURL(item) // it is no directory
 		}
-		*v.p = append(*v.p, strings.ReplaceAll(url, ",", "%2C"))
+		if !hasQuery(item) {
+			url = strings.ReplaceAll(url, ",", "%2C") // from the name of the working directory
+		}
+		*v.p = append(*v.p, url)
 	}
 	return nil
 }
 
-// splitBuckets splits a list at its commas, except at one in a URL's query that no other bucket follows.
+// splitBuckets splits a list at its commas, except at one in a URL's query that no other bucket follows. The node
+// refuses such a URL, and what follows the comma stays hidden if it is part of a secret.
 func splitBuckets(list string) (items []string) {
 	for piece := range strings.SplitSeq(list, ",") {
 		piece = strings.TrimSpace(piece)
@@ -74,7 +78,7 @@ func redactAll(list string) string {
 	if list == "" {
 		return ""
 	}
-	urls := strings.Split(list, ",")
+	urls := splitBuckets(list)
 	for i, url := range urls {
 		urls[i] = blobstore.Redact(url)
 	}

@@ -30,7 +30,7 @@ func TestJournalBucketsAsPeopleWriteThem(t *testing.T) {
 		{flags: "--journal-buckets none", variable: "s3://a"},
 		{file: "journal_buckets: []"},
 		{variable: "s3://a?region=r,./new,there", want: []string{"s3://a?region=r", local("new"), local("there")}},
-		{variable: "s3://a?prefix=x,y/&endpoint=http://h,s3://b", want: []string{"s3://a?prefix=x%2Cy/&endpoint=http://h", "s3://b"}},
+		{variable: "s3://a?prefix=x%2Cy/&endpoint=http://h,s3://b", want: []string{"s3://a?prefix=x%2Cy/&endpoint=http://h", "s3://b"}},
 		// The node refuses this. As a directory it would keep acknowledged entries on the local disk.
 		{variable: "fast--use1-az4--x-s3", want: []string{"fast--use1-az4--x-s3"}},
 	} {
@@ -57,4 +57,10 @@ func TestJournalBucketsHideSecrets(t *testing.T) {
 			require.NotContains(t, err.Error(), "hunter2")
 		}
 	}
+}
+
+func TestMistypedJournalBucketIsNoPartOfTheOneBefore(t *testing.T) {
+	s, err := loadSettings(t, nil, []string{"WPD_JOURNAL_BUCKETS=s3://a?region=r,logs-b,s3://c", "WPD_BUCKET=s3://main", "WPD_STATELESS=true"}, "")
+	require.NoError(t, err)
+	require.ErrorContains(t, s.Config().Validate(), "it has a comma")
 }

@@ -50,6 +50,7 @@ func (m *member) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held,
 	}
 	held, err := fenceAndRead(ctx, chainSlots{store, chainName{epoch, m.nonce}}, m.named.ID)
 	if err != nil {
+		b.check.send() // so that Status shows whether this node can use the bucket
 		return journal.Held{}, fmt.Errorf("journal bucket %s: %w", b.URL, err)
 	}
 	if !held.Intact {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
@@ -22,6 +23,12 @@ type Place struct {
 	// CreatePrice is what the budget counts for one create, in dollars.
 	CreatePrice float64
 }
+
+// WrongSettingError is an error of Place.Open that no later attempt can avoid. It refuses the start.
+type WrongSettingError struct{ Err error }
+
+func (e WrongSettingError) Error() string { return e.Err.Error() }
+func (e WrongSettingError) Unwrap() error { return e.Err }
 
 // Config configures a Set.
 type Config struct {
@@ -175,7 +182,7 @@ func (s *Set) refusalLocked(b *bucket) error {
 		return b.foreign
 	case first != nil && first != b:
 		return fmt.Errorf("it is the same bucket as %s, or a copy of it: name each journal bucket once", first.URL)
-	case unsafe || errors.Is(b.err, errMainBucket):
+	case unsafe || errs.Has[WrongSettingError](b.err) || errors.Is(b.err, errMainBucket):
 		return b.err
 	}
 	return nil
@@ -223,7 +230,7 @@ func (s *Set) find(ctx context.Context, named fragment.JournalBucket) (b *bucket
 // missingLocked says why no bucket is known to be a chain's member.
 func (s *Set) missingLocked(named fragment.JournalBucket) error {
 	for _, b := range s.buckets {
-		if b.URL != named.URL {
+		if b.URL != named.URL && b.identity.ID != named.ID {
 			continue
 		}
 		if problem := s.problemLocked(b); problem != nil {

@@ -114,7 +114,7 @@ func (s *Set) Require(ctx context.Context, epoch fragment.Epoch, members []fragm
 	err := s.await(ctx, func() bool {
 		missing = nil
 		for _, m := range members {
-			if s.memberLocked(m.ID) == nil {
+			if b := s.memberLocked(m.ID); b == nil || b.err != nil { // a sealer must also write to it
 				missing = append(missing, s.missingLocked(m))
 			}
 		}

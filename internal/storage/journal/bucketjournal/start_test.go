@@ -125,6 +125,14 @@ func TestRequireNeedsEnoughMembersToSeal(t *testing.T) {
 	})
 }
 
+func TestRequireCountsNoMemberThatRefusesWrites(t *testing.T) {
+	withRig(t, 3, func(t *testing.T, r *rig) {
+		p := r.open(r.zones, nil, func(context.Context, *blobcore.Bucket) error { return errors.New("access denied") })
+		require.NoError(t, p.Check(t.Context(), rigOwner))
+		require.ErrorContains(t, p.Require(t.Context(), rigChain.epoch, r.members), "0 can be used: journal bucket zone-0: access denied")
+	})
+}
+
 // A read-only instance never calls Claim.
 func TestChecksSlowDownWithoutClaim(t *testing.T) {
 	withRig(t, 1, func(t *testing.T, r *rig) {
