@@ -166,10 +166,7 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	journals, err := c.examineJournals(cmd, bucket, o)
-	if err != nil {
-		return err
-	}
+	journals, journalsErr := c.examineJournals(cmd, bucket, o) // the report on the bucket is worth printing even so
 	journalCost, err := forecastJournalCost(r, prices, journals, c.prices)
 	if err != nil {
 		return err
@@ -193,6 +190,9 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	}
 	if err := c.earlierVerdict(cmd, bucket); err != nil {
 		return err
+	}
+	if journalsErr != nil {
+		return journalsErr
 	}
 	return journalsVerdict(journals)
 }

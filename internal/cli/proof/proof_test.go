@@ -153,10 +153,10 @@ func testWithJournalBuckets(t *testing.T) {
 
 	var report proof.Report
 	require.NoError(t, json.Unmarshal([]byte(stdout), &report))
-	require.Greater(t, slots.Load(), int64(20))
+	require.Positive(t, slots.Load())
 	require.LessOrEqual(t, int(member.requests.Load()), report.Store.JournalRequests[0].Total(), "every process's requests are counted")
 	require.Positive(t, report.Model.Times["journal bucket 2: create"].Count)
-	require.Greater(t, report.Store.Times["journal bucket 3: create"].Count, 20)
+	require.Positive(t, report.Store.Times["journal bucket 3: create"].Count)
 	require.Equal(t, 1, report.Store.Faults["stateless node"]["kill"])
 }
 

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 )
 
 // HoursPerMonth is the length of a month of 30 days.
@@ -85,7 +87,8 @@ func (p *List) set(kind, text string) error {
 		"journal_create": &p.Create, "journal_read": &p.Read, "journal_list": &p.List, "journal_delete": &p.Delete, "journal_write": &p.Write,
 	}[kind]
 	if of == nil {
-		return fmt.Errorf("--prices: no kind of price %q: want create, read, list or delete, each also behind journal_, storage, or journal_write per GiB", kind)
+		return fmt.Errorf("--prices: no kind of price %q: want create, read, list, delete or storage, "+
+			"or journal_create, journal_read, journal_list, journal_delete or journal_write", kind)
 	}
 	dollars, err := strconv.ParseFloat(text, 64)
 	if err != nil || strings.ContainsAny(text, "xX") || !(dollars >= 0 && dollars < 1e6) {
@@ -123,7 +126,7 @@ func OrS3(bucket string) (p *List, assumed bool) {
 
 // OrExpress returns the list prices of a journal bucket. For one without any it assumes those of S3 Express One Zone.
 func OrExpress(bucket string) (p *List, assumed bool) {
-	if u, err := url.Parse(bucket); err == nil && u.Scheme == "s3" && strings.HasSuffix(u.Host, "--x-s3") {
+	if u, err := url.Parse(bucket); err == nil && bucketurl.IsDirectoryBucket(u) {
 		return new(express), false
 	}
 	if p, _ = Of(bucket, nil); p != nil { // only an override can be wrong
