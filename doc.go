@@ -1,6 +1,6 @@
 // Package wpd is the Go API of wpd, a write-ahead log service on object storage.
 // Programs append entries to named logs and read them back in order. An append
-// is acknowledged only when it is durable: in the bucket, or on the nodes' disks if
+// is acknowledged only when it is durable: in the bucket, or in journals if
 // the log has [DurabilityJournal].
 //
 // Get a [Client] from [Dial], which connects to a service, or from package node,

@@ -357,8 +357,9 @@ const (
 	// DurabilityBucket acknowledges an entry once it is in the bucket. It is the default.
 	DurabilityBucket = api.DurabilityBucket
 	// DurabilityJournal acknowledges an entry once it is synced on the disks of two of three
-	// nodes, or of a single node that is configured so. The entry reaches the bucket about a
-	// second later. See docs/use/guarantees.md for what each level survives.
+	// nodes, or of a single node that is configured so, or is in a majority of the node's journal
+	// buckets. The entry reaches the bucket about a second later.
+	// See docs/use/guarantees.md for what each level survives.
 	DurabilityJournal = api.DurabilityJournal
 )
 

@@ -40,7 +40,7 @@ const (
 type ImportServiceClient interface {
 	// CreateImport creates a log, or all partitions of a topic, as importing. If the name belongs to an import
 	// from the same source, it describes that, and only sets the hold again unless the import has ended. Any other
-	// log of the name is an error. A stateless node gives the durability bucket in place of journal. For a mirror's
+	// log of the name is an error. A stateless node without journal buckets gives the durability bucket in place of journal. For a mirror's
 	// source, it also adds the partitions that the topic lacks, and refuses while the trash has a promoted copy.
 	CreateImport(ctx context.Context, in *CreateImportRequest, opts ...grpc.CallOption) (*CreateImportResponse, error)
 	// OpenImport fences the log's importer, and says where the next one goes on.
@@ -115,7 +115,7 @@ func (c *importServiceClient) PromoteImport(ctx context.Context, in *PromoteImpo
 type ImportServiceServer interface {
 	// CreateImport creates a log, or all partitions of a topic, as importing. If the name belongs to an import
 	// from the same source, it describes that, and only sets the hold again unless the import has ended. Any other
-	// log of the name is an error. A stateless node gives the durability bucket in place of journal. For a mirror's
+	// log of the name is an error. A stateless node without journal buckets gives the durability bucket in place of journal. For a mirror's
 	// source, it also adds the partitions that the topic lacks, and refuses while the trash has a promoted copy.
 	CreateImport(context.Context, *CreateImportRequest) (*CreateImportResponse, error)
 	// OpenImport fences the log's importer, and says where the next one goes on.

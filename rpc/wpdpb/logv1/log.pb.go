@@ -27,7 +27,7 @@ type Durability int32
 const (
 	// The entry is in the bucket.
 	Durability_DURABILITY_UNSPECIFIED Durability = 0
-	// The entry is synced in journals on the nodes' disks, and is uploaded later.
+	// The entry is in journals, on the nodes' disks or in journal buckets, and is uploaded later.
 	Durability_DURABILITY_JOURNAL Durability = 1
 )
 
