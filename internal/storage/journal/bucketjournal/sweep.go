@@ -28,6 +28,7 @@ func (s *Set) StartSweeping(sealed func(fragment.Epoch) bool) {
 	s.sealed = sealed
 	for _, b := range s.buckets {
 		s.tasks.Go(func() { s.runSweeps(b) })
+		s.tasks.Go(func() { s.runStraySweeps(b) })
 	}
 }
 
@@ -149,11 +150,7 @@ func (c chainSlots) sweep(ctx context.Context, writerEnded bool) error {
 			return err
 		}
 	}
-	slots, err := c.list(ctx)
-	if err != nil {
-		return err
-	}
-	if err := eachSlot(ctx, slots, c.deleteUnlessFence); err != nil {
+	if err := c.deleteRecords(ctx); err != nil {
 		return err
 	}
 	return c.store.Delete(ctx, c.markerKey())
@@ -170,4 +167,13 @@ func (c chainSlots) deleteUnlessFence(ctx context.Context, n uint64) error {
 		return err
 	}
 	return c.store.Delete(ctx, c.key(n))
+}
+
+// deleteRecords deletes the slots that are no fence.
+func (c chainSlots) deleteRecords(ctx context.Context) error {
+	slots, err := c.list(ctx)
+	if err != nil {
+		return err
+	}
+	return eachSlot(ctx, slots, c.deleteUnlessFence)
 }

@@ -168,3 +168,27 @@ func TestCloseDoesNotWaitForAHangingBucket(t *testing.T) {
 		require.Equal(t, []string{IdentityKey, rigKeys.key(2), rigKeys.stopKey()}, r.zones[0].Keys(""))
 	})
 }
+
+func TestSlotThatArrivesAfterTheSweepIsDeleted(t *testing.T) {
+	for _, fenced := range []bool{false, true} {
+		withRig(t, 1, func(t *testing.T, r *rig) {
+			p := r.start()
+			w := p.write()
+			w.put(1, 1)
+			key := chainSlots{name: rigChain}.key(1)
+			late, _, err := r.zones[0].ReadRange(t.Context(), key, 0, 1<<20)
+			require.NoError(t, err)
+			time.Sleep(2 * sweepEvery)
+			require.True(t, r.has(0, key), "the chain is open")
+			if fenced {
+				r.start().fence()
+			}
+			w.Close()
+			p.seal()
+			swept := r.zones[0].Keys("")
+			require.NoError(t, r.zones[0].Create(t.Context(), key, [][]byte{late}))
+			time.Sleep(straySweepEvery)
+			require.Equal(t, swept, r.zones[0].Keys(""))
+		})
+	}
+}
