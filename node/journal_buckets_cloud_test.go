@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -15,8 +16,10 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -235,5 +238,39 @@ func TestJournalBucketStartsOnCloud(t *testing.T) {
 		}
 		t.Logf("%d journal buckets: to the first append after a kill: %s", members, spread(killed))
 		t.Logf("%d journal buckets: against a busy instance: %s", members, spread(overlapping))
+	}
+}
+
+func TestBulkOnSlowLinkKeepsJournalBuckets(t *testing.T) {
+	for _, rate := range []int64{8e6, 30e6} {
+		bubble.Test(t, func(t *testing.T) {
+			shape := cloudmodel.LinkShape{Up: rate, Queue: 50 * time.Millisecond}
+			link := cloudmodel.NewLink(cloudmodel.New(blobtest.NewMem(), cloudmodel.Zonal(false), 1), shape, 1)
+			behindLink := func(prefix string) *blobstore.Bucket {
+				return blobcore.NewAt(link, blobcore.Place{Prefix: prefix}, blobstore.Options{})
+			}
+			var logged lockedBuffer
+			n, err := node.Open(t.Context(), node.Config{
+				Logger:    slog.New(slog.NewTextHandler(&logged, nil)),
+				Stateless: true, Store: behindLink("main/"), JournalStores: []*blobstore.Bucket{behindLink("a/"), behindLink("b/"), behindLink("c/")},
+			})
+			require.NoError(t, err)
+			defer func() { require.NoError(t, n.Close()) }()
+			w := &journalWriter{t: t}
+			w.moveTo(&instance{Node: n})
+			w.put(1)
+			time.Sleep(5 * time.Second)
+
+			data := make([]byte, 512<<10)
+			for range 120 {
+				w.writer.AppendAsync(t.Context(), wpd.Entry{Data: data})
+			}
+			began := time.Now()
+			require.Equal(t, wpd.DurabilityJournal, w.put(1))
+			t.Logf("60 MiB at %d MB/s: %v", rate/1e6, time.Since(began))
+			require.Positive(t, link.Counts().Queued)
+			require.NotContains(t, logged.String(), "has failed")
+			require.Empty(t, n.Logs().JournalStatus().Failing)
+		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -45,9 +46,13 @@ func JoinProblems(problems []error) error {
 	return errors.New(strings.Join(texts, "; "))
 }
 
+// bucketGrace is the least time that a sealer with enough answers waits for the last bucket. One that has
+// lost its newest objects looks intact, and another may still have them.
+const bucketGrace = 500 * time.Millisecond
+
 // RecoverFromBuckets is Cluster.Recover for a chain whose members are buckets.
 func RecoverFromBuckets(ctx context.Context, c *Cluster, epoch fragment.Epoch, nonce fragment.Nonce, buckets []fragment.JournalBucket) (Held, error) {
-	return c.recover(ctx, epoch, func() (members []Member) {
+	members := c.fencingMembers(epoch, func() (members []Member) {
 		if c.Buckets != nil {
 			return c.Buckets.Members(nonce, buckets)
 		}
@@ -56,4 +61,5 @@ func RecoverFromBuckets(ctx context.Context, c *Cluster, epoch fragment.Epoch, n
 		}
 		return members
 	})
+	return recoverWithGrace(ctx, epoch, members, bucketGrace)
 }

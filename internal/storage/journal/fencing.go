@@ -93,11 +93,13 @@ func fenceOrGiveUp(ctx context.Context, m Member, epoch fragment.Epoch) (Held, e
 // Recover is the function Recover for a sealer that may try many times. A journal that has
 // arrived intact is not fetched again, and stays in memory until Forget.
 func (c *Cluster) Recover(ctx context.Context, epoch fragment.Epoch, identities []string) (Held, error) {
-	return c.recover(ctx, epoch, func() []Member { return c.Members(identities) })
+	return Recover(ctx, epoch, c.fencingMembers(epoch, func() []Member { return c.Members(identities) }))
 }
 
-func (c *Cluster) recover(ctx context.Context, epoch fragment.Epoch, all func() []Member) (Held, error) {
+// fencingMembers returns the members of a chain that keep their answers. It calls all for the first attempt.
+func (c *Cluster) fencingMembers(epoch fragment.Epoch, all func() []Member) []Member {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	members := c.fencing[epoch]
 	if members == nil {
 		for _, m := range all() {
@@ -108,8 +110,7 @@ func (c *Cluster) recover(ctx context.Context, epoch fragment.Epoch, all func() 
 		}
 		c.fencing[epoch] = members
 	}
-	c.mu.Unlock()
-	return Recover(ctx, epoch, members)
+	return members
 }
 
 // Forget drops what Recover has kept of the chains that are sealed.

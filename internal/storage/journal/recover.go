@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -43,6 +44,12 @@ func (damageError) Is(target error) bool { return target == ErrDamaged }
 // *TooFewError. The result is then the furthest of all answers, damaged ones included, and is
 // not Intact. It serves an operator who accepts the loss.
 func Recover(ctx context.Context, epoch fragment.Epoch, members []Member) (Held, error) {
+	return recoverWithGrace(ctx, epoch, members, 0)
+}
+
+// recoverWithGrace is Recover. Unless grace is 0, it then gives the other members as long again, and at least grace.
+func recoverWithGrace(ctx context.Context, epoch fragment.Epoch, members []Member, grace time.Duration) (Held, error) {
+	began := time.Now()
 	type answer struct {
 		member int
 		held   Held
@@ -73,9 +80,17 @@ func Recover(ctx context.Context, epoch fragment.Epoch, members []Member) (Held,
 			continue
 		}
 		intact = further(intact, a.held)
-		if short.Intact++; short.Intact == short.Need {
-			return intact, nil
+		if short.Intact++; short.Intact != short.Need {
+			continue
 		}
+		if grace == 0 {
+			break
+		}
+		giveUp := time.AfterFunc(max(grace, time.Since(began)), cancel)
+		defer giveUp.Stop()
+	}
+	if short.Intact >= short.Need {
+		return intact, nil
 	}
 	partial.Intact, partial.Damage = false, short.Error()
 	return partial, short

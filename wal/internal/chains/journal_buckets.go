@@ -43,6 +43,7 @@ func (r *replication) Status() []journal.MemberStatus {
 	}
 	buckets := r.pool.Status()
 	for i, n := range r.members {
+		status[i].Stalled = 0 // a bucket reports journal.ErrFailing, by a limit that fits the size of its create
 		if !slices.ContainsFunc(buckets, func(b journal.BucketStatus) bool { return b.ID == n.Identity }) {
 			status[i].Err = errEmptied
 		}

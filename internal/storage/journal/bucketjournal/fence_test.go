@@ -195,3 +195,45 @@ func TestFailuresAreNoDamage(t *testing.T) {
 		require.NotErrorIs(t, err, journal.ErrDamaged)
 	})
 }
+
+func TestMemberThatRefusesWritesGivesItsRecords(t *testing.T) {
+	withRig(t, 1, func(t *testing.T, r *rig) {
+		w := r.start().write()
+		w.put(1, 1)
+		sealer := r.start()
+		sealer.route(func(_ context.Context, q request) error {
+			if q.op == "create" {
+				return errInjected
+			}
+			return q.do()
+		})
+		held, err := journal.Recover(t.Context(), rigChain.epoch, sealer.chainMembers())
+		require.ErrorContains(t, err, "it can be read, but not fenced")
+		require.ErrorContains(t, err, errInjected.Error())
+		require.False(t, held.Intact)
+		require.Len(t, held.Records, 2)
+	})
+}
+
+func TestSealerWaitsForTheMemberThatHasMore(t *testing.T) {
+	for _, members := range []int{2, 3} {
+		withRig(t, members, func(t *testing.T, r *rig) {
+			w := r.start().write()
+			w.put(1, 1, 1)
+			for zone := 1; zone < members; zone++ {
+				r.lose(zone, rigKeys.key(3))
+			}
+			sealer := r.start()
+			sealer.route(slowZone(0, 20*time.Millisecond))
+			held, err := journal.RecoverFromBuckets(t.Context(), &journal.Cluster{Buckets: sealer.Set}, rigChain.epoch, rigChain.nonce, r.members)
+			require.NoError(t, err)
+			w.requireAnswer(held, 3)
+
+			sealer.route(slowZone(0, time.Hour))
+			began := time.Now()
+			_, err = journal.RecoverFromBuckets(t.Context(), &journal.Cluster{Buckets: sealer.Set}, rigChain.epoch, rigChain.nonce, r.members)
+			require.NoError(t, err)
+			require.Less(t, time.Since(began), time.Second, "a lost zone hardly delays the seal")
+		})
+	}
+}

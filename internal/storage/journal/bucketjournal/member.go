@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
+
+// fencePatience is how long a sealer tries to create its fence. It leaves time to read before journal.FenceStall.
+const fencePatience = 10 * time.Second
 
 // member is one chain's journal.Member. It looks for its bucket when it is used, because that may not have answered yet.
 type member struct {
@@ -54,13 +58,21 @@ func (m *member) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held,
 		return journal.Held{}, fmt.Errorf("journal bucket %s: %w", b.URL, err)
 	}
 	if !held.Intact {
+		m.set.cfg.Logger.Warn("a journal bucket has no intact journal of a chain", "bucket", b.URL, "chain", epoch, "damage", held.Damage)
 		held.Damage = fmt.Sprintf("journal bucket %s: %s", b.URL, held.Damage)
 	}
 	return held, nil
 }
 
 func fenceAndRead(ctx context.Context, slots chainSlots, id string) (journal.Held, error) {
-	t, end, err := slots.fence(ctx)
+	fencing, cancel := context.WithTimeout(ctx, fencePatience)
+	defer cancel()
+	t, end, err := slots.fence(fencing)
+	if err != nil && fencing.Err() != nil && ctx.Err() == nil {
+		// The bucket may refuse only writes. If the loss is accepted, its records must still be kept.
+		held, peekErr := slots.peek(ctx)
+		return withDamage(held, fmt.Errorf("it can be read, but not fenced: %w", err)), peekErr
+	}
 	if err != nil {
 		return journal.Held{}, err
 	}

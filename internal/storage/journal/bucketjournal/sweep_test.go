@@ -53,7 +53,8 @@ func TestWriterSweepsWhatItCreatedAfterAnotherSweep(t *testing.T) {
 	withRig(t, 1, func(t *testing.T, r *rig) {
 		p := r.start()
 		w := p.write()
-		w.put(1)
+		w.send(1, fullBody) // it widens the window
+		time.Sleep(time.Second)
 		delays := map[string]time.Duration{rigKeys.key(2): 3 * time.Second, rigKeys.key(3): 2 * time.Second}
 		p.route(func(_ context.Context, q request) error {
 			if q.op == "create" {

@@ -16,12 +16,16 @@ import (
 const (
 	// window bounds the creates in flight. There is only one unless the batches are full.
 	window = 16
+	// quickCreate decides how much of the window is used. A full batch that took less widens it, and one
+	// that took twice as long narrows it, so that the writer's own load never makes a create look stalled.
+	quickCreate = 250 * time.Millisecond
 	// slotsMax bounds the slots whose records are not uploaded. They pile up during an outage of the
 	// main bucket, and a sealer reads them all.
 	slotsMax = 1 << 15
 	// stallAfter is how long a small create may take before the member counts as failing. A full
-	// batch gets twice as long.
-	stallAfter = time.Second
+	// batch gets twice as long, and none gets more than stallAfterMax.
+	stallAfter    = time.Second
+	stallAfterMax = 4 * time.Second
 	// quietAfter is how long the writer waits for records before it creates a slot without any, which
 	// lets it delete the slots of the last uploads.
 	quietAfter = 5 * time.Second
@@ -45,6 +49,7 @@ type writer struct {
 	next        uint64   // the next slot
 	lasts       []uint64 // state.last in each slot from state.keep on
 	running     []*create
+	runningMax  int    // 1 to window
 	wasFull     bool   // the newest batch was full, so more records are likely to wait
 	acked       uint64 // the records up to it are uploaded, or in the slots up to state.done
 }
@@ -62,12 +67,14 @@ func (a *activity) over() bool { return a.life.Err() != nil && a.pending.Load() 
 type create struct {
 	slot        uint64
 	header      header
+	full        bool
 	limit       time.Duration
 	waiting     context.Context // ends with the create, or when it has been the oldest for limit
 	stopWaiting context.CancelFunc
 	stall       *time.Timer // nil until it is the oldest
 	ended       atomic.Bool
-	err         error // valid once ended
+	err         error         // valid once ended
+	took        time.Duration // likewise
 }
 
 // becomeOldest starts the time limit. Until then the create may have waited behind others on a slow link.
@@ -75,7 +82,7 @@ func (c *create) becomeOldest() { c.stall = time.AfterFunc(c.limit, c.stopWaitin
 
 // startWriter begins to create the chain's marker. The writer lives until ctx ends.
 func startWriter(ctx context.Context, slots chainSlots, id string, budget *requestbudget.Budget, createPrice float64) *writer {
-	w := &writer{slots: slots, id: id, budget: budget, createPrice: createPrice, state: header{keep: 1, first: 1}, storedFirst: 1, next: 1}
+	w := &writer{slots: slots, id: id, budget: budget, createPrice: createPrice, state: header{keep: 1, first: 1}, storedFirst: 1, next: 1, runningMax: 1}
 	w.life, w.end = context.WithCancelCause(ctx)
 	w.activity = &activity{life: w.life}
 	w.deleter = startDeleter(w.life, slots, id, w.end)
@@ -130,12 +137,22 @@ func (w *writer) collect() {
 		if len(w.running) > 0 {
 			w.running[0].becomeOldest()
 		}
+		w.resizeWindow(c)
 		w.state.done = c.slot
 		w.acked = max(w.acked, c.header.last)
 		w.deleter.acknowledged(c.header.keep)
 	}
 	// The member does not lack records that were uploaded before it got them.
 	w.acked = max(w.acked, w.state.first-1)
+}
+
+func (w *writer) resizeWindow(c *create) {
+	switch {
+	case c.took > 2*quickCreate:
+		w.runningMax = max(w.runningMax-1, 1)
+	case c.full && c.took < quickCreate:
+		w.runningMax = min(w.runningMax+1, window)
+	}
 }
 
 // problem returns why the member cannot go on.
@@ -168,7 +185,7 @@ func (w *writer) advance(src journal.Source) error {
 		return w.advanceIdle(src)
 	}
 	oldest := w.running[0]
-	if !w.wasFull || len(w.running) >= window {
+	if !w.wasFull || len(w.running) >= w.runningMax {
 		<-oldest.waiting.Done()
 		return nil
 	}
@@ -262,8 +279,9 @@ func (w *writer) createSlot(records []journal.Record) {
 			w.state.newest = records[i].Fragment
 		}
 	}
-	c := &create{slot: w.next, header: w.state}
-	c.limit = stallAfter + stallAfter*time.Duration(sizeOf(records))/journal.BatchBytes
+	size := sizeOf(records)
+	c := &create{slot: w.next, header: w.state, full: size >= journal.BatchBytes}
+	c.limit = min(stallAfter+stallAfter*time.Duration(size)/journal.BatchBytes, stallAfterMax)
 	w.next++
 	w.lasts = append(w.lasts, w.state.last)
 	w.storedFirst = w.state.first
@@ -296,9 +314,11 @@ func (w *writer) start(c *create, do func() error) {
 	w.activity.pending.Add(1)
 	go func() {
 		defer c.stopWaiting()
+		began := time.Now()
 		if c.err = do(); c.err == nil {
 			w.activity.pending.Add(-1)
 		}
+		c.took = time.Since(began)
 		c.ended.Store(true)
 	}()
 }

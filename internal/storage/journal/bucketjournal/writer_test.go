@@ -52,18 +52,19 @@ func TestStuckSlotIsNeverSkipped(t *testing.T) {
 
 func TestSlotsAreAcknowledgedInOrder(t *testing.T) {
 	withRig(t, 1, func(t *testing.T, r *rig) {
+		const quick = 3 // slots, each of which widens the window
 		p := r.start()
 		w := p.write()
-		release := p.hold(createOf(2))
-		for range window + 3 {
+		release := p.hold(createOf(quick + 1))
+		for range 3 * quick {
 			w.send(1, fullBody)
 		}
 		time.Sleep(10 * time.Second)
-		require.Equal(t, slices.Concat([]uint64{1}, slotRange(3, 2+window)), r.slots(0), "full batches fill the window")
-		w.requireCommitted(1)
-		w.requireAnswer(r.start().fence(), 1)
+		require.Equal(t, slices.Concat(slotRange(1, quick+1), slotRange(quick+2, 2*quick+2)), r.slots(0), "full batches fill the window")
+		w.requireCommitted(quick)
+		w.requireAnswer(r.start().fence(), quick)
 		release()
-		w.requireCommitted(1)
+		w.requireCommitted(quick)
 		require.ErrorIs(t, w.Status()[0].Err, journal.ErrFenced)
 	})
 }
@@ -76,8 +77,8 @@ func TestMemberBehindASlowLinkDoesNotFail(t *testing.T) {
 		began := time.Now()
 		p.route(func(_ context.Context, q request) error {
 			for n := range uint64(batches) { // one slot arrives each second
-				if createOf(1 + n)(q) {
-					time.Sleep(time.Until(began.Add(time.Duration(1+n) * time.Second)))
+				if createOf(1+n)(q) && n >= batches/2 { // the quick ones have widened the window
+					time.Sleep(time.Until(began.Add(time.Duration(1+n-batches/2) * time.Second)))
 				}
 			}
 			return q.do()
