@@ -80,6 +80,8 @@ type Held struct {
 	Uploaded uint64   // the fragments up to this one were in the bucket
 	Last     uint64   // the last record, uploaded or not; 0: there was none
 	Records  []Record // consecutive, from the first record after fragment Uploaded up to Last
+
+	later []Record // see WithLater
 }
 
 // Quorum is how many of n members must hold a record to commit it.

@@ -1,8 +1,10 @@
 package journal
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -41,8 +43,8 @@ func (damageError) Is(target error) bool { return target == ErrDamaged }
 //
 // Recover asks each member once and returns as soon as it has enough intact answers: two of
 // three, or one of one or two. Otherwise it waits for all members or for ctx, and returns a
-// *TooFewError. The result is then the furthest of all answers, damaged ones included, and is
-// not Intact. It serves an operator who accepts the loss.
+// *TooFewError. The result is then the furthest of all answers, damaged ones included, continued with
+// the records of WithLater. It is not Intact, and serves an operator who accepts the loss.
 func Recover(ctx context.Context, epoch fragment.Epoch, members []Member) (Held, error) {
 	return recoverWithGrace(ctx, epoch, members, 0)
 }
@@ -68,6 +70,7 @@ func recoverWithGrace(ctx context.Context, epoch fragment.Epoch, members []Membe
 	}
 	short := &TooFewError{Epoch: epoch, Need: FenceQuorum(len(members)), Problems: make([]error, len(members))}
 	var intact, partial Held
+	var later []Record
 	for range members {
 		a := <-answers
 		if a.err != nil {
@@ -76,6 +79,7 @@ func recoverWithGrace(ctx context.Context, epoch fragment.Epoch, members []Membe
 		}
 		partial = further(partial, a.held)
 		if !a.held.Intact {
+			later = append(later, a.held.later...)
 			short.Problems[a.member] = damageError(a.held.Damage)
 			continue
 		}
@@ -92,6 +96,7 @@ func recoverWithGrace(ctx context.Context, epoch fragment.Epoch, members []Membe
 	if short.Intact >= short.Need {
 		return intact, nil
 	}
+	partial = extend(partial, later)
 	partial.Intact, partial.Damage = false, short.Error()
 	return partial, short
 }
@@ -102,4 +107,32 @@ func further(a, b Held) Held {
 		return a
 	}
 	return b
+}
+
+// WithLater adds records that do not follow its last one to an answer that is not intact. Another member may have those between.
+func WithLater(held Held, records []Record) Held {
+	held.later = slices.Concat(held.later, records)
+	return held
+}
+
+// Join returns the records of two answers as one that is not intact.
+func Join(a, b Held) Held {
+	joined := further(a, b)
+	joined.Intact = false
+	joined.later = slices.Concat(a.later, b.later)
+	return joined
+}
+
+// extend continues an answer with those of the records that follow it without a gap.
+func extend(held Held, records []Record) Held {
+	slices.SortFunc(records, func(a, b Record) int { return cmp.Compare(a.Seq, b.Seq) })
+	held.Records = slices.Clip(held.Records) // a member may keep its answer
+	held.later = nil
+	for _, r := range records {
+		if r.Seq == held.Last+1 {
+			held.Records = append(held.Records, r)
+			held.Last = r.Seq
+		}
+	}
+	return held
 }

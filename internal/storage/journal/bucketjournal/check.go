@@ -21,7 +21,7 @@ var retryPause = retry.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second
 
 var (
 	errUnchecked  = errors.New("it has not answered yet")
-	errMainBucket = errors.New("it holds the " + fragment.ClusterKey + " of a deployment: a journal bucket needs a place of its own, for example another ?prefix=")
+	errMainBucket = errors.New("it holds the " + fragment.ClusterKey + " of a deployment: a journal bucket needs a place of its own, for example with ?prefix=journal/")
 )
 
 // runChecks checks a bucket when asked to, and repeatedly while it has a problem.

@@ -99,18 +99,25 @@ type storedSlot struct {
 	damage  error
 }
 
-// read returns the records in the slots from t's keep up to end, which it excludes. It ends at the first damage.
+// read returns the records in the slots from t's keep up to end, which it excludes. Those after the
+// first damage are only given to journal.WithLater.
 func (c chainSlots) read(ctx context.Context, t top, end uint64) (journal.Held, error) {
 	// No slot before the fence knows of a later upload than t does.
 	held := journal.Held{Intact: true, Uploaded: t.header.uploaded, Last: t.header.first - 1}
 	var damage error
 	for from := t.header.keep; from < end && damage == nil; {
 		to := from + min(end-from, readAtOnce)
-		stored, err := c.readSlots(ctx, from, to)
+		stored, err := c.readSlots(ctx, slotRange(from, to))
 		if err != nil {
 			return journal.Held{}, err
 		}
-		damage = appendRecords(&held, t.header.first, stored)
+		if damage = appendRecords(&held, t.header.first, stored); damage != nil {
+			rest, err := c.readListed(ctx, to, end)
+			if err != nil {
+				return journal.Held{}, err
+			}
+			held = journal.WithLater(held, recordsAfter(held.Last, append(stored, rest...)))
+		}
 		from = to
 	}
 	if damage == nil && held.Last == 0 {
@@ -121,12 +128,35 @@ func (c chainSlots) read(ctx context.Context, t top, end uint64) (journal.Held, 
 	return withDamage(held, cmp.Or(t.damage, damage)), nil
 }
 
-// readSlots reads the slots [from, to).
-func (c chainSlots) readSlots(ctx context.Context, from, to uint64) ([]storedSlot, error) {
-	stored := make([]storedSlot, to-from)
-	err := eachSlot(ctx, slotRange(from, to), func(ctx context.Context, n uint64) error {
+// readListed reads those of the slots [from, to) that exist.
+func (c chainSlots) readListed(ctx context.Context, from, to uint64) ([]storedSlot, error) {
+	if from == to {
+		return nil, nil
+	}
+	slots, err := c.list(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.readSlots(ctx, slices.DeleteFunc(slots, func(n uint64) bool { return n < from || n >= to }))
+}
+
+// recordsAfter returns the records of the undamaged slots that come after record last.
+func recordsAfter(last uint64, slots []storedSlot) (records []journal.Record) {
+	for _, s := range slots {
+		if s.damage == nil {
+			records = append(records, s.records...)
+		}
+	}
+	return slices.DeleteFunc(records, func(r journal.Record) bool { return r.Seq <= last })
+}
+
+// readSlots reads slots, whose numbers must ascend.
+func (c chainSlots) readSlots(ctx context.Context, slots []uint64) ([]storedSlot, error) {
+	stored := make([]storedSlot, len(slots))
+	err := eachSlot(ctx, slots, func(ctx context.Context, n uint64) error {
 		defer journal.ReportProgress(ctx)
-		s := &stored[n-from]
+		i, _ := slices.BinarySearch(slots, n)
+		s := &stored[i]
 		b, _, err := c.store.ReadRange(ctx, c.key(n), 0, blobcore.ObjectBytesMax)
 		if err == nil {
 			_, s.records, err = decodeSlot(c.key(n), b)

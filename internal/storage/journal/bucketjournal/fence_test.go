@@ -237,3 +237,64 @@ func TestSealerWaitsForTheMemberThatHasMore(t *testing.T) {
 		})
 	}
 }
+
+func TestAcceptedLossKeepsWhatAnyBucketHas(t *testing.T) {
+	identities := func(change func(r *rig, zone int)) func(*rig) {
+		return func(r *rig) {
+			for zone := range r.zones {
+				change(r, zone)
+			}
+		}
+	}
+	noIdentities := identities(func(r *rig, zone int) { r.lose(zone, IdentityKey) })
+	slots := func(lost ...uint64) func(*rig) {
+		return func(r *rig) {
+			for zone, n := range lost {
+				r.lose(zone, rigKeys.key(n))
+			}
+		}
+	}
+	for name, c := range map[string]struct {
+		damage func(*rig)
+		last   uint64
+	}{
+		"no identities":      {noIdentities, 6},
+		"corrupt identities": {identities(func(r *rig, zone int) { r.zones[zone].Put(IdentityKey, []byte("{")) }), 6},
+		"different slots":    {slots(1, 3, 4), 6},
+		"the same slot":      {slots(3, 3, 3), 2},
+		"slots, identities and URLs": {func(r *rig) {
+			slots(2, 3, 4)(r)
+			noIdentities(r)
+			for i := range r.members {
+				r.members[i].URL += "-earlier"
+			}
+		}, 6},
+		"another cluster's": {identities(func(r *rig, zone int) {
+			other, _ := r.memberOf(Owner{Cluster: "c2"}).Object(IdentityKey)
+			r.zones[zone].Put(IdentityKey, other)
+		}), 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, 3, func(t *testing.T, r *rig) {
+				writer := r.start()
+				w := writer.write()
+				w.put(1, 1, 1, 2, 2, 2)
+				w.Close()
+				require.NoError(t, writer.Close(t.Context()))
+				c.damage(r)
+				sealer := r.open(r.zones, nil, nil)
+				require.Equal(t, c.last == 0, sealer.Check(t.Context(), rigOwner) != nil)
+				for range 2 { // the second time, the empty buckets are new members
+					for _, buckets := range []journal.Buckets{Unfenced(sealer.Set), sealer.Set} {
+						held, err := journal.RecoverFromBuckets(t.Context(), &journal.Cluster{Buckets: buckets}, rigChain.epoch, rigChain.nonce, r.members)
+						require.ErrorContains(t, err, "has 0 intact journals")
+						require.False(t, held.Intact)
+						require.Equal(t, c.last, held.Last)
+						w.requirePrefix(held)
+					}
+					require.Equal(t, c.last == 0, sealer.Claim(t.Context()) != nil)
+				}
+			})
+		})
+	}
+}

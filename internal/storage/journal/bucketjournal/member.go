@@ -17,6 +17,7 @@ const fencePatience = 10 * time.Second
 type member struct {
 	set    *Set
 	named  fragment.JournalBucket
+	all    []fragment.JournalBucket // the chain's members
 	nonce  fragment.Nonce
 	writer *writer // nil before the first call of Replicate
 }
@@ -25,7 +26,7 @@ type member struct {
 func (s *Set) Members(nonce fragment.Nonce, buckets []fragment.JournalBucket) []journal.Member {
 	members := make([]journal.Member, len(buckets))
 	for i, b := range buckets {
-		members[i] = &member{set: s, named: b, nonce: nonce}
+		members[i] = &member{set: s, named: b, all: buckets, nonce: nonce}
 	}
 	return members
 }
@@ -50,7 +51,7 @@ func (m *member) Replicate(ctx context.Context, epoch fragment.Epoch, src journa
 func (m *member) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held, error) {
 	b, store, err := m.set.find(ctx, m.named)
 	if err != nil {
-		return journal.Held{}, err
+		return m.set.peekFormer(ctx, chainName{epoch, m.nonce}, m.named, m.all, err)
 	}
 	held, err := fenceAndRead(ctx, chainSlots{store, chainName{epoch, m.nonce}}, m.named.ID)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -23,7 +24,7 @@ type unfencedSet struct{ *Set }
 func (u unfencedSet) Members(nonce fragment.Nonce, buckets []fragment.JournalBucket) []journal.Member {
 	members := make([]journal.Member, len(buckets))
 	for i, b := range buckets {
-		members[i] = unfencedMember{set: u.Set, named: b, nonce: nonce}
+		members[i] = unfencedMember{set: u.Set, named: b, all: buckets, nonce: nonce}
 	}
 	return members
 }
@@ -31,6 +32,7 @@ func (u unfencedSet) Members(nonce fragment.Nonce, buckets []fragment.JournalBuc
 type unfencedMember struct {
 	set   *Set
 	named fragment.JournalBucket
+	all   []fragment.JournalBucket // the chain's members
 	nonce fragment.Nonce
 }
 
@@ -41,7 +43,7 @@ func (unfencedMember) Replicate(context.Context, fragment.Epoch, journal.Source)
 func (m unfencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held, error) {
 	b, store, err := m.set.find(ctx, m.named)
 	if err != nil {
-		return journal.Held{}, err
+		return m.set.peekFormer(ctx, chainName{epoch, m.nonce}, m.named, m.all, err)
 	}
 	held, err := chainSlots{store, chainName{epoch, m.nonce}}.peek(ctx)
 	if err != nil {
@@ -51,6 +53,51 @@ func (m unfencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (journa
 		held.Damage = fmt.Sprintf("journal bucket %s: %s", b.URL, held.Damage)
 	}
 	return held, nil
+}
+
+// peekFormer answers for a member that no bucket is known to be, for the reason missing. A bucket that has lost
+// its identity may still have slots, and the nonce in their keys shows that they are the chain's. It may have been
+// emptied in between, so the answer is never intact.
+func (s *Set) peekFormer(ctx context.Context, name chainName, named fragment.JournalBucket, all []fragment.JournalBucket, missing error) (journal.Held, error) {
+	var joined journal.Held
+	found := false
+	for _, b := range s.formerMembers(named, all) {
+		slots := chainSlots{b.store, name}
+		listed, err := slots.list(ctx)
+		if err != nil {
+			return journal.Held{}, fmt.Errorf("%w; journal bucket %s: %w", missing, b.URL, err)
+		}
+		if len(listed) == 0 {
+			continue
+		}
+		held, err := slots.peek(ctx)
+		if err != nil {
+			return journal.Held{}, fmt.Errorf("%w; journal bucket %s: %w", missing, b.URL, err)
+		}
+		joined = journal.Join(joined, held)
+		found = true
+	}
+	if !found {
+		return journal.Held{}, missing
+	}
+	return withDamage(joined, fmt.Errorf("%w; slots of the chain are left, and an accepted loss keeps their entries", missing)), nil
+}
+
+// formerMembers returns the buckets that answer, and that may have been the member named. A bucket at the URL of
+// another missing member is left to that one, so that each is usually read once.
+func (s *Set) formerMembers(named fragment.JournalBucket, all []fragment.JournalBucket) (former []*bucket) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, b := range s.buckets {
+		answers := b.err == nil || errors.Is(b.err, errEmpty) || errors.Is(b.err, journal.ErrDamaged)
+		taken := slices.ContainsFunc(all, func(m fragment.JournalBucket) bool {
+			return m.ID == b.identity.ID || m.URL == b.URL && m.URL != named.URL && s.memberLocked(m.ID) == nil
+		})
+		if answers && !taken && b.store != nil && s.owner != nil && b.foreign == nil {
+			former = append(former, b)
+		}
+	}
+	return former
 }
 
 // peek returns what a fence would find. Damage counts only if the journal has stood still meanwhile.

@@ -233,6 +233,9 @@ func (s *Set) missingLocked(named fragment.JournalBucket) error {
 		if b.URL != named.URL && b.identity.ID != named.ID {
 			continue
 		}
+		if errors.Is(b.err, journal.ErrDamaged) && b.identity.ID == "" {
+			return fmt.Errorf("journal bucket %s, whose id was %s: %v", b.URL, named.ID, b.err)
+		}
 		if problem := s.problemLocked(b); problem != nil {
 			return fmt.Errorf("journal bucket %s: %v", b.URL, problem)
 		}
