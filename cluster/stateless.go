@@ -122,7 +122,12 @@ func (b *statelessBackend) takeOver(ctx context.Context) (*fsm.State, *chainEnds
 		}
 		switch {
 		case mode.cluster.IsZero() && s.AppliedIndex() == 0:
-			mode, err = foundStateless(ctx, bucket)
+			if b.config.BeforeTakeover != nil { // a refused start leaves the bucket empty
+				err = b.config.BeforeTakeover(ctx, s)
+			}
+			if err == nil {
+				mode, err = foundStateless(ctx, bucket)
+			}
 		case mode.admits(s, b.config.BucketURL) != nil: // the metadata may be newer than what was read beside them
 			mode, err = readBucketMode(ctx, bucket)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"strings"
 
@@ -122,13 +123,14 @@ type journalBuckets struct {
 	set    *bucketjournal.Set // it has no places unless the settings name some
 	used   bool               // the settings name some
 	url    string             // of the main bucket
+	main   *blobstore.Bucket
 	origin func() (string, error)
 	meters []*bucketmeter.Meter // in the order of the settings
 }
 
 // openJournalBuckets begins to check the buckets, while the metadata are read.
 func (c *Config) openJournalBuckets(ctx context.Context, main *blobstore.Bucket, budget *requestbudget.Budget) *journalBuckets {
-	j := &journalBuckets{used: c.hasJournalBuckets(), url: main.URL()}
+	j := &journalBuckets{used: c.hasJournalBuckets(), url: main.URL(), main: main}
 	places := c.journalPlaces()
 	for i := range places {
 		j.meters = append(j.meters, meterPlace(ctx, &places[i]))
@@ -171,7 +173,7 @@ func (j *journalBuckets) check(ctx context.Context, cluster fragment.ClusterID) 
 // beforeTakeover refuses the start of a stateless node that could not seal the running instance's chains.
 func (j *journalBuckets) beforeTakeover(ctx context.Context, s *fsm.State) error {
 	if s.Cluster().ID.IsZero() {
-		return nil // no instance runs
+		return j.beforeFounding(ctx) // no instance runs
 	}
 	err := j.check(ctx, s.Cluster().ID)
 	for c := range s.Unsealed() {
@@ -187,6 +189,25 @@ func (j *journalBuckets) beforeTakeover(ctx context.Context, s *fsm.State) error
 		return fmt.Errorf("this start has not replaced a running instance: %w", err)
 	}
 	return nil
+}
+
+// beforeFounding refuses to found a cluster with the members of another one. The main bucket may only look
+// empty, as a volume does that is not mounted.
+func (j *journalBuckets) beforeFounding(ctx context.Context) error {
+	if !j.used {
+		return nil
+	}
+	refusal := j.set.CheckUnowned(ctx, j.url)
+	if refusal == nil {
+		return nil
+	}
+	switch _, _, err := j.main.ReadRange(ctx, fragment.ClusterKey, 0, 1); {
+	case errors.Is(err, fs.ErrNotExist):
+		return refusal
+	case err != nil:
+		return &BucketError{URL: j.url, Err: err}
+	}
+	return nil // another instance may have been faster, and serve checks whose they are
 }
 
 // serve makes the buckets the members of the node's new journal chains, if it has any, and sweeps them.

@@ -312,8 +312,11 @@ func (cc *chainCheck) finish(ctx context.Context) error {
 		cc.r.note(Problem{Kind: NoteOpen, Object: fragment.ChainPrefix(c.epoch), Detail: detail})
 	case cc.tail == nil && cc.r.findings() == short:
 		// A node seals the chains of its earlier boots before it opens a new one.
-		cc.problem(Problem{Kind: KindMissing, Object: cc.at, Repair: RepairRecover, Detail: fmt.Sprintf(
-			"the seal is missing, though %s continued with chain %d", c.opening.Node, uint64(next.epoch))})
+		detail := fmt.Sprintf("the seal is missing, though %s continued with chain %d", c.opening.Node, uint64(next.epoch))
+		if cc.journalsMayHaveMore(c) {
+			detail += waitsForJournals
+		}
+		cc.problem(Problem{Kind: KindMissing, Object: cc.at, Repair: RepairRecover, Detail: detail})
 	}
 	if cc.beyond.Objects > 0 {
 		cc.r.note(cc.beyond)

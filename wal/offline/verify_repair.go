@@ -197,6 +197,9 @@ func (r *Report) checkpointStep() *Step {
 	}
 }
 
+// waitsForJournals ends the Detail of a missing seal that a node may still write.
+const waitsForJournals = "; the chain may be waiting for its journals, with acknowledged entries that the bucket lacks"
+
 func (r *Report) recoverStep() *Step {
 	if len(r.needing(RepairRecover)) == 0 {
 		return nil
@@ -204,6 +207,10 @@ func (r *Report) recoverStep() *Step {
 	step := &Step{
 		Repair: RepairRecover, Args: []string{"cluster", "recover"},
 		Text: "Stop all nodes, and rebuild what is lost from the other objects. Give the bucket, and a node's --data-dir or --stateless. --dry-run shows the result first.",
+	}
+	if slices.ContainsFunc(r.Problems, func(p Problem) bool { return strings.HasSuffix(p.Detail, waitsForJournals) }) {
+		step.Text = "If wpd status names a chain that waits for its journals, bring those back: a node then seals it, and nothing is lost. Otherwise: " +
+			step.Text + " Give the journals too, with --journal-buckets or --journal-dir."
 	}
 	step.Text += r.metadataAdvice()
 	from := r.base.backup // it comes first: a later recovery can take entries from another backup, but no names

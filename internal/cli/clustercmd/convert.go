@@ -113,7 +113,8 @@ func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfi
 			output.ShellWords(url), journalBucketsArgument(r, c.JournalBuckets))
 		fmt.Fprintf(w, "then: delete %s; no node starts on it again\n", output.ShellWords(c.DataDir))
 	} else {
-		fmt.Fprintf(w, "now: wpd serve --bucket %s --data-dir %s\n  with its other settings, but without --stateless\n", output.ShellWords(url), output.ShellWords(c.DataDir))
+		fmt.Fprintf(w, "now: wpd serve --bucket %s --data-dir %s%s\n  with its other settings, but without --stateless\n",
+			output.ShellWords(url), output.ShellWords(c.DataDir), journalBucketsArgument(r, c.JournalBuckets))
 		fmt.Fprintln(w, "to grow: give it the addresses of a cluster, and start other nodes with empty data directories and --join")
 	}
 	fmt.Fprintln(w, "clients: they go on as after a restart; read-only instances end, and must be started again")

@@ -71,3 +71,98 @@ func TestRecoveryAdviceOnJournalBuckets(t *testing.T) {
 		require.Empty(t, stops)
 	})
 }
+
+// crashedSite returns the site of a killed node whose log fast has five entries, which only its journal buckets hold.
+func crashedSite(t *testing.T, w *clitest.World) journalSite {
+	original := journalSite(t.TempDir())
+	server := original.serve(w)
+	server.OK("log", "create", "fast", "--durability", "journal")
+	server.AppendNumbers("fast", 1, 5)
+	time.Sleep(time.Second)
+	s := original.copyAsCrashed(t)
+	for _, name := range []string{"a", "b"} {
+		b, err := os.ReadFile(s.path(name, "member.json"))
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(s.path(name, "member.json"), bytes.Replace(b, []byte(original.url("main")), []byte(s.url("main")), 1), 0o600))
+	}
+	return s
+}
+
+func (s journalSite) path(names ...string) string {
+	return filepath.Join(string(s), filepath.Join(names...))
+}
+
+func TestAcceptedLossReadsBucketsWithoutIdentity(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
+		s := crashedSite(t, w)
+		require.NoError(t, os.Remove(s.path("a", "member.json")))
+		require.NoError(t, os.WriteFile(s.path("b", "member.json"), []byte("{"), 0o600))
+		require.Regexp(t, "whose id was .*slots of the chain are left", w.Fails(exit.Conflict, s.recover("--journal-buckets", s.journals())...))
+		w.Fails(exit.DataLoss, s.recover("--journal-buckets", s.journals(), "--accept-journal-loss")...)
+		require.Equal(t, "1\n2\n3\n4\n5\n", s.serve(w).OK("read", "fast", "--limit", "5"))
+	})
+}
+
+func TestRecoveryKeepsNoLessThanItsPreview(t *testing.T) {
+	for _, accept := range []bool{false, true} {
+		clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
+			s := crashedSite(t, w)
+			r, err := node.OpenRecovery(t.Context(), node.RecoverConfig{
+				Bucket: s.url("main"), Stateless: true, JournalBuckets: strings.Split(s.journals(), ","), AcceptJournalLoss: accept,
+			})
+			require.NoError(t, err)
+			_, err = r.Look(t.Context())
+			require.NoError(t, err)
+			for _, name := range []string{"a", "b"} {
+				slots, err := filepath.Glob(s.path(name, "slots", "*", "0*"))
+				require.NoError(t, err)
+				require.NoError(t, os.Remove(slots[len(slots)-1]))
+			}
+			_, err = r.Run(t.Context())
+			require.ErrorContains(t, err, "fewer entries than the preview")
+			require.NoError(t, r.Close())
+		})
+	}
+}
+
+func TestStartOnEmptiedMainBucketFoundsNothing(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
+		s := crashedSite(t, w)
+		require.NoError(t, os.Rename(s.path("main"), s.path("unmounted")))
+		_, err := node.Open(t.Context(), node.Config{Bucket: s.url("main"), Stateless: true, JournalBuckets: strings.Split(s.journals(), ",")})
+		require.ErrorContains(t, err, "the main bucket has lost or changed its deployment")
+		require.NoFileExists(t, s.path("main", "cluster.json"))
+	})
+}
+
+func TestAdviceOnChainThatWaitsForJournalBuckets(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
+		s := crashedSite(t, w)
+		said := w.OK("cluster", "convert", "--to", "data-dir", "--bucket", s.url("main"), "--data-dir", s.path("data"), "--journal-buckets", s.journals())
+		require.Regexp(t, "now: wpd serve .* --journal-buckets ", said)
+
+		c := node.Config{Bucket: s.url("main"), DataDir: s.path("data"), JournalBuckets: strings.Split(s.journals(), ",")}
+		c.Log.UploadInterval = 10 * time.Minute
+		w.Serve(c).AppendNumbers("fast", 6, 1)
+		time.Sleep(time.Second)
+		crashed := s.copyAsCrashed(t)
+		server := w.Serve(node.Config{Bucket: crashed.url("main"), DataDir: crashed.path("data")})
+		server.OK("log", "create", "other")
+		server.AppendNumbers("other", 1, 1)
+		_, stdout, _ := server.Run("verify")
+		require.Regexp(t, "(?s)waiting for its journals.*bring those back.*--journal-buckets", stdout)
+	})
+}
+
+func TestJournalBucketsBelowTheirFeatureLevelAreWarnedOf(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
+		s := journalSite(t.TempDir())
+		c := node.Config{Bucket: s.url("main"), Stateless: true, JournalBuckets: strings.Split(s.journals(), ",")}
+		c.Cluster.FoundingLevel = 7
+		server := w.Serve(c)
+		server.OK("log", "create", "fast")
+		require.Contains(t, server.Said("log", "set", "fast", "--durability", "journal"), "wpd cluster upgrade")
+		server.AppendNumbers("fast", 1, 1)
+		require.NotContains(t, server.OK("log", "show", "fast"), "--journal-buckets")
+	})
+}

@@ -166,6 +166,7 @@ var kinds = []kind{
 	{errs.Has[*wpd.LimitError], Limit, ""},
 	{anyOf(blobstore.ErrTooLarge), Limit, ""},
 	{anyOf(blobstore.ErrURL), Usage, "a directory such as ./NAME, file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
+	{anyOf(bucketjournal.ErrMainChanged), Usage, "check --bucket, and that its volume is mounted; only if that deployment is gone for good, name new --journal-buckets, for example with ?prefix=second/"},
 	{errs.Has[*bucketjournal.RefusedError], Usage, "correct --journal-buckets, because another start will be refused too; wpd doctor --bucket URL --journal-buckets URLS checks them"},
 	{errs.Has[*bucketjournal.MissingError], Unavailable, tryMissingJournals},
 	{anyOf(wpd.ErrReadOnly), Conflict, "--addr with the address of the stateless node"},
@@ -214,7 +215,8 @@ var kinds = []kind{
 }
 
 const tryMissingJournals = "name those buckets in --journal-buckets, and make them reachable; if they are lost for good, " +
-	"run wpd cluster recover --bucket URL --stateless --journal-buckets URLS --accept-journal-loss, with the buckets that are left"
+	"run wpd cluster recover --bucket URL --stateless --journal-buckets URLS --accept-journal-loss, with the buckets that are left. " +
+	"A copy of a bucket cannot use the original's: run that command without --journal-buckets, and then start with new ones"
 
 func isDamagedRecord(err error) bool { return metalog.DamagedRecord(err) != nil }
 

@@ -244,7 +244,7 @@ func encryptionFields(info wpd.LogInfo) [][2]string {
 func durabilityFields(info wpd.LogInfo) [][2]string {
 	durability := info.Config.Durability.String()
 	if info.Fallback {
-		durability += ", but acknowledged from the bucket; wpd status at its writer says why. A single node needs --journal-copies 1 or --journal-buckets"
+		durability += ", but acknowledged from the bucket; wpd status at its writer says why"
 	}
 	fields := [][2]string{{"durability", durability}}
 	if info.Config.Durability == wpd.DurabilityJournal || info.NotUploaded > 0 {

@@ -119,7 +119,7 @@ func advice(r *offline.Report) string {
 	case step.Repair == offline.RepairRecheck:
 		return command(step) + ", with the cluster's --addr or --bucket; if the cluster was recovered since, back up to a new target; if it is gone, wpd cluster recover --from COPY --bucket NEW"
 	case step.Repair == offline.RepairRecover:
-		return "stop all nodes, and run " + command(step) + " with the cluster's --bucket, and its --data-dir or --stateless"
+		return "stop all nodes, and run " + command(step) + " with the cluster's --bucket, and its --data-dir or --stateless; add its --journal-buckets, if it has any"
 	case len(step.Args) > 0 && step.Args[0] == "verify":
 		return command(step) + "; if a backup is gone for good, wpd backup forget removes it from the list"
 	case len(step.Args) > 0 && !r.Live:

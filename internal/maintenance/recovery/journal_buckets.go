@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -56,6 +57,9 @@ func (r *Recovery) inBuckets(x *offline.FoundChain) bool {
 	return len(members) > 0
 }
 
+// errLessThanPreview stops a recovery even if it may accept a loss, because the operator has confirmed another result.
+var errLessThanPreview = errors.New("the journal buckets that answer now have fewer entries than the preview has shown")
+
 // tailInBuckets is journal.Recover for a chain whose members are buckets. It returns nil if they are not needed
 // any more: a node that still runs has sealed the chain, and may have swept them.
 func (r *Recovery) tailInBuckets(ctx context.Context, x *offline.FoundChain, readOnly bool) (*journal.Held, error) {
@@ -65,6 +69,12 @@ func (r *Recovery) tailInBuckets(ctx context.Context, x *offline.FoundChain, rea
 	}
 	members, nonce := r.bucketsOf(x)
 	held, short := journal.RecoverFromBuckets(ctx, c, x.Epoch, nonce, members)
+	switch {
+	case readOnly:
+		r.previewed[x.Epoch] = held.Last
+	case held.Last < r.previewed[x.Epoch] && (short == nil || r.cfg.AcceptJournalLoss):
+		short = fmt.Errorf("chain %d: %w: make all of them writable, or leave one out to go on without its entries", uint64(x.Epoch), errLessThanPreview)
+	}
 	if short == nil {
 		return &held, nil
 	}

@@ -170,7 +170,11 @@ func (r *Recovery) checkJournals(ctx context.Context) error {
 		if r.cfg.AcceptJournalLoss || !r.needsJournals(x, r.found) {
 			continue
 		}
-		if _, err := r.tail(ctx, x, false); err != nil {
+		_, err := r.tail(ctx, x, false)
+		if errors.Is(err, errLessThanPreview) {
+			return err
+		}
+		if err != nil {
 			short.Chains = append(short.Chains, err.Error())
 			short.InBuckets = short.InBuckets || r.inBuckets(x)
 		}
@@ -194,7 +198,7 @@ func (s *sealing) withJournals(ctx context.Context, q *segment.SealRequest, x *o
 	}
 	if s.needsJournals(x, f) { // such chains are sealed one at a time
 		held, err := s.tail(ctx, x, s.preview)
-		if err != nil && s.inBuckets(x) && !s.preview && !s.cfg.AcceptJournalLoss {
+		if err != nil && s.inBuckets(x) && !s.preview && !s.cfg.AcceptJournalLoss || errors.Is(err, errLessThanPreview) {
 			return fmt.Errorf("read the journal buckets: %w", err) // they may answer again
 		}
 		if err != nil {

@@ -20,6 +20,7 @@ func (r *Recovery) preview(ctx context.Context) (*cluster.RecoveryReport, error)
 	overlay := reindex.NewOverlay(r.asFound(bucket))
 	r.bucket.Store = overlay
 
+	r.previewed = make(map[fragment.Epoch]uint64)
 	s := &sealing{Recovery: r, store: overlay, preview: true}
 	f := r.found
 	err := s.run(ctx, f)

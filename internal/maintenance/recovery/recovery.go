@@ -116,6 +116,8 @@ type Recovery struct {
 	ends     chainEnds // as Look left them
 
 	journalBuckets *bucketjournal.Set // without places unless some are given
+	// previewed has the last record that Look has found in each chain's journal buckets.
+	previewed map[fragment.Epoch]uint64
 
 	convert bool
 	// clusterObject is the content for a lost or damaged cluster.json; nil if the bucket's is intact.
