@@ -72,12 +72,13 @@ func TestRecoveryAdviceOnJournalBuckets(t *testing.T) {
 	})
 }
 
-// crashedSite returns the site of a killed node whose log fast has five entries, which only its journal buckets hold.
+// crashedSite returns the site of a killed node whose log fast has five entries. Only its journal buckets hold the last.
 func crashedSite(t *testing.T, w *clitest.World) journalSite {
 	original := journalSite(t.TempDir())
 	server := original.serve(w)
 	server.OK("log", "create", "fast", "--durability", "journal")
-	server.AppendNumbers("fast", 1, 5)
+	server.AppendNumbers("fast", 1, 4)
+	server.AppendNumbers("fast", 5, 1) // in a later slot
 	time.Sleep(time.Second)
 	s := original.copyAsCrashed(t)
 	for _, name := range []string{"a", "b"} {
@@ -97,15 +98,15 @@ func TestAcceptedLossReadsBucketsWithoutIdentity(t *testing.T) {
 		s := crashedSite(t, w)
 		require.NoError(t, os.Remove(s.path("a", "member.json")))
 		require.NoError(t, os.WriteFile(s.path("b", "member.json"), []byte("{"), 0o600))
-		require.Regexp(t, "whose id was .*slots of the chain are left", w.Fails(exit.Conflict, s.recover("--journal-buckets", s.journals())...))
+		require.Regexp(t, "slots of the chain are left", w.Fails(exit.Conflict, s.recover("--journal-buckets", s.journals())...))
 		w.Fails(exit.DataLoss, s.recover("--journal-buckets", s.journals(), "--accept-journal-loss")...)
 		require.Equal(t, "1\n2\n3\n4\n5\n", s.serve(w).OK("read", "fast", "--limit", "5"))
 	})
 }
 
 func TestRecoveryKeepsNoLessThanItsPreview(t *testing.T) {
-	for _, accept := range []bool{false, true} {
-		clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
+	clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
+		for _, accept := range []bool{false, true} {
 			s := crashedSite(t, w)
 			r, err := node.OpenRecovery(t.Context(), node.RecoverConfig{
 				Bucket: s.url("main"), Stateless: true, JournalBuckets: strings.Split(s.journals(), ","), AcceptJournalLoss: accept,
@@ -121,8 +122,8 @@ func TestRecoveryKeepsNoLessThanItsPreview(t *testing.T) {
 			_, err = r.Run(t.Context())
 			require.ErrorContains(t, err, "fewer entries than the preview")
 			require.NoError(t, r.Close())
-		})
-	}
+		}
+	})
 }
 
 func TestStartOnEmptiedMainBucketFoundsNothing(t *testing.T) {

@@ -288,6 +288,9 @@ func TestAcceptedLossKeepsWhatAnyBucketHas(t *testing.T) {
 					for _, buckets := range []journal.Buckets{Unfenced(sealer.Set), sealer.Set} {
 						held, err := journal.RecoverFromBuckets(t.Context(), &journal.Cluster{Buckets: buckets}, rigChain.epoch, rigChain.nonce, r.members)
 						require.ErrorContains(t, err, "has 0 intact journals")
+						if name == "corrupt identities" {
+							require.ErrorContains(t, err, "whose id was "+r.members[0].ID)
+						}
 						require.False(t, held.Intact)
 						require.Equal(t, c.last, held.Last)
 						w.requirePrefix(held)
