@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strings"
 	"time"
 
@@ -253,8 +254,17 @@ func doctorVerdict(r *doctor.Report) error {
 	case doctor.Broken:
 		return &exit.UnsafeError{Bucket: r.Bucket, Broken: r.Count(doctor.Broken), Of: len(r.Findings)}
 	case doctor.Unclear:
-		return exit.Advise(exit.WithCode(exit.Unavailable, fmt.Errorf("%s could not be tested to the end", r.Bucket)),
-			"look at what is unclear; give it more time: --timeout")
+		return exit.Advise(exit.WithCode(exit.Unavailable, fmt.Errorf("%s could not be tested to the end", r.Bucket)), unclearAdvice(r))
 	}
 	return nil
+}
+
+// unclearAdvice goes by the findings' texts, which are all that a report keeps of an error.
+func unclearAdvice(r *doctor.Report) string {
+	for _, f := range r.Findings {
+		if f.Verdict == doctor.Unclear && strings.Contains(f.Seen, fs.ErrPermission.Error()) {
+			return "the store has refused a request: allow these credentials to create, read, list and delete objects"
+		}
+	}
+	return "look at what is unclear; give it more time: --timeout"
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -58,4 +59,14 @@ func TestClockText(t *testing.T) {
 func TestSigningText(t *testing.T) {
 	require.Contains(t, signingText(&doctor.Signing{MBPerS: 505}), "505 MB/s on this machine; that does not limit them")
 	require.Contains(t, signingText(&doctor.Signing{MBPerS: 505, Limits: true}), "unsigned_payload=true")
+}
+
+func TestDoctorAdvisesNoMoreTimeAfterARefusal(t *testing.T) {
+	for seen, want := range map[string]string{
+		"delete x: 4 attempts: permission denied: StatusCode: 403": "allow these credentials",
+		"not tested: the time was over":                            "--timeout",
+	} {
+		_, try := exit.Classify(doctorVerdict(&doctor.Report{Findings: []doctor.Finding{{Verdict: doctor.Unclear, Seen: seen}}}))
+		require.Contains(t, try, want)
+	}
 }
