@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -245,4 +246,26 @@ func TestIdleChainLeavesAnEmptiedJournalBucket(t *testing.T) {
 			require.NoError(t, in.Close())
 		})
 	}
+}
+
+func TestPlainPostIsAnsweredAfterAFallback(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		zones := newZonalBuckets(2)
+		in := newStatelessBucket(t).startWithZones(zones...)
+		defer func() { require.NoError(t, in.Close()) }()
+		log, err := in.Client().CreateOrOpen(t.Context(), "fast", wpd.LogConfig{Durability: wpd.DurabilityJournal})
+		require.NoError(t, err)
+		var entries []string
+		for i := range 100 {
+			zones[0].lost.Store(i >= 80)
+			entries = append(entries, fmt.Sprint("entry ", i))
+			post := &streams.Post{Messages: [][]byte{[]byte(entries[i])}}
+			result, err := node.Router(in.Node).Streams().Do(t.Context(), streams.Request{Log: log.ID(), Post: post})
+			require.NoError(t, err)
+			require.Equal(t, streams.Stored, result.Verdict)
+			time.Sleep(50 * time.Millisecond)
+		}
+		require.Equal(t, 1, in.Logs().JournalStatus().Fallback)
+		require.Equal(t, entries, in.get(t, "fast"))
+	})
 }

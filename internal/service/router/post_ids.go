@@ -30,6 +30,19 @@ type postSlot struct {
 	n   int
 }
 
+// outlivesChain reports whether a log's chain can end under a post while this node goes on. On a single
+// node only a journal chain can, and its seal may keep entries that were not acknowledged.
+func (s *Streams) outlivesChain(log fragment.LogID) (can bool) {
+	if !s.router.single() {
+		return true
+	}
+	s.router.meta.View(func(st *fsm.State) {
+		l, ok := st.Log(log)
+		can = ok && l.Journaled()
+	})
+	return can
+}
+
 // identify returns a copy of a post that has a producer, or nil if there is none to lend. done
 // must follow otherwise.
 func (s *Streams) identify(log fragment.LogID, p *streams.Post) (_ *streams.Post, done func()) {

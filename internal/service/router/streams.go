@@ -132,7 +132,7 @@ func (s *Streams) Do(ctx context.Context, r streams.Request) (streams.Result, er
 	if _, err := s.router.AwaitLocal(ctx); err != nil {
 		return streams.Result{}, err
 	}
-	if r.Repeatable() || s.router.single() || rpc.Forwarded(ctx) {
+	if r.Repeatable() || !s.outlivesChain(r.Log) || rpc.Forwarded(ctx) {
 		return s.repeat(ctx, r)
 	}
 	lent, done := s.identify(r.Log, r.Post)
