@@ -32,7 +32,7 @@ func checkSameJournalBuckets(ctx context.Context, n *Node, e fragment.Epoch) err
 		for _, b := range user.buckets {
 			isMember := slices.ContainsFunc(members, func(m fragment.JournalBucket) bool { return m.ID == b.GetMemberId() })
 			lacking := slices.IndexFunc(all, func(other nodeBuckets) bool { return !other.canUse(b) })
-			if isMember && b.GetProblem() == "" && lacking >= 0 {
+			if isMember && b.GetCanSeal() && lacking >= 0 {
 				return fmt.Errorf("%w: node %s can use the journal bucket %s of chain %d, and node %s would give up its entries: set journal_buckets alike at both and let both reach it, or stop %[5]s",
 					api.ErrForbidden, user.node, b.GetUrl(), uint64(e), all[lacking].node)
 			}
@@ -49,7 +49,7 @@ type nodeBuckets struct {
 
 func (n nodeBuckets) canUse(b *adminv1.JournalBucket) bool {
 	return slices.ContainsFunc(n.buckets, func(own *adminv1.JournalBucket) bool {
-		return own.GetMemberId() == b.GetMemberId() && own.GetProblem() == ""
+		return own.GetMemberId() == b.GetMemberId() && own.GetCanSeal()
 	})
 }
 

@@ -59,6 +59,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	} else {
 		s.ChainEpoch, s.Scrub = uint64(logs.Epoch()), scrubOf(logs)
 		s.Journals = n.journals.status(logs, &n.requests)
+		s.EarlierRequests = n.requests.earlier()
 		s.CutFailure = logs.Stats().CutFailure
 		ahead := logs.LogsAhead()
 		for _, l := range ahead[:min(len(ahead), logsAheadMax)] {

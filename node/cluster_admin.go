@@ -75,6 +75,15 @@ func featureMax(s *fsm.State) uint64 {
 
 // Nodes lists the members. Only the leader knows their leases and loads. A read-only instance lists only itself.
 func (n *Node) Nodes(ctx context.Context) ([]*adminv1.Node, error) {
+	nodes, err := listNodes(ctx, n)
+	if len(nodes) > 1 && !rpc.Forwarded(ctx) { // a forwarded call cannot ask further nodes
+		markUnsealable(ctx, n, nodes)
+	}
+	return nodes, err
+}
+
+// listNodes is Nodes with what the leader knows.
+func listNodes(ctx context.Context, n *Node) ([]*adminv1.Node, error) {
 	if n.cfg.ReadOnly {
 		return []*adminv1.Node{n.readOnlyNode()}, nil
 	}

@@ -104,7 +104,7 @@ func (c consoleNode) Survey(ctx context.Context) console.Survey {
 	var listed []*adminv1.Node
 	var collectors []api.GCNode
 	var wg sync.WaitGroup
-	wg.Go(func() { listed, s.LeaderErr = n.Nodes(ctx) })
+	wg.Go(func() { listed, s.LeaderErr = listNodes(ctx, n) })
 	wg.Go(func() { collectors = n.collector.nodes(ctx) })
 	for i := range s.Members {
 		m := &s.Members[i]

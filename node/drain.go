@@ -36,7 +36,7 @@ func (n *Node) DrainNode(ctx context.Context, name string, progress func(left ui
 		return err
 	}
 	if !rpc.Forwarded(ctx) {
-		nodes, _ := n.Nodes(ctx) // without a leader there is no list, and the drain itself waits for one
+		nodes, _ := listNodes(ctx, n) // without a leader there is no list, and the drain itself waits for one
 		if err := checkTakers(nodes, node.Name); err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (n *Node) dispensable(ctx context.Context, began time.Time, progress func(l
 	defer context.AfterFunc(ctx, cancel)()
 	for {
 		pause, waited := dispensableTick, time.Since(began)
-		nodes, err := n.Nodes(own)
+		nodes, err := listNodes(own, n)
 		switch {
 		case err != nil:
 		case hasMajorityWithout(nodes, n.member.Name(), waited):

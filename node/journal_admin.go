@@ -23,7 +23,7 @@ func (j *localJournals) status(logs *wal.Service, requests *requestHistory) *adm
 	}
 	st, disk := logs.JournalStatus(), j.store.Stats()
 	m := &adminv1.Journals{
-		Buckets: buckets,
+		Buckets: buckets, Unsealable: j.buckets.unsealable(j.member),
 
 		Logs: uint64(st.Logs), FallbackLogs: uint64(st.Fallback), FallbackReason: st.Reason, Failing: st.Failing,
 		Files: uint64(disk.Journals), FileBytes: uint64(disk.FileBytes), FsyncMicros: uint64(disk.Fsync.Microseconds()),
@@ -78,6 +78,7 @@ func (j *journalBuckets) status(rates []journalRate) (all []*adminv1.JournalBuck
 	problems := j.problems()
 	for i, b := range j.set.Status() {
 		x := &adminv1.JournalBucket{Url: b.URL, MemberId: b.ID, RequestsPerHour: rates[i].requests, DollarsPerMonth: price.Round(rates[i].dollars)}
+		x.CanSeal = b.CanSeal && j.meters[i].Failure() == nil
 		if problems[i] != nil {
 			x.Problem = problems[i].Error()
 		}
@@ -89,11 +90,13 @@ func (j *journalBuckets) status(rates []journalRate) (all []*adminv1.JournalBuck
 // counts is the part of Stats about the journal buckets.
 func (j *journalBuckets) counts() (all []*adminv1.JournalBucketCounts) {
 	for _, m := range j.meters {
-		c := m.Counts()
-		requests := &adminv1.RequestCounts{Create: c.Create, Read: c.Read, List: c.List, Delete: c.Delete}
-		all = append(all, &adminv1.JournalBucketCounts{Url: m.URL, Requests: requests, CreatedBytes: c.CreatedBytes})
+		all = append(all, journalCountsOf(m.URL, m.Counts()))
 	}
 	return all
+}
+
+func journalCountsOf(url string, c bucketmeter.Counts) *adminv1.JournalBucketCounts {
+	return &adminv1.JournalBucketCounts{Url: url, Requests: requestCountsOf(c.Requests), CreatedBytes: c.CreatedBytes}
 }
 
 // AcceptJournalLoss lets a chain be sealed although too few of its journals answer, and waits for

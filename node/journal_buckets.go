@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -46,6 +48,9 @@ func (c *Config) validateJournalBuckets() error {
 }
 
 func (c *Config) validateJournalBucket(url string, earlier []string) error {
+	if looksLikeList(url) {
+		return errors.New("it looks like several buckets: put commas between them; if it is one directory, make that first")
+	}
 	if err := blobstore.CheckURL(url); err != nil {
 		return err
 	}
@@ -80,6 +85,25 @@ func (c *Config) validateJournalBucket(url string, earlier []string) error {
 	return nil
 }
 
+// nextURL and nextPath match a separator other than the comma, and the beginning of another bucket.
+var (
+	nextURL  = regexp.MustCompile(`[\s;|][a-z0-9]+://`)
+	nextPath = regexp.MustCompile(`;|[\s|:]([a-z0-9]+:|\.{0,2})/`)
+)
+
+// looksLikeList reports whether a bucket's URL is evidently a list. The names of directories that exist are no evidence.
+func looksLikeList(url string) bool {
+	dir := bucketurl.Dir(url)
+	existing := dir
+	for existing != filepath.Dir(existing) {
+		if _, err := os.Stat(existing); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		existing = filepath.Dir(existing)
+	}
+	return nextURL.MatchString(url) || nextPath.MatchString(filepath.ToSlash(strings.TrimPrefix(dir, existing)))
+}
+
 // journalPlaces returns the journal buckets of the settings.
 func (c *Config) journalPlaces() (places []bucketjournal.Place) {
 	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger()}
@@ -111,8 +135,8 @@ func journalPlace(url string, open func(context.Context) (*blobstore.Bucket, fun
 }
 
 // probeJournalBucket is bucketjournal.Config.Probe.
-func (c *Config) probeJournalBucket(ctx context.Context, b *blobstore.Bucket) error {
-	if c.ReadOnly || len(c.JournalStores) > 0 || strings.HasPrefix(b.URL(), "mem:") {
+func probeJournalBucket(ctx context.Context, b *blobstore.Bucket) error {
+	if strings.HasPrefix(b.URL(), "mem:") {
 		return nil
 	}
 	return storecheck.Run(ctx, b)
@@ -135,7 +159,11 @@ func (c *Config) openJournalBuckets(ctx context.Context, main *blobstore.Bucket,
 	for i := range places {
 		j.meters = append(j.meters, meterPlace(ctx, &places[i]))
 	}
-	j.set = bucketjournal.Open(bucketjournal.Config{Places: places, Probe: c.probeJournalBucket, Budget: budget, Logger: c.Logger})
+	config := bucketjournal.Config{Places: places, Budget: budget, Logger: c.Logger}
+	if !c.ReadOnly && len(c.JournalStores) == 0 {
+		config.Probe = probeJournalBucket
+	}
+	j.set = bucketjournal.Open(config)
 	if j.used {
 		j.origin = readOrigin(ctx, main)
 	}

@@ -3,6 +3,8 @@ package node_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,6 +23,7 @@ type zonalCluster struct {
 	t       *testing.T
 	named   [][]*zonalBucket // by node, from its next start on
 	entries []string
+	log     lockedBuffer // of all nodes
 }
 
 func newZonalCluster(t *testing.T, named ...[]*zonalBucket) *zonalCluster {
@@ -28,6 +31,7 @@ func newZonalCluster(t *testing.T, named ...[]*zonalBucket) *zonalCluster {
 	c.Cluster = testcluster.New(t, len(named), testcluster.WithConfig(func(i int, config *node.Config) {
 		config.JournalStores = storesOf(c.named[i]...)
 		config.Log.UploadInterval = 10 * time.Minute
+		config.Logger = slog.New(slog.NewMultiHandler(config.Logger.Handler(), slog.NewTextHandler(&c.log, nil)))
 	}))
 	return c
 }
@@ -173,5 +177,42 @@ func TestRollingChangeOfJournals(t *testing.T) {
 		for _, z := range zones {
 			require.Empty(t, z.mem.Keys("open/"), "a bucket that no node names any more holds no entries")
 		}
+	})
+}
+
+func TestNodesTellOfAChainThatTheyCouldNotSeal(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		zones := newZonalBuckets(6)
+		c := newZonalCluster(t, zones[:3], zones[:3], zones[:3])
+		c.putAt(0)
+		writer := c.Writer("fast")
+		second, third := (writer+1)%3, (writer+2)%3
+		requireUnsealable := func(bySecond, byThird, byAll int) {
+			t.Helper()
+			time.Sleep(5 * time.Second)
+			require.Equal(t, writer, c.Writer("fast"))
+			for i, want := range map[int]int{writer: 0, second: bySecond, third: byThird} {
+				status, err := c.Node(i).Node().Status(t.Context())
+				require.NoError(t, err)
+				require.Len(t, status.GetJournals().GetUnsealable(), want)
+				nodes, err := c.Node(i).Node().Nodes(t.Context())
+				require.NoError(t, err)
+				for at, n := range nodes {
+					if at == writer {
+						require.Len(t, n.GetUnsealableChainEpochs(), byAll)
+					} else {
+						require.Empty(t, n.GetUnsealableChainEpochs())
+					}
+				}
+			}
+		}
+		requireUnsealable(0, 0, 0)
+		c.restart(second, nil)
+		requireUnsealable(1, 0, 0)
+		c.restart(third, zones[2:5])
+		requireUnsealable(1, 1, 1)
+		c.restart(third, zones[1:4])
+		requireUnsealable(1, 0, 0)
+		require.Equal(t, 2, strings.Count(c.log.String(), "could not take over"))
 	})
 }

@@ -175,6 +175,9 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.sampleRequests()
+	if !n.cfg.Stateless && !n.cfg.ReadOnly {
+		n.wg.Go(func() { n.journals.buckets.warnOfUnsealable(n.draining, n.member, n.cfg.Logger) })
+	}
 	n.router.Start(n.logs, n.history)
 	n.kind.startServices()
 	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.txns, n.cursors})

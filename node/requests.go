@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -115,6 +116,27 @@ func (h *requestHistory) rates(store *blobstore.Bucket) api.RequestRates {
 	defer h.mu.Unlock()
 	then := h.samples[0]
 	return perHour(then.Requests, store.Requests(), then.hoursSince())
+}
+
+// earlier returns the newest sample that is rateWindowMin old, or else the oldest.
+func (h *requestHistory) earlier() *adminv1.Stats {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	then := h.samples[0]
+	for _, sample := range h.samples {
+		if time.Since(sample.at) >= rateWindowMin {
+			then = sample
+		}
+	}
+	s := &adminv1.Stats{NowMicros: then.at.UnixMicro(), Requests: requestCountsOf(then.Requests)}
+	for i, c := range then.journals {
+		s.JournalBuckets = append(s.JournalBuckets, journalCountsOf(h.journals[i].URL, c))
+	}
+	return s
+}
+
+func requestCountsOf(r blobstore.Requests) *adminv1.RequestCounts {
+	return &adminv1.RequestCounts{Create: r.Create, Read: r.Read, List: r.List, Delete: r.Delete}
 }
 
 // journalRate is a node's use of one journal bucket.

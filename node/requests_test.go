@@ -86,3 +86,17 @@ func TestLogWarnsOfJournalBucketCost(t *testing.T) {
 		})
 	}
 }
+
+func TestEarlierRequestsAreMinutesOld(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var h requestHistory
+		h.add(blobstore.Requests{Create: 1})
+		require.EqualValues(t, 1, h.earlier().GetRequests().GetCreate())
+		time.Sleep(sampleEvery)
+		h.add(blobstore.Requests{Create: 2})
+		require.EqualValues(t, 1, h.earlier().GetRequests().GetCreate())
+		time.Sleep(rateWindowMin)
+		require.EqualValues(t, 2, h.earlier().GetRequests().GetCreate())
+		require.Equal(t, time.Now().Add(-rateWindowMin).UnixMicro(), h.earlier().GetNowMicros())
+	})
+}

@@ -26,6 +26,29 @@ type tolerance struct {
 	Voters  int `json:"voters"`
 	Healthy int `json:"healthy_voters"`
 	CanLose int `json:"can_lose"` // voters, without losing the majority
+	// MustNotFail are the nodes with a chain that no other node could seal. They can be stopped cleanly, which seals it.
+	MustNotFail []string `json:"must_not_fail,omitempty"`
+}
+
+// toleranceOf does not refuse nodes that must not fail, because a rolling change of journal_buckets
+// begins or ends with one, and only its next step helps.
+func toleranceOf(nodes []*adminv1.Node, voters, healthy, spare int) tolerance {
+	found := tolerance{Voters: voters, Healthy: healthy, CanLose: spare}
+	for _, n := range nodes {
+		if len(n.GetUnsealableChainEpochs()) > 0 {
+			found.MustNotFail = append(found.MustNotFail, n.GetNodeId())
+		}
+	}
+	return found
+}
+
+func (t tolerance) text() string {
+	healthy := fmt.Sprintf("%d of %d voters are healthy", t.Healthy, t.Voters)
+	if len(t.MustNotFail) > 0 {
+		return fmt.Sprintf("%s: a node can be stopped cleanly, but a failure of %s would stop its journal logs, "+
+			"because no other node that answers has its journal buckets; set journal_buckets alike at all nodes", healthy, strings.Join(t.MustNotFail, " or "))
+	}
+	return healthy + ": the cluster can lose " + output.Plural(t.CanLose, "node")
 }
 
 func newClusterWaitCommand() *cobra.Command {
@@ -37,6 +60,10 @@ between the steps of a rolling restart or replacement. A voter is healthy if it 
 its lease since the command began, has caught up, and is neither draining nor sick, and if no
 other node answers at its address. No node can be lost while the server, or another node
 that is not sick, reports an outage of the bucket.
+
+If no other node has a node's journal buckets, the command says that this node must not fail.
+It still succeeds, because a clean stop is safe, and a rolling change of journal_buckets
+must go on.
 
 The command also waits for a server that does not answer yet. After --timeout it exits with 5
 and says what is missing. A cluster needs three voters to lose one.`,
@@ -62,7 +89,7 @@ and says what is missing. A cluster needs three voters to lose one.`,
 			if err != nil {
 				return exit.UntilInterrupt(cmd, err)
 			}
-			return tellResult(cmd, found, "%d of %d voters are healthy: the cluster can lose %s", found.Healthy, found.Voters, output.Plural(found.CanLose, "node"))
+			return tellResult(cmd, found, "%s", found.text())
 		},
 	}
 	connect.AddServerFlags(cmd)
@@ -106,7 +133,7 @@ func awaitTolerance(ctx context.Context, waiting func(why string), list func(con
 		case err == nil:
 			voters, healthy := voters.Count(nodes, waited, "")
 			if spare := healthy - (voters/2 + 1); spare > 0 {
-				return tolerance{Voters: voters, Healthy: healthy, CanLose: spare}, nil
+				return toleranceOf(nodes, voters, healthy, spare), nil
 			}
 			why = shortfall(nodes, waited)
 		case ctx.Err() != nil:

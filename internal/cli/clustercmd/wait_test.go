@@ -119,3 +119,15 @@ func TestClusterWaitInOutage(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, nodes, 3)
 }
+
+func TestClusterWaitClaimsNoToleranceWithAnUnsealableChain(t *testing.T) {
+	found, err := awaitTolerance(t.Context(), func(string) {}, func(context.Context) ([]*adminv1.Node, error) {
+		return []*adminv1.Node{
+			{NodeId: "n1", Role: "leader", LeaseHeld: true}, {NodeId: "n2", Role: "voter", LeaseHeld: true},
+			{NodeId: "n3", Role: "voter", LeaseHeld: true, UnsealableChainEpochs: []uint64{7}},
+		}, nil
+	})
+	require.NoError(t, err, "a rolling change goes on")
+	require.Contains(t, found.text(), "a failure of n3 would stop its journal logs")
+	require.NotContains(t, found.text(), "can lose")
+}

@@ -13,7 +13,7 @@ func (s *Settings) journalGroup() group {
 		{key: "journal_dir", value: text(&n.JournalDir, "dir", "a directory; it is made if it is not there"), unset: "journal in the data directory",
 			help: "Directory for the journals, best on a disk with fast syncs. It holds acknowledged entries: move its content along if you change it, and never restore it from a copy."},
 		{key: "journal_copies", value: count(&n.JournalCopies, 1, 3),
-			help: "Number of nodes that keep a journal of what this node writes: 3, of which two must sync an entry, or 1 for a single node. With 1, the loss of the disk loses the entries that are not yet uploaded."},
+			help: "Number of nodes that keep a journal of what this node writes: 3, of which two must sync an entry, or 1 for a single node. With 1, the loss of the disk loses the entries that are not yet uploaded. It has no effect with `journal_buckets`, where each bucket keeps a journal."},
 		{key: "journal_size", value: sizeOrDefault(&n.JournalBytes, journal.MaxBytesMin, journal.MaxBytesMax), unset: "256MiB",
 			help: "Maximum size of one journal's file. A node keeps its own journal and about two of other nodes. A file grows only as far as needed. When two of a writer's journals are full, its appends wait for the bucket. 0: the default."},
 		{key: "journal_buckets", value: bucketsValue{&n.JournalBuckets}, unset: "none", show: redactAll,

@@ -64,3 +64,22 @@ func TestMistypedJournalBucketIsNoPartOfTheOneBefore(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorContains(t, s.Config().Validate(), "it has a comma")
 }
+
+func TestJournalBucketsWithAnotherSeparatorAreRefused(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "odd; name ")
+	require.NoError(t, os.MkdirAll(filepath.Join(dir, "old ", "disk"), 0o700))
+	t.Chdir(dir)
+	validate := func(list string) error {
+		s, err := loadSettings(t, nil, []string{"WPD_JOURNAL_BUCKETS=" + list, "WPD_BUCKET=s3://main", "WPD_STATELESS=true"}, "")
+		require.NoError(t, err)
+		return s.Config().Validate()
+	}
+	for _, list := range []string{
+		"./a ./b ./c", "./h;./i", "./h; i", "./a:./b", "./a /b", "./a|../b", "./a\n./b", "./a s3://b", "s3://a s3://b", "s3://a?region=r;s3://b",
+	} {
+		require.ErrorContains(t, validate(list), "put commas between them", list)
+	}
+	for _, list := range []string{"./a, ./b", "./new disk/j", "./old /disk", "./old /disk/j", "s3://a?endpoint=http://localhost:9000"} {
+		require.NoError(t, validate(list), list)
+	}
+}

@@ -18,6 +18,7 @@ type requestCost struct {
 	Dollars  *float64            `json:"request_dollars_per_month,omitempty"` // with the journal buckets; nil: no price is known
 	Budget   int                 `json:"request_budget,omitempty"`
 	Warning  string              `json:"warning,omitempty"`
+	Seconds  float64             `json:"over_s,omitempty"` // the time of an average
 
 	JournalBuckets []journalCost `json:"journal_buckets,omitempty"`
 }
@@ -29,6 +30,32 @@ type journalCost struct {
 	BytesPerHour float64             `json:"created_bytes_per_hour"`
 	Prices       string              `json:"prices,omitempty"`
 	Dollars      *float64            `json:"request_dollars_per_month,omitempty"` // with the bytes; nil: no price is known
+}
+
+// addCosts prices the requests between two looks at a node, and those of its last minutes. A budget can
+// space creates by seconds, so only the average is steady. overrides are those of --prices.
+func (n *nodeStatus) addCosts(s *adminv1.GetStatusResponse, first, last *adminv1.Stats, overrides []string) error {
+	p, err := price.Of(s.GetBucket(), overrides)
+	if err != nil {
+		return err
+	}
+	since := func(from *adminv1.Stats) (*requestCost, error) {
+		journals, err := journalCostsOf(from, last, overrides)
+		mode := requestbudget.ModeOf(n.Stateless, n.ReadOnly != nil, len(journals) > 0)
+		return costOf(from, last, p, int(s.GetRequestBudgetDollars()), mode, journals...), err
+	}
+	if n.Cost, err = since(first); err != nil {
+		return err
+	}
+	earlier := s.GetEarlierRequests()
+	if n.Cost == nil || earlier == nil || earlier.GetNowMicros() > first.GetNowMicros() {
+		return nil
+	}
+	if n.AverageCost, err = since(earlier); err != nil {
+		return err
+	}
+	n.AverageCost.Seconds = output.Round(hoursBetween(earlier, last) * 3600)
+	return nil
 }
 
 func hoursBetween(from, to *adminv1.Stats) float64 {
@@ -98,6 +125,9 @@ func (c *requestCost) text(ink output.Ink) string {
 		perHour += j.Requests.Sum()
 	}
 	rate := output.Digits(perHour/3600) + " requests/s"
+	if c.Seconds > 0 {
+		rate += " over " + output.Duration(output.Seconds(c.Seconds))
+	}
 	if c.Budget > 0 {
 		rate += fmt.Sprintf(" with a budget of $%d", c.Budget)
 	}

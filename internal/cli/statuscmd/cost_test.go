@@ -72,3 +72,22 @@ func TestStatusShowsJournalBuckets(t *testing.T) {
 	}
 	require.NotRegexp(t, "fsync|nodes", text.String())
 }
+
+func TestStatusPricesPacedCreatesByTheirAverage(t *testing.T) {
+	at := func(micros int64, creates uint64) *adminv1.Stats {
+		return &adminv1.Stats{NowMicros: micros, Requests: &adminv1.RequestCounts{Create: creates}}
+	}
+	status := &adminv1.GetStatusResponse{Bucket: "s3://b", RequestBudgetDollars: 50, EarlierRequests: at(0, 0)}
+	s, err := readStatus(t.Context(), &fakeNode{stats: []*adminv1.Stats{at(99.5e6, 390), at(100e6, 400)}, status: status})
+	require.NoError(t, err)
+	require.InDelta(t, 259.2, *s.Cost.Dollars, 0.01)
+	var text strings.Builder
+	require.NoError(t, s.print(&text, output.Ink{}))
+	require.Regexp(t, `4.00 requests/s over .* with a budget of \$50, \$51.84 a month`, text.String())
+	require.NotContains(t, text.String(), "although")
+}
+
+func TestStatusNamesAChainThatItCouldNotSeal(t *testing.T) {
+	j := journalOf(&adminv1.Journals{Unsealable: []*adminv1.UnsealableChain{{ChainEpoch: 9, NodeId: "n3", Members: []string{"s3://x"}}}})
+	require.Contains(t, strings.Join(j.lines(output.Ink{}), "\n"), "could not seal chain 9 if n3 failed, because it lacks the journal buckets s3://x")
+}

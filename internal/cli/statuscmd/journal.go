@@ -22,7 +22,15 @@ type journalStatus struct {
 	Failing          []string           `json:"failing,omitempty"`
 	Sealing          []sealingChainJSON `json:"sealing,omitempty"`
 
-	Buckets []journalBucketJSON `json:"buckets,omitempty"`
+	Buckets    []journalBucketJSON   `json:"buckets,omitempty"`
+	Unsealable []unsealableChainJSON `json:"unsealable,omitempty"`
+}
+
+// unsealableChainJSON is an open chain of another node that this one could not seal.
+type unsealableChainJSON struct {
+	Chain   uint64   `json:"chain_epoch"`
+	Node    string   `json:"node"`
+	Members []string `json:"members"`
 }
 
 // journalBucketJSON is a bucket of the setting journal_buckets.
@@ -56,6 +64,9 @@ func journalOf(m *adminv1.Journals) *journalStatus {
 	for _, b := range m.GetBuckets() {
 		j.Buckets = append(j.Buckets, journalBucketJSON{b.GetUrl(), b.GetMemberId(), b.GetProblem() == "", b.GetProblem()})
 	}
+	for _, c := range m.GetUnsealable() {
+		j.Unsealable = append(j.Unsealable, unsealableChainJSON{c.GetChainEpoch(), c.GetNodeId(), c.GetMembers()})
+	}
 	return j
 }
 
@@ -87,6 +98,10 @@ func (j *journalStatus) lines(ink output.Ink) (lines []string) {
 	}
 	for _, text := range j.Failing {
 		lines = append(lines, ink.Red("takes no records: "+text))
+	}
+	for _, c := range j.Unsealable {
+		lines = append(lines, ink.Red(fmt.Sprintf("this node could not seal chain %d if %s failed, because it lacks the journal buckets %s; set journal_buckets alike at all nodes",
+			c.Chain, c.Node, strings.Join(c.Members, ", "))))
 	}
 	for _, c := range j.Sealing {
 		lines = append(lines, ink.Red(fmt.Sprintf("chain %d is being sealed from the journals of %s; its logs wait", c.Chain, strings.Join(c.Members, ", "))))

@@ -1,6 +1,7 @@
 package statuscmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,13 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -64,6 +63,7 @@ type nodeStatus struct {
 	Rates         nodestats.Rates `json:"now"`
 	FullLink      *fullLink       `json:"full_link,omitempty"`
 	Cost          *requestCost    `json:"cost,omitempty"`
+	AverageCost   *requestCost    `json:"average_cost,omitempty"`
 
 	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
 	CutFailure      string `json:"cut_failure,omitempty"`
@@ -107,8 +107,9 @@ func NewCommand() *cobra.Command {
 		Short: "Show a summary of a node",
 		Long: `Show a node's identity, state, storage locations and current activity. Rates are
 measured over half a second. The cost is that of this node's requests to the bucket and
-to its journal buckets for a month at that rate, at list prices. wpd du has the whole
-cluster's with storage, but without journal buckets.
+to its journal buckets for a month, at list prices and the rate of the last minutes. In JSON
+that is average_cost, and cost is that of the half second. wpd du has the whole cluster's
+with storage, but without journal buckets.
 While the node's link to the bucket is the limit, the command says so, with its rate.
 
 The command also lists the objects that the node's scrub found damaged, missing or not
@@ -162,17 +163,10 @@ func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus
 	if err != nil {
 		return nil, err
 	}
-	p, err := price.Of(s.GetBucket(), prices)
-	if err != nil {
-		return nil, err
-	}
 	n := statusOf(s, nodestats.Between(first, last))
-	journals, err := journalCostsOf(first, last, prices)
-	if err != nil {
+	if err := n.addCosts(s, first, last, prices); err != nil {
 		return nil, err
 	}
-	mode := requestbudget.ModeOf(n.Stateless, n.ReadOnly != nil, len(journals) > 0)
-	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()), mode, journals...)
 	n.FullLink = fullLinkOf(last)
 	n.GC = readGCProblems(ctx, a, n.Node)
 	return n, nil
@@ -305,13 +299,13 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 		line(title, "%s", l)
 		title = ""
 	}
-	if s.Cost != nil {
-		line("cost", "%s", s.Cost.text(ink))
-		for _, j := range s.Cost.JournalBuckets {
+	if cost := cmp.Or(s.AverageCost, s.Cost); cost != nil {
+		line("cost", "%s", cost.text(ink))
+		for _, j := range cost.JournalBuckets {
 			line("", "%s", j.text(ink))
 		}
-		if s.Cost.Warning != "" {
-			line("", "%s", ink.Red(s.Cost.Warning))
+		if cost.Warning != "" {
+			line("", "%s", ink.Red(cost.Warning))
 		}
 	}
 	if s.Scrub != nil {

@@ -121,6 +121,9 @@ func nodeProblems(m Member, waiting, uploadInterval time.Duration) (all []proble
 			add(warning, "cannot use the journal bucket %s: %s.", b.GetUrl(), b.GetProblem())
 		}
 	}
+	for _, c := range j.GetUnsealable() {
+		add(warning, "could not seal chain %d if node %s failed. Set journal_buckets alike at all nodes.", c.GetChainEpoch(), c.GetNodeId())
+	}
 	for _, l := range s.GetListeners() {
 		if l.GetProblem() != "" {
 			add(warning, "has a problem at its %s listener: %s.", l.GetName(), l.GetProblem())

@@ -17,7 +17,7 @@ type Buckets interface {
 	// Members returns the members of a chain whose writer has a nonce. It does not block. A member
 	// that the settings do not name fails when it is used.
 	Members(nonce fragment.Nonce, buckets []fragment.JournalBucket) []Member
-	// Failed reports that the member with an id takes no records. It gets no new chain before it has passed a check.
+	// Failed reports that the member with an id takes no records. It is avoided for a while, and must pass a check.
 	Failed(id string, cause error)
 }
 
@@ -30,6 +30,8 @@ type Newest func(ctx context.Context, epoch fragment.Epoch, nonce fragment.Nonce
 type BucketStatus struct {
 	fragment.JournalBucket
 	Err error // why it cannot take a new chain; nil if it can
+	// CanSeal says that a chain can be sealed from it. Some errors only keep it from new chains.
+	CanSeal bool
 }
 
 // NotConfigured returns the error for a chain's member that a node's settings do not name.

@@ -112,9 +112,11 @@ type GetStatusResponse struct {
 	// The last good backup to each target, sorted by target. Below feature level 7 it has only last_backup.
 	BackupTargets []*LastBackup `protobuf:"bytes,200,rep,name=backup_targets,json=backupTargets,proto3" json:"backup_targets,omitempty"`
 	// The cluster's sick nodes by name, perhaps this one too, as it last heard from the leader.
-	SickNodes     []*SickNode `protobuf:"bytes,171,rep,name=sick_nodes,json=sickNodes,proto3" json:"sick_nodes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SickNodes []*SickNode `protobuf:"bytes,171,rep,name=sick_nodes,json=sickNodes,proto3" json:"sick_nodes,omitempty"`
+	// The time and the counters of requests, one to six minutes ago, or at the end of the node's start.
+	EarlierRequests *Stats `protobuf:"bytes,211,opt,name=earlier_requests,json=earlierRequests,proto3" json:"earlier_requests,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -381,6 +383,13 @@ func (x *GetStatusResponse) GetBackupTargets() []*LastBackup {
 func (x *GetStatusResponse) GetSickNodes() []*SickNode {
 	if x != nil {
 		return x.SickNodes
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetEarlierRequests() *Stats {
+	if x != nil {
+		return x.EarlierRequests
 	}
 	return nil
 }
@@ -738,7 +747,9 @@ type Journals struct {
 	// The cluster's journal chains that are being sealed.
 	Sealing []*SealingChain `protobuf:"bytes,10,rep,name=sealing,proto3" json:"sealing,omitempty"`
 	// The buckets of the setting journal_buckets, in its order.
-	Buckets       []*JournalBucket `protobuf:"bytes,11,rep,name=buckets,proto3" json:"buckets,omitempty"`
+	Buckets []*JournalBucket `protobuf:"bytes,11,rep,name=buckets,proto3" json:"buckets,omitempty"`
+	// Open chains of other nodes that this node could not seal.
+	Unsealable    []*UnsealableChain `protobuf:"bytes,12,rep,name=unsealable,proto3" json:"unsealable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -850,6 +861,76 @@ func (x *Journals) GetBuckets() []*JournalBucket {
 	return nil
 }
 
+func (x *Journals) GetUnsealable() []*UnsealableChain {
+	if x != nil {
+		return x.Unsealable
+	}
+	return nil
+}
+
+// UnsealableChain is an open chain with journal buckets of which a node's settings name too few.
+type UnsealableChain struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	ChainEpoch uint64                 `protobuf:"varint,1,opt,name=chain_epoch,json=chainEpoch,proto3" json:"chain_epoch,omitempty"`
+	// Its writer.
+	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The URLs of its journal buckets.
+	Members       []string `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnsealableChain) Reset() {
+	*x = UnsealableChain{}
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnsealableChain) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnsealableChain) ProtoMessage() {}
+
+func (x *UnsealableChain) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnsealableChain.ProtoReflect.Descriptor instead.
+func (*UnsealableChain) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *UnsealableChain) GetChainEpoch() uint64 {
+	if x != nil {
+		return x.ChainEpoch
+	}
+	return 0
+}
+
+func (x *UnsealableChain) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *UnsealableChain) GetMembers() []string {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 // JournalBucket is a bucket in which a node keeps journals.
 type JournalBucket struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -862,13 +943,15 @@ type JournalBucket struct {
 	// The node's requests to it in the last hour, and their cost at list prices, with the bytes written.
 	RequestsPerHour float64 `protobuf:"fixed64,4,opt,name=requests_per_hour,json=requestsPerHour,proto3" json:"requests_per_hour,omitempty"`
 	DollarsPerMonth float64 `protobuf:"fixed64,5,opt,name=dollars_per_month,json=dollarsPerMonth,proto3" json:"dollars_per_month,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The node can seal a chain from it. Some problems only keep it from new chains.
+	CanSeal       bool `protobuf:"varint,6,opt,name=can_seal,json=canSeal,proto3" json:"can_seal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JournalBucket) Reset() {
 	*x = JournalBucket{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +963,7 @@ func (x *JournalBucket) String() string {
 func (*JournalBucket) ProtoMessage() {}
 
 func (x *JournalBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +976,7 @@ func (x *JournalBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalBucket.ProtoReflect.Descriptor instead.
 func (*JournalBucket) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *JournalBucket) GetUrl() string {
@@ -931,6 +1014,13 @@ func (x *JournalBucket) GetDollarsPerMonth() float64 {
 	return 0
 }
 
+func (x *JournalBucket) GetCanSeal() bool {
+	if x != nil {
+		return x.CanSeal
+	}
+	return false
+}
+
 // SealingChain is a journal chain whose logs wait for its seal.
 type SealingChain struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -947,7 +1037,7 @@ type SealingChain struct {
 
 func (x *SealingChain) Reset() {
 	*x = SealingChain{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1049,7 @@ func (x *SealingChain) String() string {
 func (*SealingChain) ProtoMessage() {}
 
 func (x *SealingChain) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1062,7 @@ func (x *SealingChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingChain.ProtoReflect.Descriptor instead.
 func (*SealingChain) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SealingChain) GetChainEpoch() uint64 {
@@ -1033,7 +1123,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1135,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1148,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Scrub) GetOff() bool {
@@ -1157,7 +1247,7 @@ type ScrubProblem struct {
 
 func (x *ScrubProblem) Reset() {
 	*x = ScrubProblem{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1169,7 +1259,7 @@ func (x *ScrubProblem) String() string {
 func (*ScrubProblem) ProtoMessage() {}
 
 func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1182,7 +1272,7 @@ func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubProblem.ProtoReflect.Descriptor instead.
 func (*ScrubProblem) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ScrubProblem) GetKind() string {
@@ -1264,7 +1354,7 @@ type Listener struct {
 
 func (x *Listener) Reset() {
 	*x = Listener{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1366,7 @@ func (x *Listener) String() string {
 func (*Listener) ProtoMessage() {}
 
 func (x *Listener) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1379,7 @@ func (x *Listener) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listener.ProtoReflect.Descriptor instead.
 func (*Listener) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Listener) GetName() string {
@@ -1362,7 +1452,7 @@ type Stats struct {
 
 func (x *Stats) Reset() {
 	*x = Stats{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1464,7 @@ func (x *Stats) String() string {
 func (*Stats) ProtoMessage() {}
 
 func (x *Stats) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1477,7 @@ func (x *Stats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stats.ProtoReflect.Descriptor instead.
 func (*Stats) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Stats) GetNowMicros() int64 {
@@ -1571,7 +1661,7 @@ type JournalBucketCounts struct {
 
 func (x *JournalBucketCounts) Reset() {
 	*x = JournalBucketCounts{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1583,7 +1673,7 @@ func (x *JournalBucketCounts) String() string {
 func (*JournalBucketCounts) ProtoMessage() {}
 
 func (x *JournalBucketCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1596,7 +1686,7 @@ func (x *JournalBucketCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalBucketCounts.ProtoReflect.Descriptor instead.
 func (*JournalBucketCounts) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JournalBucketCounts) GetUrl() string {
@@ -1634,7 +1724,7 @@ type RequestCounts struct {
 
 func (x *RequestCounts) Reset() {
 	*x = RequestCounts{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1646,7 +1736,7 @@ func (x *RequestCounts) String() string {
 func (*RequestCounts) ProtoMessage() {}
 
 func (x *RequestCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1659,7 +1749,7 @@ func (x *RequestCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCounts.ProtoReflect.Descriptor instead.
 func (*RequestCounts) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RequestCounts) GetCreate() uint64 {
@@ -1700,7 +1790,7 @@ type WatchStatsRequest struct {
 
 func (x *WatchStatsRequest) Reset() {
 	*x = WatchStatsRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1802,7 @@ func (x *WatchStatsRequest) String() string {
 func (*WatchStatsRequest) ProtoMessage() {}
 
 func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +1815,7 @@ func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsRequest.ProtoReflect.Descriptor instead.
 func (*WatchStatsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchStatsRequest) GetIntervalMicros() uint64 {
@@ -1744,7 +1834,7 @@ type WatchStatsResponse struct {
 
 func (x *WatchStatsResponse) Reset() {
 	*x = WatchStatsResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1756,7 +1846,7 @@ func (x *WatchStatsResponse) String() string {
 func (*WatchStatsResponse) ProtoMessage() {}
 
 func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1769,7 +1859,7 @@ func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsResponse.ProtoReflect.Descriptor instead.
 func (*WatchStatsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WatchStatsResponse) GetStats() *Stats {
@@ -1787,7 +1877,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1889,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1902,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 type GetConfigResponse struct {
@@ -1824,7 +1914,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1836,7 +1926,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1849,7 +1939,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetConfigResponse) GetSettings() []*Setting {
@@ -1872,7 +1962,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +1974,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +1987,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Setting) GetKey() string {
@@ -1931,7 +2021,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1943,7 +2033,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1956,7 +2046,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -1976,7 +2066,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2078,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2091,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -2021,7 +2111,7 @@ type ReadObjectRequest struct {
 
 func (x *ReadObjectRequest) Reset() {
 	*x = ReadObjectRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2123,7 @@ func (x *ReadObjectRequest) String() string {
 func (*ReadObjectRequest) ProtoMessage() {}
 
 func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2136,7 @@ func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectRequest.ProtoReflect.Descriptor instead.
 func (*ReadObjectRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReadObjectRequest) GetKey() string {
@@ -2068,7 +2158,7 @@ type ReadObjectResponse struct {
 
 func (x *ReadObjectResponse) Reset() {
 	*x = ReadObjectResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2080,7 +2170,7 @@ func (x *ReadObjectResponse) String() string {
 func (*ReadObjectResponse) ProtoMessage() {}
 
 func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2093,7 +2183,7 @@ func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectResponse.ProtoReflect.Descriptor instead.
 func (*ReadObjectResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReadObjectResponse) GetSize() uint64 {
@@ -2118,7 +2208,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2130,7 +2220,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2143,7 +2233,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 type VerifyResponse struct {
@@ -2159,7 +2249,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2171,7 +2261,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2184,7 +2274,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *VerifyResponse) GetKind() isVerifyResponse_Kind {
@@ -2239,7 +2329,7 @@ type VerifyProgress struct {
 
 func (x *VerifyProgress) Reset() {
 	*x = VerifyProgress{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2251,7 +2341,7 @@ func (x *VerifyProgress) String() string {
 func (*VerifyProgress) ProtoMessage() {}
 
 func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2264,7 +2354,7 @@ func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyProgress.ProtoReflect.Descriptor instead.
 func (*VerifyProgress) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *VerifyProgress) GetObjects() uint64 {
@@ -2295,7 +2385,7 @@ type MeasureRawRequest struct {
 
 func (x *MeasureRawRequest) Reset() {
 	*x = MeasureRawRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2397,7 @@ func (x *MeasureRawRequest) String() string {
 func (*MeasureRawRequest) ProtoMessage() {}
 
 func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2410,7 @@ func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawRequest.ProtoReflect.Descriptor instead.
 func (*MeasureRawRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MeasureRawRequest) GetObjectBytes() uint32 {
@@ -2360,7 +2450,7 @@ type MeasureRawResponse struct {
 
 func (x *MeasureRawResponse) Reset() {
 	*x = MeasureRawResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2462,7 @@ func (x *MeasureRawResponse) String() string {
 func (*MeasureRawResponse) ProtoMessage() {}
 
 func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2475,7 @@ func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawResponse.ProtoReflect.Descriptor instead.
 func (*MeasureRawResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MeasureRawResponse) GetElapsedMicros() uint64 {
@@ -2421,7 +2511,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\x1a\x19wpd/admin/v1/backup.proto\x1a\x1awpd/admin/v1/cluster.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xb2\n" +
+	"\x10GetStatusRequest\"\xf3\n" +
 	"\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
@@ -2466,7 +2556,8 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"lastBackup\x12@\n" +
 	"\x0ebackup_targets\x18\xc8\x01 \x03(\v2\x18.wpd.admin.v1.LastBackupR\rbackupTargets\x126\n" +
 	"\n" +
-	"sick_nodes\x18\xab\x01 \x03(\v2\x16.wpd.admin.v1.SickNodeR\tsickNodes\"Z\n" +
+	"sick_nodes\x18\xab\x01 \x03(\v2\x16.wpd.admin.v1.SickNodeR\tsickNodes\x12?\n" +
+	"\x10earlier_requests\x18\xd3\x01 \x01(\v2\x13.wpd.admin.v1.StatsR\x0fearlierRequests\"Z\n" +
 	"\bReadOnly\x12#\n" +
 	"\rlooked_micros\x18\x01 \x01(\x03R\flookedMicros\x12)\n" +
 	"\x10confirmed_micros\x18\x02 \x01(\x03R\x0fconfirmedMicros\"A\n" +
@@ -2491,7 +2582,7 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\bLogAhead\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x1f\n" +
 	"\vtime_micros\x18\x02 \x01(\x03R\n" +
-	"timeMicros\"\x9e\x03\n" +
+	"timeMicros\"\xdd\x03\n" +
 	"\bJournals\x12\x12\n" +
 	"\x04logs\x18\x01 \x01(\x04R\x04logs\x12#\n" +
 	"\rfallback_logs\x18\x02 \x01(\x04R\ffallbackLogs\x12'\n" +
@@ -2505,13 +2596,22 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\afailing\x18\t \x03(\tR\afailing\x124\n" +
 	"\asealing\x18\n" +
 	" \x03(\v2\x1a.wpd.admin.v1.SealingChainR\asealing\x125\n" +
-	"\abuckets\x18\v \x03(\v2\x1b.wpd.admin.v1.JournalBucketR\abuckets\"\xb0\x01\n" +
+	"\abuckets\x18\v \x03(\v2\x1b.wpd.admin.v1.JournalBucketR\abuckets\x12=\n" +
+	"\n" +
+	"unsealable\x18\f \x03(\v2\x1d.wpd.admin.v1.UnsealableChainR\n" +
+	"unsealable\"e\n" +
+	"\x0fUnsealableChain\x12\x1f\n" +
+	"\vchain_epoch\x18\x01 \x01(\x04R\n" +
+	"chainEpoch\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
+	"\amembers\x18\x03 \x03(\tR\amembers\"\xcb\x01\n" +
 	"\rJournalBucket\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12*\n" +
 	"\x11requests_per_hour\x18\x04 \x01(\x01R\x0frequestsPerHour\x12*\n" +
-	"\x11dollars_per_month\x18\x05 \x01(\x01R\x0fdollarsPerMonth\"\x82\x01\n" +
+	"\x11dollars_per_month\x18\x05 \x01(\x01R\x0fdollarsPerMonth\x12\x19\n" +
+	"\bcan_seal\x18\x06 \x01(\bR\acanSeal\"\x82\x01\n" +
 	"\fSealingChain\x12\x1f\n" +
 	"\vchain_epoch\x18\x01 \x01(\x04R\n" +
 	"chainEpoch\x12\x18\n" +
@@ -2649,7 +2749,7 @@ func file_wpd_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_admin_proto_rawDescData
 }
 
-var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_wpd_admin_v1_admin_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),    // 0: wpd.admin.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),   // 1: wpd.admin.v1.GetStatusResponse
@@ -2659,72 +2759,75 @@ var file_wpd_admin_v1_admin_proto_goTypes = []any{
 	(*Activity)(nil),            // 5: wpd.admin.v1.Activity
 	(*LogAhead)(nil),            // 6: wpd.admin.v1.LogAhead
 	(*Journals)(nil),            // 7: wpd.admin.v1.Journals
-	(*JournalBucket)(nil),       // 8: wpd.admin.v1.JournalBucket
-	(*SealingChain)(nil),        // 9: wpd.admin.v1.SealingChain
-	(*Scrub)(nil),               // 10: wpd.admin.v1.Scrub
-	(*ScrubProblem)(nil),        // 11: wpd.admin.v1.ScrubProblem
-	(*Listener)(nil),            // 12: wpd.admin.v1.Listener
-	(*Stats)(nil),               // 13: wpd.admin.v1.Stats
-	(*JournalBucketCounts)(nil), // 14: wpd.admin.v1.JournalBucketCounts
-	(*RequestCounts)(nil),       // 15: wpd.admin.v1.RequestCounts
-	(*WatchStatsRequest)(nil),   // 16: wpd.admin.v1.WatchStatsRequest
-	(*WatchStatsResponse)(nil),  // 17: wpd.admin.v1.WatchStatsResponse
-	(*GetConfigRequest)(nil),    // 18: wpd.admin.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),   // 19: wpd.admin.v1.GetConfigResponse
-	(*Setting)(nil),             // 20: wpd.admin.v1.Setting
-	(*SetLogLevelRequest)(nil),  // 21: wpd.admin.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil), // 22: wpd.admin.v1.SetLogLevelResponse
-	(*ReadObjectRequest)(nil),   // 23: wpd.admin.v1.ReadObjectRequest
-	(*ReadObjectResponse)(nil),  // 24: wpd.admin.v1.ReadObjectResponse
-	(*VerifyRequest)(nil),       // 25: wpd.admin.v1.VerifyRequest
-	(*VerifyResponse)(nil),      // 26: wpd.admin.v1.VerifyResponse
-	(*VerifyProgress)(nil),      // 27: wpd.admin.v1.VerifyProgress
-	(*MeasureRawRequest)(nil),   // 28: wpd.admin.v1.MeasureRawRequest
-	(*MeasureRawResponse)(nil),  // 29: wpd.admin.v1.MeasureRawResponse
-	(*LastBackup)(nil),          // 30: wpd.admin.v1.LastBackup
-	(*SickNode)(nil),            // 31: wpd.admin.v1.SickNode
+	(*UnsealableChain)(nil),     // 8: wpd.admin.v1.UnsealableChain
+	(*JournalBucket)(nil),       // 9: wpd.admin.v1.JournalBucket
+	(*SealingChain)(nil),        // 10: wpd.admin.v1.SealingChain
+	(*Scrub)(nil),               // 11: wpd.admin.v1.Scrub
+	(*ScrubProblem)(nil),        // 12: wpd.admin.v1.ScrubProblem
+	(*Listener)(nil),            // 13: wpd.admin.v1.Listener
+	(*Stats)(nil),               // 14: wpd.admin.v1.Stats
+	(*JournalBucketCounts)(nil), // 15: wpd.admin.v1.JournalBucketCounts
+	(*RequestCounts)(nil),       // 16: wpd.admin.v1.RequestCounts
+	(*WatchStatsRequest)(nil),   // 17: wpd.admin.v1.WatchStatsRequest
+	(*WatchStatsResponse)(nil),  // 18: wpd.admin.v1.WatchStatsResponse
+	(*GetConfigRequest)(nil),    // 19: wpd.admin.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),   // 20: wpd.admin.v1.GetConfigResponse
+	(*Setting)(nil),             // 21: wpd.admin.v1.Setting
+	(*SetLogLevelRequest)(nil),  // 22: wpd.admin.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil), // 23: wpd.admin.v1.SetLogLevelResponse
+	(*ReadObjectRequest)(nil),   // 24: wpd.admin.v1.ReadObjectRequest
+	(*ReadObjectResponse)(nil),  // 25: wpd.admin.v1.ReadObjectResponse
+	(*VerifyRequest)(nil),       // 26: wpd.admin.v1.VerifyRequest
+	(*VerifyResponse)(nil),      // 27: wpd.admin.v1.VerifyResponse
+	(*VerifyProgress)(nil),      // 28: wpd.admin.v1.VerifyProgress
+	(*MeasureRawRequest)(nil),   // 29: wpd.admin.v1.MeasureRawRequest
+	(*MeasureRawResponse)(nil),  // 30: wpd.admin.v1.MeasureRawResponse
+	(*LastBackup)(nil),          // 31: wpd.admin.v1.LastBackup
+	(*SickNode)(nil),            // 32: wpd.admin.v1.SickNode
 }
 var file_wpd_admin_v1_admin_proto_depIdxs = []int32{
-	12, // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
-	13, // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
-	10, // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
+	13, // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
+	14, // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
+	11, // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
 	7,  // 3: wpd.admin.v1.GetStatusResponse.journals:type_name -> wpd.admin.v1.Journals
 	6,  // 4: wpd.admin.v1.GetStatusResponse.logs_ahead:type_name -> wpd.admin.v1.LogAhead
 	5,  // 5: wpd.admin.v1.GetStatusResponse.history:type_name -> wpd.admin.v1.Activity
 	4,  // 6: wpd.admin.v1.GetStatusResponse.keys:type_name -> wpd.admin.v1.Keys
 	3,  // 7: wpd.admin.v1.GetStatusResponse.outage:type_name -> wpd.admin.v1.Outage
 	2,  // 8: wpd.admin.v1.GetStatusResponse.read_only:type_name -> wpd.admin.v1.ReadOnly
-	30, // 9: wpd.admin.v1.GetStatusResponse.last_backup:type_name -> wpd.admin.v1.LastBackup
-	30, // 10: wpd.admin.v1.GetStatusResponse.backup_targets:type_name -> wpd.admin.v1.LastBackup
-	31, // 11: wpd.admin.v1.GetStatusResponse.sick_nodes:type_name -> wpd.admin.v1.SickNode
-	9,  // 12: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
-	8,  // 13: wpd.admin.v1.Journals.buckets:type_name -> wpd.admin.v1.JournalBucket
-	11, // 14: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
-	15, // 15: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
-	14, // 16: wpd.admin.v1.Stats.journal_buckets:type_name -> wpd.admin.v1.JournalBucketCounts
-	15, // 17: wpd.admin.v1.JournalBucketCounts.requests:type_name -> wpd.admin.v1.RequestCounts
-	13, // 18: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
-	20, // 19: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
-	27, // 20: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
-	0,  // 21: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
-	16, // 22: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
-	18, // 23: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
-	21, // 24: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
-	23, // 25: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
-	25, // 26: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
-	28, // 27: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
-	1,  // 28: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
-	17, // 29: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
-	19, // 30: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
-	22, // 31: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
-	24, // 32: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
-	26, // 33: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
-	29, // 34: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
-	28, // [28:35] is the sub-list for method output_type
-	21, // [21:28] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	31, // 9: wpd.admin.v1.GetStatusResponse.last_backup:type_name -> wpd.admin.v1.LastBackup
+	31, // 10: wpd.admin.v1.GetStatusResponse.backup_targets:type_name -> wpd.admin.v1.LastBackup
+	32, // 11: wpd.admin.v1.GetStatusResponse.sick_nodes:type_name -> wpd.admin.v1.SickNode
+	14, // 12: wpd.admin.v1.GetStatusResponse.earlier_requests:type_name -> wpd.admin.v1.Stats
+	10, // 13: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
+	9,  // 14: wpd.admin.v1.Journals.buckets:type_name -> wpd.admin.v1.JournalBucket
+	8,  // 15: wpd.admin.v1.Journals.unsealable:type_name -> wpd.admin.v1.UnsealableChain
+	12, // 16: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
+	16, // 17: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
+	15, // 18: wpd.admin.v1.Stats.journal_buckets:type_name -> wpd.admin.v1.JournalBucketCounts
+	16, // 19: wpd.admin.v1.JournalBucketCounts.requests:type_name -> wpd.admin.v1.RequestCounts
+	14, // 20: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
+	21, // 21: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
+	28, // 22: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
+	0,  // 23: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
+	17, // 24: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
+	19, // 25: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
+	22, // 26: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
+	24, // 27: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
+	26, // 28: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
+	29, // 29: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
+	1,  // 30: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
+	18, // 31: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
+	20, // 32: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
+	23, // 33: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
+	25, // 34: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
+	27, // 35: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
+	30, // 36: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
+	30, // [30:37] is the sub-list for method output_type
+	23, // [23:30] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_admin_proto_init() }
@@ -2734,7 +2837,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 	}
 	file_wpd_admin_v1_backup_proto_init()
 	file_wpd_admin_v1_cluster_proto_init()
-	file_wpd_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{
+	file_wpd_admin_v1_admin_proto_msgTypes[27].OneofWrappers = []any{
 		(*VerifyResponse_Progress)(nil),
 		(*VerifyResponse_Report)(nil),
 	}
@@ -2744,7 +2847,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_admin_proto_rawDesc), len(file_wpd_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -329,9 +329,11 @@ type Node struct {
 	// Another node answers the leader's calls to grpc_addr.
 	WrongAddress bool `protobuf:"varint,21,opt,name=wrong_address,json=wrongAddress,proto3" json:"wrong_address,omitempty"`
 	// Its requests to the bucket have failed for ten seconds. It is not sick if most voters fare no better.
-	BucketFails   bool `protobuf:"varint,22,opt,name=bucket_fails,json=bucketFails,proto3" json:"bucket_fails,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	BucketFails bool `protobuf:"varint,22,opt,name=bucket_fails,json=bucketFails,proto3" json:"bucket_fails,omitempty"`
+	// Those of chain_epochs that no other node that answers could seal, for lack of their journal buckets.
+	UnsealableChainEpochs []uint64 `protobuf:"varint,23,rep,packed,name=unsealable_chain_epochs,json=unsealableChainEpochs,proto3" json:"unsealable_chain_epochs,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -516,6 +518,13 @@ func (x *Node) GetBucketFails() bool {
 		return x.BucketFails
 	}
 	return false
+}
+
+func (x *Node) GetUnsealableChainEpochs() []uint64 {
+	if x != nil {
+		return x.UnsealableChainEpochs
+	}
+	return nil
 }
 
 // SickNode is the leader's verdict about a node. Other nodes take its logs, and it gets none
@@ -1635,7 +1644,7 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\x05zones\x18\x15 \x01(\rR\x05zones\"\x12\n" +
 	"\x10ListNodesRequest\"=\n" +
 	"\x11ListNodesResponse\x12(\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x12.wpd.admin.v1.NodeR\x05nodes\"\xa6\x05\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x12.wpd.admin.v1.NodeR\x05nodes\"\xde\x05\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1b\n" +
@@ -1662,7 +1671,8 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\x11feature_level_max\x18\x13 \x01(\x04R\x0ffeatureLevelMax\x12*\n" +
 	"\x04sick\x18\x14 \x01(\v2\x16.wpd.admin.v1.SickNodeR\x04sick\x12#\n" +
 	"\rwrong_address\x18\x15 \x01(\bR\fwrongAddress\x12!\n" +
-	"\fbucket_fails\x18\x16 \x01(\bR\vbucketFails\"v\n" +
+	"\fbucket_fails\x18\x16 \x01(\bR\vbucketFails\x126\n" +
+	"\x17unsealable_chain_epochs\x18\x17 \x03(\x04R\x15unsealableChainEpochs\"v\n" +
 	"\bSickNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x18\n" +

@@ -20,7 +20,7 @@ func (s *Set) chooseBuckets() (chosen []members.Node, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("journal_buckets: %v", err)
 	}
-	return members.ChooseBuckets(s.cfg.Journals.Buckets.Status(), &s.journals.failures)
+	return members.ChooseBuckets(s.cfg.Journals.Buckets.Status())
 }
 
 // buckets returns the members of a chain whose journals are in buckets; otherwise nil.

@@ -1,13 +1,10 @@
 package members
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
-
-var errFailedLately = errors.New("it has failed lately, and is avoided for a while")
 
 // OfBucket returns the Node that stands for a journal bucket. Each counts as a zone.
 func OfBucket(b journal.BucketStatus) Node {
@@ -16,13 +13,10 @@ func OfBucket(b journal.BucketStatus) Node {
 
 // ChooseBuckets returns the members of a new chain: the buckets that work, if they are a majority. Two of
 // three make a chain of two. It commits with both, as a chain of three does while one is down.
-func ChooseBuckets(buckets []journal.BucketStatus, failures *Failures) ([]Node, error) {
+func ChooseBuckets(buckets []journal.BucketStatus) ([]Node, error) {
 	var chosen []Node
 	var problems []error
 	for _, b := range buckets {
-		if b.Err == nil && failures.Recent(OfBucket(b)) {
-			b.Err = errFailedLately
-		}
 		if b.Err != nil {
 			problems = append(problems, fmt.Errorf("%s: %w", b.URL, b.Err))
 			continue
@@ -30,7 +24,7 @@ func ChooseBuckets(buckets []journal.BucketStatus, failures *Failures) ([]Node, 
 		chosen = append(chosen, OfBucket(b))
 	}
 	if need := journal.Quorum(len(buckets)); len(chosen) < need {
-		return nil, fmt.Errorf("%d of %d journal buckets must work, and %d do: %w", need, len(buckets), len(chosen), journal.JoinProblems(problems))
+		return nil, fmt.Errorf("%d of %d journal buckets must work, and %s: %w", need, len(buckets), soManyDo(len(chosen)), journal.JoinProblems(problems))
 	}
 	return chosen, nil
 }

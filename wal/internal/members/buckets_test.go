@@ -3,13 +3,11 @@ package members
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/storage/journal"
-	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // bucketsOf returns a bucket for each letter. Those with a capital letter are down.
@@ -25,8 +23,8 @@ func bucketsOf(letters string) (buckets []journal.BucketStatus) {
 }
 
 // chosenBuckets returns the ids of the chosen buckets, or the error.
-func chosenBuckets(letters string, failures *Failures) (ids string) {
-	chosen, err := ChooseBuckets(bucketsOf(letters), failures)
+func chosenBuckets(letters string) (ids string) {
+	chosen, err := ChooseBuckets(bucketsOf(letters))
 	if err != nil {
 		return err.Error()
 	}
@@ -40,26 +38,18 @@ func TestChooseBucketsNeedsAMajority(t *testing.T) {
 	for letters, want := range map[string]string{
 		"a": "a", "ab": "ab", "abc": "abc", "aBc": "ac",
 		"A":   "1 of 1 journal buckets must work, and 0 do: s3://A: down",
-		"aB":  "2 of 2 journal buckets must work, and 1 do: s3://B: down",
-		"AbC": "2 of 3 journal buckets must work, and 1 do: s3://A: down; s3://C: down",
+		"aB":  "2 of 2 journal buckets must work, and 1 does: s3://B: down",
+		"AbC": "2 of 3 journal buckets must work, and 1 does: s3://A: down; s3://C: down",
 	} {
-		require.Equal(t, want, chosenBuckets(letters, new(Failures)))
+		require.Equal(t, want, chosenBuckets(letters))
 	}
 }
 
-func TestChooseBucketsAvoidsAFailedOneForAWhile(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var failures Failures
-		failures.Add(OfBucket(bucketsOf("b")[0]))
-		require.Equal(t, "ac", chosenBuckets("abc", &failures))
-		require.Contains(t, chosenBuckets("ab", &failures), "s3://b: it has failed lately")
-		two, err := ChooseBuckets(bucketsOf("abc"), &failures)
-		require.NoError(t, err)
-
-		time.Sleep(avoidMin)
-		three, err := ChooseBuckets(bucketsOf("abc"), &failures)
-		require.NoError(t, err)
-		require.True(t, Better(three, two), "a chain of two is replaced")
-		require.False(t, Better(three, three))
-	})
+func TestChainOfTwoBucketsIsReplaced(t *testing.T) {
+	two, err := ChooseBuckets(bucketsOf("aBc"))
+	require.NoError(t, err)
+	three, err := ChooseBuckets(bucketsOf("abc"))
+	require.NoError(t, err)
+	require.True(t, Better(three, two))
+	require.False(t, Better(three, three))
 }

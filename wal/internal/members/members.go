@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -55,9 +54,16 @@ func Choose(nodes []Node, writer string, copies int) ([]Node, error) {
 		rest = slices.Delete(rest, best, best+1)
 	}
 	if up := scoreOf(chosen).up; up < journal.Quorum(copies) {
-		return nil, fmt.Errorf("%d of %d journals must work, and %d do", journal.Quorum(copies), copies, up)
+		return nil, fmt.Errorf("%d of %d journals must work, and %s", journal.Quorum(copies), copies, soManyDo(up))
 	}
 	return chosen, nil
+}
+
+func soManyDo(n int) string {
+	if n == 1 {
+		return "1 does"
+	}
+	return fmt.Sprintf("%d do", n)
 }
 
 // Better reports whether a has more nodes that are up than b. If they have as many, it compares how
@@ -88,13 +94,6 @@ func scoreOf(nodes []Node) (s score) {
 	return s
 }
 
-// A node whose journal fails is avoided for a time that doubles with each failure, because
-// every try costs a chain.
-const (
-	avoidMin = 10 * time.Second
-	avoidMax = 10 * time.Minute
-)
-
 // Failures remembers the nodes whose journals have failed. A restart of a node clears its
 // record. The zero value is ready. Safe for concurrent use.
 type Failures struct {
@@ -103,9 +102,8 @@ type Failures struct {
 }
 
 type failure struct {
-	boot  uint64
-	at    time.Time
-	pause time.Duration
+	boot uint64
+	journal.Avoidance
 }
 
 // Add records that a node's journal has failed.
@@ -115,15 +113,11 @@ func (f *Failures) Add(n Node) {
 	if f.nodes == nil {
 		f.nodes = make(map[string]failure)
 	}
-	next := failure{boot: n.Boot, at: time.Now(), pause: avoidMin}
-	if old, ok := f.nodes[n.Identity]; ok && old.boot == n.Boot {
-		switch age := time.Since(old.at); {
-		case age < old.pause:
-			return // the same failure, seen by another chain
-		case age < old.pause+avoidMax:
-			next.pause = min(2*old.pause, avoidMax)
-		}
+	next := f.nodes[n.Identity]
+	if next.boot != n.Boot {
+		next = failure{boot: n.Boot}
 	}
+	next.Add()
 	f.nodes[n.Identity] = next
 }
 
@@ -132,5 +126,5 @@ func (f *Failures) Recent(n Node) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	old, ok := f.nodes[n.Identity]
-	return ok && old.boot == n.Boot && time.Since(old.at) < old.pause
+	return ok && old.boot == n.Boot && old.Active()
 }

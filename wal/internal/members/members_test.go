@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -20,7 +21,7 @@ func TestChoose(t *testing.T) {
 		{"a1 b2~ c3 d3", "a", "acd"},
 		{"a1 b2~ C3 d1", "a", "adb"},
 		{"a1 b2~ C3", "a", "abc"},
-		{"a1 B2 C3", "a", "2 of 3 journals must work, and 1 do"},
+		{"a1 B2 C3", "a", "2 of 3 journals must work, and 1 does"},
 		{"a1 b2", "a", "journals need 3 nodes, the cluster has 2; a single node needs journal_copies 1"},
 	} {
 		var nodes []Node
@@ -44,7 +45,7 @@ func TestFailuresBackOff(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var f Failures
 		n := Node{Identity: "a", Boot: 1}
-		for _, pause := range []time.Duration{avoidMin, 2 * avoidMin, 4 * avoidMin} {
+		for _, pause := range []time.Duration{journal.AvoidMin, 2 * journal.AvoidMin, 4 * journal.AvoidMin} {
 			f.Add(n)
 			f.Add(n)
 			time.Sleep(pause - time.Second)

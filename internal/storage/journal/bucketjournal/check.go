@@ -9,18 +9,25 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
 // checkTimeout bounds one check of a bucket. The bucket itself would retry a request for a minute.
 const checkTimeout = 10 * time.Second
+
+// absentKey names no object.
+const absentKey = "probe/absent"
 
 // retryPause paces the attempts to reach a bucket.
 var retryPause = retry.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
 
 var (
 	errUnchecked  = errors.New("it has not answered yet")
+	errNoDeletes  = errors.New("its objects cannot be deleted")
 	errMainBucket = errors.New("it holds the " + fragment.ClusterKey + " of a deployment: a journal bucket needs a place of its own, for example with ?prefix=journal/")
 )
 
@@ -32,6 +39,9 @@ func (s *Set) runChecks(b *bucket) {
 		err := s.checkBucket(b)
 		if s.life.Err() != nil {
 			return
+		}
+		if errs.Has[*localdisk.GoneError](err) {
+			err = fmt.Errorf("%w; if it is lost, restart the node, which makes an empty directory there a new member", err)
 		}
 		var problem error
 		var started bool
@@ -107,6 +117,9 @@ func (s *Set) open(ctx context.Context, b *bucket) (*blobcore.Bucket, error) {
 
 func (s *Set) setIdentity(b *bucket, x identity) {
 	s.update(func() {
+		if x.ID != b.identity.ID {
+			b.avoided = journal.Avoidance{} // another member has failed
+		}
 		b.identity = x
 		s.judgeLocked(b)
 	})
@@ -132,17 +145,24 @@ func refuseMainBucket(ctx context.Context, store *blobcore.Bucket) error {
 }
 
 // probe runs Config.Probe, unless the bucket has passed it since its last failure or is not to be used.
+// That passes without deletes, and then leaves its objects behind. So deletes have their own check, which can be repeated.
 func (s *Set) probe(ctx context.Context, b *bucket, store *blobcore.Bucket) error {
 	s.mu.Lock()
-	skip := s.cfg.Probe == nil || b.probed || b.foreign != nil
+	skip := s.cfg.Probe == nil || b.foreign != nil
+	probed := b.probed
 	s.mu.Unlock()
 	if skip {
 		return nil
 	}
-	if err := s.cfg.Probe(ctx, store); err != nil {
-		return err
+	if !probed {
+		if err := s.cfg.Probe(ctx, store); err != nil {
+			return err
+		}
+		s.update(func() { b.probed = true })
 	}
-	s.update(func() { b.probed = true })
+	if err := store.Delete(ctx, absentKey); err != nil {
+		return fmt.Errorf("%w: %w", errNoDeletes, err)
+	}
 	return nil
 }
 

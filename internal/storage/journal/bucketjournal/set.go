@@ -34,7 +34,7 @@ func (e WrongSettingError) Unwrap() error { return e.Err }
 type Config struct {
 	Places []Place
 	// Probe checks that a store keeps its promises, and may write to it. A *blobcore.ProbeError
-	// refuses the start. nil: there is no such check.
+	// refuses the start. nil: there is no such check, and none of deletes.
 	Probe  func(context.Context, *blobcore.Bucket) error
 	Budget *requestbudget.Budget // paces the creates of slots; may be nil
 	Logger *slog.Logger          // nil: silent
@@ -70,6 +70,8 @@ type bucket struct {
 	foreign    error    // why the identity is not that of the Set's owner
 	probed     bool     // it has passed Config.Probe since it last failed
 	err        error    // of the last check or failure
+	avoided    journal.Avoidance
+	failure    error // why it was last avoided
 	// written has the chains that this process has written here, until a sweep after their writer's end.
 	written map[chainName]*activity
 }
@@ -119,7 +121,11 @@ func (s *Set) Status() []journal.BucketStatus {
 	defer s.mu.Unlock()
 	all := make([]journal.BucketStatus, len(s.buckets))
 	for i, b := range s.buckets {
-		all[i] = journal.BucketStatus{JournalBucket: fragment.JournalBucket{ID: b.identity.ID, URL: b.URL}, Err: s.problemLocked(b)}
+		problem := s.problemLocked(b)
+		all[i] = journal.BucketStatus{JournalBucket: fragment.JournalBucket{ID: b.identity.ID, URL: b.URL}, Err: problem, CanSeal: allowsSeal(problem)}
+		if problem == nil && b.avoided.Active() {
+			all[i].Err = fmt.Errorf("it is avoided for %v after this failure: %v", b.avoided.Pause(), b.failure)
+		}
 	}
 	return all
 }
@@ -130,6 +136,8 @@ func (s *Set) Failed(id string, cause error) {
 		for _, b := range s.buckets {
 			if b.identity.ID == id {
 				b.err = cause
+				b.failure = cause
+				b.avoided.Add()
 				b.probed = false
 				b.check.send()
 			}
@@ -166,7 +174,10 @@ func (s *Set) await(ctx context.Context, done func() bool) error {
 	}
 }
 
-// problemLocked says why a bucket cannot take a new chain; nil if it can.
+// allowsSeal reports whether a chain can be sealed from a bucket with a problem, which may be nil.
+func allowsSeal(problem error) bool { return problem == nil || errors.Is(problem, errNoDeletes) }
+
+// problemLocked says why a bucket does not work; nil if it does.
 func (s *Set) problemLocked(b *bucket) error {
 	if err := s.refusalLocked(b); err != nil {
 		return err

@@ -69,7 +69,8 @@ func (s *Set) Claim(ctx context.Context) error {
 		return err
 	}
 	for _, status := range s.Status() {
-		if status.Err != nil {
+		// A check that is still under way is reported if it fails.
+		if status.Err != nil && !errors.Is(status.Err, errUnchecked) && !errors.Is(status.Err, errEmpty) {
 			s.cfg.Logger.Warn("this node starts without one of its journal buckets", "bucket", status.URL, "err", status.Err)
 		}
 	}
@@ -114,7 +115,7 @@ func (s *Set) Require(ctx context.Context, epoch fragment.Epoch, members []fragm
 	err := s.await(ctx, func() bool {
 		missing = nil
 		for _, m := range members {
-			if b := s.memberLocked(m.ID); b == nil || b.err != nil { // a sealer must also write to it
+			if b := s.memberLocked(m.ID); b == nil || !allowsSeal(b.err) { // a sealer must also write to it
 				missing = append(missing, s.missingLocked(m))
 			}
 		}
