@@ -51,7 +51,7 @@ func TestChaosWithJournalBuckets(t *testing.T) {
 func (c *chaos) dieWithLostZone(zone string) {
 	c.dieWith("lost zone", func() {
 		require.NoError(c, os.Rename(zone, zone+".lost"))
-		require.NoError(c, os.WriteFile(zone, nil, 0o600)) // a node would create a missing directory
+		require.NoError(c, os.Symlink(zone, zone)) // a node would create a missing directory, and refuse a file
 	})
 	require.Contains(c, c.nodes[0].life.said(), "starts without one of its journal buckets")
 	// A node must not find the place free, and take it for a new member.
