@@ -68,7 +68,7 @@ func AdviseIncomplete(cmd *cobra.Command, err error) error {
 	try := "wpd status names the chains that wait for their writer or for journals; run the command again once there are none"
 	if cmd.Flags().Changed("bucket") {
 		try = "if the node keeps its journals outside its data directory, run the command again with --journal-dir DIR; " +
-			"if it keeps them in buckets, start it with wpd serve and give its --addr"
+			"if it keeps them in buckets, give the --addr of the node, which you start with wpd serve"
 	}
 	return Advise(WithCode(Unknown, err), try)
 }

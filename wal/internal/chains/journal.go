@@ -214,10 +214,11 @@ func (s *Set) membersOf(c *Chain) []journal.Member {
 
 // noteFailure keeps a member out of new chains for a while.
 func (s *Set) noteFailure(n members.Node, cause error) {
-	s.journals.failures.Add(n)
 	if s.usesBuckets() {
 		s.cfg.Journals.Buckets.Failed(n.Identity, cause)
+		return
 	}
+	s.journals.failures.Add(n)
 }
 
 // probeJournals waits until a new chain's first record is committed, so that no log moves to a
