@@ -1,6 +1,7 @@
 package appendrun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,9 +82,20 @@ func (a *appending) openWriter(ctx context.Context, log *wpd.Log) (limit int, er
 	return limit, err
 }
 
+// awaitWriter gives up after the patience, because the client would wait longer for a silent node or an unsealed chain.
+func (a *appending) awaitWriter(ctx context.Context, log *wpd.Log) (*wpd.Writer, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, cmp.Or(a.Patience, math.MaxInt64), errNoAnswer)
+	defer cancel()
+	w, err := log.Writer(ctx, a.WriterOptions...)
+	if err != nil && context.Cause(ctx) == errNoAnswer {
+		return nil, fmt.Errorf("%w: %v", errNoAnswer, err)
+	}
+	return w, err
+}
+
 // writerOf opens a writer, and says how to take over if the log is exclusive.
 func (a *appending) writerOf(ctx context.Context, log *wpd.Log) (*wpd.Writer, error) {
-	w, err := log.Writer(ctx, a.WriterOptions...)
+	w, err := a.awaitWriter(ctx, log)
 	if fenced, ok := errors.AsType[*wpd.FencedError](err); ok && fenced.What == "generation" {
 		take := "--exclusive"
 		if term := wpd.Generation(fenced.Want).Term(); term == math.MaxUint32 { // it may be any higher one
@@ -94,6 +106,8 @@ func (a *appending) writerOf(ctx context.Context, log *wpd.Log) (*wpd.Writer, er
 		err = exit.Advise(err, "add "+take+" to take over, or let all writers in: wpd log release "+a.Name+" --exclusive")
 	} else if ok && fenced.What == "term" {
 		err = exit.Advise(err, fmt.Sprintf("only if this writer is meant to take over: --term %d, or higher", fenced.Want))
+	} else if errors.Is(err, errNoAnswer) {
+		err = exit.Advise(err, "try again; wpd status names the chains that logs wait for")
 	}
 	return w, err
 }

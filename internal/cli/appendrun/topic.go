@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -202,23 +201,12 @@ func (a *topicAppending) openWriters(ctx context.Context, partitions []int) erro
 	return topicio.Each(ctx, len(missing), func(ctx context.Context, i int) (err error) {
 		p := missing[i]
 		log := a.topic.Partitions[p]
-		a.writers[p], err = topicio.Await(ctx, a.Patience, a.outage.Unavailable, func() (*wpd.Writer, error) { return a.openWriter(ctx, log) })
+		a.writers[p], err = topicio.Await(ctx, a.Patience, a.outage.Unavailable, func() (*wpd.Writer, error) { return a.awaitWriter(ctx, log) })
 		if errs.Has[*wpd.FencedError](err) {
 			err = exit.Advise(err, "wpd log release "+log.Name()+" --exclusive lets all writers in")
 		}
 		return topicio.InPartition(p, err)
 	})
-}
-
-// openWriter gives up after the patience, because the client would wait longer for a silent node.
-func (a *topicAppending) openWriter(ctx context.Context, log *wpd.Log) (*wpd.Writer, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, cmp.Or(a.Patience, math.MaxInt64), errNoAnswer)
-	defer cancel()
-	w, err := log.Writer(ctx, a.WriterOptions...)
-	if err != nil && context.Cause(ctx) == errNoAnswer {
-		return nil, fmt.Errorf("%w: %v", errNoAnswer, err)
-	}
-	return w, err
 }
 
 // send appends the routed records of a chunk, without waiting for their outcomes.

@@ -167,3 +167,27 @@ func TestJournalBucketsBelowTheirFeatureLevelAreWarnedOf(t *testing.T) {
 		require.NotContains(t, server.OK("log", "show", "fast"), "--journal-buckets")
 	})
 }
+
+func TestAppendGivesUpOnAChainThatCannotBeSealed(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
+		configOf := func(s journalSite) node.Config {
+			return node.Config{Bucket: s.url("main"), DataDir: filepath.Join(string(s), "node"), NoSync: true}
+		}
+		original := journalSite(t.TempDir())
+		c := configOf(original)
+		c.JournalBuckets = strings.Split(original.journals(), ",")
+		server := w.Serve(c)
+		server.OK("log", "create", "fast", "--durability", "journal")
+		server.AppendNumbers("fast", 1, 5)
+		time.Sleep(5 * time.Second)
+
+		server = w.Serve(configOf(original.copyAsCrashed(t)))
+		for _, format := range []string{"lines", "value"} {
+			began := time.Now()
+			said := server.Fails(exit.Unavailable, "append", "fast", clitest.InputFile(t, "6\n"), "--format", format, "--patience", "2s")
+			require.Contains(t, said, "no answer within --patience")
+			require.Contains(t, said, "wpd status")
+			require.Less(t, time.Since(began), 5*time.Second)
+		}
+	})
+}
