@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
@@ -24,6 +25,7 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
@@ -150,11 +152,13 @@ type journalBuckets struct {
 	main   *blobstore.Bucket
 	origin func() (string, error)
 	meters []*bucketmeter.Meter // in the order of the settings
+	// required has the result of Set.Require for each chain that the start has looked at.
+	required map[fragment.Epoch]error
 }
 
 // openJournalBuckets begins to check the buckets, while the metadata are read.
 func (c *Config) openJournalBuckets(ctx context.Context, main *blobstore.Bucket, budget *requestbudget.Budget) *journalBuckets {
-	j := &journalBuckets{used: c.hasJournalBuckets(), url: main.URL(), main: main}
+	j := &journalBuckets{used: c.hasJournalBuckets(), url: main.URL(), main: main, required: make(map[fragment.Epoch]error)}
 	places := c.journalPlaces()
 	for i := range places {
 		j.meters = append(j.meters, meterPlace(ctx, &places[i]))
@@ -207,7 +211,7 @@ func (j *journalBuckets) beforeTakeover(ctx context.Context, s *fsm.State) error
 	for c := range s.Unsealed() {
 		needsJournals := len(c.JournalBuckets) > 0 && !c.LossAccepted && len(chainmeta.Attachments(s, c.Epoch)) > 0
 		if err == nil && needsJournals {
-			err = j.set.Require(ctx, c.Epoch, c.JournalBuckets)
+			err = j.require(ctx, c)
 		}
 	}
 	if err == nil {
@@ -236,6 +240,33 @@ func (j *journalBuckets) beforeFounding(ctx context.Context) error {
 		return &BucketError{URL: j.url, Err: err}
 	}
 	return nil // another instance may have been faster, and serve checks whose they are
+}
+
+// require looks once at a chain's journals. Its writer may have sealed and swept it since the metadata were
+// read, so a refusal counts only if metadata that are read after the look still need the journals.
+func (j *journalBuckets) require(ctx context.Context, c *fsm.Chain) error {
+	if err, looked := j.required[c.Epoch]; looked {
+		return err
+	}
+	err := j.set.Require(ctx, c.Epoch, c.JournalNonce, c.JournalBuckets)
+	j.required[c.Epoch] = err
+	if errs.Has[*bucketjournal.MissingError](err) {
+		return metalog.ErrReadAgain
+	}
+	return err
+}
+
+// explainUnsealed turns the failure of a stateless node to seal a chain at its start into a
+// *bucketjournal.MissingError. It returns other errors as they are.
+func explainUnsealed(ctx context.Context, m *cluster.Member, err error) error {
+	short, ok := errors.AsType[*journal.TooFewError](err)
+	if !ok {
+		return err
+	}
+	if err := m.Confirm(ctx); err != nil { // a newer instance may have sealed and swept the chain
+		return fmt.Errorf("seal chain %d: %w", uint64(short.Epoch), err)
+	}
+	return bucketjournal.Missing(short)
 }
 
 // serve makes the buckets the members of the node's new journal chains, if it has any, and sweeps them.

@@ -233,7 +233,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 		return err
 	}
 	if n.logs, err = wal.Open(ctx, logs); err != nil {
-		return err
+		return explainUnsealed(ctx, n.member, err)
 	}
 	return n.kind.superviseLogs()
 }

@@ -214,8 +214,9 @@ var kinds = []kind{
 	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
 }
 
-const tryMissingJournals = "name those buckets in --journal-buckets, and make them reachable; if they are lost for good, " +
-	"run wpd cluster recover --bucket URL --stateless --journal-buckets URLS --accept-journal-loss, with the buckets that are left. " +
+const tryMissingJournals = "if an instance still runs, stop it cleanly, which uploads its entries; otherwise name those buckets in " +
+	"--journal-buckets, and make them reachable; if they are damaged or lost for good, " +
+	"run wpd cluster recover --bucket URL --stateless --journal-buckets URLS --accept-journal-loss, with all buckets that are left, also damaged ones. " +
 	"A copy of a bucket cannot use the original's: run that command without --journal-buckets, and then start with new ones"
 
 func isDamagedRecord(err error) bool { return metalog.DamagedRecord(err) != nil }

@@ -356,11 +356,16 @@ func (l *life) overlap(t *topic) {
 	l.checkJournaled(t)
 }
 
-// damageMembers damages one of several members, or empties all of a killed node. It reports the latter.
+// damageMembers damages one of several members, or takes the slots from all of a killed node. It reports the latter.
 func (l *life) damageMembers() (allLost bool) {
 	if l.killed && l.oneIn(4) {
 		for _, m := range l.members {
-			l.empty(m)
+			if l.seed%8 == 3 {
+				l.logf("DAMAGE: %s loses its slots", m.dir)
+				l.must(os.RemoveAll(filepath.Join(m.dir, "slots")))
+			} else {
+				l.empty(m)
+			}
 		}
 		return true
 	}

@@ -18,7 +18,8 @@ import (
 // that does may take any time, because the time grows with the journal.
 const FenceStall = 15 * time.Second
 
-var errStalled = fmt.Errorf("no answer for %v", FenceStall)
+// ErrStalled means that a member has made no progress for FenceStall.
+var ErrStalled = fmt.Errorf("no answer for %v", FenceStall)
 
 type progressKey struct{}
 
@@ -52,20 +53,23 @@ type fencedMember struct {
 	intact atomic.Pointer[Held]
 }
 
+// WithStallLimit returns a member whose Fence fails with ErrStalled when m makes no progress.
+func WithStallLimit(m Member) Member { return &fencedMember{Member: m} }
+
 func (m *fencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (Held, error) {
 	if held := m.intact.Load(); held != nil {
 		return *held, nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stall := time.AfterFunc(FenceStall, func() { cancel(errStalled) })
+	stall := time.AfterFunc(FenceStall, func() { cancel(ErrStalled) })
 	defer stall.Stop()
 	held, err := fenceOrGiveUp(WithProgress(ctx, func() { stall.Reset(FenceStall) }), m.Member, epoch)
 	switch {
 	case err == nil && held.Intact:
 		m.intact.Store(&held)
-	case err != nil && errors.Is(context.Cause(ctx), errStalled) && !errors.Is(err, errStalled):
-		err = fmt.Errorf("%w: %w", errStalled, err)
+	case err != nil && errors.Is(context.Cause(ctx), ErrStalled) && !errors.Is(err, ErrStalled):
+		err = fmt.Errorf("%w: %w", ErrStalled, err)
 	}
 	return held, err
 }

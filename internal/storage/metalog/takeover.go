@@ -24,11 +24,14 @@ type Claim struct {
 	Behind bool
 }
 
+// ErrReadAgain is returned by a claim to be called again, with all records that exist by then. The owner is not asked to stop.
+var ErrReadAgain = errors.New("the metadata must be read again")
+
 // Fence ends the log's current owner, and returns the metadata up to and including the fence.
 // Only the holder of nonce may go on from there, as an Owner.
 //
 // claim is called before each attempt, with the metadata that the fence would follow. It must not
-// change them, and its error ends Fence. Other errors: the state machine's refusal of a claim,
+// change them, and its error ends Fence, except ErrReadAgain. Other errors: the state machine's refusal of a claim,
 // which has fenced the owner all the same; those of Load.
 func Fence(ctx context.Context, store Store, nonce fragment.Nonce, claim func(*fsm.State) (Claim, error)) (*fsm.State, error) {
 	for {
@@ -51,10 +54,7 @@ func Fence(ctx context.Context, store Store, nonce fragment.Nonce, claim func(*f
 // fence creates a fence at the first free key, and applies it.
 func (r *replay) fence(ctx context.Context, nonce fragment.Nonce, claim func(*fsm.State) (Claim, error)) error {
 	for lost := false; ; lost = true {
-		if err := r.readListed(ctx); err != nil {
-			return err
-		}
-		c, err := claim(r.state)
+		c, err := r.readAndClaim(ctx, claim)
 		if err != nil {
 			return err
 		}
@@ -85,6 +85,17 @@ func (r *replay) fence(ctx context.Context, nonce fragment.Nonce, claim func(*fs
 		}
 		refusal, err := applyTo(r.state, record)
 		return errors.Join(refusal, err)
+	}
+}
+
+func (r *replay) readAndClaim(ctx context.Context, claim func(*fsm.State) (Claim, error)) (Claim, error) {
+	for {
+		if err := r.readListed(ctx); err != nil {
+			return Claim{}, err
+		}
+		if c, err := claim(r.state); !errors.Is(err, ErrReadAgain) {
+			return c, err
+		}
 	}
 }
 

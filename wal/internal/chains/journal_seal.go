@@ -121,9 +121,10 @@ func (s *Set) CheckJournalsGone(ctx context.Context, e fragment.Epoch) error {
 
 // sealEarlier seals a chain of an earlier boot while the node starts. A journal chain gets one
 // try: its other members may be down, and the node's other logs must not wait for them.
+// A stateless node fails instead. Programs replay their logs at its start, and a plain read would end too early.
 func (s *Set) sealEarlier(ctx context.Context, c *fsm.Chain) error {
 	err := s.seal(ctx, c)
-	if errs.Has[*journal.TooFewError](err) {
+	if errs.Has[*journal.TooFewError](err) && !s.cfg.Stateless {
 		s.cfg.Logger.Warn("a chain of an earlier boot cannot be sealed yet; its logs wait", "chain", c.Epoch, "err", err)
 		return nil // Watch keeps trying
 	}

@@ -45,7 +45,8 @@ func TestMemberThatRefusesDeletesFailsItsCheck(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		require.ErrorIs(t, p.Status()[0].Err, errNoDeletes)
 		require.EqualValues(t, 1, probes.Load(), "each probe would leave objects behind")
-		require.NoError(t, p.Require(t.Context(), rigChain.epoch, r.members), "a seal needs no deletes")
+		r.start().write().put(1)
+		require.NoError(t, p.Require(t.Context(), rigChain.epoch, rigChain.nonce, r.members), "a seal needs no deletes")
 
 		p.route(nil)
 		time.Sleep(time.Minute)

@@ -1,7 +1,6 @@
 package bucketjournal
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,8 @@ import (
 
 // peekAttempts bounds how often a peek begins again because a running writer has deleted slots.
 const peekAttempts = 8
+
+var errOvertaken = errors.New("a running writer deletes its slots faster than they are read")
 
 // Unfenced returns a view of a Set whose members answer a fence without being changed. A writer
 // may go on afterwards, so the answers serve only a preview.
@@ -100,24 +101,24 @@ func (s *Set) formerMembers(named fragment.JournalBucket, all []fragment.Journal
 	return former
 }
 
-// peek returns what a fence would find. Damage counts only if the journal has stood still meanwhile.
-func (c chainSlots) peek(ctx context.Context) (held journal.Held, err error) {
-	var before uint64
+// peek returns what a fence would find. A running writer deletes only slots below its keep, so damage
+// counts only if that has stood still meanwhile. Errors: errOvertaken.
+func (c chainSlots) peek(ctx context.Context) (held journal.Held, _ error) {
+	var keep uint64 // of the last read
 	for range peekAttempts {
-		t, topErr := c.findTop(ctx)
-		if errors.Is(topErr, fs.ErrNotExist) { // deleted since the listing
-			err = topErr
+		t, err := c.findTop(ctx)
+		if errors.Is(err, fs.ErrNotExist) { // deleted since the listing
 			continue
 		}
-		if topErr != nil || t.slot > 0 && t.slot == before {
-			return held, cmp.Or(topErr, err)
+		if err != nil || t.header.keep == keep {
+			return held, err
 		}
-		before = t.slot
-		if held, err = c.readUnfenced(ctx, t); err != nil || held.Intact || t.slot == 0 {
-			break
+		keep = t.header.keep
+		if held, err = c.readUnfenced(ctx, t); err != nil || held.Intact {
+			return held, err
 		}
 	}
-	return held, err
+	return held, errOvertaken
 }
 
 // readUnfenced reads up to the slot that has the fence, or would get it.

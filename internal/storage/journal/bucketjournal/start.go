@@ -1,9 +1,11 @@
 package bucketjournal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -26,11 +28,17 @@ type RefusedError struct {
 func (e *RefusedError) Error() string { return fmt.Sprintf("journal bucket %s: %v", e.URL, e.Err) }
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// MissingError means that a chain cannot be sealed, because too few of its members are available.
+// MissingError means that a chain cannot be sealed, because too few of its members are available and intact.
 type MissingError struct {
 	Epoch      fragment.Epoch
 	Have, Need int
-	Err        error // describes each member that is missing
+	Err        error // describes each member that is missing or damaged
+}
+
+// Missing returns the error of a start whose sealer has found too few journals.
+func Missing(short *journal.TooFewError) *MissingError {
+	problems := slices.DeleteFunc(slices.Clone(short.Problems), func(err error) bool { return err == nil })
+	return &MissingError{Epoch: short.Epoch, Have: short.Intact, Need: short.Need, Err: journal.JoinProblems(problems)}
 }
 
 func (e *MissingError) Error() string {
@@ -107,28 +115,57 @@ func (s *Set) refusal() error {
 	return nil
 }
 
-// Require returns a *MissingError unless enough of a chain's members are at hand to seal it. It logs
-// those that are not. It must follow Check. A Set without places has no member.
-func (s *Set) Require(ctx context.Context, epoch fragment.Epoch, members []fragment.JournalBucket) error {
-	need := journal.FenceQuorum(len(members))
-	var missing []error
-	err := s.await(ctx, func() bool {
-		missing = nil
-		for _, m := range members {
-			if b := s.memberLocked(m.ID); b == nil || !allowsSeal(b.err) { // a sealer must also write to it
-				missing = append(missing, s.missingLocked(m))
-			}
+// Require returns a *MissingError unless enough of a chain's members have an intact journal to seal it. It
+// changes nothing, so the writer may run. A chain that is sealed and swept meanwhile looks damaged.
+// Require must follow Check. A Set without places has no member.
+func (s *Set) Require(ctx context.Context, epoch fragment.Epoch, nonce fragment.Nonce, members []fragment.JournalBucket) error {
+	required := make([]journal.Member, len(members))
+	for i, m := range members {
+		required[i] = requiredMember{unfencedMember{set: s, named: m, all: members, nonce: nonce}}
+	}
+	_, err := journal.Recover(ctx, epoch, required)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if short, ok := errors.AsType[*journal.TooFewError](err); ok {
+		return Missing(short)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, m := range members {
+		if err := s.unusableLocked(m); err != nil {
+			s.cfg.Logger.Warn("a journal of a chain is missing; the others hold its entries", "chain", epoch, "err", err)
 		}
-		return len(members)-len(missing) >= need || s.countLocked(errUnchecked) == 0
+	}
+	return err
+}
+
+// unusableLocked says why a sealer cannot count on a member; nil if it can. It must also write to it.
+func (s *Set) unusableLocked(named fragment.JournalBucket) error {
+	if b := s.memberLocked(named.ID); b != nil && allowsSeal(b.err) {
+		return nil
+	}
+	return s.missingLocked(named)
+}
+
+// requiredMember predicts a sealer's answer, without its records.
+type requiredMember struct{ unfencedMember }
+
+func (m requiredMember) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held, error) {
+	var unusable error
+	err := m.set.await(ctx, func() bool {
+		unusable = m.set.unusableLocked(m.named)
+		return unusable == nil || m.set.countLocked(errUnchecked) == 0
 	})
-	if err != nil {
-		return err
+	if err := cmp.Or(err, unusable); err != nil {
+		return journal.Held{}, err
 	}
-	if have := len(members) - len(missing); have < need {
-		return &MissingError{Epoch: epoch, Have: have, Need: need, Err: journal.JoinProblems(missing)}
+	held, err := journal.WithStallLimit(m.unfencedMember).Fence(ctx, epoch)
+	if errors.Is(err, errOvertaken) { // a writer that uploads soon needs none of the slots that were in doubt
+		return journal.Held{Intact: true}, nil
 	}
-	for _, err := range missing {
-		s.cfg.Logger.Warn("a journal of a chain is missing; the others hold its entries", "chain", epoch, "err", err)
+	if errors.Is(err, journal.ErrStalled) {
+		err = fmt.Errorf("journal bucket %s: %w", m.named.URL, err)
 	}
-	return nil
+	return journal.Held{Intact: held.Intact, Damage: held.Damage}, err
 }

@@ -3,6 +3,7 @@ package bucketjournal
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -107,16 +108,17 @@ func TestNodesAgreeOnANewMember(t *testing.T) {
 
 func TestRequireNeedsEnoughMembersToSeal(t *testing.T) {
 	withRig(t, 3, func(t *testing.T, r *rig) {
+		r.start().write().put(1, 1, 1)
 		began := time.Now()
 		p := r.open(r.zones, slowZone(0, time.Hour), nil)
 		require.NoError(t, p.join(rigOwner))
-		require.NoError(t, p.Require(t.Context(), rigChain.epoch, r.members))
+		require.NoError(t, p.Require(t.Context(), rigChain.epoch, rigChain.nonce, r.members))
 		require.LessOrEqual(t, time.Since(began), startGrace, "a lost zone hardly delays the start")
 
 		r.lose(1, "")
 		p = r.open(r.zones, slowZone(0, time.Hour), nil)
 		require.NoError(t, p.join(rigOwner))
-		missing, ok := errors.AsType[*MissingError](p.Require(t.Context(), rigChain.epoch, r.members))
+		missing, ok := errors.AsType[*MissingError](p.Require(t.Context(), rigChain.epoch, rigChain.nonce, r.members))
 		require.True(t, ok)
 		require.ErrorContains(t, missing, "it needs 2 of them, and 1 can be used: journal bucket zone-0")
 		require.ErrorContains(t, missing, "zone-1 was emptied or replaced")
@@ -125,11 +127,71 @@ func TestRequireNeedsEnoughMembersToSeal(t *testing.T) {
 	})
 }
 
+func TestRequireBesideABusyWriter(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		uploads, damage bool
+	}{{"intact", false, false}, {"damaged", false, true}, {"deletes faster than it is read", true, false}} {
+		t.Run(c.name, func(t *testing.T) {
+			withRig(t, 1, func(t *testing.T, r *rig) {
+				w := r.start().write()
+				w.put(1, 1, 1)
+				if c.damage {
+					r.lose(0, rigKeys.key(2))
+				}
+				p := r.start()
+				p.route(func(ctx context.Context, q request) error {
+					if q.op == "read" {
+						time.Sleep(time.Second)
+					}
+					return q.do()
+				})
+				ctx, stop := context.WithCancel(t.Context())
+				var writing sync.WaitGroup
+				writing.Go(func() {
+					for n := uint64(2); retry.Sleep(ctx, 100*time.Millisecond) == nil; n++ {
+						w.put(n)
+						if c.uploads {
+							w.Uploaded(n - 1)
+						}
+					}
+				})
+				err := p.Require(t.Context(), rigChain.epoch, rigChain.nonce, r.members)
+				stop()
+				writing.Wait()
+				if c.damage {
+					require.ErrorContains(t, err, rigKeys.key(2)+" is missing")
+				} else {
+					require.NoError(t, err)
+				}
+				require.Equal(t, !c.uploads, r.has(0, rigKeys.key(1)))
+				w.requireCommitted(uint64(len(w.records())))
+			})
+		})
+	}
+}
+
+func TestRequireWaitsOnlyForMembersThatItNeeds(t *testing.T) {
+	withRig(t, 3, func(t *testing.T, r *rig) {
+		r.start().write().put(1, 1, 1)
+		p := r.start()
+		p.route(slowZone(0, time.Hour))
+		began := time.Now()
+		require.NoError(t, p.Require(t.Context(), rigChain.epoch, rigChain.nonce, r.members))
+		require.Zero(t, time.Since(began))
+
+		r.lose(1, rigKeys.key(2))
+		err := p.Require(t.Context(), rigChain.epoch, rigChain.nonce, r.members)
+		require.ErrorContains(t, err, "1 can be used: journal bucket zone-0")
+		require.LessOrEqual(t, time.Since(began), journal.FenceStall)
+	})
+}
+
 func TestRequireCountsNoMemberThatRefusesWrites(t *testing.T) {
 	withRig(t, 3, func(t *testing.T, r *rig) {
 		p := r.open(r.zones, nil, func(context.Context, *blobcore.Bucket) error { return errors.New("access denied") })
 		require.NoError(t, p.Check(t.Context(), rigOwner))
-		require.ErrorContains(t, p.Require(t.Context(), rigChain.epoch, r.members), "0 can be used: journal bucket zone-0: access denied")
+		require.ErrorContains(t, p.Require(t.Context(), rigChain.epoch, rigChain.nonce, r.members), "0 can be used: journal bucket zone-0: access denied")
 	})
 }
 
