@@ -163,8 +163,8 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		if checked || locked != nil {
 			return nil
 		}
-		checked = true
 		err := e.checkKeyStore(keystore.Impatient(ctx), start, usedKeys(s))
+		checked = err == nil
 		if errors.Is(err, keys.ErrUnreachable) && ctx.Err() == nil {
 			locked = err
 			return nil
