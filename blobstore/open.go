@@ -13,7 +13,6 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
@@ -54,7 +53,7 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open bucket %s: %w", shown, err)
 	}
-	place := blobcore.Place{URL: shown, Prefix: prefix, Local: u.Scheme == "file" || u.Scheme == "mem", Unsorted: bucketurl.IsDirectoryBucket(u)}
+	place := blobcore.Place{URL: shown, Prefix: prefix, Local: u.Scheme == "file" || u.Scheme == "mem", Unsorted: isDirectoryBucket(u)}
 	return blobcore.NewAt(storecall.Wrap(ctx, raw), place, opts), nil
 }
 

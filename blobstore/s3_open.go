@@ -19,7 +19,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go/logging"
 
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/cloudcreds"
 )
 
@@ -32,7 +31,7 @@ const s3Params = "region endpoint hostname_immutable use_path_style s3ForcePathS
 // AWS_CA_BUNDLE or the profile's ca_bundle.
 func openS3(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 	q := u.Query()
-	s := &s3Store{transport: newTransport(), bucket: u.Host, directory: bucketurl.IsDirectoryBucket(u)}
+	s := &s3Store{transport: newTransport(), bucket: u.Host, directory: isDirectoryBucket(u)}
 	options := []func(*s3.Options){func(o *s3.Options) {
 		o.HTTPClient = s.transport
 		o.Retryer = aws.NopRetryer{} // only Bucket retries

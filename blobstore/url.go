@@ -72,6 +72,12 @@ func checkForm(u *url.URL) error {
 	return nil
 }
 
+// isDirectoryBucket reports whether a URL names a directory bucket of S3, or an access point of one. AWS reserves
+// these suffixes, and its SDK goes by them too.
+func isDirectoryBucket(u *url.URL) bool {
+	return u.Scheme == "s3" && (strings.HasSuffix(u.Host, "--x-s3") || strings.HasSuffix(u.Host, "--xa-s3"))
+}
+
 // checkParams refuses a parameter that is not in the space-separated list known.
 func checkParams(q url.Values, known string) error {
 	for name := range q {

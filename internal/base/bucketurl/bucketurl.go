@@ -107,9 +107,3 @@ func Below(bucket, prefix string) string {
 	u.RawQuery = q.Encode()
 	return u.String()
 }
-
-// IsDirectoryBucket reports whether a URL names a directory bucket of S3, or an access point of one. AWS reserves
-// these suffixes, and its SDK goes by them too.
-func IsDirectoryBucket(u *url.URL) bool {
-	return u.Scheme == "s3" && (strings.HasSuffix(u.Host, "--x-s3") || strings.HasSuffix(u.Host, "--xa-s3"))
-}

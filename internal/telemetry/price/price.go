@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 )
 
 // HoursPerMonth is the length of a month of 30 days.
@@ -126,13 +124,18 @@ func OrS3(bucket string) (p *List, assumed bool) {
 
 // OrExpress returns the list prices of a journal bucket. For one without any it assumes those of S3 Express One Zone.
 func OrExpress(bucket string) (p *List, assumed bool) {
-	if u, err := url.Parse(bucket); err == nil && bucketurl.IsDirectoryBucket(u) {
+	if u, err := url.Parse(bucket); err == nil && isExpress(u) {
 		return new(express), false
 	}
 	if p, _ = Of(bucket, nil); p != nil { // only an override can be wrong
 		return p, false
 	}
 	return new(express), true
+}
+
+// isExpress reports whether a URL names a directory bucket of S3, or an access point of one.
+func isExpress(u *url.URL) bool {
+	return u.Scheme == "s3" && (strings.HasSuffix(u.Host, "--x-s3") || strings.HasSuffix(u.Host, "--xa-s3"))
 }
 
 // Requests returns what so many requests of each kind cost.
