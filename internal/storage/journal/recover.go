@@ -49,7 +49,8 @@ func Recover(ctx context.Context, epoch fragment.Epoch, members []Member) (Held,
 	return recoverWithGrace(ctx, epoch, members, 0)
 }
 
-// recoverWithGrace is Recover. Unless grace is 0, it then gives the other members as long again, and at least grace.
+// recoverWithGrace is Recover. Unless grace is 0, it then gives the other members as long again, and at least grace,
+// and also takes the records of damaged answers.
 func recoverWithGrace(ctx context.Context, epoch fragment.Epoch, members []Member, grace time.Duration) (Held, error) {
 	began := time.Now()
 	type answer struct {
@@ -93,10 +94,15 @@ func recoverWithGrace(ctx context.Context, epoch fragment.Epoch, members []Membe
 		giveUp := time.AfterFunc(max(grace, time.Since(began)), cancel)
 		defer giveUp.Stop()
 	}
-	if short.Intact >= short.Need {
+	if short.Intact >= short.Need && grace == 0 {
 		return intact, nil
 	}
-	partial = extend(partial, later)
+	partial = extend(further(partial, intact), later)
+	if short.Intact >= short.Need { // a damaged member may have what the others have lost unnoticed
+		partial.Intact = true
+		partial.Damage = ""
+		return partial, nil
+	}
 	partial.Intact, partial.Damage = false, short.Error()
 	return partial, short
 }

@@ -301,3 +301,18 @@ func TestAcceptedLossKeepsWhatAnyBucketHas(t *testing.T) {
 		})
 	}
 }
+
+func TestSealerTakesWhatOnlyADamagedMemberHas(t *testing.T) {
+	for _, lost := range []string{IdentityKey, rigKeys.key(2)} {
+		withRig(t, 2, func(t *testing.T, r *rig) {
+			w := r.start().write()
+			w.put(1, 1, 1)
+			r.lose(0, lost)
+			r.lose(1, rigKeys.key(3))
+			cluster := &journal.Cluster{Buckets: r.start().Set}
+			held, err := journal.RecoverFromBuckets(t.Context(), cluster, rigChain.epoch, rigChain.nonce, r.members)
+			require.NoError(t, err)
+			w.requireAnswer(held, 3)
+		})
+	}
+}
