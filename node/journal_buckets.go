@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -38,6 +39,8 @@ func (c *Config) validateJournalBuckets() error {
 		return nil
 	case count > fragment.JournalBucketsMax:
 		return fmt.Errorf("journal_buckets names %d buckets, want 1 to %d", count, fragment.JournalBucketsMax)
+	case slices.Contains(c.JournalBuckets, ""):
+		return errors.New("journal_buckets has an empty item: name the bucket, or remove the comma")
 	case c.GoCloudBucket != nil:
 		return errors.New("journal buckets tell the bucket from a copy of it by its URL, which GoCloudBucket lacks: use Bucket")
 	}

@@ -142,7 +142,7 @@ func convertAdvice(err error) error {
 	case errs.Has[*node.AliveError](err):
 		return exit.WithCode(exit.Conflict, err)
 	case short != nil && short.InBuckets:
-		return exit.Advise(exit.WithCode(exit.Conflict, err), "name the missing buckets in --journal-buckets, and make them reachable; if they are lost, use wpd cluster recover")
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "name the missing buckets in --journal-buckets, and make them reachable and writable; if they are lost, use wpd cluster recover")
 	case short != nil:
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "start the node, so that it uploads its journals, and stop it cleanly")
 	case errs.Has[*fsm.LevelError](err):

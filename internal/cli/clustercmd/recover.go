@@ -360,7 +360,7 @@ func recoverAdvice(err error) error {
 
 func journalAdvice(inBuckets bool) string {
 	if inBuckets {
-		return "name the missing buckets in --journal-buckets, and make them reachable. If they are lost, or this bucket is a copy, " +
+		return "name the missing buckets in --journal-buckets, and make them reachable and writable. If they are lost, or this bucket is a copy, " +
 			"give those entries up with --accept-journal-loss; it keeps the entries up to the first that none of the named buckets has"
 	}
 	return "stop the nodes whose journals are in use, add --journal-dir with the journal directory of another node, " +

@@ -26,6 +26,10 @@ func (v bucketsValue) Set(s string) error {
 		return nil
 	}
 	for _, item := range splitBuckets(s) {
+		if item == "" { // perhaps a variable that is not set
+			*v.p = append(*v.p, item)
+			continue
+		}
 		url, err := cmdline.BucketURL(item)
 		if err != nil {
 			url = connect.FileURL(item) // it is no directory
@@ -44,13 +48,11 @@ func splitBuckets(list string) (items []string) {
 	for piece := range strings.SplitSeq(list, ",") {
 		piece = strings.TrimSpace(piece)
 		last := len(items) - 1
-		switch {
-		case piece == "":
-		case last >= 0 && hasQuery(items[last]) && !namesBucket(piece):
+		if piece != "" && last >= 0 && hasQuery(items[last]) && !namesBucket(piece) {
 			items[last] += "," + piece
-		default:
-			items = append(items, piece)
+			continue
 		}
+		items = append(items, piece)
 	}
 	return items
 }

@@ -20,7 +20,8 @@ func TestJournalBucketsAsPeopleWriteThem(t *testing.T) {
 		flags, variable, file string
 		want                  []string
 	}{
-		{flags: "--journal-buckets s3://a?region=r,s3://b,", want: two},
+		{flags: "--journal-buckets s3://a?region=r,s3://b", want: two},
+		{flags: "--journal-buckets s3://a?region=r,,s3://b", want: []string{two[0], "", two[1]}}, // the node refuses this
 		{flags: "--journal-buckets s3://a?region=r --journal-buckets s3://b", want: two},
 		{variable: " s3://a?region=r , s3://b ", want: two},
 		{file: "journal_buckets: s3://a?region=r, s3://b", want: two},

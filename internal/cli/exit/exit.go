@@ -215,7 +215,7 @@ var kinds = []kind{
 }
 
 const tryMissingJournals = "if an instance still runs, stop it cleanly, which uploads its entries; otherwise name those buckets in " +
-	"--journal-buckets, and make them reachable; if they are damaged or lost for good, " +
+	"--journal-buckets, and make them reachable and writable; if they are damaged or lost for good, " +
 	"run wpd cluster recover --bucket URL --stateless --journal-buckets URLS --accept-journal-loss, with all buckets that are left, also damaged ones. " +
 	"A copy of a bucket cannot use the original's: run that command without --journal-buckets, and then start with new ones"
 

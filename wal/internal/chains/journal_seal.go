@@ -91,7 +91,7 @@ func (s *Set) journalTail(ctx context.Context, c *fsm.Chain, attached bool) (*se
 // withAdvice adds what an operator can do about a chain that has too few journals.
 func withAdvice(short error, c *fsm.Chain) error {
 	if len(c.JournalBuckets) > 0 {
-		return fmt.Errorf("%w; name the missing buckets in journal_buckets, and make them reachable; if they are lost, see wpd cluster accept-loss %d", short, uint64(c.Epoch))
+		return fmt.Errorf("%w; name the missing buckets in journal_buckets, and make them reachable and writable; if they are lost, see wpd cluster accept-loss %d", short, uint64(c.Epoch))
 	}
 	return fmt.Errorf("%w (members: %v); start the missing nodes; if their journals are gone, see wpd cluster accept-loss %d", short, c.Journals, uint64(c.Epoch))
 }
