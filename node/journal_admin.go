@@ -113,6 +113,11 @@ func (n *Node) AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.
 		return nil, err
 	}
 	lost, err := logs.AcceptJournalLoss(ctx, fragment.Epoch(chain))
+	if err == nil { // wpd verify --bucket looks for the accepted loss in the ordinary checkpoints
+		if err := n.saver.SaveOrdinary(ctx); err != nil {
+			n.cfg.Logger.Warn("a loss of journals is accepted, but no checkpoint has that yet", "chain", chain, "err", err)
+		}
+	}
 	var all []*adminv1.LostRange
 	n.member.View(func(s *fsm.State) {
 		for _, x := range lost {

@@ -240,6 +240,9 @@ func (l *life) followText(r result, v verification) {
 		l.fatalf("the advice is to trim entries: "+r.Command, "%s; try: %s", r.Why, r.Try)
 	}
 	commands := commandInText.FindAllString(r.Try+" "+r.Why, -1)
+	if strings.Contains(r.Try, "wpd status names the chains") && l.running() {
+		commands = append(commands, commandInText.FindAllString(l.command("status").stdout, -1)...)
+	}
 	for _, command := range commands {
 		if l.executeText(strings.TrimPrefix(command, "wpd ")) {
 			return
