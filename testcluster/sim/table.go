@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/tableload"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
@@ -120,7 +121,7 @@ func (t *table) end(ctx context.Context) error {
 	removed := 0
 	nodes := t.w.Up()
 	for i := 0; i < len(nodes) && err == nil; i++ {
-		removed, err = t.Replay(ctx, t.w.Node(nodes[i]).Client(), true, 0)
+		removed, err = t.replayOnceUploaded(ctx, t.w.Node(nodes[i]).Client())
 	}
 	t.w.did(tableReplays, t.Replays())
 	t.w.did(cleanedEntries, removed)
@@ -128,4 +129,17 @@ func (t *table) end(ctx context.Context) error {
 		return errors.New("it was never cleaned")
 	}
 	return err
+}
+
+// replayOnceUploaded replays the log. A read-only instance refuses that while journal buckets hold entries that are
+// not uploaded, and the upload interval of most seeds is longer than it waits.
+func (t *table) replayOnceUploaded(ctx context.Context, client *wpd.Client) (removed int, err error) {
+	waits := t.w.stateless && t.w.zones != nil
+	deadline := time.Now().Add(t.w.uploadInterval())
+	for {
+		removed, err = t.Replay(ctx, client, true, 0)
+		if !waits || !errors.Is(err, wpd.ErrUnavailable) || time.Now().After(deadline) || retry.Sleep(ctx, time.Second) != nil {
+			return removed, err
+		}
+	}
 }
