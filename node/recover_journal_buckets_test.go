@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -212,14 +213,12 @@ func TestRecoveryFencesRunningWriterInJournalBuckets(t *testing.T) {
 				if how == "cut off from the bucket" {
 					resume = old.pause()
 				}
-				limit := 1000
-				if how == "sealed and swept since the look" {
-					limit = 0
-				}
+				writes := how != "sealed and swept since the look"
+				var overdue atomic.Bool // the recovery has ended a while ago
 				acknowledged := make(chan int)
 				go func() {
 					n := len(d.entries)
-					for ; n < limit; n++ {
+					for ; writes && !overdue.Load(); n++ {
 						time.Sleep(30 * time.Millisecond)
 						if _, err := d.journalWriter.writer.Append(t.Context(), fmt.Append(nil, "entry ", n)); err != nil {
 							break
@@ -244,8 +243,9 @@ func TestRecoveryFencesRunningWriterInJournalBuckets(t *testing.T) {
 				require.NoError(t, r.Close())
 				require.Empty(t, report.Lost)
 				resume()
+				defer time.AfterFunc(time.Minute, func() { overdue.Store(true) }).Stop()
 				n := <-acknowledged
-				require.Less(t, n, 1000, "the writer was stopped")
+				require.False(t, overdue.Load(), "the writer was stopped")
 				old.kill()
 
 				in := b.startWithZones(d.zones...)
