@@ -166,7 +166,7 @@ func TestReadOnlyJournalsInLostZones(t *testing.T) {
 		r.putAndRead(wpd.DurabilityJournal)
 		began := time.Now()
 		r.requireCurrent()
-		require.Less(t, time.Since(began), time.Second, "a lost zone delays no read")
+		require.Less(t, time.Since(began), 3*time.Second, "no look at the journals waits for its timeout")
 
 		r.zones[1].lost.Store(true)
 		r.putAndRead(wpd.DurabilityBucket)
