@@ -36,10 +36,17 @@ func (s *State) Check() error {
 	}
 	seen := make(attachmentSet)
 	chainOf := func(e fragment.Epoch) *Chain { return chains[e] }
+	linked := 0
 	for l := range ascend(s.logs) {
 		if err := cmp.Or(s.checkLog(l, seen, chainOf), s.checkPartition(l)); err != nil {
 			return fmt.Errorf("log %d: %w", l.ID, err)
 		}
+		if linkOf(l) != (chainLink{}) {
+			linked++
+		}
+	}
+	if s.chainLinks.Len() != linked {
+		return fmt.Errorf("%d logs are listed as on a chain, %d are", s.chainLinks.Len(), linked)
 	}
 	if s.names.Len() != s.logs.Len() {
 		return fmt.Errorf("%d names for %d logs", s.names.Len(), s.logs.Len())

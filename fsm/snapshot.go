@@ -58,6 +58,8 @@ func (s *State) Freeze() *Frozen {
 	f.logs = cloneTree(s.logs)
 	f.names = cloneTree(s.names)
 	f.forks = cloneTree(s.forks)
+	f.chainLinks = cloneTree(s.chainLinks)
+	f.changes.borrowed = true
 	f.formerIDs = cloneTree(s.formerIDs)
 	f.created = cloneTree(s.created)
 	f.trash = cloneTree(s.trash)

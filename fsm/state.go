@@ -34,6 +34,9 @@ type State struct {
 	created tree[createdLogs] // derived from logs, for the tokens' quotas
 	forks   tree[forkLink]    // derived from logs
 
+	chainLinks tree[chainLink] // derived from logs
+	changes    changeList
+
 	snapshotMetadataBytes int // derived from logs
 
 	trashWindow fragment.Micros
@@ -58,10 +61,13 @@ func New() *State {
 		nodes:    newTree(func(a, b *Node) bool { return a.Identity < b.Identity }),
 		chains:   newTree(byEpoch),
 		unsealed: newTree(byEpoch),
-		logs:     newTree(func(a, b *Log) bool { return a.ID < b.ID }),
+		logs:     newTree(byID),
 		forks:    newTree(forkLink.less),
 		created:  newTree(func(a, b createdLogs) bool { return a.creator < b.creator }),
 		names:    newTree(func(a, b *Log) bool { return a.Name < b.Name }),
+
+		chainLinks: newTree(chainLink.less),
+		changes:    changeList{history: new(history)},
 
 		trash:      newTree(func(a, b *TrashItem) bool { return a.ID < b.ID }),
 		trashLinks: newTree(trashLink.less),
@@ -185,12 +191,12 @@ func (s *State) Owner(id fragment.LogID) (c *Chain, attached bool) {
 
 // LogsOn yields, by id, the logs whose last extent is on the chain and was not
 // detached: those that are attached to it, or that its seal has ended. It
-// looks at every log.
+// costs nothing for the other logs.
 func (s *State) LogsOn(e fragment.Epoch) iter.Seq[*Log] {
 	return func(yield func(*Log) bool) {
-		s.logs.Ascend(func(l *Log) bool {
-			x, ok := l.Last()
-			return !ok || x.End != 0 || x.Epoch != e || yield(l)
+		s.chainLinks.AscendGreaterOrEqual(chainLink{epoch: e}, func(k chainLink) bool {
+			l, _ := s.Log(k.log)
+			return k.epoch == e && yield(l)
 		})
 	}
 }
@@ -242,7 +248,10 @@ func (s *State) putLog(l *Log) {
 	if s.packs {
 		l.pack()
 	}
-	if old, ok := s.logs.ReplaceOrInsert(l); ok {
+	old, replaced := s.logs.ReplaceOrInsert(l)
+	s.relink(old, l)
+	s.changes.add(l.ID, s.logs.Len())
+	if replaced {
 		s.release(old)
 		old.eachLink(s.forks.Delete)
 		s.updateTrashedLogs(old, l)
@@ -262,6 +271,8 @@ func (s *State) putLog(l *Log) {
 func (s *State) dropLog(l *Log) {
 	if stored, ok := s.logs.Delete(l); ok {
 		s.snapshotMetadataBytes -= stored.snapshotMetadataBytes()
+		s.relink(stored, nil)
+		s.changes.add(l.ID, s.logs.Len())
 	}
 	s.names.Delete(l)
 	s.formerIDs.Delete(l)
