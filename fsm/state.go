@@ -39,6 +39,9 @@ type State struct {
 
 	snapshotMetadataBytes int // derived from logs
 
+	logsFootprint  Footprint // derived from logs
+	trashFootprint Footprint // derived from trash
+
 	trashWindow fragment.Micros
 	trashSince  fragment.Micros  // the window of older items begins then
 	trash       tree[*TrashItem] // by id
@@ -256,10 +259,12 @@ func (s *State) putLog(l *Log) {
 		old.eachLink(s.forks.Delete)
 		s.updateTrashedLogs(old, l)
 		s.snapshotMetadataBytes -= old.snapshotMetadataBytes()
+		s.logsFootprint.add(old, -1)
 	} else {
 		s.countCreated(l.Creator, 1)
 	}
 	s.snapshotMetadataBytes += l.snapshotMetadataBytes()
+	s.logsFootprint.add(l, 1)
 	s.names.ReplaceOrInsert(l)
 	if l.FormerID != 0 {
 		s.formerIDs.ReplaceOrInsert(l)
@@ -271,6 +276,7 @@ func (s *State) putLog(l *Log) {
 func (s *State) dropLog(l *Log) {
 	if stored, ok := s.logs.Delete(l); ok {
 		s.snapshotMetadataBytes -= stored.snapshotMetadataBytes()
+		s.logsFootprint.add(stored, -1)
 		s.relink(stored, nil)
 		s.changes.add(l.ID, s.logs.Len())
 	}

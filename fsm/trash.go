@@ -149,13 +149,15 @@ func (t *TrashItem) eachLink(do func(trashLink) (trashLink, bool)) {
 }
 
 func (s *State) putTrashItem(t *TrashItem) {
-	s.trash.ReplaceOrInsert(t)
+	storeTrashItem(s, t)
 	t.eachLink(s.trashLinks.ReplaceOrInsert)
 }
 
 // dropTrashItem also deletes the bases and snapshots that only the item needed.
 func (s *State) dropTrashItem(t *TrashItem) {
-	s.trash.Delete(t)
+	if stored, ok := s.trash.Delete(t); ok {
+		s.trashFootprint.addItem(stored, -1)
+	}
 	t.eachLink(s.trashLinks.Delete)
 	for _, l := range t.Logs {
 		s.dropUnusedBase(l.Base.ID())

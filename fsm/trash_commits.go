@@ -55,7 +55,7 @@ func commitInTrash(s *State, c *fsmpb.CommitInTrash) {
 		}
 		item := *old
 		item.commits = slices.Concat(old.commits[:i], []trashCommit{commit}, old.commits[i:])
-		s.trash.ReplaceOrInsert(&item)
+		storeTrashItem(s, &item)
 	}
 }
 

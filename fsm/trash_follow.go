@@ -36,7 +36,7 @@ func (s *State) updateTrashedLogs(old, next *Log) {
 		changed = append(changed, &copied)
 	}
 	for _, item := range changed {
-		s.trash.ReplaceOrInsert(item)
+		storeTrashItem(s, item)
 	}
 }
 
@@ -149,7 +149,7 @@ func rejoinTrashedLogs(s *State, adopted *Log) {
 		changed = append(changed, &copied)
 	}
 	for _, item := range changed {
-		s.trash.ReplaceOrInsert(item)
+		storeTrashItem(s, item)
 	}
 }
 

@@ -27,7 +27,7 @@ func (s *State) restoreTrash(c *fsmpb.RestoreTrash) (Result, error) {
 	item := *old
 	item.Restored = r.Log.ID
 	item.RestoredGroups = groupPatternsOf(c.GetGroups())
-	s.trash.ReplaceOrInsert(&item)
+	storeTrashItem(s, &item)
 	return r, nil
 }
 
@@ -45,7 +45,7 @@ func (s *State) finishRestore(c *fsmpb.FinishRestore) {
 	item := *old
 	item.Restored = 0
 	item.RestoredGroups = nil
-	s.trash.ReplaceOrInsert(&item)
+	storeTrashItem(s, &item)
 	growTrashedTopic(s, item.Logs[0].ID)
 }
 

@@ -105,6 +105,8 @@ type GetStatusResponse struct {
 	Outage *Outage `protobuf:"bytes,64,opt,name=outage,proto3" json:"outage,omitempty"`
 	// How full the memory is, while the node takes no new producers and groups for that reason; otherwise empty.
 	MemoryShortage string `protobuf:"bytes,210,opt,name=memory_shortage,json=memoryShortage,proto3" json:"memory_shortage,omitempty"`
+	// How much of the memory for logs is used, at the cluster's smallest node. At 1, new logs are refused. 0: no node has a limit.
+	LogsUsedRatio float64 `protobuf:"fixed64,212,opt,name=logs_used_ratio,json=logsUsedRatio,proto3" json:"logs_used_ratio,omitempty"`
 	// Absent unless the instance is read-only.
 	ReadOnly *ReadOnly `protobuf:"bytes,70,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	// The cluster's last good backup. Absent below feature level 6.
@@ -357,6 +359,13 @@ func (x *GetStatusResponse) GetMemoryShortage() string {
 		return x.MemoryShortage
 	}
 	return ""
+}
+
+func (x *GetStatusResponse) GetLogsUsedRatio() float64 {
+	if x != nil {
+		return x.LogsUsedRatio
+	}
+	return 0
 }
 
 func (x *GetStatusResponse) GetReadOnly() *ReadOnly {
@@ -2511,8 +2520,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\x1a\x19wpd/admin/v1/backup.proto\x1a\x1awpd/admin/v1/cluster.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xf3\n" +
-	"\n" +
+	"\x10GetStatusRequest\"\x9c\v\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -2550,7 +2558,8 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"cutFailure\x12%\n" +
 	"\x0ecreate_failure\x18? \x01(\tR\rcreateFailure\x12,\n" +
 	"\x06outage\x18@ \x01(\v2\x14.wpd.admin.v1.OutageR\x06outage\x12(\n" +
-	"\x0fmemory_shortage\x18\xd2\x01 \x01(\tR\x0ememoryShortage\x123\n" +
+	"\x0fmemory_shortage\x18\xd2\x01 \x01(\tR\x0ememoryShortage\x12'\n" +
+	"\x0flogs_used_ratio\x18\xd4\x01 \x01(\x01R\rlogsUsedRatio\x123\n" +
 	"\tread_only\x18F \x01(\v2\x16.wpd.admin.v1.ReadOnlyR\breadOnly\x12:\n" +
 	"\vlast_backup\x18\xaa\x01 \x01(\v2\x18.wpd.admin.v1.LastBackupR\n" +
 	"lastBackup\x12@\n" +

@@ -409,7 +409,8 @@ type RenewRequest struct {
 	// The leader should check it for this cause, as in SickNode.cause; 0: for none.
 	Suspicion uint32 `protobuf:"varint,23,opt,name=suspicion,proto3" json:"suspicion,omitempty"`
 	// The bucket has kept it waiting for so long that this counts as an outage.
-	BucketFails   bool `protobuf:"varint,24,opt,name=bucket_fails,json=bucketFails,proto3" json:"bucket_fails,omitempty"`
+	BucketFails   bool       `protobuf:"varint,24,opt,name=bucket_fails,json=bucketFails,proto3" json:"bucket_fails,omitempty"`
+	LogMemory     *LogMemory `protobuf:"bytes,25,opt,name=log_memory,json=logMemory,proto3" json:"log_memory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -549,6 +550,67 @@ func (x *RenewRequest) GetBucketFails() bool {
 	return false
 }
 
+func (x *RenewRequest) GetLogMemory() *LogMemory {
+	if x != nil {
+		return x.LogMemory
+	}
+	return nil
+}
+
+// LogMemory is how much memory a node has for the metadata of logs. Absent or zero: it has no limit.
+type LogMemory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Bytes int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The setting that bytes follows from.
+	MemoryLimit   int64 `protobuf:"varint,2,opt,name=memory_limit,json=memoryLimit,proto3" json:"memory_limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogMemory) Reset() {
+	*x = LogMemory{}
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogMemory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogMemory) ProtoMessage() {}
+
+func (x *LogMemory) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogMemory.ProtoReflect.Descriptor instead.
+func (*LogMemory) Descriptor() ([]byte, []int) {
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *LogMemory) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *LogMemory) GetMemoryLimit() int64 {
+	if x != nil {
+		return x.MemoryLimit
+	}
+	return 0
+}
+
 // LogRate is the traffic of one log.
 type LogRate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -560,7 +622,7 @@ type LogRate struct {
 
 func (x *LogRate) Reset() {
 	*x = LogRate{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -572,7 +634,7 @@ func (x *LogRate) String() string {
 func (*LogRate) ProtoMessage() {}
 
 func (x *LogRate) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -585,7 +647,7 @@ func (x *LogRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRate.ProtoReflect.Descriptor instead.
 func (*LogRate) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LogRate) GetLogId() uint64 {
@@ -614,7 +676,7 @@ type ChainReport struct {
 
 func (x *ChainReport) Reset() {
 	*x = ChainReport{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -626,7 +688,7 @@ func (x *ChainReport) String() string {
 func (*ChainReport) ProtoMessage() {}
 
 func (x *ChainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -639,7 +701,7 @@ func (x *ChainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainReport.ProtoReflect.Descriptor instead.
 func (*ChainReport) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChainReport) GetEpoch() uint64 {
@@ -676,7 +738,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +750,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +763,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RenewResponse) GetEpochs() []uint64 {
@@ -772,7 +834,7 @@ type SickNode struct {
 
 func (x *SickNode) Reset() {
 	*x = SickNode{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -784,7 +846,7 @@ func (x *SickNode) String() string {
 func (*SickNode) ProtoMessage() {}
 
 func (x *SickNode) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -797,7 +859,7 @@ func (x *SickNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SickNode.ProtoReflect.Descriptor instead.
 func (*SickNode) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SickNode) GetIdentity() string {
@@ -848,14 +910,16 @@ type NodeAge struct {
 	Identity  string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
 	AgeMicros uint64                 `protobuf:"varint,2,opt,name=age_micros,json=ageMicros,proto3" json:"age_micros,omitempty"`
 	// The leader may place logs on it.
-	Takes         bool `protobuf:"varint,3,opt,name=takes,proto3" json:"takes,omitempty"`
+	Takes bool `protobuf:"varint,3,opt,name=takes,proto3" json:"takes,omitempty"`
+	// As of its last renewal.
+	LogMemory     *LogMemory `protobuf:"bytes,4,opt,name=log_memory,json=logMemory,proto3" json:"log_memory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeAge) Reset() {
 	*x = NodeAge{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +931,7 @@ func (x *NodeAge) String() string {
 func (*NodeAge) ProtoMessage() {}
 
 func (x *NodeAge) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +944,7 @@ func (x *NodeAge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAge.ProtoReflect.Descriptor instead.
 func (*NodeAge) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NodeAge) GetIdentity() string {
@@ -904,6 +968,13 @@ func (x *NodeAge) GetTakes() bool {
 	return false
 }
 
+func (x *NodeAge) GetLogMemory() *LogMemory {
+	if x != nil {
+		return x.LogMemory
+	}
+	return nil
+}
+
 type PlaceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
@@ -913,7 +984,7 @@ type PlaceRequest struct {
 
 func (x *PlaceRequest) Reset() {
 	*x = PlaceRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +996,7 @@ func (x *PlaceRequest) String() string {
 func (*PlaceRequest) ProtoMessage() {}
 
 func (x *PlaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +1009,7 @@ func (x *PlaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceRequest.ProtoReflect.Descriptor instead.
 func (*PlaceRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PlaceRequest) GetLogId() uint64 {
@@ -957,7 +1028,7 @@ type PlaceResponse struct {
 
 func (x *PlaceResponse) Reset() {
 	*x = PlaceResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1040,7 @@ func (x *PlaceResponse) String() string {
 func (*PlaceResponse) ProtoMessage() {}
 
 func (x *PlaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1053,7 @@ func (x *PlaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceResponse.ProtoReflect.Descriptor instead.
 func (*PlaceResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PlaceResponse) GetIdentity() string {
@@ -1010,7 +1081,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1093,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1106,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JoinRequest) GetIdentity() string {
@@ -1090,7 +1161,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1173,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1186,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JoinResponse) GetRefusal() Refusal {
@@ -1141,7 +1212,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1224,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1237,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReleaseRequest) GetLogId() uint64 {
@@ -1184,7 +1255,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1267,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1280,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 type TakeRequest struct {
@@ -1221,7 +1292,7 @@ type TakeRequest struct {
 
 func (x *TakeRequest) Reset() {
 	*x = TakeRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1304,7 @@ func (x *TakeRequest) String() string {
 func (*TakeRequest) ProtoMessage() {}
 
 func (x *TakeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1317,7 @@ func (x *TakeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeRequest.ProtoReflect.Descriptor instead.
 func (*TakeRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TakeRequest) GetLogId() uint64 {
@@ -1264,7 +1335,7 @@ type TakeResponse struct {
 
 func (x *TakeResponse) Reset() {
 	*x = TakeResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1347,7 @@ func (x *TakeResponse) String() string {
 func (*TakeResponse) ProtoMessage() {}
 
 func (x *TakeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1360,7 @@ func (x *TakeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeResponse.ProtoReflect.Descriptor instead.
 func (*TakeResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 type FollowRequest struct {
@@ -1301,7 +1372,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1384,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1397,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FollowRequest) GetChainEpoch() uint64 {
@@ -1346,7 +1417,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1429,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1442,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FollowResponse) GetMessage() []byte {
@@ -1391,7 +1462,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1403,7 +1474,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1416,7 +1487,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TailRequest) GetLogId() uint64 {
@@ -1442,7 +1513,7 @@ type TailResponse struct {
 
 func (x *TailResponse) Reset() {
 	*x = TailResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1525,7 @@ func (x *TailResponse) String() string {
 func (*TailResponse) ProtoMessage() {}
 
 func (x *TailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1538,7 @@ func (x *TailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailResponse.ProtoReflect.Descriptor instead.
 func (*TailResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TailResponse) GetTailLsn() uint64 {
@@ -1492,7 +1563,7 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\x10\n" +
 	"\x0eConfirmRequest\"'\n" +
 	"\x0fConfirmResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\x8b\x04\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xc2\x04\n" +
 	"\fRenewRequest\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x18\n" +
@@ -1509,7 +1580,12 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\abusiest\x18\x15 \x03(\v2\x14.wpd.peer.v1.LogRateR\abusiest\x12\x18\n" +
 	"\aunready\x18\x16 \x01(\bR\aunready\x12\x1c\n" +
 	"\tsuspicion\x18\x17 \x01(\rR\tsuspicion\x12!\n" +
-	"\fbucket_fails\x18\x18 \x01(\bR\vbucketFails\"D\n" +
+	"\fbucket_fails\x18\x18 \x01(\bR\vbucketFails\x125\n" +
+	"\n" +
+	"log_memory\x18\x19 \x01(\v2\x16.wpd.peer.v1.LogMemoryR\tlogMemory\"D\n" +
+	"\tLogMemory\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12!\n" +
+	"\fmemory_limit\x18\x02 \x01(\x03R\vmemoryLimit\"D\n" +
 	"\aLogRate\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\"\n" +
 	"\rbytes_per_sec\x18\x02 \x01(\x04R\vbytesPerSec\"=\n" +
@@ -1530,12 +1606,14 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\x05cause\x18\x03 \x01(\rR\x05cause\x12!\n" +
 	"\fsince_micros\x18\x04 \x01(\x03R\vsinceMicros\x12\x1a\n" +
 	"\brelapses\x18\x05 \x01(\rR\brelapses\x12\x1c\n" +
-	"\tprobation\x18\x06 \x01(\bR\tprobation\"Z\n" +
+	"\tprobation\x18\x06 \x01(\bR\tprobation\"\x91\x01\n" +
 	"\aNodeAge\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x1d\n" +
 	"\n" +
 	"age_micros\x18\x02 \x01(\x04R\tageMicros\x12\x14\n" +
-	"\x05takes\x18\x03 \x01(\bR\x05takes\"%\n" +
+	"\x05takes\x18\x03 \x01(\bR\x05takes\x125\n" +
+	"\n" +
+	"log_memory\x18\x04 \x01(\v2\x16.wpd.peer.v1.LogMemoryR\tlogMemory\"%\n" +
 	"\fPlaceRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"+\n" +
 	"\rPlaceResponse\x12\x1a\n" +
@@ -1603,7 +1681,7 @@ func file_wpd_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wpd_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_wpd_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_wpd_peer_v1_peer_proto_goTypes = []any{
 	(ErrorReason)(0),        // 0: wpd.peer.v1.ErrorReason
 	(Refusal)(0),            // 1: wpd.peer.v1.Refusal
@@ -1613,54 +1691,57 @@ var file_wpd_peer_v1_peer_proto_goTypes = []any{
 	(*ConfirmRequest)(nil),  // 5: wpd.peer.v1.ConfirmRequest
 	(*ConfirmResponse)(nil), // 6: wpd.peer.v1.ConfirmResponse
 	(*RenewRequest)(nil),    // 7: wpd.peer.v1.RenewRequest
-	(*LogRate)(nil),         // 8: wpd.peer.v1.LogRate
-	(*ChainReport)(nil),     // 9: wpd.peer.v1.ChainReport
-	(*RenewResponse)(nil),   // 10: wpd.peer.v1.RenewResponse
-	(*SickNode)(nil),        // 11: wpd.peer.v1.SickNode
-	(*NodeAge)(nil),         // 12: wpd.peer.v1.NodeAge
-	(*PlaceRequest)(nil),    // 13: wpd.peer.v1.PlaceRequest
-	(*PlaceResponse)(nil),   // 14: wpd.peer.v1.PlaceResponse
-	(*JoinRequest)(nil),     // 15: wpd.peer.v1.JoinRequest
-	(*JoinResponse)(nil),    // 16: wpd.peer.v1.JoinResponse
-	(*ReleaseRequest)(nil),  // 17: wpd.peer.v1.ReleaseRequest
-	(*ReleaseResponse)(nil), // 18: wpd.peer.v1.ReleaseResponse
-	(*TakeRequest)(nil),     // 19: wpd.peer.v1.TakeRequest
-	(*TakeResponse)(nil),    // 20: wpd.peer.v1.TakeResponse
-	(*FollowRequest)(nil),   // 21: wpd.peer.v1.FollowRequest
-	(*FollowResponse)(nil),  // 22: wpd.peer.v1.FollowResponse
-	(*TailRequest)(nil),     // 23: wpd.peer.v1.TailRequest
-	(*TailResponse)(nil),    // 24: wpd.peer.v1.TailResponse
+	(*LogMemory)(nil),       // 8: wpd.peer.v1.LogMemory
+	(*LogRate)(nil),         // 9: wpd.peer.v1.LogRate
+	(*ChainReport)(nil),     // 10: wpd.peer.v1.ChainReport
+	(*RenewResponse)(nil),   // 11: wpd.peer.v1.RenewResponse
+	(*SickNode)(nil),        // 12: wpd.peer.v1.SickNode
+	(*NodeAge)(nil),         // 13: wpd.peer.v1.NodeAge
+	(*PlaceRequest)(nil),    // 14: wpd.peer.v1.PlaceRequest
+	(*PlaceResponse)(nil),   // 15: wpd.peer.v1.PlaceResponse
+	(*JoinRequest)(nil),     // 16: wpd.peer.v1.JoinRequest
+	(*JoinResponse)(nil),    // 17: wpd.peer.v1.JoinResponse
+	(*ReleaseRequest)(nil),  // 18: wpd.peer.v1.ReleaseRequest
+	(*ReleaseResponse)(nil), // 19: wpd.peer.v1.ReleaseResponse
+	(*TakeRequest)(nil),     // 20: wpd.peer.v1.TakeRequest
+	(*TakeResponse)(nil),    // 21: wpd.peer.v1.TakeResponse
+	(*FollowRequest)(nil),   // 22: wpd.peer.v1.FollowRequest
+	(*FollowResponse)(nil),  // 23: wpd.peer.v1.FollowResponse
+	(*TailRequest)(nil),     // 24: wpd.peer.v1.TailRequest
+	(*TailResponse)(nil),    // 25: wpd.peer.v1.TailResponse
 }
 var file_wpd_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: wpd.peer.v1.Error.reason:type_name -> wpd.peer.v1.ErrorReason
-	9,  // 1: wpd.peer.v1.RenewRequest.chains:type_name -> wpd.peer.v1.ChainReport
-	8,  // 2: wpd.peer.v1.RenewRequest.busiest:type_name -> wpd.peer.v1.LogRate
-	12, // 3: wpd.peer.v1.RenewResponse.nodes:type_name -> wpd.peer.v1.NodeAge
-	11, // 4: wpd.peer.v1.RenewResponse.sick:type_name -> wpd.peer.v1.SickNode
-	1,  // 5: wpd.peer.v1.JoinResponse.refusal:type_name -> wpd.peer.v1.Refusal
-	3,  // 6: wpd.peer.v1.PeerService.Propose:input_type -> wpd.peer.v1.ProposeRequest
-	5,  // 7: wpd.peer.v1.PeerService.Confirm:input_type -> wpd.peer.v1.ConfirmRequest
-	7,  // 8: wpd.peer.v1.PeerService.Renew:input_type -> wpd.peer.v1.RenewRequest
-	13, // 9: wpd.peer.v1.PeerService.Place:input_type -> wpd.peer.v1.PlaceRequest
-	15, // 10: wpd.peer.v1.PeerService.Join:input_type -> wpd.peer.v1.JoinRequest
-	17, // 11: wpd.peer.v1.PeerService.Release:input_type -> wpd.peer.v1.ReleaseRequest
-	19, // 12: wpd.peer.v1.PeerService.Take:input_type -> wpd.peer.v1.TakeRequest
-	21, // 13: wpd.peer.v1.PeerService.Follow:input_type -> wpd.peer.v1.FollowRequest
-	23, // 14: wpd.peer.v1.PeerService.Tail:input_type -> wpd.peer.v1.TailRequest
-	4,  // 15: wpd.peer.v1.PeerService.Propose:output_type -> wpd.peer.v1.ProposeResponse
-	6,  // 16: wpd.peer.v1.PeerService.Confirm:output_type -> wpd.peer.v1.ConfirmResponse
-	10, // 17: wpd.peer.v1.PeerService.Renew:output_type -> wpd.peer.v1.RenewResponse
-	14, // 18: wpd.peer.v1.PeerService.Place:output_type -> wpd.peer.v1.PlaceResponse
-	16, // 19: wpd.peer.v1.PeerService.Join:output_type -> wpd.peer.v1.JoinResponse
-	18, // 20: wpd.peer.v1.PeerService.Release:output_type -> wpd.peer.v1.ReleaseResponse
-	20, // 21: wpd.peer.v1.PeerService.Take:output_type -> wpd.peer.v1.TakeResponse
-	22, // 22: wpd.peer.v1.PeerService.Follow:output_type -> wpd.peer.v1.FollowResponse
-	24, // 23: wpd.peer.v1.PeerService.Tail:output_type -> wpd.peer.v1.TailResponse
-	15, // [15:24] is the sub-list for method output_type
-	6,  // [6:15] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	10, // 1: wpd.peer.v1.RenewRequest.chains:type_name -> wpd.peer.v1.ChainReport
+	9,  // 2: wpd.peer.v1.RenewRequest.busiest:type_name -> wpd.peer.v1.LogRate
+	8,  // 3: wpd.peer.v1.RenewRequest.log_memory:type_name -> wpd.peer.v1.LogMemory
+	13, // 4: wpd.peer.v1.RenewResponse.nodes:type_name -> wpd.peer.v1.NodeAge
+	12, // 5: wpd.peer.v1.RenewResponse.sick:type_name -> wpd.peer.v1.SickNode
+	8,  // 6: wpd.peer.v1.NodeAge.log_memory:type_name -> wpd.peer.v1.LogMemory
+	1,  // 7: wpd.peer.v1.JoinResponse.refusal:type_name -> wpd.peer.v1.Refusal
+	3,  // 8: wpd.peer.v1.PeerService.Propose:input_type -> wpd.peer.v1.ProposeRequest
+	5,  // 9: wpd.peer.v1.PeerService.Confirm:input_type -> wpd.peer.v1.ConfirmRequest
+	7,  // 10: wpd.peer.v1.PeerService.Renew:input_type -> wpd.peer.v1.RenewRequest
+	14, // 11: wpd.peer.v1.PeerService.Place:input_type -> wpd.peer.v1.PlaceRequest
+	16, // 12: wpd.peer.v1.PeerService.Join:input_type -> wpd.peer.v1.JoinRequest
+	18, // 13: wpd.peer.v1.PeerService.Release:input_type -> wpd.peer.v1.ReleaseRequest
+	20, // 14: wpd.peer.v1.PeerService.Take:input_type -> wpd.peer.v1.TakeRequest
+	22, // 15: wpd.peer.v1.PeerService.Follow:input_type -> wpd.peer.v1.FollowRequest
+	24, // 16: wpd.peer.v1.PeerService.Tail:input_type -> wpd.peer.v1.TailRequest
+	4,  // 17: wpd.peer.v1.PeerService.Propose:output_type -> wpd.peer.v1.ProposeResponse
+	6,  // 18: wpd.peer.v1.PeerService.Confirm:output_type -> wpd.peer.v1.ConfirmResponse
+	11, // 19: wpd.peer.v1.PeerService.Renew:output_type -> wpd.peer.v1.RenewResponse
+	15, // 20: wpd.peer.v1.PeerService.Place:output_type -> wpd.peer.v1.PlaceResponse
+	17, // 21: wpd.peer.v1.PeerService.Join:output_type -> wpd.peer.v1.JoinResponse
+	19, // 22: wpd.peer.v1.PeerService.Release:output_type -> wpd.peer.v1.ReleaseResponse
+	21, // 23: wpd.peer.v1.PeerService.Take:output_type -> wpd.peer.v1.TakeResponse
+	23, // 24: wpd.peer.v1.PeerService.Follow:output_type -> wpd.peer.v1.FollowResponse
+	25, // 25: wpd.peer.v1.PeerService.Tail:output_type -> wpd.peer.v1.TailResponse
+	17, // [17:26] is the sub-list for method output_type
+	8,  // [8:17] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_wpd_peer_v1_peer_proto_init() }
@@ -1674,7 +1755,7 @@ func file_wpd_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_peer_v1_peer_proto_rawDesc), len(file_wpd_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
