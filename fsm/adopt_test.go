@@ -38,6 +38,7 @@ func TestRecovery(t *testing.T) {
 		recoverChains(t, s, lost)
 		recoverLogs(t, s, lost, told)
 		require.NoError(t, s.Check())
+		requireCounts(t, s)
 		for l := range lost.Logs("") {
 			compareLogs(t, s, l)
 		}

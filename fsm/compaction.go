@@ -150,16 +150,16 @@ func (s *State) abandonJobs() {
 }
 
 // Retirable returns, in order, the sealed chains that are not retired and that no log has
-// an extent on, not even in the trash. Unless there are none, it looks at every log.
+// an extent on, not even in the trash.
 func (s *State) Retirable() []fragment.Epoch {
 	unused := make(map[fragment.Epoch]bool)
 	for c := range s.Chains() {
-		if c.State == ChainSealed && !c.Retired {
+		if _, used := s.chainUses.Get(chainUse{epoch: c.Epoch}); c.State == ChainSealed && !c.Retired && !used {
 			unused[c.Epoch] = true
 		}
 	}
 	var extents []Extent
-	for l := range s.logsAndTrash() {
+	for l := range s.trashedLogs() {
 		if len(unused) == 0 {
 			break
 		}

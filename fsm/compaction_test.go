@@ -35,6 +35,7 @@ func requireRefusal[E error](t *testing.T, s *State, c *fsmpb.Command) {
 	require.NoError(t, err)
 	require.ErrorAs(t, r.Err, new(E))
 	require.NoError(t, s.Check())
+	requireCounts(t, s)
 }
 
 func TestOneJobPerVersionOfAChain(t *testing.T) {

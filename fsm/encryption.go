@@ -63,9 +63,9 @@ func (s *State) KeyUsers() (users map[string][]string) {
 	return users
 }
 
-// HasKey reports whether a key is the own key of a log that exists. It looks at every log.
+// HasKey reports whether a key is the own key of a log that exists.
 func (s *State) HasKey(id fragment.KeyID) bool {
-	for l := range ascend(s.logs) {
+	for l := range LogsWithKey(s, id) {
 		if l.Config.Key == id && !Internal(l.Name) {
 			return true
 		}

@@ -57,6 +57,7 @@ func (p *pair) move(r *rand.Rand) {
 
 func (p *pair) requireSameAnswers() {
 	require.NoError(p, p.packed.Check())
+	requireCounts(p, p.packed)
 	require.Equal(p, snapshotOf(p, p.plain), snapshotOf(p, p.packed))
 	require.Equal(p, dump(p.plain), dump(p.packed.Unpacked()))
 	require.Equal(p, p.plain.Retirable(), p.packed.Retirable())

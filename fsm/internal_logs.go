@@ -23,13 +23,7 @@ func NewCreateInternalLog(name string, c LogConfig, created fragment.Micros) *fs
 }
 
 // UserLogCount returns the number of logs that are not internal.
-func (s *State) UserLogCount() int {
-	n := s.LogCount()
-	for range s.Logs(InternalPrefix) {
-		n--
-	}
-	return n
-}
+func (s *State) UserLogCount() int { return s.LogCount() - s.counts.internal }
 
 // checkStoredName is CheckName for a log that may be internal, or a partition.
 func checkStoredName(name string) error {

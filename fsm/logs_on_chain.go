@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"iter"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -39,5 +40,15 @@ func (s *State) relink(old, next *Log) {
 	}
 	if to != (chainLink{}) {
 		s.chainLinks.ReplaceOrInsert(to)
+	}
+}
+
+// LogsOnFrom is State.LogsOn without the logs whose ids are below from.
+func LogsOnFrom(s *State, e fragment.Epoch, from fragment.LogID) iter.Seq[*Log] {
+	return func(yield func(*Log) bool) {
+		s.chainLinks.AscendGreaterOrEqual(chainLink{epoch: e, log: from}, func(k chainLink) bool {
+			l, _ := s.Log(k.log)
+			return k.epoch == e && yield(l)
+		})
 	}
 }

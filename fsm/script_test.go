@@ -43,6 +43,7 @@ func TestScripts(t *testing.T) {
 			before := snapshotOf(t, s)
 			r, err := s.Apply(index, c)
 			require.NoError(t, s.Check())
+			requireCounts(t, s)
 			after := snapshotOf(t, s)
 			restored, rerr := Restore(bytes.NewReader(after))
 			require.NoError(t, rerr)

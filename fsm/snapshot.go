@@ -59,6 +59,8 @@ func (s *State) Freeze() *Frozen {
 	f.names = cloneTree(s.names)
 	f.forks = cloneTree(s.forks)
 	f.chainLinks = cloneTree(s.chainLinks)
+	f.chainUses = cloneTree(s.chainUses)
+	f.keyLinks = cloneTree(s.keyLinks)
 	f.changes.borrowed = true
 	f.formerIDs = cloneTree(s.formerIDs)
 	f.created = cloneTree(s.created)

@@ -35,6 +35,9 @@ type State struct {
 	forks   tree[forkLink]    // derived from logs
 
 	chainLinks tree[chainLink] // derived from logs
+	chainUses  tree[chainUse]  // derived from logs
+	keyLinks   tree[keyLink]   // derived from logs
+	counts     logCounts
 	changes    changeList
 
 	snapshotMetadataBytes int // derived from logs
@@ -70,6 +73,8 @@ func New() *State {
 		names:    newTree(func(a, b *Log) bool { return a.Name < b.Name }),
 
 		chainLinks: newTree(chainLink.less),
+		chainUses:  newTree(func(a, b chainUse) bool { return a.epoch < b.epoch }),
+		keyLinks:   newTree(keyLink.less),
 		changes:    changeList{history: new(history)},
 
 		trash:      newTree(func(a, b *TrashItem) bool { return a.ID < b.ID }),
@@ -195,14 +200,7 @@ func (s *State) Owner(id fragment.LogID) (c *Chain, attached bool) {
 // LogsOn yields, by id, the logs whose last extent is on the chain and was not
 // detached: those that are attached to it, or that its seal has ended. It
 // costs nothing for the other logs.
-func (s *State) LogsOn(e fragment.Epoch) iter.Seq[*Log] {
-	return func(yield func(*Log) bool) {
-		s.chainLinks.AscendGreaterOrEqual(chainLink{epoch: e}, func(k chainLink) bool {
-			l, _ := s.Log(k.log)
-			return k.epoch == e && yield(l)
-		})
-	}
-}
+func (s *State) LogsOn(e fragment.Epoch) iter.Seq[*Log] { return LogsOnFrom(s, e, 0) }
 
 func (s *State) node(identity string) (*Node, error) {
 	if n, ok := s.Node(identity); ok {
@@ -253,6 +251,7 @@ func (s *State) putLog(l *Log) {
 	}
 	old, replaced := s.logs.ReplaceOrInsert(l)
 	s.relink(old, l)
+	s.recount(old, l)
 	s.changes.add(l.ID, s.logs.Len())
 	if replaced {
 		s.release(old)
@@ -278,6 +277,7 @@ func (s *State) dropLog(l *Log) {
 		s.snapshotMetadataBytes -= stored.snapshotMetadataBytes()
 		s.logsFootprint.add(stored, -1)
 		s.relink(stored, nil)
+		s.recount(stored, nil)
 		s.changes.add(l.ID, s.logs.Len())
 	}
 	s.names.Delete(l)

@@ -178,14 +178,9 @@ func (s *State) appendTrashUses(uses []Use, id fragment.LogID, a fragment.Attach
 	return uses
 }
 
-// logsAndTrash yields all logs, and then the copies in the trash.
-func (s *State) logsAndTrash() iter.Seq[*Log] {
+// trashedLogs yields the copies of logs in the trash.
+func (s *State) trashedLogs() iter.Seq[*Log] {
 	return func(yield func(*Log) bool) {
-		for l := range ascend(s.logs) {
-			if !yield(l) {
-				return
-			}
-		}
 		for item := range s.Trash() {
 			for _, l := range item.Logs {
 				if !yield(l.Log) {

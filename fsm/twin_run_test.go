@@ -254,6 +254,7 @@ func TestTwin(t *testing.T) {
 			require.Equal(t, ok, result.Err == nil, "%v: %v", c, result.Err)
 			require.Equal(t, w.dump(), dump(s), "%v", c)
 			require.NoError(t, s.Check(), "%v", c)
+			requireCounts(t, s)
 			if ok {
 				accepted[fmt.Sprintf("%T", c.GetCommand())]++
 				if c.GetAttach().GetBlank() {
