@@ -91,7 +91,7 @@ func keyProto(k fragment.KeyID) []byte {
 	if k.IsZero() {
 		return nil
 	}
-	return k[:]
+	return append([]byte(nil), k[:]...) // k[:] would move every k to the heap, also the zero one
 }
 
 func keyOf(b []byte) (k fragment.KeyID) {

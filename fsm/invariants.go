@@ -11,7 +11,28 @@ import (
 
 // Check returns the first invariant that the state breaks, nil if it keeps
 // all. It looks at everything: for tests, restores and tools.
-func (s *State) Check() error {
+func (s *State) Check() error { return cmp.Or(s.checkNames(), s.checkRecords()) }
+
+// checkNames checks that the tree by name has exactly the logs. A restore has just built it, and need not.
+func (s *State) checkNames() error {
+	if s.names.Len() != s.logs.Len() {
+		return fmt.Errorf("%d names for %d logs", s.names.Len(), s.logs.Len())
+	}
+	sorted, err := s.sortLogsByName()
+	if err != nil {
+		return err
+	}
+	for named := range ascend(s.names) {
+		if l := sorted[0].log; l != named {
+			return fmt.Errorf("log %d: its name %.300q does not lead to it", l.ID, l.Name)
+		}
+		sorted = sorted[1:]
+	}
+	return nil
+}
+
+// checkRecords is the rest of Check.
+func (s *State) checkRecords() error {
 	if err := s.checkCluster(); err != nil {
 		return err
 	}
@@ -47,9 +68,6 @@ func (s *State) Check() error {
 	}
 	if s.chainLinks.Len() != linked {
 		return fmt.Errorf("%d logs are listed as on a chain, %d are", s.chainLinks.Len(), linked)
-	}
-	if s.names.Len() != s.logs.Len() {
-		return fmt.Errorf("%d names for %d logs", s.names.Len(), s.logs.Len())
 	}
 	if s.holders != nil && !maps.Equal(s.holders, seen) {
 		return errors.New("the attachments that are listed as in use are not those of the logs")
@@ -167,11 +185,6 @@ func (c *Chain) checkSegments() error {
 }
 
 func (s *State) checkLog(l *Log, seen attachmentSet, chainOf func(fragment.Epoch) *Chain) error {
-	named, ok := s.LogByName(l.Name)
-	switch {
-	case !ok || named != l:
-		return fmt.Errorf("its name %.300q does not lead to it", l.Name)
-	}
 	l = l.Unpacked()
 	for _, x := range l.Extents {
 		if seen.has(x.Attachment) {

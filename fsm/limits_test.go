@@ -74,7 +74,7 @@ func TestLargestRecordsCanBeRead(t *testing.T) {
 	}
 	for _, r := range []*fsmpb.Record{
 		{Record: &fsmpb.Record_Node{Node: node.proto()}}, {Record: &fsmpb.Record_Chain{Chain: chain.proto()}},
-		{Record: &fsmpb.Record_Log{Log: log.proto()}}, {Record: &fsmpb.Record_Token{Token: token.proto()}},
+		newLogRecords().ofLog(log, 0), {Record: &fsmpb.Record_Token{Token: token.proto()}},
 		{Record: &fsmpb.Record_Chain{Chain: inBuckets.proto()}},
 	} {
 		_, err := Restore(bytes.NewReader(framed(t, r)))

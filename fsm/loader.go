@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -13,6 +14,7 @@ import (
 // sense together is for Check.
 type loader struct {
 	s       *State
+	known   *State // has records of logs to share; may be nil
 	records uint64
 	chain   *Chain     // takes the cuts that follow
 	log     *Log       // takes the extents that follow
@@ -92,9 +94,22 @@ func (l *loader) enter(stage int) error {
 	if stage < l.stage || (l.stage == 0) != (stage == stageHead) || stage == l.stage && stage == stageHead {
 		return errOrder
 	}
+	logsEnd := l.stage == stageLog && stage > stageLog
 	l.stage = stage
 	l.flush()
+	if logsEnd {
+		return l.nameLogs()
+	}
 	return l.flushTrashItem()
+}
+
+// nameLogs fills the tree by name.
+func (l *loader) nameLogs() error {
+	sorted, err := l.s.sortLogsByName()
+	for _, x := range sorted {
+		l.s.names.ReplaceOrInsert(x.log)
+	}
+	return err
 }
 
 func (l *loader) flush() {
@@ -107,10 +122,22 @@ func (l *loader) flush() {
 		l.log.Extents = slices.Concat(l.extents)
 		l.extents = l.extents[:0]
 		if l.item == nil {
-			l.s.putLog(l.log)
+			l.s.putLogByID(l.share(l.log))
 		}
 	}
 	l.chain, l.log = nil, nil
+}
+
+// share returns the known record of a log if that is equal to g, and otherwise g.
+func (l *loader) share(g *Log) *Log {
+	if l.known == nil {
+		return g
+	}
+	g.pack()
+	if known, ok := l.known.Log(g.ID); ok && reflect.DeepEqual(known, g) {
+		return known
+	}
+	return g
 }
 
 func (l *loader) head(h *fsmpb.Head) error {
@@ -222,7 +249,7 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		First:         fragment.LSN(p.GetFirst()),
 		Created:       fragment.Micros(p.GetCreatedMicros()),
 		Expired:       fragment.Micros(p.GetExpiredMicros()),
-		Creator:       p.GetCreator(),
+		Creator:       intern(p.GetCreator()),
 		Fork:          forkOf(p.GetFork(), nil, nil),
 		Base:          baseOf(p.GetBase()),
 		FormerID:      fragment.LogID(p.GetFormerId()),
@@ -237,9 +264,6 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 	}
 	if last, ok := l.s.logs.Max(); ok && last.ID >= g.ID {
 		return errOrder
-	}
-	if _, ok := l.s.LogByName(g.Name); ok {
-		return fmt.Errorf("two logs are named %q", g.Name)
 	}
 	l.log = g
 	return nil

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"unique"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -46,7 +47,13 @@ var configLevels = map[protoreflect.FullName]uint64{
 }
 
 func (c LogConfig) proto() *fsmpb.LogConfig {
-	return &fsmpb.LogConfig{
+	p := new(fsmpb.LogConfig)
+	c.fill(p)
+	return p
+}
+
+func (c LogConfig) fill(p *fsmpb.LogConfig) {
+	*p = fsmpb.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone,
 		RetentionAgeMicros: int64(c.RetentionAge), RetentionBytes: c.RetentionBytes, Journal: c.Journal,
 		Attributes: c.Attributes, Topic: topicProto(c.Topic), KeyId: keyProto(c.Key), Compaction: compactionProto(c.Compaction),
@@ -56,11 +63,20 @@ func (c LogConfig) proto() *fsmpb.LogConfig {
 
 func configOf(c *fsmpb.LogConfig) LogConfig {
 	return LogConfig{
-		EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: c.GetZone(),
+		EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: intern(c.GetZone()),
 		RetentionAge: fragment.Micros(c.GetRetentionAgeMicros()), RetentionBytes: c.GetRetentionBytes(), Journal: c.GetJournal(),
-		Attributes: c.GetAttributes(), Topic: topicOf(c.GetTopic()), Key: keyOf(c.GetKeyId()), Compaction: compactionOf(c.GetCompaction()),
+		Attributes: intern(c.GetAttributes()), Topic: topicOf(c.GetTopic()), Key: keyOf(c.GetKeyId()), Compaction: compactionOf(c.GetCompaction()),
 		ProducerExpiry: fragment.Micros(c.GetProducerExpiryMicros()),
 	}
+}
+
+// intern returns a copy of s that other logs share. Package unique forgets the copy at a garbage collection, so equal
+// strings are held a few times, and distinct ones cost nothing more.
+func intern(s string) string {
+	if s == "" {
+		return ""
+	}
+	return unique.Make(s).Value()
 }
 
 const attributesBytesMax = 1 << 10

@@ -24,7 +24,7 @@ func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
 		ConfigVersion: 1,
 		First:         1,
 		Created:       fragment.Micros(c.GetCreatedMicros()),
-		Creator:       c.GetCreator(),
+		Creator:       intern(c.GetCreator()),
 	}
 	s.putLog(l)
 	if c.GetAttachTo() == 0 {

@@ -78,11 +78,27 @@ func (c Cut) proto() *fsmpb.Cut {
 	return &fsmpb.Cut{From: c.From, To: c.To, Index: c.Index.proto()}
 }
 
-func (l *Log) proto() *fsmpb.Log {
-	return &fsmpb.Log{
+// logRecords has the records that a snapshot needs for each log. Filling them again costs less than allocating them.
+type logRecords struct {
+	log, extent *fsmpb.Record
+	config      fsmpb.LogConfig
+	extents     []Extent
+}
+
+func newLogRecords() *logRecords {
+	return &logRecords{
+		log:    &fsmpb.Record{Record: &fsmpb.Record_Log{Log: new(fsmpb.Log)}},
+		extent: &fsmpb.Record{Record: &fsmpb.Record_Extent{Extent: new(fsmpb.Extent)}},
+	}
+}
+
+// ofLog returns a record that is valid until the next call.
+func (r *logRecords) ofLog(l *Log, trashTail fragment.LSN) *fsmpb.Record {
+	l.Config.fill(&r.config)
+	*r.log.GetLog() = fsmpb.Log{
 		Id:            uint64(l.ID),
 		Name:          l.Name,
-		Config:        l.Config.proto(),
+		Config:        &r.config,
 		ConfigVersion: l.ConfigVersion,
 		Generation:    uint64(l.Generation),
 		Term64:        l.Term64,
@@ -98,11 +114,25 @@ func (l *Log) proto() *fsmpb.Log {
 		Base:          baseProto(l.Base),
 		RecoveredEnds: recoveredEndsProto(l.recoveredEnds),
 		FormerId:      uint64(l.FormerID),
+		TrashTail:     uint64(trashTail),
 	}
+	return r.log
+}
+
+// ofExtent returns a record that is valid until the next call.
+func (r *logRecords) ofExtent(x Extent) *fsmpb.Record {
+	x.fill(r.extent.GetExtent())
+	return r.extent
 }
 
 func (x Extent) proto() *fsmpb.Extent {
-	return &fsmpb.Extent{
+	p := new(fsmpb.Extent)
+	x.fill(p)
+	return p
+}
+
+func (x Extent) fill(p *fsmpb.Extent) {
+	*p = fsmpb.Extent{
 		Epoch:      uint64(x.Epoch),
 		Attachment: uint64(x.Attachment),
 		Previous:   uint64(x.Previous),

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -40,17 +41,22 @@ func (e *CorruptError) Unwrap() error { return e.Err }
 // Restore reads what Snapshot wrote, to the end of r. A *VersionError and a
 // *CorruptError speak of the snapshot; any other error is that of r. What it
 // allocates is bounded by what it has read.
-func Restore(r io.Reader) (*State, error) { return restore(New(), r) }
+func Restore(r io.Reader) (*State, error) { return restore(&loader{s: New()}, r) }
 
 // RestorePacked is Restore for the kind of State that NewPacked returns.
-func RestorePacked(r io.Reader) (*State, error) { return restore(NewPacked(), r) }
+func RestorePacked(r io.Reader) (*State, error) { return RestoreShared(r, nil) }
 
-func restore(empty *State, r io.Reader) (*State, error) {
-	sr := &snapshotReader{buf: bufio.NewReaderSize(r, 64<<10)}
+// RestoreShared is RestorePacked for a caller that has other metadata of the cluster in memory. The result shares the
+// records of the logs that are equal in both. known may be nil, and must not change during the call.
+func RestoreShared(r io.Reader, known *State) (*State, error) {
+	return restore(&loader{s: NewPacked(), known: known}, r)
+}
+
+func restore(l *loader, r io.Reader) (*State, error) {
+	sr := &snapshotReader{buf: bufio.NewReaderSize(r, 64<<10), reused: newLogRecords()}
 	if err := sr.header(); err != nil {
 		return nil, err
 	}
-	l := &loader{s: empty}
 	for !l.ended {
 		rec, err := sr.record()
 		if err != nil {
@@ -64,7 +70,7 @@ func restore(empty *State, r io.Reader) (*State, error) {
 		return nil, err
 	}
 	l.flush()
-	if err := l.s.Check(); err != nil {
+	if err := l.s.checkRecords(); err != nil {
 		return nil, sr.corrupt("the state contradicts itself", err)
 	}
 	return l.s, nil
@@ -74,15 +80,17 @@ type snapshotReader struct {
 	buf    *bufio.Reader
 	sum    uint32
 	offset int64
+	bytes  [recordBytesMax]byte // of the last read
+	reused *logRecords
 }
 
 func (r *snapshotReader) corrupt(reason string, err error) error {
 	return &CorruptError{Offset: r.offset, Reason: reason, Err: err}
 }
 
-// read returns the next n bytes; n is small.
+// read returns the next n bytes, at most recordBytesMax. They are valid until the next read.
 func (r *snapshotReader) read(n int) ([]byte, error) {
-	b := make([]byte, n)
+	b := r.bytes[:n]
 	got, err := io.ReadFull(r.buf, b)
 	r.offset += int64(got)
 	r.sum = crc32.Update(r.sum, castagnoli, b[:got])
@@ -118,6 +126,7 @@ func (r *snapshotReader) header() error {
 	return nil
 }
 
+// record returns the next record, which is valid until the next call.
 func (r *snapshotReader) record() (*fsmpb.Record, error) {
 	n, err := r.length()
 	if err != nil {
@@ -127,7 +136,12 @@ func (r *snapshotReader) record() (*fsmpb.Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	rec := new(fsmpb.Record)
+	// A record that keeps its size without its unknown parts has none. That is much quicker to see than hasUnknown.
+	rec := r.reused.emptyFor(b)
+	if err := mergeKnown.Unmarshal(b, rec); err == nil && proto.Size(rec) == len(b) {
+		return rec, nil
+	}
+	rec = new(fsmpb.Record)
 	if err := proto.Unmarshal(b, rec); err != nil {
 		return nil, r.corrupt("bad record", err)
 	}
@@ -135,6 +149,31 @@ func (r *snapshotReader) record() (*fsmpb.Record, error) {
 		return nil, r.corrupt("a record has unknown parts", nil)
 	}
 	return rec, nil
+}
+
+var mergeKnown = proto.UnmarshalOptions{Merge: true, DiscardUnknown: true}
+
+// The fields of fsmpb.Record that logRecords has.
+const (
+	fieldLog    protowire.Number = 5
+	fieldExtent protowire.Number = 6
+)
+
+// emptyFor returns a record into which b can be merged.
+func (r *logRecords) emptyFor(b []byte) *fsmpb.Record {
+	field, _, _ := protowire.ConsumeTag(b)
+	// A damaged record with two fields may have left the other kind behind.
+	log, extent := r.log.GetLog(), r.extent.GetExtent()
+	switch {
+	case field == fieldLog && log != nil:
+		r.config = fsmpb.LogConfig{}
+		*log = fsmpb.Log{Config: &r.config}
+		return r.log
+	case field == fieldExtent && extent != nil:
+		*extent = fsmpb.Extent{}
+		return r.extent
+	}
+	return new(fsmpb.Record)
 }
 
 func (r *snapshotReader) length() (int, error) {

@@ -87,7 +87,7 @@ func (run extentRun) unpack(dst []Extent, most int) []Extent {
 }
 
 // putExtents is Frozen.records for all extents of a log.
-func (f *Frozen) putExtents(extents []Extent, put func(*fsmpb.Record) bool) bool {
+func (f *Frozen) putExtents(extents []Extent, reused *logRecords, put func(*fsmpb.Record) bool) bool {
 	for f.s.cluster.Feature >= levelRuns && len(extents) > unpackedExtents {
 		n := min(runLength, len(extents)-unpackedExtents)
 		if !put(&fsmpb.Record{Record: &fsmpb.Record_ExtentRun{ExtentRun: &fsmpb.Run{Items: packExtents(extents[:n])}}}) {
@@ -96,7 +96,7 @@ func (f *Frozen) putExtents(extents []Extent, put func(*fsmpb.Record) bool) bool
 		extents = extents[n:]
 	}
 	for _, x := range extents {
-		if !put(&fsmpb.Record{Record: &fsmpb.Record_Extent{Extent: x.proto()}}) {
+		if !put(reused.ofExtent(x)) {
 			return false
 		}
 	}

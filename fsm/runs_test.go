@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -52,7 +53,7 @@ func TestRunsGolden(t *testing.T) {
 
 func recordsOf(s *State) (all []*fsmpb.Record) {
 	s.Freeze().records(func(r *fsmpb.Record) bool {
-		all = append(all, r)
+		all = append(all, proto.CloneOf(r))
 		return true
 	})
 	return all

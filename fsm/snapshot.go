@@ -7,9 +7,11 @@ import (
 	"hash/crc32"
 	"io"
 	"iter"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
@@ -45,7 +47,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Frozen is a State at one moment. It is safe for concurrent use, also while
 // that State goes on.
-type Frozen struct{ s *State }
+type Frozen struct {
+	s       *State
+	copying sync.Mutex // a copy marks the trees of s as shared
+}
 
 // Freeze returns the state as it is now. It takes a microsecond, whatever the
 // size; what changes afterwards is copied as it changes.
@@ -69,6 +74,14 @@ func (s *State) Freeze() *Frozen {
 	return &Frozen{s: &f}
 }
 
+// Copy returns the metadata as a State of the caller's own, packed if the original is. Like Freeze, it takes
+// a microsecond, and shares all records.
+func (f *Frozen) Copy() *State {
+	f.copying.Lock()
+	defer f.copying.Unlock()
+	return f.s.Freeze().s
+}
+
 // Unsealed is State.Unsealed.
 func (f *Frozen) Unsealed() iter.Seq[*Chain] { return f.s.Unsealed() }
 
@@ -81,12 +94,12 @@ func (s *State) Snapshot(w io.Writer) error {
 // WriteTo writes a snapshot for Restore, and returns how many bytes it wrote.
 func (f *Frozen) WriteTo(w io.Writer) (int64, error) {
 	sw := newSnapshotWriter(w, f.s.cluster.Feature)
-	f.records(sw.record)
+	f.records(sw.readableRecord)
 	return sw.finish()
 }
 
 // records calls put with all but the end record, in order, until put returns
-// false.
+// false. put must not keep a record.
 func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 	s := f.s
 	if !put(&fsmpb.Record{Record: &fsmpb.Record_Head{Head: s.headProto()}}) {
@@ -105,14 +118,13 @@ func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 			return
 		}
 	}
-	var extents []Extent
+	reused := newLogRecords()
 	for l := range ascend(s.logs) {
-		extents = l.appendExtents(extents[:0])
-		if !f.putLog(l, l.proto(), extents, put) {
+		if !f.putLog(l, 0, reused, put) {
 			return
 		}
 	}
-	if !f.putTrash(put) {
+	if !f.putTrash(reused, put) {
 		return
 	}
 	for _, t := range s.tokens {
@@ -122,9 +134,10 @@ func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 	}
 }
 
-// putLog is records for one log, given its own record and all its extents.
-func (f *Frozen) putLog(l *Log, record *fsmpb.Log, extents []Extent, put func(*fsmpb.Record) bool) bool {
-	if !put(&fsmpb.Record{Record: &fsmpb.Record_Log{Log: record}}) || !f.putExtents(extents, put) {
+// putLog is records for one log. trashTail is 0 unless the log is in the trash.
+func (f *Frozen) putLog(l *Log, trashTail fragment.LSN, reused *logRecords, put func(*fsmpb.Record) bool) bool {
+	reused.extents = l.appendExtents(reused.extents[:0])
+	if !put(reused.ofLog(l, trashTail)) || !f.putExtents(reused.extents, reused, put) {
 		return false
 	}
 	if l.Mirror != nil && !put(&fsmpb.Record{Record: &fsmpb.Record_MirrorState{MirrorState: l.Mirror.proto()}}) {
@@ -152,6 +165,7 @@ func (f *Frozen) putLog(l *Log, record *fsmpb.Log, extents []Extent, put func(*f
 type snapshotWriter struct {
 	buf     *bufio.Writer
 	scratch []byte
+	length  [binary.MaxVarintLen64]byte
 	sum     uint32
 	bytes   int64
 	records uint64
@@ -188,6 +202,14 @@ func (w *snapshotWriter) write(b []byte) {
 	w.err = err
 }
 
+// readableRecord is record, but fails on one that Restore would refuse for its length.
+func (w *snapshotWriter) readableRecord(r *fsmpb.Record) bool {
+	if w.record(r) && len(w.scratch) > recordBytesMax {
+		w.err = fmt.Errorf("record %d has %d bytes, the limit is %d", w.records, len(w.scratch), recordBytesMax)
+	}
+	return w.err == nil
+}
+
 func (w *snapshotWriter) record(r *fsmpb.Record) bool {
 	b, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(w.scratch[:0], r)
 	if err != nil {
@@ -195,8 +217,7 @@ func (w *snapshotWriter) record(r *fsmpb.Record) bool {
 		return false
 	}
 	w.scratch = b
-	var length [binary.MaxVarintLen64]byte
-	w.write(length[:binary.PutUvarint(length[:], uint64(len(b)))])
+	w.write(binary.AppendUvarint(w.length[:0], uint64(len(b))))
 	w.write(b)
 	w.records++
 	return w.err == nil

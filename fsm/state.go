@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"sync"
 
@@ -119,8 +120,14 @@ func (s *State) Nodes() iter.Seq[*Node] { return ascend(s.nodes) }
 
 // Chain returns a chain by its epoch.
 func (s *State) Chain(e fragment.Epoch) (*Chain, bool) {
-	return s.chains.Get(&Chain{Epoch: e})
+	key := chainKeys.Get().(*Chain)
+	defer chainKeys.Put(key)
+	key.Epoch = e
+	return s.chains.Get(key)
 }
+
+// chainKeys is logKeys for chains.
+var chainKeys = sync.Pool{New: func() any { return new(Chain) }}
 
 // Chains yields all chains in the order of their epochs.
 func (s *State) Chains() iter.Seq[*Chain] { return ascend(s.chains) }
@@ -145,7 +152,10 @@ var logKeys = sync.Pool{New: func() any { return new(Log) }}
 
 // LogByName returns a log by its name.
 func (s *State) LogByName(name string) (*Log, bool) {
-	return s.names.Get(&Log{Name: name})
+	key := logKeys.Get().(*Log)
+	defer logKeys.Put(key)
+	key.Name = name
+	return s.names.Get(key)
 }
 
 // Logs yields the logs whose names begin with prefix, in the order of their
@@ -163,6 +173,28 @@ func (s *State) LogsFrom(prefix, after string) iter.Seq[*Log] {
 			return after != "" && l.Name <= after || yield(l)
 		})
 	}
+}
+
+// namedLog has the name beside the log, so that a sort need not read the log's record.
+type namedLog struct {
+	name string
+	log  *Log
+}
+
+// sortLogsByName returns what the tree by name must have. For a million logs, that takes a third of the time of
+// as many searches in that tree. It fails if two logs have one name.
+func (s *State) sortLogsByName() ([]namedLog, error) {
+	all := make([]namedLog, 0, s.logs.Len())
+	for l := range ascend(s.logs) {
+		all = append(all, namedLog{name: l.Name, log: l})
+	}
+	slices.SortFunc(all, func(a, b namedLog) int { return strings.Compare(a.name, b.name) })
+	for i := 1; i < len(all); i++ {
+		if all[i-1].name == all[i].name {
+			return nil, fmt.Errorf("two logs are named %q", all[i].name)
+		}
+	}
+	return all, nil
 }
 
 // LogCount returns the number of logs.
@@ -246,6 +278,12 @@ func (s *State) putChain(c *Chain) {
 
 // putLog puts a log in, or in the place of what it was.
 func (s *State) putLog(l *Log) {
+	s.putLogByID(l)
+	s.names.ReplaceOrInsert(l)
+}
+
+// putLogByID is putLog without the tree by name.
+func (s *State) putLogByID(l *Log) {
 	if s.packs {
 		l.pack()
 	}
@@ -264,7 +302,6 @@ func (s *State) putLog(l *Log) {
 	}
 	s.snapshotMetadataBytes += l.snapshotMetadataBytes()
 	s.logsFootprint.add(l, 1)
-	s.names.ReplaceOrInsert(l)
 	if l.FormerID != 0 {
 		s.formerIDs.ReplaceOrInsert(l)
 	}

@@ -301,7 +301,7 @@ func topicProto(t fragment.Topic) *fsmpb.Topic {
 }
 
 func topicOf(t *fsmpb.Topic) fragment.Topic {
-	return fragment.Topic{ID: fragment.LogID(t.GetId()), Partitions: t.GetPartitions(), Settings: t.GetSettings()}
+	return fragment.Topic{ID: fragment.LogID(t.GetId()), Partitions: t.GetPartitions(), Settings: intern(t.GetSettings())}
 }
 
 // NewRegisterBroker says where a boot of a node serves Kafka clients. It is apart from

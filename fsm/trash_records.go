@@ -9,7 +9,7 @@ import (
 )
 
 // putTrash is Frozen.records for the trash.
-func (f *Frozen) putTrash(put func(*fsmpb.Record) bool) bool {
+func (f *Frozen) putTrash(reused *logRecords, put func(*fsmpb.Record) bool) bool {
 	for t := range f.s.Trash() {
 		item := &fsmpb.TrashItem{Id: uint64(t.ID), Reason: uint32(t.Reason), TimeMicros: int64(t.Time), Owner: t.Owner, Restored: uint64(t.Restored)}
 		item.RestoredGroups = t.RestoredGroups.proto()
@@ -17,9 +17,7 @@ func (f *Frozen) putTrash(put func(*fsmpb.Record) bool) bool {
 			return false
 		}
 		for _, l := range t.Logs {
-			record := l.proto()
-			record.TrashTail = uint64(l.Tail)
-			if !f.putLog(l.Log, record, l.AllExtents(), put) {
+			if !f.putLog(l.Log, l.Tail, reused, put) {
 				return false
 			}
 		}
