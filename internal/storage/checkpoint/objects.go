@@ -76,12 +76,20 @@ func (m manifest) encode() ([]byte, error) {
 // Read returns the packed state of a checkpoint. Errors: fs.ErrNotExist if an object of it is
 // missing, *fragment.CorruptError, *fragment.VersionError, or the store's.
 func Read(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
+	return ReadShared(ctx, store, id, nil)
+}
+
+// ReadShared is Read with the sharing of fsm.RestoreShared.
+func ReadShared(ctx context.Context, store Reader, id ID, known *fsm.State) (*fsm.State, error) {
 	m, err := readManifest(ctx, store, id)
 	if err != nil {
 		return nil, err
 	}
-	parts := &partReader{count: len(m.Parts), read: func(n int) ([]byte, error) { return readPart(ctx, store, id.PartKey(n), m.Parts[n]) }}
-	s, err := fsm.RestorePacked(parts)
+	parts, stop := readAhead(ctx, len(m.Parts), func(ctx context.Context, n int) ([]byte, error) {
+		return readPart(ctx, store, id.PartKey(n), m.Parts[n])
+	})
+	defer stop()
+	s, err := fsm.RestoreShared(parts, known)
 	switch {
 	case parts.err != nil:
 		return nil, parts.err

@@ -4,12 +4,13 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
-// A snapshot passes through memory one part at a time.
+// A snapshot passes through memory one or two parts at a time.
 
 // partWriter stores what is written to it as parts.
 type partWriter struct {
@@ -20,6 +21,9 @@ type partWriter struct {
 
 func (w *partWriter) Write(b []byte) (written int, _ error) {
 	for written < len(b) {
+		if w.pending == nil && len(w.parts) > 0 { // growing step by step would allocate five times as much
+			w.pending = make([]byte, 0, partBytes)
+		}
 		n := min(len(b)-written, partBytes-len(w.pending))
 		w.pending = append(w.pending, b[written:written+n]...)
 		written += n
@@ -69,6 +73,29 @@ func (r *partReader) Read(b []byte) (int, error) {
 		return 0, r.err
 	}
 	return r.current.Read(b)
+}
+
+// readAhead returns a reader that fetches the next part while the caller decodes one. stop ends that and waits for it.
+func readAhead(ctx context.Context, count int, read func(ctx context.Context, n int) ([]byte, error)) (_ *partReader, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var reading sync.WaitGroup
+	var next []byte
+	var nextErr error
+	take := func(n int) ([]byte, error) {
+		if n == 0 {
+			next, nextErr = read(ctx, 0)
+		}
+		reading.Wait()
+		data, err := next, nextErr
+		if err == nil && n+1 < count {
+			reading.Go(func() { next, nextErr = read(ctx, n+1) })
+		}
+		return data, err
+	}
+	return &partReader{count: count, read: take}, func() {
+		cancel()
+		reading.Wait()
+	}
 }
 
 func readPart(ctx context.Context, store Reader, key string, p part) ([]byte, error) {

@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"math"
@@ -55,4 +56,29 @@ func TestManifestThatCannotBeReadIsNotWritten(t *testing.T) {
 	require.NoError(t, err)
 	_, err = manifest{Parts: slices.Repeat(full, 2000)}.encode()
 	require.ErrorContains(t, err, "the limit is 65536")
+}
+
+func TestReadAheadFetchesOnePartMore(t *testing.T) {
+	failure := errors.New("the store is down")
+	var asked []int
+	read := func(_ context.Context, n int) ([]byte, error) {
+		asked = append(asked, n)
+		if n == 3 {
+			return nil, failure
+		}
+		return []byte{byte(n)}, nil
+	}
+	parts, stop := readAhead(t.Context(), 5, read)
+	_, err := parts.Read(make([]byte, 1))
+	require.NoError(t, err)
+	stop()
+	require.Equal(t, []int{0, 1}, asked)
+
+	asked = nil
+	parts, stop = readAhead(t.Context(), 5, read)
+	data, err := io.ReadAll(parts)
+	stop()
+	require.ErrorIs(t, err, failure)
+	require.Equal(t, []byte{0, 1, 2}, data)
+	require.Equal(t, []int{0, 1, 2, 3}, asked)
 }
