@@ -23,6 +23,8 @@ type clusterBench struct {
 	dir     string
 	compare string
 
+	stateless bool // one such node in place of a cluster
+
 	command []string // that the nodes run in place of serve, if any
 	flags   []string // more for each node
 	binary  string   // that the nodes run; empty: this one
@@ -73,6 +75,8 @@ type clusterRun func(context.Context, *devcluster.Cluster, *output.Progress) (cl
 // an earlier one of the same key with as many nodes.
 func (b *clusterBench) runAndPrint(cmd *cobra.Command, k benchKey, run clusterRun) error {
 	switch {
+	case b.stateless && cmd.Flags().Changed("nodes"):
+		return exit.Usagef(cmd, "--stateless and --nodes exclude each other, because a stateless node runs alone")
 	case b.nodes < 3 || b.nodes > devcluster.NodesMax:
 		return exit.Usagef(cmd, "--nodes is %d; want 3 to %d", b.nodes, devcluster.NodesMax)
 	case b.rounds < 1 || b.rounds > 1000:
@@ -80,17 +84,17 @@ func (b *clusterBench) runAndPrint(cmd *cobra.Command, k benchKey, run clusterRu
 	case b.rate < 0 || b.rate > 10_000:
 		return exit.Usagef(cmd, "--rate is %v; want up to 10,000", b.rate)
 	}
+	if b.stateless {
+		b.nodes = 1
+	}
 	k.Nodes = b.nodes
 	old, err := findBaseline(b.compare, k)
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	p := output.NewProgress(cmd)
-	p.Say("starting %d nodes", b.nodes)
-	c, err := devcluster.StartWith(cmd.Context(), b.dir, b.nodes, func(x *devcluster.Node) {
-		x.Args = slices.Concat(b.command, x.Args[min(len(b.command), 1):], b.flags)
-		x.Exe = b.binary
-	})
+	p.Say("starting %s", output.Plural(b.nodes, "node"))
+	c, err := b.start(cmd.Context())
 	var r clusterResult
 	if err == nil {
 		if r, err = run(cmd.Context(), c, p); err != nil && cmd.Context().Err() == nil {
@@ -102,6 +106,17 @@ func (b *clusterBench) runAndPrint(cmd *cobra.Command, k benchKey, run clusterRu
 		return err
 	}
 	return printVerified(cmd, r, old)
+}
+
+func (b *clusterBench) start(ctx context.Context) (*devcluster.Cluster, error) {
+	change := func(x *devcluster.Node) {
+		x.Args = slices.Concat(b.command, x.Args[min(len(b.command), 1):], b.flags)
+		x.Exe = b.binary
+	}
+	if b.stateless {
+		return devcluster.StartStateless(ctx, b.dir, change)
+	}
+	return devcluster.StartWith(ctx, b.dir, b.nodes, change)
 }
 
 // printVerified prints a result beside an earlier one, which may be nil, and fails

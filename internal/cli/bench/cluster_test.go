@@ -19,13 +19,19 @@ import (
 
 // benchSeveral runs a benchmark that starts a cluster, and returns what it
 // printed.
-func benchSeveral[R any](t *testing.T, line string) (r R) {
+func benchSeveral[R any](t *testing.T, line string) R {
+	t.Helper()
+	r, stderr := benchSeveralWithStderr[R](t, line)
+	require.Empty(t, stderr)
+	return r
+}
+
+func benchSeveralWithStderr[R any](t *testing.T, line string) (r R, stderr string) {
 	t.Helper()
 	dir := t.TempDir()
 	args := append([]string{"bench"}, strings.Fields(line)...)
 	code, stdout, stderr := clitest.Run(append(args, "--dir", dir, "-o", "json")...)
 	require.Zero(t, code, stderr)
-	require.Empty(t, stderr)
 	require.Equal(t, 1, strings.Count(stdout, "\n"))
 	require.NoError(t, json.Unmarshal([]byte(stdout), &r))
 	left, err := os.ReadDir(dir)
@@ -38,13 +44,13 @@ func benchSeveral[R any](t *testing.T, line string) (r R) {
 	require.NoError(t, err)
 	require.Len(t, old.results, 1)
 	none := clitest.InputFile(t, `{"case":"none","verified":true}`)
-	code, _, stderr = clitest.Run(append(args, "--compare", none)...)
-	require.Equal(t, exit.Usage, code, stderr)
-	require.Contains(t, stderr, "it has nothing of "+old.results[0].key.String()+";")
+	code, _, refusal := clitest.Run(append(args, "--compare", none)...)
+	require.Equal(t, exit.Usage, code, refusal)
+	require.Contains(t, refusal, "it has nothing of "+old.results[0].key.String()+";")
 	compared, err := compareResults(old.results[0].raw, old.results[0].raw)
 	require.NoError(t, err)
 	require.NotEmpty(t, compared)
-	return r
+	return r, stderr
 }
 
 // TestBenchDrain drains each node once, under load.

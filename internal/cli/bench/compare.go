@@ -139,7 +139,7 @@ func findBaseline(file string, k benchKey) (json.RawMessage, error) {
 }
 
 // find returns the result to be compared with one of a key; the last, if there
-// are several. Nil of a nil baseline.
+// are several. Nil of a nil baseline. For bench metadata, another number of logs will do.
 func (b *baseline) find(k benchKey) (json.RawMessage, error) {
 	if b == nil {
 		return nil, nil
@@ -147,6 +147,14 @@ func (b *baseline) find(k benchKey) (json.RawMessage, error) {
 	for _, r := range slices.Backward(b.results) {
 		if r.key == k {
 			return r.raw, nil
+		}
+	}
+	if k.Case == "metadata" { // its subject is what grows with the logs
+		for _, r := range slices.Backward(b.results) {
+			r.key.Logs = k.Logs
+			if r.key == k {
+				return r.raw, nil
+			}
 		}
 	}
 	var have []string

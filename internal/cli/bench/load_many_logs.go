@@ -177,7 +177,7 @@ func verifyStreams(ctx context.Context, logs []*wpd.Log, streams []*stream) erro
 	g.SetLimit(verifyAtOnce)
 	for i, log := range logs {
 		g.Go(func() error {
-			c := newChecker(uint32(i))
+			c := newChecker(streams[i].log)
 			if err := readAll(ctx, log, c, nil, wpd.Linearizable()); err != nil {
 				return err
 			}

@@ -1,217 +1,229 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
-// metadataBenchmark measures what many logs cost each node of a cluster.
+// metadataBenchmark measures what many logs cost, of which few are active.
 type metadataBenchmark struct {
 	clusterBench
-	logs int
-}
-
-// metadataResult is what it found. Bytes and times are the highest of all nodes,
-// unless their comments say otherwise.
-type metadataResult struct {
-	Case          string    `json:"case"`
-	Nodes         int       `json:"nodes"`
-	Logs          int       `json:"logs"`
-	MakeSeconds   float64   `json:"make_seconds"` // until all were made and written to
-	RaftIndex     uint64    `json:"raft_index"`   // then
-	RSS           int64     `json:"rss_bytes"`
-	RSSPeak       int64     `json:"rss_peak_bytes"`         // since its start
-	RSSRestarted  int64     `json:"rss_restarted_bytes"`    // of nodes that were restarted, once they were ready
-	Snapshot      int64     `json:"snapshot_bytes"`         // of all metadata
-	SnapshotMs    float64   `json:"snapshot_ms"`            // median of the rounds
-	SnapshotMax   float64   `json:"snapshot_max_ms"`        // of all rounds
-	RestartMs     float64   `json:"restart_ms"`             // from the start of the process until it was ready; median of the rounds
-	RestartMax    float64   `json:"restart_max_ms"`         // of all rounds
-	RestartCPU    float64   `json:"restart_cpu_ms"`         // processor time of the process until then; median of the rounds
-	SnapshotRound []float64 `json:"rounds_snapshot_ms"`     // of each
-	RestartRound  []float64 `json:"rounds_restart_ms"`      // of each
-	RSSNodes      []int64   `json:"nodes_rss_bytes"`        // of each node, before the restarts
-	BytesPerLog   float64   `json:"snapshot_bytes_per_log"` // with what the nodes and chains take
-	Rounds        int       `json:"rounds"`
-	verification
+	logs        int
+	memoryLimit cmdline.ByteSize
+	duration    time.Duration // of the active phase and of the idle one; 0: by the number of logs
+	gcInterval  time.Duration
 }
 
 const (
-	// metadataLogsMax bounds what a run asks of a machine.
+	// metadataLogsMax bounds what a run asks of a machine. The logs' names sort by number only below it.
 	metadataLogsMax = 1_000_000
-	// metadataAtOnce is how many logs are made at a time.
-	metadataAtOnce = 64
-	// metadataTries is how often it is tried to make one whose outcome is not
-	// known.
-	metadataTries = 10
-	// metadataRest is for how long nodes do nothing before their memory is
-	// measured: two minutes would be until Go has given back all it can.
-	metadataRest = 5 * time.Second
-	// metadataRead is how many logs, about, are read in the end: one in so many.
-	metadataRead = 1000
-	// metadataEntry is what is appended to each log.
-	metadataEntry = "an entry"
+	// metadataActive is how many logs are active.
+	metadataActive = 1000
+	// metadataTurn is the time between two appends to an active log.
+	metadataTurn = time.Second
+	// metadataSingles is how many logs are created one at a time, to measure the latency.
+	metadataSingles = 200
 )
 
 func newBenchMetadataCommand() *cobra.Command {
 	b := &metadataBenchmark{}
 	cmd := &cobra.Command{
 		Use:   "metadata",
-		Short: "Create many logs, and measure memory, snapshot time and restart time",
-		Long: `Start a cluster with one process per node, create many logs and append one entry to
-each. The benchmark measures each node's memory as the operating system reports it, the
-time to save all metadata, and the time until a node is ready again after kill -9, one node
-after another. At the end it lists all logs and reads about 1,000 of them, through the
-node that restarted last.`,
-		Example: "  wpd bench metadata\n  wpd bench metadata --logs 100000 -o json",
-		Args:    cobra.NoArgs,
+		Short: "Create many logs, and measure memory, latency, idle CPU and restart time",
+		Long: `Measure what many logs cost, of which 1,000 are active. The benchmark starts a cluster with
+one process per node, or a stateless node, and goes through these phases:
+
+1. It creates the logs with AppendIf, each with one entry, and measures each node's memory.
+2. It appends to each active log once a second, and measures the latency. It then times
+   single creations and pages of a listing, while the appends go on.
+3. It kills the node that writes most active logs, and restarts it. The pause is the
+   longest that an append has waited. For a stateless node that includes the restart.
+4. It checks 20 pages of the listing, the active logs, and about 1,000 others.
+5. It leaves the nodes idle, and measures their CPU.
+6. It saves snapshots of the metadata, stops the nodes, and measures their last checkpoint.
+
+The active and the idle phase also count the checkpoints and indexes that the nodes write.
+Garbage collection and its checkpoint come every ten minutes, so a phase includes them for
+certain only with --duration 11m, or with a shorter --gc-interval.
+
+Each figure appears on stderr as soon as it is known, after the addresses of the nodes'
+profiles. --compare also takes a run with another number of logs.`,
+		Example: `  wpd bench metadata -o json >small.json
+  wpd bench metadata --logs 1000000 --rounds 1 --memory-limit 4GiB --compare small.json
+  wpd bench metadata --stateless --logs 100000`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if b.logs < 1 || b.logs > metadataLogsMax {
-				return exit.Usagef(cmd, "--logs is %d; want 1 to 1,000,000", b.logs)
+			if err := b.prepare(); err != nil {
+				return exit.UsageError(cmd, err)
 			}
-			return b.runAndPrint(cmd, benchKey{Case: "metadata", Logs: b.logs}, b.run)
+			run := func(ctx context.Context, c *devcluster.Cluster, p *output.Progress) (clusterResult, error) {
+				p.Clear()
+				return b.newRun(c, cmd.ErrOrStderr()).run(ctx)
+			}
+			return b.runAndPrint(cmd, benchKey{Case: "metadata", Logs: b.logs}, run)
 		},
 	}
 	b.addFlags(cmd)
 	f := cmd.Flags()
 	f.IntVar(&b.logs, "logs", 10_000, "number of logs")
 	f.IntVar(&b.rounds, "rounds", 3, "number of snapshots and restarts")
+	f.BoolVar(&b.stateless, "stateless", false, "measure one stateless node instead of a cluster")
+	f.Var(&b.memoryLimit, "memory-limit", "memory_limit of each node (0: the node's default)")
+	f.DurationVar(&b.duration, "duration", 0, "length of the active phase, and of the idle one (0: up to 20s and 2m, by the number of logs)")
+	f.DurationVar(&b.gcInterval, "gc-interval", 0, "gc_interval of each node (0: the node's default)")
 	return cmd
 }
 
-func (b *metadataBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *output.Progress) (_ clusterResult, err error) {
-	r := &metadataResult{Case: "metadata", Nodes: b.nodes, Logs: b.logs}
-	begin := time.Now()
-	if err := b.makeLogs(ctx, c, p); err != nil {
-		return nil, err
+// prepare checks the flags, and passes on those that are for the nodes.
+func (b *metadataBenchmark) prepare() error {
+	switch {
+	case b.logs < 1 || b.logs > metadataLogsMax:
+		return fmt.Errorf("--logs is %d; want 1 to 1,000,000", b.logs)
+	case b.duration != 0 && b.duration < metadataTurn:
+		return fmt.Errorf("--duration is %v; want 0, or at least %v", b.duration, metadataTurn)
+	case b.gcInterval != 0 && b.gcInterval < time.Second:
+		return fmt.Errorf("--gc-interval is %v; want 0, or at least 1s", b.gcInterval)
+	case b.memoryLimit != 0 && b.memoryLimit < 1<<20:
+		return fmt.Errorf("--memory-limit is %s; want 0, or at least 1MiB", &b.memoryLimit)
 	}
-	r.MakeSeconds = output.Round(time.Since(begin).Seconds())
-	for _, step := range []func(context.Context, *devcluster.Cluster, *output.Progress) error{r.memory, r.snapshots(b.rounds), r.restarts(b.rounds)} {
-		if err := step(ctx, c, p); err != nil {
-			return nil, err
-		}
+	if b.memoryLimit != 0 {
+		b.flags = append(b.flags, "--memory-limit", b.memoryLimit.String())
 	}
-	r.Rounds = b.rounds
-	p.Say("listing all logs, and reading some of them")
-	r.verification = verified(b.check(ctx, c.Nodes[(b.rounds-1)%b.nodes].GRPC))
-	return r, ctx.Err()
-}
-
-func metadataLog(i int) string { return fmt.Sprintf("tenant-%03d/orders/%06d", i%1000, i) }
-
-// makeLogs makes all logs, and appends an entry to each.
-func (b *metadataBenchmark) makeLogs(ctx context.Context, c *devcluster.Cluster, p *output.Progress) error {
-	if _, err := c.Settled(ctx); err != nil {
-		return err
-	}
-	var made atomic.Int64
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(metadataAtOnce)
-	for i := 0; i < b.logs && gctx.Err() == nil; i++ {
-		g.Go(func() error {
-			if err := makeLog(gctx, c.Client, metadataLog(i)); err != nil {
-				return fmt.Errorf("make log %s: %w", metadataLog(i), err)
-			}
-			if n := made.Add(1); n%100 == 0 {
-				p.Say("making logs: %s of %s", output.Count(n), output.Count(b.logs))
-			}
-			return nil
-		})
-	}
-	return g.Wait()
-}
-
-func makeLog(ctx context.Context, c *wpd.Client, name string) error {
-	log, err := createLog(ctx, c, name)
-	if err != nil {
-		return err
-	}
-	w, err := log.Writer(ctx)
-	if err != nil {
-		return err
-	}
-	_, err = w.Append(ctx, []byte(metadataEntry))
-	return errors.Join(err, w.Close())
-}
-
-// createLog makes a log, also if another node gets to lead just then.
-func createLog(ctx context.Context, c *wpd.Client, name string) (*wpd.Log, error) {
-	for try := 1; ; try++ {
-		log, err := c.Create(ctx, name, wpd.LogConfig{})
-		switch {
-		case errors.Is(err, wpd.ErrExists): // the try before has made it
-			return c.Log(ctx, name)
-		case !errors.Is(err, wpd.ErrUncertain) || try == metadataTries:
-			return log, err
-		}
-		if err := retry.Sleep(ctx, time.Second); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// statusAt asks one node, and no other.
-func statusAt(ctx context.Context, c *devcluster.Cluster, node int) (*adminv1.GetStatusResponse, error) {
-	a, err := connect.AdminAt(ctx, c.Nodes[node].GRPC)
-	if err != nil {
-		return nil, err
-	}
-	s, err := a.Status(ctx)
-	return s, errors.Join(err, a.Close())
-}
-
-// memory measures what the nodes have in memory.
-func (r *metadataResult) memory(ctx context.Context, c *devcluster.Cluster, p *output.Progress) error {
-	p.Say("letting the nodes rest")
-	if err := retry.Sleep(ctx, metadataRest); err != nil {
-		return err
-	}
-	for i := range c.Nodes {
-		s, err := statusAt(ctx, c, i)
-		if err != nil {
-			return err
-		}
-		now := int64(s.GetStats().GetRssBytes())
-		r.RSSNodes = append(r.RSSNodes, now)
-		r.RSS, r.RSSPeak = max(r.RSS, now), max(r.RSSPeak, int64(s.GetStats().GetRssPeakBytes()))
-		r.RaftIndex = max(r.RaftIndex, s.GetRaftIndex())
+	if b.gcInterval != 0 {
+		b.flags = append(b.flags, "--gc-interval", b.gcInterval.String())
 	}
 	return nil
 }
 
-// snapshots saves all metadata several times.
-func (r *metadataResult) snapshots(rounds int) func(context.Context, *devcluster.Cluster, *output.Progress) error {
-	return func(ctx context.Context, c *devcluster.Cluster, p *output.Progress) error {
-		for i := range rounds {
-			p.Say("snapshot %d of %d", i+1, rounds)
-			var n countingWriter
-			begin := time.Now()
-			if err := c.Admin.SaveSnapshot(ctx, &n); err != nil {
-				return err
-			}
-			r.SnapshotRound = append(r.SnapshotRound, output.Round(time.Since(begin).Seconds()*1e3))
-			r.Snapshot = max(r.Snapshot, int64(n))
-		}
-		r.SnapshotMs, r.SnapshotMax = output.Round(median(r.SnapshotRound)), most(r.SnapshotRound)
-		r.BytesPerLog = output.Round(float64(r.Snapshot) / float64(r.Logs))
-		return nil
+// scaled is a time that grows with the logs. It is at least a turn, and reaches longest at so many logs.
+func (b *metadataBenchmark) scaled(longest time.Duration, logs int) time.Duration {
+	return max(metadataTurn, longest*time.Duration(min(b.logs, logs))/time.Duration(logs))
+}
+
+// activeTime is the same from 10,000 logs on, so that the percentiles can be compared.
+func (b *metadataBenchmark) activeTime() time.Duration {
+	return cmp.Or(b.duration, b.scaled(20*time.Second, 10_000))
+}
+
+// idleTime reaches the period at which Go collects an idle heap, whose cost matters only if that is large.
+func (b *metadataBenchmark) idleTime() time.Duration {
+	return cmp.Or(b.duration, max(b.scaled(30*time.Second, 10_000), b.scaled(2*time.Minute, metadataLogsMax)))
+}
+
+// restTime lets the nodes finish what the last phase has caused.
+func (b *metadataBenchmark) restTime() time.Duration { return b.scaled(5*time.Second, 10_000) }
+
+// bulk is how many logs are created concurrently. The others follow one at a time.
+func (b *metadataBenchmark) bulk() int { return b.logs - min(metadataSingles, b.logs/2) }
+
+// metadataRun is one run of the benchmark.
+type metadataRun struct {
+	*metadataBenchmark
+	cluster *devcluster.Cluster
+	result  *metadataResult
+	stderr  io.Writer
+	began   time.Time
+
+	active  map[int]*stream // by the log's number
+	appends *trickle
+
+	fail   context.CancelCauseFunc
+	killed sync.Map // the *devcluster.Node that are meant to end
+}
+
+func (b *metadataBenchmark) newRun(c *devcluster.Cluster, stderr io.Writer) *metadataRun {
+	c.Wait += time.Duration(b.logs) * time.Millisecond // a slow restart is a result, and no error
+	r := &metadataResult{Case: "metadata", Nodes: b.nodes, Logs: b.logs, Rounds: b.rounds, Stateless: b.stateless, MemoryLimit: int64(b.memoryLimit)}
+	return &metadataRun{metadataBenchmark: b, cluster: c, result: r, stderr: stderr, began: time.Now()}
+}
+
+// say prints a line that stays, also without a terminal: a run may take an hour, and fail at its end.
+func (r *metadataRun) say(format string, args ...any) {
+	fmt.Fprintf(r.stderr, "%5.0fs  %s\n", time.Since(r.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+func (r *metadataRun) report(field [2]string) { r.say("%s: %s", field[0], field[1]) }
+
+func (r *metadataRun) run(ctx context.Context) (clusterResult, error) {
+	ctx, r.fail = context.WithCancelCause(ctx)
+	defer r.fail(nil)
+	for _, x := range r.cluster.Nodes {
+		go r.watch(ctx, x)
+		r.say("node %s: gRPC %s, profiles at http://%s/debug/pprof/", x.Name, x.GRPC, x.HTTP)
 	}
+	if _, err := r.cluster.Settled(ctx); err != nil {
+		return nil, err
+	}
+	for _, phase := range []func(context.Context) error{r.createBulk, r.measureMemory, r.whileActive, r.verify, r.measureIdle, r.saveSnapshots} {
+		if err := phase(ctx); err != nil {
+			return nil, cmp.Or(context.Cause(ctx), err)
+		}
+	}
+	if err := context.Cause(ctx); err != nil {
+		return nil, err
+	}
+	r.say("stopping the nodes")
+	devcluster.StopNodes(r.cluster.Nodes)
+	if err := r.measureCheckpoint(); err != nil {
+		return nil, err
+	}
+	return r.result, nil
+}
+
+// watch fails the run if a node ends by itself, as when it is out of memory.
+func (r *metadataRun) watch(ctx context.Context, x *devcluster.Node) {
+	select {
+	case <-x.Ended:
+		if _, meant := r.killed.Load(x); !meant {
+			r.fail(fmt.Errorf("node %s has ended: %w", x.Name, x.Err))
+		}
+	case <-ctx.Done():
+	}
+}
+
+// verify reads through the node that restarted last. A difference is a result, so the run goes on.
+func (r *metadataRun) verify(ctx context.Context) error {
+	r.say("checking the listing, and reading logs")
+	c, err := wpd.Dial(ctx, r.cluster.Nodes[r.result.lastRestarted].GRPC)
+	if err != nil {
+		return err
+	}
+	r.result.verification = verified(checkMetadataLogs(ctx, c, r.logs, r.active))
+	r.say("verified: %s", cmp.Or(r.result.VerifyProblem, "yes"))
+	return errors.Join(c.Close(), ctx.Err())
+}
+
+// saveSnapshots saves all metadata several times.
+func (r *metadataRun) saveSnapshots(ctx context.Context) error {
+	x := r.result
+	for range r.rounds {
+		var n countingWriter
+		begin := time.Now()
+		if err := r.cluster.Admin.SaveSnapshot(ctx, &n); err != nil {
+			return err
+		}
+		x.SnapshotRound = append(x.SnapshotRound, msSince(begin))
+		x.Snapshot = max(x.Snapshot, int64(n))
+	}
+	x.SnapshotMs = output.Round(median(x.SnapshotRound))
+	x.SnapshotMax = most(x.SnapshotRound)
+	x.BytesPerLog = output.Round(float64(x.Snapshot) / float64(x.Logs))
+	r.report(x.snapshotField())
+	return nil
 }
 
 // countingWriter counts bytes.
@@ -222,93 +234,6 @@ func (w *countingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// restarts kills one node after the other, and starts it again.
-func (r *metadataResult) restarts(rounds int) func(context.Context, *devcluster.Cluster, *output.Progress) error {
-	return func(ctx context.Context, c *devcluster.Cluster, p *output.Progress) error {
-		var cpu []float64
-		for i := range rounds {
-			p.Say("restart %d of %d", i+1, rounds)
-			at := i % len(c.Nodes)
-			if err := c.Nodes[at].Cmd.Process.Kill(); err != nil {
-				return err
-			}
-			<-c.Nodes[at].Ended
-			begin := time.Now()
-			if err := c.Restart(ctx, at); err != nil {
-				return err
-			}
-			r.RestartRound = append(r.RestartRound, output.Round(time.Since(begin).Seconds()*1e3))
-			s, err := statusAt(ctx, c, at)
-			if err != nil {
-				return err
-			}
-			cpu = append(cpu, float64(s.GetStats().GetCpuMicros())/1e3)
-			r.RSSRestarted = max(r.RSSRestarted, int64(s.GetStats().GetRssBytes()))
-			if _, err := c.Settled(ctx); err != nil {
-				return err
-			}
-		}
-		r.RestartMs, r.RestartMax, r.RestartCPU = output.Round(median(r.RestartRound)), most(r.RestartRound), output.Round(median(cpu))
-		return nil
-	}
-}
+func msSince(begin time.Time) float64 { return output.Round(time.Since(begin).Seconds() * 1e3) }
 
-// check lists all logs through one node: those that were made are there, and no
-// others. Some of them, which stand for all, are there with their entry.
-func (b *metadataBenchmark) check(ctx context.Context, addr string) (err error) {
-	c, err := wpd.Dial(ctx, addr)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	there := make(map[string]bool, b.logs)
-	for info, err := range c.Logs(ctx, "") {
-		if err != nil {
-			return err
-		}
-		there[info.Name] = true
-	}
-	for i := range b.logs {
-		if !there[metadataLog(i)] {
-			return fmt.Errorf("log %s is not there; there are %d logs, want %d", metadataLog(i), len(there), b.logs)
-		}
-	}
-	if len(there) != b.logs {
-		return fmt.Errorf("there are %d logs, want %d", len(there), b.logs)
-	}
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(metadataAtOnce)
-	for i := 0; i < b.logs && gctx.Err() == nil; i += max(b.logs/metadataRead, 1) {
-		g.Go(func() error { return checkLog(gctx, c, metadataLog(i)) })
-	}
-	return g.Wait()
-}
-
-// checkLog reads a log to its tail.
-func checkLog(ctx context.Context, c *wpd.Client, name string) error {
-	log, err := c.Log(ctx, name)
-	if err != nil {
-		return err
-	}
-	var got []string
-	for e, err := range log.Read(ctx, wpd.Earliest, wpd.Linearizable()) {
-		if err != nil {
-			return fmt.Errorf("read log %s: %w", name, err)
-		}
-		got = append(got, string(e.Data))
-	}
-	if len(got) != 1 || got[0] != metadataEntry {
-		return fmt.Errorf("log %s has %d entries %.100q, want the one", name, len(got), strings.Join(got, ", "))
-	}
-	return nil
-}
-
-func (r *metadataResult) print(w io.Writer, ink output.Ink) error {
-	return output.Fields(w, ink, [][2]string{
-		{"metadata", fmt.Sprintf("%s logs on %d nodes, made in %s, raft index %d", output.Count(r.Logs), r.Nodes, output.Duration(output.Seconds(r.MakeSeconds)), r.RaftIndex)},
-		{"memory", fmt.Sprintf("%s a node  (peak %s; restarted %s)", output.Size(r.RSS), output.Size(r.RSSPeak), output.Size(r.RSSRestarted))},
-		{"snapshot", fmt.Sprintf("%s in %s  (worst %s; %s bytes a log)", output.Size(r.Snapshot), msText(r.SnapshotMs), msText(r.SnapshotMax), output.Digits(r.BytesPerLog))},
-		{"ready after restart", fmt.Sprintf("%s  (worst %s of %s; %s of a processor)", msText(r.RestartMs), msText(r.RestartMax), output.Plural(r.Rounds, "round"), msText(r.RestartCPU))},
-		{"verified", r.text(ink)},
-	})
-}
+func (r *metadataRun) rest(ctx context.Context) error { return retry.Sleep(ctx, r.restTime()) }

@@ -22,10 +22,12 @@ import (
 // Cluster is a cluster that a benchmark makes for itself: each node in a
 // process of its own, on one machine, on a directory.
 type Cluster struct {
-	Dir   string
-	Nodes []*Node
-	log   *LineWriter // of the nodes; what they say is told if something fails
-	said  *TailBuffer
+	Dir     string
+	Objects string        // the directory of the bucket
+	Wait    time.Duration // bounds Restart and Settled; at first StartWait
+	Nodes   []*Node
+	log     *LineWriter // of the nodes; what they say is told if something fails
+	said    *TailBuffer
 
 	Client *wpd.Client
 	Admin  *client.Admin
@@ -42,8 +44,17 @@ func Start(ctx context.Context, dir string, n int, more ...string) (*Cluster, er
 
 // StartWith is Start with nodes that change has changed
 // before they are started.
-func StartWith(ctx context.Context, dir string, n int, change func(x *Node)) (_ *Cluster, err error) {
-	c := &Cluster{said: &TailBuffer{Most: 64 << 10}}
+func StartWith(ctx context.Context, dir string, n int, change func(x *Node)) (*Cluster, error) {
+	return start(ctx, dir, n, false, change)
+}
+
+// StartStateless is StartWith for one stateless node.
+func StartStateless(ctx context.Context, dir string, change func(x *Node)) (*Cluster, error) {
+	return start(ctx, dir, 1, true, change)
+}
+
+func start(ctx context.Context, dir string, n int, stateless bool, change func(x *Node)) (_ *Cluster, err error) {
+	c := &Cluster{Wait: StartWait, said: &TailBuffer{Most: 64 << 10}}
 	c.log = &LineWriter{W: c.said}
 	if c.Dir, err = os.MkdirTemp(dir, "wpd-bench-"); err != nil {
 		return nil, err
@@ -57,7 +68,8 @@ func StartWith(ctx context.Context, dir string, n int, change func(x *Node)) (_ 
 	if err != nil {
 		return nil, err
 	}
-	plan := Plan{Listen: net.JoinHostPort("127.0.0.1", strconv.Itoa(base)), Dir: c.Dir, LogLevel: "warn"}
+	plan := Plan{Listen: net.JoinHostPort("127.0.0.1", strconv.Itoa(base)), Dir: c.Dir, LogLevel: "warn", Stateless: stateless}
+	c.Objects = plan.bucket()
 	if c.Nodes, err = plan.Nodes(n); err != nil {
 		return nil, err
 	}
@@ -67,10 +79,8 @@ func StartWith(ctx context.Context, dir string, n int, change func(x *Node)) (_ 
 			return nil, err
 		}
 	}
-	late := time.NewTimer(StartWait)
-	defer late.Stop()
 	for _, x := range c.Nodes {
-		if err := x.await(ctx, late.C); err != nil {
+		if err := x.await(ctx, c.Wait); err != nil {
 			return nil, err
 		}
 	}
@@ -127,14 +137,12 @@ func (c *Cluster) Restart(ctx context.Context, i int) error {
 	if err := c.Nodes[i].Start(c.log); err != nil {
 		return err
 	}
-	late := time.NewTimer(StartWait)
-	defer late.Stop()
-	return c.Nodes[i].await(ctx, late.C)
+	return c.Nodes[i].await(ctx, c.Wait)
 }
 
 // Settled waits until all nodes are there and hold their leases, and one leads.
 func (c *Cluster) Settled(ctx context.Context) ([]*adminv1.Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, StartWait)
+	ctx, cancel := context.WithTimeout(ctx, c.Wait)
 	defer cancel()
 	for {
 		nodes, err := c.Admin.Nodes(ctx)

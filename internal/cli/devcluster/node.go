@@ -142,14 +142,14 @@ func (w *LineWriter) Banner(data, kafkaNote string, nodes []*Node, console bool)
 }
 
 // await waits until a node serves.
-func (x *Node) await(ctx context.Context, late <-chan time.Time) error {
+func (x *Node) await(ctx context.Context, wait time.Duration) error {
 	select {
 	case <-x.Ready:
 		return nil
 	case <-x.Ended:
 		return fmt.Errorf("node %s ended before it served: %w", x.Name, x.Err)
-	case <-late:
-		return fmt.Errorf("node %s does not serve after %v", x.Name, StartWait)
+	case <-time.After(wait):
+		return fmt.Errorf("node %s does not serve after %v", x.Name, wait)
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -18,6 +18,7 @@ type Plan struct {
 	Listen       string // the first node's gRPC address; all other ports follow from it
 	Dir          string // holds the bucket and the data directories
 	LogLevel     string
+	Stateless    bool // for one node
 	UnsafeBucket bool
 	HTTPAPI      bool
 	CORSOrigins  string
@@ -43,9 +44,14 @@ func (p Plan) Nodes(n int) ([]*Node, error) {
 	for i := range nodes {
 		x := (&Node{Name: fmt.Sprintf("n%d", i+1), GRPC: at(i, 0), HTTP: at(i, 3)}).Again()
 		x.Args = []string{
-			"serve", "--node-id", x.Name, "--data-dir", filepath.Join(p.Dir, x.Name), "--bucket", connect.FileURL(cmp.Or(p.Objects, filepath.Join(p.Dir, "objects"))),
-			"--listen", x.GRPC, "--raft-listen", at(i, 1), "--gossip-listen", at(i, 2), "--http-listen", x.HTTP,
-			"--join", strings.Join(join, ","), "--bootstrap-expect", founders, "--allow-bench", "--log-level", p.LogLevel,
+			"serve", "--node-id", x.Name, "--bucket", connect.FileURL(p.bucket()), "--listen", x.GRPC, "--http-listen", x.HTTP,
+			"--allow-bench", "--log-level", p.LogLevel,
+		}
+		if p.Stateless {
+			x.Args = append(x.Args, "--stateless")
+		} else {
+			x.Args = append(x.Args, "--data-dir", filepath.Join(p.Dir, x.Name), "--raft-listen", at(i, 1), "--gossip-listen", at(i, 2),
+				"--join", strings.Join(join, ","), "--bootstrap-expect", founders)
 		}
 		if p.UnsafeBucket {
 			x.Args = append(x.Args, exit.UnsafeFlag)
@@ -60,6 +66,8 @@ func (p Plan) Nodes(n int) ([]*Node, error) {
 	}
 	return nodes, nil
 }
+
+func (p Plan) bucket() string { return cmp.Or(p.Objects, filepath.Join(p.Dir, "objects")) }
 
 // foundersOf is how many of n nodes found a cluster, and vote; the others join it.
 func foundersOf(n int) int {
