@@ -41,6 +41,9 @@ func Write(ctx context.Context, store Store, s *fsm.State) (ID, error) {
 }
 
 func write(ctx context.Context, store Store, s *fsm.State, id ID) error {
+	if err := s.Check(); err != nil { // no reader would accept it, and it would displace a checkpoint that is intact
+		return fmt.Errorf("the metadata contradict themselves: %w", err)
+	}
 	w := &partWriter{create: func(n int, b []byte) error { return store.Create(ctx, id.PartKey(n), b) }}
 	if err := s.Snapshot(w); err != nil {
 		return err

@@ -3,7 +3,6 @@ package save
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"golang.org/x/time/rate"
 
@@ -13,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
-// interimBurst is how many interim checkpoints SaveNow writes in a row. After that it keeps the pace of Job.
+// interimBurst is how many interim checkpoints SaveNow writes in a row. After that it keeps the pace of waitedBytesPerSec.
 const interimBurst = 10
 
 // ErrDeferred means that SaveNow has left the changes to the leader's Job.
@@ -23,6 +22,7 @@ var ErrDeferred = fmt.Errorf("the next checkpoint may take %v; wpd gc run writes
 type limits struct {
 	ordinary *rate.Limiter // below checkpoint.LevelInterim
 	interim  *rate.Limiter // of SaveNow
+	job      *rate.Limiter // of Job's interim ones
 	// turn is held by the call of SaveNow that writes. The calls behind it share the next checkpoint.
 	turn chan struct{}
 }
@@ -31,6 +31,7 @@ func newLimits() *limits {
 	return &limits{
 		ordinary: rate.NewLimiter(rate.Every(ordinaryEvery), ordinaryBurst),
 		interim:  rate.NewLimiter(rate.Every(lookEvery), interimBurst),
+		job:      rate.NewLimiter(rate.Every(lookEvery), jobBurst),
 		turn:     make(chan struct{}, 1),
 	}
 }
@@ -90,7 +91,7 @@ func (s *Saver) saveChanges(ctx context.Context, cluster fsm.Cluster, collection
 	if err != nil || reaches(interim, want) {
 		return err
 	}
-	limits.interim.SetLimit(rate.Every(s.pause()))
+	limits.interim.SetLimit(s.lastWritten().pace(waitedBytesPerSec))
 	slot := limits.interim.Reserve()
 	if err := retry.Sleep(ctx, slot.Delay()); err != nil {
 		slot.Cancel()
@@ -109,9 +110,4 @@ func sinceCollection(all []checkpoint.ID, cluster fsm.Cluster, collection fsm.Co
 		}
 	}
 	return n
-}
-
-// pause is the time between two checkpoints while changes keep coming.
-func (s *Saver) pause() time.Duration {
-	return max(lookEvery, copyShare*time.Duration(s.copyTime.Load()))
 }

@@ -3,7 +3,6 @@
 package save
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -22,8 +21,6 @@ import (
 const (
 	// lookEvery is the pause between two looks for an urgent change. A look makes no request.
 	lookEvery = 2 * time.Second
-	// copyShare lengthens that pause for large metadata, to a multiple of the time for copying them.
-	copyShare = 10
 	// retryAfter is the pause after a failure.
 	retryAfter = 10 * time.Second
 	// catchUpTimeout bounds a stopping node's wait for the leader.
@@ -57,11 +54,11 @@ type Saver struct {
 	Full   func() error // see reserve.Store
 	Logger *slog.Logger
 
-	copyTime atomic.Int64  // of the last copy of the metadata, as a time.Duration
-	saved    atomic.Uint64 // an urgent index that a checkpoint has reached
+	saved atomic.Uint64 // an urgent index that a checkpoint has reached
 
 	mu       sync.Mutex
 	lastErr  error
+	last     written
 	limiters *limits // nil until the first use
 }
 
@@ -101,11 +98,13 @@ func (s *Saver) Job() jobs.Job {
 			return
 		}
 		delayed = false
+		if interim && s.Err() == nil && !s.interimDue() { // retryAfter paces the attempts after a failure
+			return
+		}
 		err := s.SaveUrgent(ctx)
 		switch {
 		case err == nil:
 			s.setErr(nil)
-			pause = s.pause()
 		case ctx.Err() == nil:
 			s.Logger.Warn("the latest holds, forks and settings are not in the bucket yet", "err", err)
 			s.setErr(fmt.Errorf("checkpoint: the latest holds, forks and settings are not in the bucket: %w", err))
@@ -199,22 +198,19 @@ func (s *Saver) write(ctx context.Context, store checkpoint.Store) error {
 	if err := s.Meta.CheckIncarnation(ctx); err != nil {
 		return err
 	}
-	began := time.Now()
 	frozen, err := s.Meta.FreezeApplied()
 	if err != nil {
 		return err
 	}
-	var snapshot bytes.Buffer
-	if _, err := frozen.WriteTo(&snapshot); err != nil {
-		return err
-	}
-	state, err := fsm.RestorePacked(&snapshot)
+	counted := &countedStore{Store: store}
+	id, err := checkpoint.Write(ctx, counted, frozen.Copy())
 	if err != nil {
 		return err
 	}
-	s.copyTime.Store(int64(time.Since(began)))
-	_, err = checkpoint.Write(ctx, store, state)
-	return err
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last = written{index: id.Index, bytes: counted.bytes}
+	return nil
 }
 
 // prune deletes what is older than the newest keep of the listed checkpoints. Manifests go first,
