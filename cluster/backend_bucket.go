@@ -66,6 +66,8 @@ func (r recordMachine) Apply(record *metalog.Record) []metalog.Outcome {
 	return outcomes
 }
 
+func (r recordMachine) Copy() *fsm.State { return r.machine.copyState() }
+
 func (r recordMachine) Replace(s *fsm.State) {
 	if !r.config.PackExtents {
 		s = s.Unpacked()

@@ -43,7 +43,8 @@ func newMachine(fail func(error), m *metrics) *machine {
 // packExtents implements Config.PackExtents. It must be called before Raft starts.
 func (m *machine) packExtents() {
 	m.state = fsm.NewPacked()
-	m.restore = fsm.RestorePacked
+	// The old metadata serve until the new ones are complete, so both are in memory at once.
+	m.restore = func(r io.Reader) (*fsm.State, error) { return fsm.RestoreShared(r, m.copyState()) }
 }
 
 // response is what raft hands back to the proposer.
@@ -86,6 +87,13 @@ func (m *machine) view(f func(*fsm.State)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	f(m.state)
+}
+
+// copyState returns the state as it is now, for use without the lock.
+func (m *machine) copyState() *fsm.State {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state.Freeze().Copy()
 }
 
 // Apply implements raft.FSM.

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -42,8 +44,14 @@ func (n *Node) withSaver(closeLogs func(context.Context) error) func(context.Con
 }
 
 // saveWhileOpening writes a stateless node's first checkpoint while it seals. So even a node that
-// crashes again and again leaves few records to the next start.
+// crashes again and again leaves few records to the next start. A large checkpoint would
+// slow the start down, so it is left to the saver's job.
 func (n *Node) saveWhileOpening() {
+	var logs int
+	n.member.View(func(s *fsm.State) { logs = s.LogCount() })
+	if logs > metalog.FewLogs {
+		return
+	}
 	ended := make(chan struct{})
 	n.wg.Go(func() {
 		defer close(ended)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,6 +17,12 @@ import (
 // readsInTurn is how many records a follower reads one after another. If there are more, it lists
 // them and reads them at the same time, so that it overtakes a busy owner.
 const readsInTurn = 4
+
+// logsPerRead is about how many logs of a checkpoint are decoded with the work of reading one record.
+const logsPerRead = 32
+
+// logsPerSecondOfPause makes the pause after a reload that has met damage about ten times as long as that reload.
+const logsPerSecondOfPause = 10_000
 
 // listPatience is far above the time that a short listing takes.
 const listPatience = time.Second
@@ -33,6 +40,9 @@ type Follower struct {
 	turn    chan struct{} // held while it reads
 	next    checkpoint.ID // guarded by turn
 	damaged bool          // the next record is lost or damaged; guarded by turn
+	// reloadErr is the damage that the last reload met. It stands for the next ones until reloadAt. Guarded by turn.
+	reloadErr error
+	reloadAt  time.Time
 
 	mu       sync.Mutex
 	progress Progress
@@ -137,22 +147,43 @@ func (f *Follower) readListed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(ids) > readsAtOnce {
+	if len(ids) > readsAtOnce && len(ids) > f.machine.Copy().LogCount()/logsPerRead {
 		return errFarBehind
 	}
-	records, failures := readAtOnce(ctx, f.store, ids)
-	for i, id := range ids {
-		if id != f.next || errors.Is(failures[i], fs.ErrNotExist) {
-			return errFarBehind
-		}
-		if failures[i] != nil {
-			return failures[i]
-		}
-		if err := f.apply(ctx, records[i]); err != nil {
+	for some := range slices.Chunk(ids, readsAtOnce) {
+		if err := f.readAll(ctx, some); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// readAll fetches listed records at the same time, and applies them in order.
+func (f *Follower) readAll(ctx context.Context, ids []checkpoint.ID) error {
+	records, failures := readAtOnce(ctx, f.store, ids, nil)
+	for i, id := range ids {
+		for f.next.Index < id.Index { // a listing misses a record that is created behind its position
+			r, err := Read(ctx, f.store, f.next)
+			if err := f.applyRead(ctx, r, err); err != nil {
+				return err
+			}
+		}
+		if err := f.applyRead(ctx, records[i], failures[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// applyRead takes the result of reading a record that is known to have existed.
+func (f *Follower) applyRead(ctx context.Context, r *Record, err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return errFarBehind
+	}
+	if err != nil {
+		return err
+	}
+	return f.apply(ctx, r)
 }
 
 func (f *Follower) apply(ctx context.Context, r *Record) error {
@@ -207,7 +238,15 @@ func (f *Follower) checkEnd(ctx context.Context) error {
 
 // reload replaces the metadata. Load has all that is committed, so they never go back.
 func (f *Follower) reload(ctx context.Context) error {
-	s, err := Load(ctx, f.store)
+	if time.Now().Before(f.reloadAt) {
+		return f.reloadErr
+	}
+	known := f.machine.Copy()
+	s, err := LoadShared(ctx, f.store, known)
+	if errors.Is(err, fragment.ErrCorrupt) {
+		f.reloadErr = err
+		f.reloadAt = time.Now().Add(time.Duration(known.LogCount()/logsPerSecondOfPause) * time.Second)
+	}
 	if err != nil {
 		return err
 	}

@@ -75,6 +75,8 @@ func (p *process) Apply(r *metalog.Record) (outcomes []metalog.Outcome) {
 
 func (p *process) Replace(s *fsm.State) { p.state = s }
 
+func (p *process) Copy() *fsm.State { return p.state.Freeze().Copy() }
+
 func (p *process) createLog(name string) metalog.Outcome {
 	b, err := fsm.Encode(fsm.NewCreateLog(name, fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault}, 1))
 	require.NoError(p.t, err)

@@ -26,6 +26,8 @@ type Machine interface {
 	Apply(r *Record) []Outcome
 	// Replace sets newer metadata. Only a Follower calls it.
 	Replace(s *fsm.State)
+	// Copy returns the metadata as they are now, as fsm.Frozen.Copy does.
+	Copy() *fsm.State
 }
 
 // Outcome is what became of a command.
@@ -51,6 +53,8 @@ type Owner struct {
 	// that a wait can be given up.
 	turn chan struct{}
 	next checkpoint.ID // guarded by turn
+	// recordsAtDue is what records was when due was last set. Guarded by turn.
+	recordsAtDue uint64
 
 	mu    sync.Mutex
 	queue []*proposal
@@ -126,11 +130,25 @@ func (o *Owner) commit(ctx context.Context, proposals []*proposal) {
 	if err := outcomes[len(outcomes)-1].Err; err != nil { // the machine has stopped, so nothing may be confirmed
 		_ = o.end(err) // the proposals get it as their outcome
 	}
-	if o.records.Add(1)%CheckpointEvery == 0 {
-		o.due.Store(o.next.Index - 1)
-	}
+	o.countRecord()
 	for i, p := range proposals {
 		p.outcome <- outcomes[i]
+	}
+}
+
+// countRecord asks for a checkpoint once the replay of the records would be a notable part of a start. The caller holds the turn.
+func (o *Owner) countRecord() {
+	records := o.records.Add(1)
+	if records%CheckpointEvery != 0 {
+		return
+	}
+	logs := uint64(o.machine.Copy().LogCount())
+	applied := o.next.Index - 1
+	manyRecords := records-o.recordsAtDue >= logs/logsPerRecord
+	manyCommands := applied-o.due.Load() >= logs/logsPerCommand
+	if manyRecords || manyCommands {
+		o.recordsAtDue = records
+		o.due.Store(applied)
 	}
 }
 

@@ -18,19 +18,33 @@ import (
 // Store is the bucket.
 type Store = checkpoint.Store
 
-// readsAtOnce bounds the records that a replay fetches and holds at a time. An owner writes a
+// readsAtOnce bounds the records that a replay fetches at a time. An owner of small metadata writes a
 // checkpoint about that often, so a start usually needs one round.
 const readsAtOnce = CheckpointEvery
 
-// CheckpointEvery is after how many records an owner should write a checkpoint.
+// readAheadBytes bounds the records that a replay fetches while it decodes the checkpoint, give or take one round.
+const readAheadBytes = 16 << 20
+
+// CheckpointEvery is after how many records an owner should write a checkpoint, if it has at most FewLogs logs.
 const CheckpointEvery = 128
+
+// With more logs, a checkpoint is due after a record for every logsPerRecord logs, or a command for every logsPerCommand.
+// So the checkpoints cost in proportion to the changes, and a replay takes less time than the decoding before it.
+const (
+	FewLogs        = CheckpointEvery * logsPerRecord
+	logsPerRecord  = 256
+	logsPerCommand = 8
+)
 
 // Load returns metadata with all that was committed before the call. They are empty if the bucket
 // has neither a checkpoint nor a record. It writes nothing. Errors: fragment.ErrCorrupt if a
 // record or all usable checkpoints are missing or damaged, *fragment.VersionError, fsm.ErrStop, the store's.
-func Load(ctx context.Context, store Store) (*fsm.State, error) {
+func Load(ctx context.Context, store Store) (*fsm.State, error) { return LoadShared(ctx, store, nil) }
+
+// LoadShared is Load with the sharing of fsm.RestoreShared.
+func LoadShared(ctx context.Context, store Store, known *fsm.State) (*fsm.State, error) {
 	for {
-		r, err := begin(ctx, store)
+		r, err := begin(ctx, store, known)
 		if err != nil {
 			return nil, err
 		}
@@ -60,10 +74,12 @@ type replay struct {
 	base  checkpoint.ID
 
 	listed []checkpoint.ID // the records after base, as listed while it was read; nil once they are applied
+
+	fetched map[checkpoint.ID]*Record // some of the listed records, until they are applied
 }
 
 // begin starts a replay at the newest checkpoint that can be read, ordinary or interim.
-func begin(ctx context.Context, store Store) (*replay, error) {
+func begin(ctx context.Context, store Store, known *fsm.State) (*replay, error) {
 	var tried []base
 	var damage error
 	for {
@@ -77,7 +93,7 @@ func begin(ctx context.Context, store Store) (*replay, error) {
 		}
 		tried, damage = bases, nil
 		for _, b := range bases {
-			r, err := b.begin(ctx, store)
+			r, err := b.begin(ctx, store, known)
 			if err == nil {
 				return r, nil
 			}
@@ -96,30 +112,50 @@ type base struct {
 	interim bool
 }
 
-// begin reads the checkpoint, and meanwhile lists the records after it.
-func (b base) begin(ctx context.Context, store Store) (*replay, error) {
+// begin reads the checkpoint, and meanwhile lists the records after it and begins to fetch them.
+func (b base) begin(ctx context.Context, store Store, known *fsm.State) (*replay, error) {
 	r := &replay{store: store, base: b.id}
 	g, reading := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
-		r.state, err = b.read(reading, store)
+		r.state, err = b.read(reading, store, known)
 		return err
 	})
 	g.Go(func() error {
 		listed, err := listFrom(reading, store, checkpoint.ID{Incarnation: max(b.id.Incarnation, 1), Index: b.id.Index + 1})
 		r.listed = append([]checkpoint.ID{}, listed...)
+		r.fetched = readAhead(reading, store, listed)
 		return err
 	})
 	return r, g.Wait()
 }
 
-func (b base) read(ctx context.Context, store Store) (*fsm.State, error) {
+// readAhead fetches the first records if they take several rounds. It ends at a failure, which the replay meets again.
+func readAhead(ctx context.Context, store Store, ids []checkpoint.ID) map[checkpoint.ID]*Record {
+	fetched := make(map[checkpoint.ID]*Record)
+	for bytes := 0; len(ids) > readsAtOnce && bytes < readAheadBytes; ids = ids[readsAtOnce:] {
+		records, failures := readAtOnce(ctx, store, ids[:readsAtOnce], nil)
+		for i, record := range records {
+			if failures[i] != nil {
+				return fetched
+			}
+			fetched[ids[i]] = record
+			bytes += HeadLen
+			for _, c := range record.Commands {
+				bytes += len(c)
+			}
+		}
+	}
+	return fetched
+}
+
+func (b base) read(ctx context.Context, store Store, known *fsm.State) (*fsm.State, error) {
 	switch {
 	case b == base{}:
 		return fsm.NewPacked(), nil
 	case b.interim:
-		return checkpoint.Read(ctx, checkpoint.InterimReader(store), b.id)
+		return checkpoint.ReadShared(ctx, checkpoint.InterimReader(store), b.id, known)
 	}
-	return checkpoint.Read(ctx, store, b.id)
+	return checkpoint.ReadShared(ctx, store, b.id, known)
 }
 
 // listBases returns the bases whose records are not collected, the newest first.
@@ -175,6 +211,7 @@ func (r *replay) readListed(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	r.fetched = nil
 	return nil
 }
 
@@ -193,12 +230,16 @@ func listFrom(ctx context.Context, store Store, from checkpoint.ID) ([]checkpoin
 	return listed, nil
 }
 
-// readAtOnce fetches records at the same time, and returns each one or its error.
-func readAtOnce(ctx context.Context, store Store, ids []checkpoint.ID) ([]*Record, []error) {
+// readAtOnce fetches records at the same time, and returns each one or its error. It takes those that fetched has from there.
+func readAtOnce(ctx context.Context, store Store, ids []checkpoint.ID, fetched map[checkpoint.ID]*Record) ([]*Record, []error) {
 	records := make([]*Record, len(ids))
 	failures := make([]error, len(ids))
 	var g errgroup.Group
 	for i, id := range ids {
+		if record, ok := fetched[id]; ok {
+			records[i] = record
+			continue
+		}
 		g.Go(func() error {
 			records[i], failures[i] = Read(ctx, store, id)
 			return nil
@@ -210,7 +251,7 @@ func readAtOnce(ctx context.Context, store Store, ids []checkpoint.ID) ([]*Recor
 
 // readAll fetches listed records at the same time, and applies them in order.
 func (r *replay) readAll(ctx context.Context, ids []checkpoint.ID) error {
-	records, failures := readAtOnce(ctx, r.store, ids)
+	records, failures := readAtOnce(ctx, r.store, ids, r.fetched)
 	for i, id := range ids {
 		// A listing is not atomic, and misses a record that is created behind its position.
 		for after(r.state).Index < id.Index {

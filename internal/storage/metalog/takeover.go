@@ -35,7 +35,7 @@ var ErrReadAgain = errors.New("the metadata must be read again")
 // which has fenced the owner all the same; those of Load.
 func Fence(ctx context.Context, store Store, nonce fragment.Nonce, claim func(*fsm.State) (Claim, error)) (*fsm.State, error) {
 	for {
-		r, err := begin(ctx, store)
+		r, err := begin(ctx, store, nil)
 		if err != nil {
 			return nil, err
 		}

@@ -17,7 +17,7 @@ func (x *Scrubber) checkRecords(ctx context.Context) error { return x.checkOne(c
 func (x *Scrubber) recordsProblem(ctx context.Context) (*offline.Problem, error) {
 	var applied checkpoint.ID
 	x.cfg.Meta.View(func(m *fsm.State) { applied = checkpoint.Of(m) })
-	stored, err := metalog.Load(ctx, x.cfg.Store)
+	stored, err := x.loadStored(ctx)
 	if err == nil {
 		err = metalog.CheckReaches(stored, applied)
 	}
@@ -30,4 +30,18 @@ func (x *Scrubber) recordsProblem(ctx context.Context) (*offline.Problem, error)
 	}
 	p.Detail += "; the next start needs it, so run wpd gc run now, which writes a checkpoint in its place"
 	return &p, nil
+}
+
+// loadStored reads the metadata from the bucket. They share the records of logs with those in memory if Meta can
+// freeze them, as a cluster.Member can.
+func (x *Scrubber) loadStored(ctx context.Context) (*fsm.State, error) {
+	meta, ok := x.cfg.Meta.(interface{ FreezeApplied() (*fsm.Frozen, error) })
+	if !ok {
+		return metalog.Load(ctx, x.cfg.Store)
+	}
+	frozen, err := meta.FreezeApplied()
+	if err != nil {
+		return nil, err
+	}
+	return metalog.LoadShared(ctx, x.cfg.Store, frozen.Copy())
 }
