@@ -272,7 +272,8 @@ func (g *raftBackend) newRaft(conf *raft.Config, watched *raftstore.FailStop) er
 			if err != nil {
 				return err
 			}
-			g.raft, err = raft.NewRaft(conf, watchedMachine{g.machine, &g.workBusy}, watched, watched, snaps, newQuietTransport(persistentTransport{g.followers.watch(g.transport), g}, g))
+			machine := &pacedMachine{watchedMachine: watchedMachine{g.machine, &g.workBusy}, g: g}
+			g.raft, err = raft.NewRaft(conf, machine, watched, watched, snaps, newQuietTransport(persistentTransport{g.followers.watch(g.transport), g}, g))
 			return err
 		})
 	})
@@ -317,7 +318,7 @@ func (g *raftBackend) raftConfig() *raft.Config {
 	conf.ShutdownOnRemove = false
 	conf.BatchApplyCh = true
 	// A restart replays the log since the last snapshot, so snapshots are checked for often.
-	// Each takes at most a second, and is made only after thousands of commands.
+	// One is made only after thousands of commands: see pacedMachine.
 	conf.SnapshotInterval = snapshotInterval
 	if n := g.config.SnapshotEntries; n > 0 {
 		conf.SnapshotThreshold, conf.TrailingLogs = n, n

@@ -127,7 +127,7 @@ type Config struct {
 	// not simulate a power loss.
 	NoSync bool
 	// SnapshotEntries lets tests set after how many Raft entries a snapshot is made, and how
-	// many entries are kept after it. 0: 8,192 and 10,240.
+	// many entries are kept after it. 0: 8,192 and 10,240, or more with very many logs.
 	SnapshotEntries uint64
 	// Write lets tests wrap each write to Raft's log and stable store. It may delay the write,
 	// fail it or skip it, as a disk may. nil: writes run directly.

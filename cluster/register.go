@@ -73,10 +73,14 @@ func (m *Member) checkCheckpoints(ctx context.Context) error {
 	// Every refused start adds Raft entries, so a node that keeps restarting would eventually
 	// pass that check. Restarts do not advance Collection.Changed, so compare that too.
 	point, ok := checkpoint.Point(all)
-	if !ok || point.Incarnation != m.Incarnation() || m.collection().Point >= point.Index {
+	if !ok || point.Incarnation != m.Incarnation() {
 		return nil
 	}
-	recorded, err := checkpoint.Read(ctx, m.config.Bucket, point)
+	// No change in a checkpoint is later than its index, so a start seldom has to read it.
+	if c := m.collection(); max(c.Point, c.Changed) >= point.Index {
+		return nil
+	}
+	recorded, err := checkpoint.ReadShared(ctx, m.config.Bucket, point, m.machine.copyState())
 	if errs.Damaged(err) { // replaced since the listing, or damaged: it proves nothing
 		return nil
 	}
