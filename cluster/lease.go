@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
@@ -60,6 +61,8 @@ type leaseHolder struct {
 	alone   func() bool // set on a node without a network; reports whether all leases are held
 	metrics *leaseMetrics
 
+	ownLogLimit logbudget.Limit
+
 	mu     sync.Mutex
 	leases map[fragment.Epoch]*Lease
 	number uint64 // the number of the last renewal sent
@@ -76,6 +79,8 @@ type leaseHolder struct {
 	// renewing has the ages of the nodes that renew their leases. A new leader knows of no
 	// node at first, so entries from earlier responses stay until they are too old.
 	renewing map[string]time.Duration
+	// logLimits has the last NodeAge.LogLimit of each identity, for the same reason also from earlier responses.
+	logLimits map[string]logbudget.Limit
 
 	// The latest renewal for which the local metadata has everything that was committed before
 	// the renewal was sent.
@@ -84,7 +89,10 @@ type leaseHolder struct {
 }
 
 func newLeaseHolder(c *Config, m *leaseMetrics) *leaseHolder {
-	return &leaseHolder{clock: newClock(c.Wall), ttl: c.TTL, metrics: m, leases: make(map[fragment.Epoch]*Lease)}
+	return &leaseHolder{
+		clock: newClock(c.Wall), ttl: c.TTL, metrics: m, leases: make(map[fragment.Epoch]*Lease),
+		ownLogLimit: logbudget.Own(), logLimits: make(map[string]logbudget.Limit),
+	}
 }
 
 // Lease returns the lease of a chain. It is not held before Grant has returned
@@ -162,6 +170,7 @@ func (h *leaseHolder) renewed(number uint64, sent instant, r Renewed) {
 		for _, n := range r.Nodes {
 			h.nodes[n.Identity] = n.Age
 			h.takes[n.Identity] = n.Takes
+			h.logLimits[n.Identity] = n.LogLimit
 		}
 	}
 	h.publishLocked()

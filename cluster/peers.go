@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
@@ -67,6 +68,8 @@ type Report struct {
 	Suspicion health.Cause
 	// BucketFails says that the bucket has answered none of its creates, or reads, for so long that this counts as an outage.
 	BucketFails bool
+	// LogLimit is the memory that it has for logs.
+	LogLimit logbudget.Limit
 }
 
 // LogRate is the traffic of one log.
@@ -103,6 +106,8 @@ type NodeAge struct {
 	Identity string
 	Age      time.Duration
 	Takes    bool // the leader may place logs on it; false if the leader's version does not send it
+	// LogLimit is that of its Report; zero if the leader's version does not send it.
+	LogLimit logbudget.Limit
 }
 
 // JoinRequest is a node's request to become a member. Boot and Nonce identify its boot object,

@@ -204,6 +204,7 @@ func (r *renewer) renewal(sent instant) Renewal {
 	if report != nil {
 		x.Report = report()
 	}
+	x.Report.LogLimit = m.leaseHolder.ownLogLimit
 	x.Report.Draining = draining || m.Space() != nil || r.cutOff.Load()
 	_, sick := ownVerdict(m)
 	x.Report.Unready = report == nil || sick

@@ -79,7 +79,9 @@ func (t *leaseTable) answerLocked(s *fsm.State, r Renewal) Renewed {
 	}
 	for identity, n := range t.nodes {
 		if n.renewed() {
-			answer.Nodes = append(answer.Nodes, NodeAge{Identity: identity, Age: now.mono - n.answered, Takes: t.takesLocked(identity, n)})
+			answer.Nodes = append(answer.Nodes, NodeAge{
+				Identity: identity, Age: now.mono - n.answered, Takes: t.takesLocked(identity, n), LogLimit: n.report.LogLimit,
+			})
 		}
 	}
 	slices.SortFunc(answer.Nodes, func(a, b NodeAge) int { return cmp.Compare(a.Identity, b.Identity) })

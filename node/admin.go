@@ -46,6 +46,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		s.Refusal = err.Error()
 	}
 	s.MemoryShortage = memlimit.Shortage()
+	s.LogsUsedRatio = limitedMeta{n.member}.logsUsed()
 	createErr := n.store.CreateFailure()
 	if createErr != nil {
 		s.CreateFailure = createErr.Error()

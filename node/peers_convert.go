@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -21,6 +22,7 @@ func renewalTo(r cluster.Renewal) *peerv1.RenewRequest {
 		Logs: r.Report.Logs, BytesPerSec: r.Report.BytesPerSec, SteadyBytesPerSec: r.Report.SteadyBytesPerSec,
 		Draining: r.Report.Draining, ClockSkewMicros: r.Report.ClockSkew.Microseconds(),
 		Unready: r.Report.Unready, Suspicion: uint32(r.Report.Suspicion), BucketFails: r.Report.BucketFails,
+		LogMemory: logLimitTo(r.Report.LogLimit),
 	}
 	for _, c := range r.Report.Chains {
 		q.Chains = append(q.Chains, &peerv1.ChainReport{Epoch: uint64(c.Epoch), Durable: c.Durable})
@@ -39,6 +41,7 @@ func renewalFrom(q *peerv1.RenewRequest) cluster.Renewal {
 			Logs: q.GetLogs(), BytesPerSec: q.GetBytesPerSec(), Draining: q.GetDraining(),
 			ClockSkew: micros(q.GetClockSkewMicros()), SteadyBytesPerSec: q.GetSteadyBytesPerSec(),
 			Unready: q.GetUnready(), Suspicion: health.Cause(q.GetSuspicion()), BucketFails: q.GetBucketFails(),
+			LogLimit: logLimitFrom(q.GetLogMemory()),
 		},
 	}
 	for _, c := range q.GetChains() {
@@ -56,7 +59,9 @@ func renewedTo(r cluster.Renewed) *peerv1.RenewResponse {
 		a.Epochs = append(a.Epochs, uint64(e))
 	}
 	for _, n := range r.Nodes {
-		a.Nodes = append(a.Nodes, &peerv1.NodeAge{Identity: n.Identity, AgeMicros: uint64(max(n.Age, 0).Microseconds()), Takes: n.Takes})
+		a.Nodes = append(a.Nodes, &peerv1.NodeAge{
+			Identity: n.Identity, AgeMicros: uint64(max(n.Age, 0).Microseconds()), Takes: n.Takes, LogMemory: logLimitTo(n.LogLimit),
+		})
 	}
 	for _, x := range r.Sick {
 		a.Sick = append(a.Sick, &peerv1.SickNode{
@@ -74,13 +79,24 @@ func renewedFrom(a *peerv1.RenewResponse) cluster.Renewed {
 	}
 	for _, n := range a.GetNodes() {
 		age := int64(min(n.GetAgeMicros(), math.MaxInt64))
-		r.Nodes = append(r.Nodes, cluster.NodeAge{Identity: n.GetIdentity(), Age: micros(age), Takes: n.GetTakes()})
+		r.Nodes = append(r.Nodes, cluster.NodeAge{Identity: n.GetIdentity(), Age: micros(age), Takes: n.GetTakes(), LogLimit: logLimitFrom(n.GetLogMemory())})
 	}
 	for _, x := range a.GetSick() {
 		verdict := health.Verdict{Cause: health.Cause(x.GetCause()), Since: time.UnixMicro(x.GetSinceMicros()), Probation: x.GetProbation()}
 		r.Sick = append(r.Sick, health.Sick{Verdict: verdict, Identity: x.GetIdentity(), Boot: x.GetBoot(), Relapses: x.GetRelapses()})
 	}
 	return r
+}
+
+func logLimitTo(l logbudget.Limit) *peerv1.LogMemory {
+	if l.Bytes == 0 {
+		return nil
+	}
+	return &peerv1.LogMemory{Bytes: l.Bytes, MemoryLimit: l.MemoryLimit}
+}
+
+func logLimitFrom(m *peerv1.LogMemory) logbudget.Limit {
+	return logbudget.Limit{Bytes: m.GetBytes(), MemoryLimit: m.GetMemoryLimit()}
 }
 
 func joinTo(r cluster.JoinRequest) *peerv1.JoinRequest {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -48,12 +49,13 @@ func TestPeerMessages(t *testing.T) {
 			Chains: []cluster.ChainReport{{Epoch: 5, Durable: 6}, {Epoch: 7}}, Logs: 8, BytesPerSec: 9,
 			SteadyBytesPerSec: 10, Busiest: []cluster.LogRate{{Log: 11, BytesPerSec: 12}},
 			Draining: true, ClockSkew: -time.Minute, Unready: true, Suspicion: health.Bucket, BucketFails: true,
+			LogLimit: logbudget.Limit{Bytes: 13, MemoryLimit: 14},
 		},
 	}
 	filled(t, renewal)
 	require.Equal(t, renewal, renewalFrom(renewalTo(renewal)))
 	renewed := cluster.Renewed{
-		Epochs: []fragment.Epoch{5, 7}, Clock: now, Lease: 3 * time.Second, Nodes: []cluster.NodeAge{{Identity: "n2-00", Age: time.Second, Takes: true}, {Identity: "n3-00"}},
+		Epochs: []fragment.Epoch{5, 7}, Clock: now, Lease: 3 * time.Second, Nodes: []cluster.NodeAge{{Identity: "n2-00", Age: time.Second, Takes: true, LogLimit: renewal.Report.LogLimit}, {Identity: "n3-00"}},
 		Applied: 8, CutOff: true,
 		Sick: []health.Sick{{Verdict: health.Verdict{Cause: health.Paused, Since: now, Probation: true}, Identity: "n3-00", Boot: 9, Relapses: 10}},
 	}

@@ -23,6 +23,7 @@ import (
 type Limit struct {
 	Total    int64        // memory_limit
 	InUseMax int64        // the part of Total that may be in use; positive
+	Logs     int64        // the part of Total for the metadata of logs, which package logbudget enforces; 0: any
 	InUse    func() int64 // bytes, without garbage
 	Refused  func()       // is called after each refusal; may be nil
 }
@@ -45,6 +46,14 @@ func LogTo(l *slog.Logger) {
 
 // Set replaces the limit. With nil there is none.
 func Set(l *Limit) { current.Store(l) }
+
+// ForLogs returns Logs and Total; 0 without a limit.
+func ForLogs() (bytes, total int64) {
+	if l := current.Load(); l != nil {
+		return l.Logs, l.Total
+	}
+	return 0, 0
+}
 
 // Admit returns an *api.BusyError unless the memory has room for so many more bytes. what names the
 // new thing, such as "new producer". The error is temporary, because the buffers of a busy node count too.

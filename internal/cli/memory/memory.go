@@ -10,6 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -67,7 +68,10 @@ func PrepareWithin(c *wal.Config, total int64) {
 	ceiling := int64(math.MaxInt64)
 	if total != 0 {
 		ceiling = max(total-outsideHeap, total/2)
-		memlimit.Set(&memlimit.Limit{Total: total, InUseMax: inUseMax(*c, ceiling), InUse: inUseWithoutBallast, Refused: measureAgain})
+		memlimit.Set(&memlimit.Limit{
+			Total: total, InUseMax: inUseMax(*c, ceiling), InUse: inUseWithoutBallast, Refused: measureAgain,
+			Logs: forLogs(*c, total, ceiling),
+		})
 	}
 	hugePages.Do(func() { preferHugePages(min(Limit(*c), ceiling)) })
 	if os.Getenv("GOMEMLIMIT") == "" {
@@ -79,9 +83,16 @@ func PrepareWithin(c *wal.Config, total int64) {
 // inUseMax leaves a quarter of the memory beside the cache for garbage, and for buffers that fill later.
 // A cache fills and stays full, so a large one must not count as a shortage.
 func inUseMax(c wal.Config, ceiling int64) int64 {
+	return ceiling - (ceiling-cacheThatFits(c, ceiling))/4
+}
+
+func forLogs(c wal.Config, total, ceiling int64) int64 {
+	return logbudget.BytesFor(total, ceiling, cacheThatFits(c, ceiling), Limit(c))
+}
+
+func cacheThatFits(c wal.Config, ceiling int64) int64 {
 	c = c.WithDefaults()
-	cacheThatFits := max(min(c.CacheBytes, ceiling-c.BufferBytes-Overhead), 0)
-	return ceiling - (ceiling-cacheThatFits)/4
+	return max(min(c.CacheBytes, ceiling-c.BufferBytes-Overhead), 0)
 }
 
 // Limit derives the limit from those of buffer and cache.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/notice"
@@ -70,6 +71,8 @@ type nodeStatus struct {
 	CreateFailure   string `json:"create_failure,omitempty"`
 
 	MemoryShortage string `json:"memory_shortage,omitempty"`
+
+	LogsUsedRatio float64 `json:"logs_used_ratio,omitempty"` // of the memory for logs at the smallest node
 
 	SickNodes []*notice.SickNode `json:"sick_nodes,omitempty"` // of the whole cluster
 
@@ -184,6 +187,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()), Stateless: nodestats.Stateless(s), Backup: backupOf(s), BackupTargets: backupTargetsOf(s),
 	}
 	n.MemoryShortage = s.GetMemoryShortage()
+	n.LogsUsedRatio = s.GetLogsUsedRatio()
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr(), l.GetAdvertisedAddr(), l.GetProblem()})
 	}
@@ -316,6 +320,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 		}
 	}
 	line("uses", "%s %% of a processor, RSS %s (at most %s), cache %s", output.Digits(r.CPU), output.Size(int64(r.RSS)), output.Size(int64(t.RSSPeak)), output.Size(int64(t.CacheBytes)))
+	if warning := logbudget.Warning(s.LogsUsedRatio); warning != "" {
+		line("limit", "%s", ink.Red(warning))
+	}
 	if s.MemoryShortage != "" {
 		line("memory", "%s", ink.Red("full: "+s.MemoryShortage+". The node takes no new producers, groups or large atomic appends"))
 		line("", "%s", ink.Red("if that lasts without load, the metadata and the stored producers and groups have outgrown memory_limit: raise it"))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -96,6 +97,9 @@ func nodeProblems(m Member, waiting, uploadInterval time.Duration) (all []proble
 	}
 	if s.GetRefusal() != "" {
 		add(warning, "takes no appends for now: %s.", s.GetRefusal())
+	}
+	if text := logbudget.Warning(s.GetLogsUsedRatio()); text != "" {
+		add(warning, "reports that %s.", text)
 	}
 	if s.GetMemoryShortage() != "" {
 		add(warning, "takes no new producers or groups, because its memory is full: %s.", s.GetMemoryShortage())

@@ -169,6 +169,9 @@ func (c *Catalog) commit(ctx context.Context, command *fsmpb.Command, checkOnly 
 	if checkOnly {
 		c.Meta.CatchUp(ctx)
 		c.Meta.View(func(s *fsm.State) { err = s.CheckTopicCommand(command) })
+		if err == nil {
+			err = c.Meta.CheckRoom(ctx, command)
+		}
 		return nil, metadata.Refusal(err)
 	}
 	r, err := c.Propose(ctx, command)

@@ -106,6 +106,9 @@ func (k *Keys) Assign(ctx context.Context, c *fsmpb.Command, encrypt, checkOnly 
 		k.Meta.CatchUp(ctx)
 		err = check()
 	}
+	if err == nil {
+		err = metadata.Refusal(k.Meta.CheckRoom(ctx, c))
+	}
 	if err != nil || checkOnly {
 		return fragment.KeyID(id), err
 	}

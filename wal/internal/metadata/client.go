@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
@@ -36,6 +37,9 @@ type Client struct {
 
 	confirmed    atomic.Pointer[time.Time] // when a successful ConfirmArrival began
 	afterConfirm confirmQueue
+
+	creations    logbudget.Gate
+	warnedMinute atomic.Int64 // see warnOfRefusal
 
 	moments     atomic.Uint64 // the last that Now has returned
 	confirmedAt atomic.Uint64 // a Moment at which a successful confirmation began: see ConfirmSince

@@ -20,12 +20,17 @@ func (s *Client) Writable() error {
 	return nil
 }
 
-// Propose is that of Source, after Writable. The commit of a sole proposer's command shows that it had no successor
-// then, so it also counts for ConfirmSince.
+// Propose is that of Source, after Writable. It refuses logs that do not fit into the memory with an *fsm.QuotaError.
+// The commit of a sole proposer's command shows that it had no successor then, so it also counts for ConfirmSince.
 func (s *Client) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
 	if err := s.Writable(); err != nil {
 		return fsm.Result{}, err
 	}
+	leave, err := s.admit(ctx, c)
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	defer leave()
 	began := s.Now()
 	r, err := s.Source.Propose(ctx, c)
 	if err == nil && s.SoleProposer {

@@ -103,6 +103,9 @@ func (r *restore) create(ctx context.Context) error {
 	if err := r.checkName(creator); err != nil {
 		return err
 	}
+	if err := r.Meta.CheckRoom(ctx, fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, nil)); err != nil {
+		return metadata.Refusal(err)
+	}
 	groups, err := r.allowedGroups(auth.From(ctx))
 	if err != nil {
 		return err
