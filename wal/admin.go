@@ -2,13 +2,8 @@ package wal
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"slices"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -125,46 +120,6 @@ func infoAsOf(ctx context.Context, s *Service, id fragment.LogID, called time.Ti
 		s.meta.View(func(m *fsm.State) { info.AcceptedLosses = lost.Describe(m, id) })
 	}
 	return info, err
-}
-
-// infosAtOnce is how many logs List describes concurrently. Each may need indexes that are not in the cache.
-const infosAtOnce = 16
-
-// List implements api.Service.
-func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	if limit <= 0 {
-		limit = 1000
-	}
-	called := time.Now()
-	if err := s.meta.Refresh(ctx); err != nil {
-		return nil, err
-	}
-	var ids []fragment.LogID
-	s.meta.View(func(st *fsm.State) {
-		for m := range st.LogsFrom(prefix, after) {
-			if len(ids) == limit {
-				return
-			}
-			if !fsm.Internal(m.Name) {
-				ids = append(ids, m.ID)
-			}
-		}
-	})
-	all := make([]api.LogInfo, len(ids))
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(infosAtOnce)
-	for i, id := range ids {
-		g.Go(func() (err error) {
-			if all[i], err = infoAsOf(ctx, s, id, called); errors.Is(err, fs.ErrNotExist) {
-				return nil // deleted meanwhile
-			}
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(all, func(x api.LogInfo) bool { return x.ID == 0 }), nil
 }
 
 // Configure implements api.Service.

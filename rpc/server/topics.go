@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
@@ -161,14 +160,15 @@ func (s *topicService) GetTopic(ctx context.Context, r *logv1.GetTopicRequest) (
 }
 
 func (s *topicService) ListTopics(ctx context.Context, r *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
-	all, err := s.topics.List(ctx)
 	answer, bytes := &logv1.ListTopicsResponse{}, 0
-	for _, t := range all {
-		if bytes < pageBytes && t.Log > r.GetAfter() && strings.HasPrefix(t.Log, r.GetPrefix()) && auth.From(ctx).Sees(t.Log) {
+	err := topics.Walk(ctx, s.topics, r.GetPrefix(), r.GetAfter(), func(t *topics.Topic) bool {
+		if auth.From(ctx).Sees(t.Log) {
 			m := topicTo(ctx, t)
-			answer.Topics, bytes = append(answer.Topics, m), bytes+proto.Size(m)
+			answer.Topics = append(answer.Topics, m)
+			bytes += proto.Size(m)
 		}
-	}
+		return bytes < pageBytes
+	})
 	return answer, err
 }
 

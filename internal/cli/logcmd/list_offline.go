@@ -85,7 +85,7 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 				return err
 			}
 		}
-		printErr := printLogRows(cmd, rows, uncleaned)
+		printErr := printLogRows(cmd, newLogTable(cmd), rows, uncleaned)
 		if len(incomplete) > 0 {
 			notice.OnlyInJournals(cmd.ErrOrStderr(), firstFew(incomplete))
 		}

@@ -58,7 +58,11 @@ of a log, its tail is marked with +. The command then names the objects, and exi
 	return cmd
 }
 
+// rowsAtOnce is how many rows of a listing are kept before they are printed.
+const rowsAtOnce = 10_000
+
 func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix string) error {
+	table := newLogTable(cmd)
 	var rows [][]string
 	uncleaned := false
 	for info, err := range c.Logs(ctx, prefix) {
@@ -73,8 +77,14 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 		}
 		rows = append(rows, logRow(info, output.Size(int64(info.Bytes))))
 		uncleaned = uncleaned || hasUncleaned(info)
+		if len(rows) == rowsAtOnce {
+			if err := table.Print(rows); err != nil {
+				return err
+			}
+			rows = rows[:0]
+		}
 	}
-	return printLogRows(cmd, rows, uncleaned)
+	return printLogRows(cmd, table, rows, uncleaned)
 }
 
 // hasUncleaned reports whether a log has LSNs beyond its cleaned part. Those count as entries, whatever they hold.
@@ -87,22 +97,26 @@ func logRow(info wpd.LogInfo, size string) []string {
 	}
 }
 
-// printLogRows prints the table of a listing, unless objects were printed instead. uncleaned says that a log has such LSNs.
-func printLogRows(cmd *cobra.Command, rows [][]string, uncleaned bool) error {
+func newLogTable(cmd *cobra.Command) *output.LongTable {
+	out := cmd.OutOrStdout()
+	return output.NewLongTable(out, output.InkFor(cmd, out), []output.Column{
+		{Title: "name", Left: true}, {Title: "id"}, {Title: "first"}, {Title: "tail"}, {Title: "entries"}, {Title: "bytes"}, {Title: "created", Left: true},
+	})
+}
+
+// printLogRows prints the last rows of a listing, unless objects were printed instead. uncleaned says that a log has such LSNs.
+func printLogRows(cmd *cobra.Command, table *output.LongTable, rows [][]string, uncleaned bool) error {
 	if output.WantsObjects(cmd) {
 		return nil
 	}
-	if len(rows) == 0 {
+	if len(rows) == 0 && !table.Begun() {
 		_, err := fmt.Fprintln(cmd.ErrOrStderr(), "there is no such log; wpd log create makes one")
 		return err
 	}
 	if uncleaned {
 		defer notice.CountsLSNs(cmd.ErrOrStderr(), "ENTRIES")
 	}
-	out := cmd.OutOrStdout()
-	return output.Table(out, output.InkFor(cmd, out), []output.Column{
-		{Title: "name", Left: true}, {Title: "id"}, {Title: "first"}, {Title: "tail"}, {Title: "entries"}, {Title: "bytes"}, {Title: "created", Left: true},
-	}, rows)
+	return table.Print(rows)
 }
 
 func newLogShowCommand() *cobra.Command {

@@ -43,6 +43,7 @@ type Local interface {
 type Extended interface {
 	Local
 	Forker
+	Walker
 	DefaultsAdmin
 	Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error)
 	NewFollower() Follower

@@ -1,10 +1,10 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -139,10 +140,30 @@ func (h *metadataHandler) metadata(ctx context.Context, r *request, req *kmsg.Me
 	return resp, nil
 }
 
+// Kafka has no pages for a list of all topics, and every log is one. A list of more than manyTopics needs the node's
+// free memory, about listedTopicBytes for each.
+const (
+	manyTopics       = 20_000
+	listedTopicBytes = 1 << 10
+)
+
 // visibleTopics returns all topics that the caller may see.
-func (r *request) visibleTopics(ctx context.Context) ([]*topics.Topic, error) {
-	all, err := r.conn.server.cfg.Topics.List(ctx)
-	return slices.DeleteFunc(all, func(t *topics.Topic) bool { return !r.call.Sees(t.Log) }), err
+func (r *request) visibleTopics(ctx context.Context) (all []*topics.Topic, _ error) {
+	var full error
+	err := topics.Walk(ctx, r.conn.server.cfg.Topics, "", "", func(t *topics.Topic) bool {
+		if !r.call.Sees(t.Log) {
+			return true
+		}
+		all = append(all, t)
+		if len(all)%manyTopics == 0 {
+			full = memlimit.Admit("list of all topics", int64(len(all))*listedTopicBytes)
+		}
+		return full == nil
+	})
+	if err := cmp.Or(full, err); err != nil {
+		return nil, err
+	}
+	return all, nil
 }
 
 // logsOf returns the partitions of the topics that are not nil.

@@ -70,7 +70,12 @@ func (s *Service) matching(ctx context.Context, pattern string) ([]*topics.Topic
 		return nil, fmt.Errorf("%w %.300q: %v", ErrPattern, pattern, err)
 	}
 	re.Longest()
-	all, err := s.cfg.Topics.List(ctx)
-	all = filter(all, func(t *topics.Topic) bool { return ctx.Err() == nil && re.FindString(t.Name) == t.Name })
+	var all []*topics.Topic
+	err = topics.Walk(ctx, s.cfg.Topics, "", "", func(t *topics.Topic) bool {
+		if re.FindString(t.Name) == t.Name {
+			all = append(all, t)
+		}
+		return ctx.Err() == nil
+	})
 	return all, cmp.Or(err, ctx.Err())
 }

@@ -152,6 +152,14 @@ func (t *Topics) List(ctx context.Context) ([]*topics.Topic, error) {
 	return locally(ctx, t.router, func(l *wal.Service) ([]*topics.Topic, error) { return engine.Of(l).Topics.List(ctx) })
 }
 
+// Walk implements topics.Walker.
+func (t *Topics) Walk(ctx context.Context, prefix, after string, yield func(*topics.Topic) bool) error {
+	_, err := locally(ctx, t.router, func(l *wal.Service) (nothing, error) {
+		return nothing{}, engine.Of(l).Topics.Walk(ctx, prefix, after, yield)
+	})
+	return err
+}
+
 // Find implements topics.Service.
 func (t *Topics) Find(ctx context.Context, name string) (*topics.Topic, error) {
 	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return engine.Of(l).Topics.Find(ctx, name) })

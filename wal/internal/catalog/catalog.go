@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -112,25 +111,6 @@ func (c *Catalog) find(ctx context.Context, look func(*fsm.State) (*fsm.Log, boo
 			return nil, nil, err
 		}
 	}
-}
-
-// List returns all topics.
-func (c *Catalog) List(ctx context.Context) (all []*topics.Topic, err error) {
-	if err := c.Meta.Refresh(ctx); err != nil {
-		return nil, err
-	}
-	c.Meta.View(func(s *fsm.State) {
-		for l := range s.Logs("") {
-			var t *topics.Topic
-			if t, err = c.topicOf(s, l); err != nil {
-				return
-			} else if t != nil {
-				all = append(all, t)
-			}
-		}
-	})
-	slices.SortFunc(all, func(a, b *topics.Topic) int { return strings.Compare(a.Log, b.Log) })
-	return all, err
 }
 
 // topicOf returns the topic whose partition 0 a log is; nil if it is none, or Kafka has no name for it.

@@ -28,6 +28,11 @@ func (s *Service) Describe(ctx context.Context, l *Log, called time.Time, infoOf
 	if err != nil {
 		return api.LogInfo{}, err
 	}
+	return s.describeAt(ctx, l, st, infoOf)
+}
+
+// describeAt is Describe for a log whose tail is loaded.
+func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, infoOf func(*fsm.Log) api.LogInfo) (_ api.LogInfo, err error) {
 	m, info := st.Log.Unpacked(), infoOf(st.Log)
 	if st.Chain != nil && st.Chain.State == fsm.ChainOpen && st.Node != nil {
 		info.Writer, info.Epoch = st.Node.Name, st.Chain.Epoch

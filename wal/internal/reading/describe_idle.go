@@ -1,0 +1,50 @@
+package reading
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+)
+
+// DescribeIdle is Describe for a log that has no Log at this node, and it keeps nothing of the log. It returns false if
+// the log's chains alone do not tell where it ends.
+func (s *Service) DescribeIdle(ctx context.Context, id fragment.LogID, infoOf func(*fsm.Log) api.LogInfo) (_ api.LogInfo, ok bool, _ error) {
+	st, err := s.chains.Locate(id)
+	if err != nil {
+		return api.LogInfo{}, false, err
+	}
+	state, ok, err := s.idleState(ctx, st)
+	if err != nil || !ok {
+		return api.LogInfo{}, false, err
+	}
+	l := NewLog(st.Log, nil)
+	l.PublishUploaded(state.End)
+	l.PublishState(state)
+	info, err := s.describeAt(ctx, l, st, infoOf)
+	return info, true, err
+}
+
+// idleState returns a log's durable state, as current as Load would make it.
+func (s *Service) idleState(ctx context.Context, st chains.Location) (_ fragment.LogState, ok bool, _ error) {
+	if st.Chain == nil {
+		state, _, err := s.StateOf(ctx, st.Log)
+		return state, true, err
+	}
+	written := st.Mine != nil || s.chains.Elsewhere(st) != nil
+	if !written || s.meta.ReadOnly { // a read-only instance must first find out how old its view of the chain is
+		return fragment.LogState{}, false, nil
+	}
+	v, _, err := s.readable(ctx, st.Chain.Epoch)
+	if err != nil {
+		return fragment.LogState{}, false, err
+	}
+	state, _, err := s.reader.State(ctx, v.View, st.Log.ID)
+	if err != nil {
+		return fragment.LogState{}, false, chains.StoreError(err, "read where log %q ends", st.Log.Name)
+	}
+	state.End = max(state.End, st.Last.First)
+	return state, state.Attachment == st.Last.Attachment, nil
+}
