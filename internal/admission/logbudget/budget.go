@@ -15,8 +15,8 @@ import (
 
 // The memory of a log, beside fsm.Footprint.Bytes.
 const (
-	recordBytes   = 580 // its record with one extent, and its places in the trees of the metadata
-	attachedBytes = 250 // its state in a chain's writer, while it is idle and still attached
+	recordBytes   = 610 // its record with one extent, and its places in the trees of the metadata
+	attachedBytes = 240 // its state in a chain's writer, while it is idle and still attached
 	logBytes      = recordBytes + attachedBytes
 )
 
