@@ -49,7 +49,7 @@ type Renewal struct {
 // Report is the state and load that a node reports with each renewal.
 type Report struct {
 	Chains      []ChainReport // the chains that it writes
-	Logs        uint64        // the number of logs attached to them
+	Logs        uint64        // the logs attached to them; among very many, only those in use
 	BytesPerSec uint64        // the append rate of the last few seconds
 
 	// SteadyBytesPerSec is the traffic of the logs whose rate has been steady. Busiest lists

@@ -133,6 +133,7 @@ type nodeLoad struct {
 	unlisted       float64 // an upper bound on the steady rate of a log that is not in Report.Busiest
 	eligible       bool    // it may get logs
 	draining       bool    // its logs must move to other nodes
+	mostlyIdle     bool    // logs counts less than half of the logs that are attached to it
 }
 
 // takesLocked reports whether the leader may place logs on a live node.

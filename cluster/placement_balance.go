@@ -79,6 +79,7 @@ func (b *balance) addLogs(logs []logLoad) {
 			b.logs[l.owner] = append(b.logs[l.owner], l)
 		}
 	}
+	slices.SortStableFunc(b.misplaced, func(x, y logLoad) int { return cmp.Compare(x.rate, y.rate) }) // the last moves first
 }
 
 // gap returns the largest surplus between two nodes, as a fraction of the fair number of logs.
@@ -126,7 +127,7 @@ func (b *balance) target(zone string, must bool) int {
 // drain moves one log off a node that is being drained.
 func (b *balance) drain() bool {
 	for i, n := range b.nodes {
-		if last := len(b.logs[i]) - 1; n.draining && last >= 0 {
+		if last := len(b.logs[i]) - 1; n.draining && n.logs > 0 && last >= 0 {
 			if to := b.target(b.logs[i][last].zone, false); to >= 0 {
 				b.move(i, last, to)
 				return true
@@ -155,6 +156,9 @@ func (b *balance) levelCounts(limit float64) bool {
 	order := b.order(func(n nodeLoad) float64 { return float64(n.logs) })
 	for h := len(order) - 1; h > 0; h-- {
 		from := order[h]
+		if b.nodes[from].mostlyIdle { // a move would most likely take a log that does not count
+			continue
+		}
 		for _, to := range order[:h] {
 			if gap := b.surplus(from, to); gap <= limit || gap < 2 {
 				continue
@@ -212,7 +216,7 @@ func (b *balance) move(from, index, to int) {
 	b.logs[from] = slices.Delete(b.logs[from], index, index+1)
 	n := &b.nodes[from]
 	rate := b.rateOf(l, from)
-	n.logs--
+	n.logs -= min(n.logs, 1)
 	n.rate, n.steady = max(n.rate-rate, 0), max(n.steady-rate, 0)
 	b.nodes[to].logs++
 	b.nodes[to].rate += rate

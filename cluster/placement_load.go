@@ -68,7 +68,9 @@ type placements struct {
 	moved   map[fragment.LogID]moved
 	active  bool // the numbers of logs are being balanced
 	swept   time.Duration
-	scanned time.Duration // when all logs were last scanned for moves
+	scanned time.Duration // when the logs were last scanned for moves
+
+	resume map[fragment.Epoch]fragment.LogID // where the next scan begins, for the chains that the last did not finish
 }
 
 // moved records a move that the leader has suggested.

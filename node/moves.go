@@ -53,7 +53,7 @@ func (mv *mover) balance(rate float64) jobs.Job {
 	return jobs.Job{Name: jobs.Balance, Wait: jobs.Every(moveEvery), Round: round}
 }
 
-// handOver makes m.To the writer of a log. This node must be the leader. A crash between release
+// handOver makes m.To the writer of a log, at once or at its next use. This node must be the leader. A crash between release
 // and take leaves the log without a writer, and its next use gives it one.
 func (mv *mover) handOver(ctx context.Context, m cluster.Move) error {
 	for try := 1; ; try++ {
@@ -61,7 +61,7 @@ func (mv *mover) handOver(ctx context.Context, m cluster.Move) error {
 			return notNow(fmt.Sprintf("have log %d given to %s", m.Log, m.To), err)
 		}
 		err := mv.release(ctx, m.From, m.Log)
-		if err == nil {
+		if err == nil && !m.ReleaseOnly {
 			err = mv.take(ctx, m.To, m.Log)
 		}
 		again := errors.Is(err, api.ErrMoved) || errors.Is(err, api.ErrUnavailable) // an *api.ElsewhereError Is ErrMoved
