@@ -295,6 +295,24 @@ func TestStreamTimeToLive(t *testing.T) {
 	})
 }
 
+// The metadata do not say when a stream was last used, so after a restart the sweep must ask for each old one.
+func TestIdleStreamIsNotAttachedBeforeItExpires(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 1)
+		c.want(201, 0, "PUT", "s", "1", "Stream-TTL", "600")
+		time.Sleep(500 * time.Second)
+		c.want(200, 0, "GET", "s", "")
+		c.Kill(0)
+		c.Start(0)
+		time.Sleep(500 * time.Second)
+		c.want(200, 0, "HEAD", "s", "")
+		require.Zero(t, c.Node(0).Node().Logs().Report().Logs)
+		time.Sleep(5 * time.Minute)
+		_, err := c.Client().Log(t.Context(), "s")
+		require.ErrorIs(t, err, wpd.ErrNotFound)
+	})
+}
+
 // TestStreamIdleReaders: readers that wait at a node that is not the writer cost no request to
 // the bucket, and go on through a takeover.
 func TestStreamIdleReaders(t *testing.T) {

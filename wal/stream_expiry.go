@@ -39,6 +39,11 @@ func (w streamWriter) expire(ctx context.Context, l *log, renew bool) (fragment.
 	_, held := m.LowestHold()
 	at := a.Expiry(0)
 	expired := !held && at <= fragment.Micros(time.Now().UnixMicro())
+	if a.TTL != nil && !renew {
+		if stored, err := w.storedExpiry(ctx, l, m, a); stored != 0 || err != nil {
+			return stored, err
+		}
+	}
 	if a.TTL != nil {
 		if at, expired, err = w.use(ctx, l, m, a, renew); err != nil {
 			return 0, err
@@ -56,6 +61,25 @@ func (w streamWriter) expire(ctx context.Context, l *log, renew bool) (fragment.
 		return 0, metadata.Harmless(err)
 	}
 	return 0, fmt.Errorf("log %q has expired: %w", l.name, api.ErrDeleted)
+}
+
+// storedExpiry returns when the time to live of a log without a writer ends, so that an idle log is not attached
+// before then. It returns 0 if the log has a writer or may have expired.
+func (w streamWriter) storedExpiry(ctx context.Context, l *log, m *fsm.Log, a streams.Attributes) (fragment.Micros, error) {
+	if at, err := w.s.chains.Locate(l.id); err != nil || at.Chain != nil {
+		return 0, err
+	}
+	if err := w.s.current(ctx, l); err != nil {
+		return 0, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := fragment.Micros(time.Now().UnixMicro())
+	stored := max(m.Created, l.time, l.protocols.Renewed())
+	if l.chain != nil || !l.loaded || retention.TimeAhead(stored, now) || now >= a.Expiry(stored) {
+		return 0, nil
+	}
+	return a.Expiry(stored), nil
 }
 
 // use checks a log's time to live, which only its writer knows, and renews it if renew is set.

@@ -47,6 +47,7 @@ type Streams struct {
 	calls  *listenerbudget.Pool
 	waits  chan struct{}
 	ids    postIDs
+	sweep  jobs.Job
 }
 
 // Read implements httpapi.Logs.
@@ -251,31 +252,10 @@ func (s *Streams) waitHere(ctx context.Context, r streams.Request) {
 }
 
 // Sweep returns the job that deletes expired logs that this node writes, or that no node does.
-func (s *Streams) Sweep() jobs.Job {
-	return streams.Sweep(s, s.expiring, s.router.cfg.Logger)
-}
+func (s *Streams) Sweep() jobs.Job { return s.sweep }
 
 // SweepNow is one round of Sweep.
-func (s *Streams) SweepNow() {
-	streams.SweepNow(s.router.cfg.Draining, s, s.expiring(), s.router.cfg.Logger)
-}
-
-func (s *Streams) expiring() (logs []streams.Log) {
-	s.router.meta.View(func(st *fsm.State) {
-		for m := range st.Logs("") {
-			if !streams.MayExpire(m.Config.Attributes) {
-				continue
-			}
-			if c, ok := st.Owner(m.ID); ok && c.Node != s.router.meta.Identity() {
-				continue
-			}
-			if l, err := streamLogOf(m); err == nil { // a request for it reports the error
-				logs = append(logs, l)
-			}
-		}
-	})
-	return logs
-}
+func (s *Streams) SweepNow() { s.sweep.Round(s.router.cfg.Draining) }
 
 // PeerError turns another node's failure to answer a repeatable peer call into api.ErrUnavailable.
 func PeerError(err error) error {

@@ -1,12 +1,16 @@
 package streams
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"time"
 
+	"github.com/google/btree"
+
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -16,34 +20,158 @@ const (
 	sweepTimeout = 20 * time.Second // for one log
 )
 
-// Sweep returns the job that deletes expired logs that no request comes for. expiring returns the
-// logs with an expiry that this node looks after. A log's writer deletes it when it is asked
-// for its state, so the job only asks, and not before the time that the last answer gave.
-func Sweep(w Writer, expiring func() []Log, logger *slog.Logger) jobs.Job {
-	var due map[fragment.LogID]fragment.Micros
-	round := func(ctx context.Context) { due = sweep(ctx, w, expiring(), due, logger) }
-	return jobs.Job{Name: jobs.Expiry, Wait: jobs.Every(sweepEvery), Round: round}
+// Meta is the replicated metadata. The contracts are those of cluster.Member.
+type Meta interface {
+	View(func(*fsm.State))
+	Identity() string
 }
 
-// SweepNow is one round of Sweep.
-func SweepNow(ctx context.Context, w Writer, expiring []Log, logger *slog.Logger) {
-	sweep(ctx, w, expiring, nil, logger)
+// Sweep returns the job that deletes expired logs that no request comes for, if this node writes them or no node does.
+// A log's writer deletes it when it is asked for its state, so the job only asks, and not before the time that the
+// last answer gave. A round looks at the logs that have changed or are due. Rounds may be called concurrently.
+func Sweep(w Writer, meta Meta, logger *slog.Logger) jobs.Job {
+	s := &sweeper{
+		writer: w, meta: meta, logger: logger, busy: make(chan struct{}, 1),
+		queue: btree.NewG(32, dueLog.before), elsewhere: make(map[fragment.Epoch]map[fragment.LogID]bool),
+	}
+	return jobs.Job{Name: jobs.Expiry, Wait: jobs.Every(sweepEvery), Round: s.round}
 }
 
-// sweep asks for the logs that are due, and returns when each is due next.
-func sweep(ctx context.Context, w Writer, expiring []Log, due map[fragment.LogID]fragment.Micros, logger *slog.Logger) map[fragment.LogID]fragment.Micros {
-	next := make(map[fragment.LogID]fragment.Micros)
+type sweeper struct {
+	writer Writer
+	meta   Meta
+	logger *slog.Logger
+
+	busy chan struct{} // held during a round; guards the fields below
+	mark fsm.Mark
+	// due has the earliest expiry of each log that can expire. Such a log is either in queue or in elsewhere.
+	due   map[fragment.LogID]fragment.Micros
+	queue *btree.BTreeG[dueLog]
+	// elsewhere has the due logs that other nodes write, by chain. They wait until that chain ends or they change.
+	elsewhere map[fragment.Epoch]map[fragment.LogID]bool
+}
+
+type dueLog struct {
+	at fragment.Micros
+	id fragment.LogID
+}
+
+func (a dueLog) before(b dueLog) bool {
+	return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.id, b.id)) < 0
+}
+
+func (s *sweeper) round(ctx context.Context) {
+	select {
+	case s.busy <- struct{}{}:
+		defer func() { <-s.busy }()
+	case <-ctx.Done():
+		return
+	}
+	s.applyChanges()
+	s.resumeEndedChains()
+	var due []fragment.LogID
+	s.queue.AscendLessThan(dueLog{at: fragment.Micros(time.Now().UnixMicro()) + 1}, func(l dueLog) bool {
+		due = append(due, l.id)
+		return true
+	})
+	for _, id := range due {
+		if ctx.Err() != nil {
+			return
+		}
+		s.ask(ctx, id)
+	}
+}
+
+// applyChanges schedules the logs that have changed. It parses their attributes outside the metadata's lock.
+func (s *sweeper) applyChanges() {
+	var expiring []*fsm.Log
+	known := s.due
+	s.meta.View(func(m *fsm.State) {
+		changed, all, next := fsm.ChangedLogs(m, s.mark)
+		s.mark = next
+		if all {
+			s.due = make(map[fragment.LogID]fragment.Micros)
+			s.queue.Clear(false)
+			clear(s.elsewhere)
+		}
+		for id, l := range changed {
+			if l != nil && len(l.Holds) == 0 && MayExpire(l.Config.Attributes) {
+				expiring = append(expiring, l)
+			} else {
+				s.remove(id)
+			}
+		}
+	})
+	var text string // the last one parsed; many logs have the same
+	var a Attributes
+	var err error
 	for _, l := range expiring {
-		next[l.ID] = max(due[l.ID], l.Expiry(l.Created))
-		if next[l.ID] > fragment.Micros(time.Now().UnixMicro()) || ctx.Err() != nil {
+		if l.Config.Attributes != text {
+			text = l.Config.Attributes
+			a, err = ParseAttributes(text)
+		}
+		if err != nil { // a request for the log reports it
+			s.remove(l.ID)
 			continue
 		}
-		asking, cancel := context.WithTimeout(ctx, sweepTimeout)
-		r, err := w.Do(asking, Request{Log: l.ID})
-		cancel()
-		if next[l.ID] = r.Expires; err != nil && !errors.Is(err, api.ErrNotFound) {
-			logger.Debug("check whether a log has expired", "log", l.ID, "err", err)
+		s.schedule(l.ID, max(known[l.ID], a.Expiry(l.Created)))
+	}
+}
+
+func (s *sweeper) resumeEndedChains() {
+	for e, logs := range s.elsewhere {
+		var open bool
+		s.meta.View(func(m *fsm.State) {
+			c, ok := m.Chain(e)
+			open = ok && c.State == fsm.ChainOpen
+		})
+		if open {
+			continue
+		}
+		delete(s.elsewhere, e)
+		for id := range logs {
+			s.schedule(id, s.due[id])
 		}
 	}
-	return next
+}
+
+// ask has a due log deleted, or learns when it is due next. After a failure it stays due.
+func (s *sweeper) ask(ctx context.Context, id fragment.LogID) {
+	var c *fsm.Chain
+	s.meta.View(func(m *fsm.State) { c, _ = m.Owner(id) })
+	if c != nil && c.Node != s.meta.Identity() {
+		s.queue.Delete(dueLog{s.due[id], id})
+		if s.elsewhere[c.Epoch] == nil {
+			s.elsewhere[c.Epoch] = make(map[fragment.LogID]bool)
+		}
+		s.elsewhere[c.Epoch][id] = true
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
+	defer cancel()
+	r, err := s.writer.Do(ctx, Request{Log: id})
+	if err != nil && !errors.Is(err, api.ErrNotFound) {
+		s.logger.Debug("check whether a log has expired", "log", id, "err", err)
+	}
+	s.schedule(id, max(s.due[id], r.Expires))
+}
+
+func (s *sweeper) schedule(id fragment.LogID, at fragment.Micros) {
+	s.remove(id)
+	s.due[id] = at
+	s.queue.ReplaceOrInsert(dueLog{at, id})
+}
+
+func (s *sweeper) remove(id fragment.LogID) {
+	at, ok := s.due[id]
+	if !ok {
+		return
+	}
+	delete(s.due, id)
+	if _, queued := s.queue.Delete(dueLog{at, id}); queued {
+		return
+	}
+	for _, logs := range s.elsewhere {
+		delete(logs, id)
+	}
 }
