@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -181,7 +183,9 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		if n.cfg.ReadOnly {
 			finish = start.FinishReadOnly
 		}
-		claim, err := finish(ctx, keyMetadata{n.member}.Used(), func() (me keystore.Owner, recordable bool) {
+		var used map[keys.ID]bool
+		n.member.View(func(s *fsm.State) { used = usedKeys(s) })
+		claim, err := finish(ctx, used, func() (me keystore.Owner, recordable bool) {
 			n.member.View(func(s *fsm.State) {
 				c := s.Cluster()
 				me = keystore.Owner{Cluster: c.ID.String(), Incarnation: c.Incarnation, Origin: origin, Bucket: n.store.URL(), Stateless: n.cfg.Stateless || n.cfg.ReadOnly}
@@ -222,7 +226,7 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 
 // refuseEncryptedLogs is keyAdmin.beforeTakeover without a key store.
 func refuseEncryptedLogs(_ context.Context, s *fsm.State) error {
-	if len(usedKeys(s)) == 0 {
+	if fsm.KeyCount(s) == 0 {
 		return nil
 	}
 	return missingKeys(keys.ErrNoFlags)
@@ -287,17 +291,53 @@ type keyMetadata struct{ *cluster.Member }
 
 func (m keyMetadata) Confirmed() time.Time { return m.Following().Confirmed }
 
-func (m keyMetadata) Used() (used map[keys.ID]bool) {
-	m.View(func(s *fsm.State) { used = usedKeys(s) })
+func (m keyMetadata) Used(among []keys.ID) map[keys.ID]bool {
+	used := make(map[keys.ID]bool, len(among))
+	for some := range slices.Chunk(among, keysPerView) {
+		m.View(func(s *fsm.State) {
+			for _, id := range some {
+				used[id] = fsm.KeyInUse(s, fragment.KeyID(id))
+			}
+		})
+	}
 	return used
 }
 
-func usedKeys(s *fsm.State) map[keys.ID]bool {
-	used := make(map[keys.ID]bool)
-	for l := range s.Logs("") {
-		for _, id := range l.Keys() {
-			used[keys.ID(id)] = true
+// keysPerView keeps a check of many keys from delaying commands.
+const keysPerView = 1024
+
+func (m keyMetadata) Wanted(most int) (wanted map[keys.ID]bool) {
+	m.View(func(s *fsm.State) {
+		if fsm.KeyCount(s) <= most {
+			wanted = usedKeys(s)
+		} else {
+			wanted = attachedKeys(s, most)
 		}
+	})
+	return wanted
+}
+
+func usedKeys(s *fsm.State) map[keys.ID]bool {
+	used := make(map[keys.ID]bool, fsm.KeyCount(s))
+	for id := range fsm.KeysInUse(s) {
+		used[keys.ID(id)] = true
 	}
 	return used
+}
+
+// attachedKeys returns the keys of some logs that have a writer. It looks at no more than most logs.
+func attachedKeys(s *fsm.State, most int) map[keys.ID]bool {
+	attached := make(map[keys.ID]bool)
+	for c := range s.Unsealed() {
+		for l := range s.LogsOn(c.Epoch) {
+			if most == 0 {
+				return attached
+			}
+			most--
+			for _, id := range l.Keys() {
+				attached[keys.ID(id)] = true
+			}
+		}
+	}
+	return attached
 }

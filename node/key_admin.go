@@ -50,12 +50,13 @@ func (k *keyAdmin) stored() keys.Store {
 func (k *keyAdmin) status() *adminv1.Keys {
 	claim, locked := k.claim()
 	if locked != nil {
-		used := keyMetadata{k.node.member}.Used()
+		var used int
+		k.node.member.View(func(s *fsm.State) { used = fsm.KeyCount(s) })
 		given := cmp.Or(k.node.cfg.Log.Keys, keys.None) != keys.None // by a test
-		if k.cache == nil && (len(used) == 0 || given) {
+		if k.cache == nil && (used == 0 || given) {
 			return nil
 		}
-		return &adminv1.Keys{Locked: locked.Error(), Unavailable: uint64(len(used))}
+		return &adminv1.Keys{Locked: locked.Error(), Unavailable: uint64(used)}
 	}
 	_, lacking := k.cache.Counts()
 	s := &adminv1.Keys{Unavailable: uint64(lacking)}

@@ -111,6 +111,7 @@ type Key struct {
 	later   *[]version  // a pointer, because exported types reach Key and it must stay comparable
 	writing Version
 	dropped atomic.Bool
+	used    atomic.Bool
 
 	once    sync.Once
 	derived any
@@ -129,7 +130,20 @@ func (k *Key) Secret() []byte { return k.secret[:] }
 
 // Dropped reports whether the Store has let go of the key, which may have been erased. A caller that
 // keeps a Key checks this before each use, and asks the Store again.
-func (k *Key) Dropped() bool { return k.dropped.Load() }
+func (k *Key) Dropped() bool {
+	NoteUse(k)
+	return k.dropped.Load()
+}
+
+// NoteUse is for implementations of Store.
+func NoteUse(k *Key) {
+	if !k.used.Load() { // most calls need not write
+		k.used.Store(true)
+	}
+}
+
+// WasUsed is for implementations of Store. It reports whether NoteUse or Dropped was called since its own last call.
+func WasUsed(k *Key) bool { return k.used.Swap(false) }
 
 // Drop is for implementations of Store.
 func (k *Key) Drop() { k.dropped.Store(true) }

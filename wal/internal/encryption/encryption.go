@@ -242,8 +242,8 @@ func (k *Keys) EraseKey(ctx context.Context, id keys.ID) error {
 // user returns a log that counts and needs a key; nil if there is none.
 func (k *Keys) user(id fragment.KeyID, counts func(*fsm.Log) bool) (user *fsm.Log) {
 	k.Meta.View(func(s *fsm.State) {
-		for l := range s.Logs("") {
-			if counts(l) && slices.Contains(l.Keys(), id) {
+		for l := range fsm.LogsWithKey(s, id) {
+			if counts(l) {
 				user = l
 				return
 			}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,16 +36,23 @@ const (
 	prefetchEvery = time.Second
 	// missingRetry keeps the prefetch from asking for lost keys all the time. A use asks at once.
 	missingRetry = 5 * time.Minute
+
+	// keptMax is how many keys a node loads before they are used, and keeps however long they are unused.
+	// It drops further ones after unusedMax.
+	keptMax   = 10_000
+	unusedMax = time.Minute
 )
 
 // Metadata is what a Cache asks of the cluster.
 type Metadata interface {
 	// Confirm returns once this node has applied all that was committed before the call.
 	Confirm(ctx context.Context) error
-	// Applied changes whenever Used may have.
+	// Applied changes whenever Wanted may have.
 	Applied() uint64
-	// Used returns the keys that some log needs.
-	Used() map[keys.ID]bool
+	// Used says for each of some keys whether a log needs it.
+	Used(among []keys.ID) map[keys.ID]bool
+	// Wanted returns all keys that logs need. If those are more than most, it returns about as many that may be needed soon.
+	Wanted(most int) map[keys.ID]bool
 }
 
 // follower is Metadata that may keep themselves confirmed, as those of a read-only instance do. Confirm is costly there.
@@ -54,7 +62,7 @@ type follower interface {
 }
 
 // Cache is the keys.Store of a node. It holds the keys of all logs, so that neither a takeover
-// nor an outage of the key store delays a log.
+// nor an outage of the key store delays a log. Of very many keys, it holds the wanted ones and those in use.
 //
 // An erasure deletes the log first, and then its key. So either of two things confirms that a key
 // is not erased: current metadata in which a log uses it, or a key store without a record of
@@ -63,6 +71,7 @@ type follower interface {
 type Cache struct {
 	log     *slog.Logger
 	private func() hpke.PrivateKey
+	keep    int // keptMax, except in tests
 
 	mu      sync.RWMutex
 	store   *Store           // nil while it is locked
@@ -70,6 +79,7 @@ type Cache struct {
 	claim   *Claim           // nil: a command's cache, which belongs to no cluster
 	erased  map[keys.ID]bool // used keys with a record of their erasure
 	cached  map[keys.ID]*cached
+	wanted  map[keys.ID]bool      // at the last prefetch
 	missing map[keys.ID]time.Time // keys that logs use and the store lacks, and when it said so
 	lacking int                   // keys that logs use, and that the last prefetch could not load
 	drops   uint64                // counts dropped keys
@@ -78,12 +88,13 @@ type Cache struct {
 type cached struct {
 	key       *keys.Key
 	confirmed time.Time // no erasure had finished by then
+	used      time.Time // to within checkEvery
 }
 
 // NewCache returns an empty cache. Without Run it keeps its keys for ever, which suits a command.
 func NewCache(store *Store, log *slog.Logger) *Cache {
 	return &Cache{
-		store: store, log: log, cached: make(map[keys.ID]*cached), missing: make(map[keys.ID]time.Time),
+		store: store, log: log, keep: keptMax, cached: make(map[keys.ID]*cached), missing: make(map[keys.ID]time.Time),
 		private: sync.OnceValue(func() hpke.PrivateKey { return must(deliveryKEM.GenerateKey()) }),
 	}
 }
@@ -166,6 +177,7 @@ func (c *Cache) Cached(id keys.ID) *keys.Key {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if e := c.cached[id]; e != nil {
+		keys.NoteUse(e.key)
 		return e.key
 	}
 	return nil
@@ -202,7 +214,7 @@ func (c *Cache) add(key *keys.Key, confirmed time.Time) (*keys.Key, error) {
 		return e.key, nil
 	}
 	key = c.store.withVersions(key) // a cluster key may have come since it was read
-	c.cached[key.ID()] = &cached{key, confirmed}
+	c.cached[key.ID()] = &cached{key: key, confirmed: confirmed, used: time.Now()}
 	delete(c.missing, key.ID())
 	return key, nil
 }
@@ -246,7 +258,25 @@ func (c *Cache) Run(ctx context.Context, m Metadata) {
 	})
 	for retry.Sleep(ctx, checkEvery) == nil {
 		if held, _ := c.Counts(); held > 0 {
+			c.evict()
 			c.check(ctx, m)
+		}
+	}
+}
+
+// evict drops unused keys from a large cache. It cannot just forget them: their holders would miss an erasure.
+func (c *Cache) evict() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	for id, e := range c.cached {
+		switch {
+		case len(c.cached) <= c.keep:
+			return
+		case keys.WasUsed(e.key) || c.wanted[id]:
+			e.used = now
+		case now.Sub(e.used) >= unusedMax:
+			c.dropLocked(id)
 		}
 	}
 }
@@ -266,7 +296,7 @@ func (c *Cache) audit(ctx context.Context, m Metadata) {
 		c.log.Debug("cannot look for erased keys", "err", err)
 		return
 	}
-	used := m.Used()
+	used := m.Used(slices.Collect(maps.Keys(erased)))
 	maps.DeleteFunc(erased, func(id keys.ID, _ bool) bool { return !used[id] })
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -283,9 +313,10 @@ func (c *Cache) check(ctx context.Context, m Metadata) {
 	defer c.mu.Unlock()
 	expired := 0
 	for id, e := range c.cached {
-		switch {
+		switch keep, answered := needed[id]; {
 		case !e.confirmed.Before(began): // it may be newer than the answer
-		case err == nil && needed(id):
+		case err == nil && !answered: // it was loaded meanwhile, and the next check asks for it
+		case err == nil && keep:
 			e.confirmed = began
 		case err == nil:
 			c.dropLocked(id)
@@ -299,8 +330,8 @@ func (c *Cache) check(ctx context.Context, m Metadata) {
 	}
 }
 
-// confirm finds out which keys were not erased by the time asOf.
-func (c *Cache) confirm(ctx context.Context, m Metadata) (asOf time.Time, needed func(keys.ID) bool, _ error) {
+// confirm finds out which of the cached keys were not erased by the time asOf.
+func (c *Cache) confirm(ctx context.Context, m Metadata) (asOf time.Time, needed map[keys.ID]bool, _ error) {
 	asOf = time.Now()
 	f, follows := m.(follower)
 	follows = follows && time.Since(f.Confirmed()) < followedAgeMax
@@ -310,8 +341,7 @@ func (c *Cache) confirm(ctx context.Context, m Metadata) (asOf time.Time, needed
 	bounded, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	if follows || m.Confirm(bounded) == nil {
-		used := m.Used()
-		return asOf, func(id keys.ID) bool { return used[id] }, nil
+		return asOf, m.Used(c.held()), nil
 	}
 	bounded, cancel = context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -319,7 +349,17 @@ func (c *Cache) confirm(ctx context.Context, m Metadata) (asOf time.Time, needed
 	if err == nil {
 		err = c.unlocked().checkPresent(bounded)
 	}
-	return asOf, func(id keys.ID) bool { return !erased[id] }, err
+	needed = make(map[keys.ID]bool)
+	for _, id := range c.held() {
+		needed[id] = !erased[id]
+	}
+	return asOf, needed, err
+}
+
+func (c *Cache) held() []keys.ID {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return slices.Collect(maps.Keys(c.cached))
 }
 
 func (c *Cache) keepLoaded(ctx context.Context, m Metadata) {
@@ -337,7 +377,7 @@ func (c *Cache) keepLoaded(ctx context.Context, m Metadata) {
 		before, background := failed, *c.unlocked()
 		background.bucket = bucket
 		seen = state
-		if lacking, failed = c.prefetch(ctx, &background, m.Used()); ctx.Err() != nil {
+		if lacking, failed = c.prefetch(ctx, &background, m.Wanted(c.keep)); ctx.Err() != nil {
 			return
 		}
 		if failed != nil && before == nil {
@@ -350,6 +390,7 @@ func (c *Cache) keepLoaded(ctx context.Context, m Metadata) {
 func (c *Cache) prefetch(ctx context.Context, from *Store, used map[keys.ID]bool) (lacking int, _ error) {
 	var wanted []keys.ID
 	c.mu.Lock()
+	c.wanted = used
 	for id, since := range c.missing {
 		if !used[id] || time.Since(since) >= missingRetry {
 			delete(c.missing, id)

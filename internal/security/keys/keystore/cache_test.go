@@ -23,6 +23,8 @@ type metadata struct {
 	used    map[keys.ID]bool
 	applied uint64
 	cutOff  bool
+
+	attached map[keys.ID]bool
 }
 
 func (m *metadata) change(f func()) {
@@ -48,9 +50,22 @@ func (m *metadata) Applied() uint64 {
 	return m.applied
 }
 
-func (m *metadata) Used() map[keys.ID]bool {
+func (m *metadata) Used(among []keys.ID) map[keys.ID]bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	used := make(map[keys.ID]bool)
+	for _, id := range among {
+		used[id] = m.used[id]
+	}
+	return used
+}
+
+func (m *metadata) Wanted(most int) map[keys.ID]bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.used) > most {
+		return maps.Clone(m.attached)
+	}
 	return maps.Clone(m.used)
 }
 
@@ -63,9 +78,12 @@ type cacheWorld struct {
 	ids   []keys.ID
 }
 
-func newCacheWorld(t *testing.T, logs int) *cacheWorld {
+func newCacheWorld(t *testing.T, logs int) *cacheWorld { return newCacheWorldKeeping(t, logs, keptMax) }
+
+func newCacheWorldKeeping(t *testing.T, logs, keep int) *cacheWorld {
 	w := &cacheWorld{place: newPlace(), meta: &metadata{used: make(map[keys.ID]bool)}}
 	w.Cache = NewCache(w.open(t, master(1)), slog.New(slog.DiscardHandler))
+	w.keep = keep
 	w.other = must(Open(t.Context(), blobcore.New(w.Mem, blobcore.Options{}), master(1))) // without faults
 	for i := range logs {
 		w.ids = append(w.ids, create(t, w.other, fmt.Sprint(i)).ID())
@@ -109,6 +127,35 @@ func TestCacheHoldsAllKeysThroughAnOutage(t *testing.T) {
 		down.Remove()
 		time.Sleep(time.Minute)
 		w.requireCounts(t, 301, 0)
+	})
+}
+
+func TestCacheOfManyKeysHoldsThoseInUse(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const keep = 5
+		w := newCacheWorldKeeping(t, 100, keep)
+		w.requireCounts(t, 0, 0)
+		w.meta.change(func() { w.meta.attached = map[keys.ID]bool{w.ids[0]: true} })
+		time.Sleep(2 * prefetchEvery)
+		w.requireCounts(t, 1, 0)
+
+		var loaded []*keys.Key
+		for _, id := range w.ids {
+			loaded = append(loaded, must(w.Key(t.Context(), id)))
+		}
+		reads := w.faults.Count(blobtest.Read)
+		for range 5 {
+			time.Sleep(unusedMax / 2)
+			require.False(t, loaded[1].Dropped(), "a writer keeps its key")
+			require.Same(t, loaded[2], w.Cached(w.ids[2]), "a reader asks for it")
+		}
+		w.requireCounts(t, keep, 0)
+		require.False(t, loaded[0].Dropped(), "it is wanted")
+		require.Equal(t, reads, w.faults.Count(blobtest.Read))
+		for i, key := range loaded {
+			require.Equal(t, w.Cached(w.ids[i]) == nil, key.Dropped(), "a holder would not notice an erasure")
+			require.False(t, must(w.Key(t.Context(), w.ids[i])).Dropped())
+		}
 	})
 }
 
