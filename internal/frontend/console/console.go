@@ -97,6 +97,8 @@ type console struct {
 	cursors shared[[]cursors.OfLog]
 	groups  shared[*logv1.ListGroupsResponse]
 	own     map[string]ownCall
+
+	searches searches
 }
 
 const apiPrefix = "/ui/api/"

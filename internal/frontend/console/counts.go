@@ -9,16 +9,11 @@ type logCounts struct {
 }
 
 func countLogs(s *fsm.State) logCounts {
-	counts := logCounts{ByWriter: map[string]int{}}
-	for l := range s.Logs("") {
-		if fsm.Internal(l.Name) {
-			continue
-		}
-		if _, n := fsm.SplitPartition(l.Name); n == 0 {
-			counts.Listed++
-		}
-		if writer := writerOf(s, l); writer != "" {
-			counts.ByWriter[writer]++
+	counts := logCounts{Listed: fsm.TopicCount(s), ByWriter: map[string]int{}}
+	for c := range s.Unsealed() {
+		logs := fsm.UserLogCountOn(s, c.Epoch)
+		if n, ok := s.Node(c.Node); ok && c.State == fsm.ChainOpen && logs > 0 {
+			counts.ByWriter[n.Name] += logs
 		}
 	}
 	return counts

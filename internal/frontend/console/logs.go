@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -70,30 +68,11 @@ func (c *console) searchLogs(ctx context.Context, who caller, q searchRequest) (
 	if err := q.check(); err != nil {
 		return searchResult{}, err
 	}
-	query := strings.ToLower(q.Query)
-	var matches []*fsm.Log
-	var grouped partitions
-	c.Node.View(func(s *fsm.State) {
-		logs := s.Logs("")
-		if q.Topic != "" {
-			logs = slices.Values(partitionsOf(s, q.Topic))
-		}
-		for l := range logs {
-			if !fsm.Internal(l.Name) && strings.Contains(strings.ToLower(l.Name), query) && who.Sees(l.Name) && (q.Writer == "" || writerOf(s, l) == q.Writer) {
-				matches = append(matches, l)
-			}
-		}
-		if q.Topics {
-			matches = slices.DeleteFunc(matches, lacksKafkaName)
-		}
-		if q.Topic == "" && q.Writer == "" {
-			matches, grouped = groupTopics(s, matches)
-		}
-	})
-	if err := c.sortLogs(ctx, matches, grouped, q.Sort); err != nil {
+	matches, total, err := c.findRows(ctx, who, q)
+	if err != nil {
 		return searchResult{}, err
 	}
-	page := pageOf(matches, q.paging)
+	page := pageOf(matches.logs, q.paging)
 	ctx, cancel := context.WithTimeout(ctx, detailsTimeout)
 	defer cancel()
 	found := make([]foundLog, len(page))
@@ -102,7 +81,7 @@ func (c *console) searchLogs(ctx context.Context, who caller, q searchRequest) (
 	for i, m := range page {
 		l := &logv1.Log{Name: m.Name, Id: uint64(m.ID)}
 		g.Go(func() error {
-			if grouped[m.ID] != nil {
+			if matches.grouped[m.ID] != nil {
 				found[i] = c.topicRow(ctx, m)
 				return nil
 			}
@@ -118,7 +97,7 @@ func (c *console) searchLogs(ctx context.Context, who caller, q searchRequest) (
 			return nil
 		})
 	}
-	return searchResult{len(matches), found}, g.Wait()
+	return searchResult{total, found}, g.Wait()
 }
 
 func writerOf(s *fsm.State, l *fsm.Log) string {

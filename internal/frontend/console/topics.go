@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -17,23 +16,6 @@ import (
 
 // partitions are the logs that rows of a list stand for, by the id of the row's own log.
 type partitions map[fragment.LogID][]*fsm.Log
-
-// groupTopics returns the logs with one row for each topic that has several partitions.
-func groupTopics(s *fsm.State, logs []*fsm.Log) (rows []*fsm.Log, _ partitions) {
-	grouped := make(partitions)
-	for _, l := range logs {
-		switch id := l.Config.Topic.ID; {
-		case l.Partitions() == 1:
-			rows = append(rows, l)
-		case grouped[id] == nil:
-			topic, _ := fsm.SplitPartition(l.Name)
-			grouped[id] = partitionsOf(s, topic)
-			rows = append(rows, grouped[id][0])
-		}
-	}
-	slices.SortStableFunc(rows, func(a, b *fsm.Log) int { return cmp.Compare(topicOf(a), topicOf(b)) })
-	return rows, grouped
-}
 
 func topicOf(l *fsm.Log) string {
 	topic, _ := fsm.SplitPartition(l.Name)
