@@ -83,11 +83,13 @@ func (w *reachWatch) otherWriters() []string {
 	return writers
 }
 
-// writesLogs looks at every log.
 func (w *reachWatch) writesLogs(identity string) (yes bool) {
 	w.member.View(func(s *fsm.State) {
-		for l := range s.Logs("") {
-			if _, c, ok := s.Attached(l); ok && c.Node == identity {
+		for c := range s.Unsealed() {
+			if c.Node != identity {
+				continue
+			}
+			for range s.LogsOn(c.Epoch) {
 				yes = true
 				return
 			}

@@ -17,8 +17,10 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/reading"
 	"github.com/wpd-io/wpd/wal/internal/scrub"
+	"github.com/wpd-io/wpd/wal/internal/snapshots"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
 	"github.com/wpd-io/wpd/wal/internal/trashops"
+	"github.com/wpd-io/wpd/wal/internal/values"
 )
 
 // Meta is the replicated metadata as this package needs it. cluster.Member implements it.
@@ -44,6 +46,8 @@ type Service struct {
 	reads    *reading.Service
 	times    timeIndexer
 	keys     *encryption.Keys
+	values   values.Service
+	saving   snapshots.Unfinished
 	scrub    *scrub.Scrubber
 	cache    *segment.Cache
 	segments *segment.Metrics
@@ -93,6 +97,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.logs.chains = s.chains
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)
+	s.values = values.Service{Meta: s.meta, Logs: s, Pending: values.SelectPending()}
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, CacheBytes: cfg.CacheBytes, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted, Journals: journals,

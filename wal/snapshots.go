@@ -42,7 +42,7 @@ func (s *Service) Snapshots() api.Snapshots { return s.snapshots() }
 func (s *Service) ExpireSnapshots(ctx context.Context) error { return s.snapshots().Expire(ctx) }
 
 func (s *Service) snapshots() snapshots.Service {
-	return snapshots.Service{Meta: s.meta, AwaitUploaded: s.awaitSnapshotted, Info: s.Info, ValueStart: s.Values().Start}
+	return snapshots.Service{Meta: s.meta, AwaitUploaded: s.awaitSnapshotted, Info: s.Info, ValueStart: s.Values().Start, Unfinished: &s.saving}
 }
 
 // awaitUploaded returns once a log's entries before an LSN are in the bucket. Errors: *api.BeyondTailError.

@@ -19,6 +19,8 @@ const (
 	// serves it until redirectMemory has passed, which is above the clients' request timeouts.
 	redirectsMax   = 3
 	redirectMemory = 75 * time.Second
+	// redirectedLogsMax bounds what a connection remembers. At the limit it forgets all.
+	redirectedLogsMax = 1 << 16
 
 	// Only the leader has the newest records of a journal topic. The way to the replica and back pays
 	// for a backlog of this many records, whose first is this old.
@@ -43,7 +45,7 @@ type redirect struct {
 // allow counts a redirect, unless the last ones have failed.
 func (r *redirects) allow(log fragment.LogID, lsn fragment.LSN) bool {
 	now := time.Now()
-	if now.Sub(r.last) > redirectMemory {
+	if now.Sub(r.last) > redirectMemory || len(r.byLog) >= redirectedLogsMax {
 		r.byLog = make(map[fragment.LogID]redirect)
 	}
 	x := r.byLog[log]

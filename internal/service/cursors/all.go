@@ -61,12 +61,11 @@ func (s *Service) Positions(ctx context.Context, wanted func(fragment.LogID) boo
 // hasAny reports whether a shard has the cursors of any wanted log.
 func (s *Service) hasAny(shard int, wanted func(fragment.LogID) bool) bool {
 	var logs []fragment.LogID
-	s.cfg.Meta.View(func(m *fsm.State) {
-		for l := range m.Logs("") {
-			if shardOf(l.ID) == shard {
-				logs = append(logs, l.ID)
-			}
+	fsm.ScanLogs(s.cfg.Meta.View, "", func(_ *fsm.State, l *fsm.Log) bool {
+		if shardOf(l.ID) == shard {
+			logs = append(logs, l.ID)
 		}
+		return true
 	})
 	return slices.ContainsFunc(logs, wanted)
 }

@@ -22,10 +22,8 @@ func (s *Service) Maintain(ctx context.Context, all bool) error {
 	}
 	var held [shardlog.Count][]fragment.LogID
 	s.cfg.Meta.View(func(m *fsm.State) {
-		for l := range m.Logs("") {
-			if len(holdsOf(l)) > 0 {
-				held[shardOf(l.ID)] = append(held[shardOf(l.ID)], l.ID)
-			}
+		for l := range s.held.Logs(m) {
+			held[shardOf(l.ID)] = append(held[shardOf(l.ID)], l.ID)
 		}
 	})
 	var errs []error

@@ -47,12 +47,14 @@ type Config struct {
 type Service struct {
 	cfg    Config
 	shards *shardlog.Set
+	held   *fsm.Selection // the logs that have a hold of cursors
 }
 
 // New returns a Service that works until ctx ends. It does nothing by itself.
 func New(ctx context.Context, c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	return &Service{cfg: c, shards: shardlog.New(ctx, shardlog.Config{
+	held := fsm.Select(func(l *fsm.Log) bool { return len(holdsOf(l)) > 0 })
+	return &Service{cfg: c, held: held, shards: shardlog.New(ctx, shardlog.Config{
 		Noun: noun, Meta: c.Meta, Logs: c.Logs, History: c.History, ReadOnly: c.ReadOnly, Logger: c.Logger,
 		NewTable: func() shardlog.Table { return newTable() },
 		Trash:    &shardlog.Trash{Positions: keptPositions},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/wpd-io/wpd/internal/contract/topics"
 )
@@ -70,8 +71,10 @@ func (s *Service) matching(ctx context.Context, pattern string) ([]*topics.Topic
 		return nil, fmt.Errorf("%w %.300q: %v", ErrPattern, pattern, err)
 	}
 	re.Longest()
+	prefix, _ := re.LiteralPrefix()
+	prefix, _, _ = strings.Cut(prefix, ".") // from there on, the log's name may differ from the topic's
 	var all []*topics.Topic
-	err = topics.Walk(ctx, s.cfg.Topics, "", "", func(t *topics.Topic) bool {
+	err = topics.Walk(ctx, s.cfg.Topics, prefix, "", func(t *topics.Topic) bool {
 		if re.FindString(t.Name) == t.Name {
 			all = append(all, t)
 		}

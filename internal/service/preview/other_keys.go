@@ -52,16 +52,15 @@ func (s *Service) searchKeys(ctx context.Context, copies keys.Copies, t target) 
 	}
 	isOwn := func(a fragment.Ancestor) bool { return own[a.Log] }
 	restores := make(map[keys.ID]bool)
-	s.Meta.View(func(m *fsm.State) {
-		for l := range m.Logs("") {
-			switch id := keys.ID(l.Config.Key); {
-			case id.IsZero():
-			case l.Fork != nil && l.Fork.At > 1 && slices.ContainsFunc(l.Fork.Ancestors, isOwn):
-				known = append(known, id)
-			case mayBeRestoreOf(l, t.logs[0]):
-				restores[id] = true
-			}
+	fsm.ScanLogs(s.Meta.View, "", func(_ *fsm.State, l *fsm.Log) bool {
+		switch id := keys.ID(l.Config.Key); {
+		case id.IsZero():
+		case l.Fork != nil && l.Fork.At > 1 && slices.ContainsFunc(l.Fork.Ancestors, isOwn):
+			known = append(known, id)
+		case mayBeRestoreOf(l, t.logs[0]):
+			restores[id] = true
 		}
+		return true
 	})
 	for id := range restores {
 		sources, err := copies.Sources(ctx, id)
@@ -110,12 +109,10 @@ func (s *Service) describeKeys(caller *auth.Call, others []keys.Other, erased fr
 		all = append(all, key)
 	}
 	s.Meta.View(func(m *fsm.State) {
-		for l := range m.Logs("") {
-			if l.Config.Key == erased || fsm.Internal(l.Name) {
-				continue
-			}
-			for _, id := range l.Keys() {
-				if key := byID[id]; key != nil {
+		for id, key := range byID {
+			byName := func(a, b *fsm.Log) int { return strings.Compare(a.Name, b.Name) }
+			for _, l := range slices.SortedFunc(fsm.LogsWithKey(m, id), byName) {
+				if l.Config.Key != erased && !fsm.Internal(l.Name) {
 					addUser(key, caller, l)
 				}
 			}

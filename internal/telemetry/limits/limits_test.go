@@ -90,3 +90,28 @@ func TestOfTheTrash(t *testing.T) {
 	require.Equal(t, 3.0/fsm.TrashItemsMax, used["trash"])
 	require.Equal(t, 2.0/fsm.TrashOwnerItemsMax, used["token_trash"])
 }
+
+func TestLargestLogFollowsChanges(t *testing.T) {
+	s := fsm.New()
+	apply := func(c *fsmpb.Command) {
+		r, err := s.Apply(s.AppliedIndex()+1, c)
+		require.NoError(t, err)
+		require.NoError(t, r.Err)
+	}
+	r := prometheus.NewPedanticRegistry()
+	r.MustRegister(limits.OfMetadata(func(f func(*fsm.State)) { f(s) })...)
+	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions))
+	for log := range fragment.LogID(3) {
+		apply(fsm.NewCreateLog(fmt.Sprint("log", log), fsm.LogConfig{EntryBytesMax: 1}, 1))
+		for i := range log {
+			apply(fsm.NewSetHold(log+1, fmt.Sprint("hold", i), 0))
+		}
+	}
+	require.Equal(t, 1.0/fsm.PartitionsMax, scrape(t, r)["topic_partitions"])
+	require.Equal(t, 2.0/fsm.HoldsMax, scrape(t, r)["log_holds"])
+	apply(fsm.NewReleaseHold(3, "hold0"))
+	apply(fsm.NewReleaseHold(3, "hold1"))
+	require.Equal(t, 1.0/fsm.HoldsMax, scrape(t, r)["log_holds"])
+	apply(fsm.NewReleaseHold(2, "hold0"))
+	require.Zero(t, scrape(t, r)["log_holds"])
+}

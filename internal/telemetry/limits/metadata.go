@@ -1,8 +1,11 @@
 package limits
 
 import (
+	"sync"
+
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 )
 
@@ -17,8 +20,8 @@ func OfMetadata(view func(func(*fsm.State))) []prometheus.Collector {
 	return []prometheus.Collector{
 		gauge("attachments", fsm.AttachmentMax, func(s *fsm.State) float64 { return float64(s.HighestAttachment()) }),
 		gauge("tokens", fsm.TokensMax, unrevokedTokens),
-		gauge("log_holds", fsm.HoldsMax, largest(func(l *fsm.Log) int { return len(l.Holds) })),
-		gauge("topic_partitions", fsm.PartitionsMax, largest((*fsm.Log).Partitions)),
+		gauge("log_holds", fsm.HoldsMax, largest(0, func(l *fsm.Log) int { return len(l.Holds) })),
+		gauge("topic_partitions", fsm.PartitionsMax, largest(1, (*fsm.Log).Partitions)),
 		gauge("trash", 1, trashUsed),
 		gauge("token_trash", 1, largestTrashShare),
 	}
@@ -56,12 +59,42 @@ func unrevokedTokens(s *fsm.State) (count float64) {
 	return count
 }
 
-// largest returns a function that finds the largest size of any log.
-func largest(size func(*fsm.Log) int) func(*fsm.State) float64 {
+// largest returns a function that finds the largest size of any log. It looks only at the logs that have changed,
+// and remembers only those above the least size.
+func largest(least int, size func(*fsm.Log) int) func(*fsm.State) float64 {
+	var (
+		mu     sync.Mutex
+		mark   fsm.Mark
+		sizes  = make(map[fragment.LogID]int)
+		counts = make(map[int]int) // of logs, by size
+	)
 	return func(s *fsm.State) float64 {
-		most := 0
-		for l := range s.Logs("") {
-			most = max(most, size(l))
+		mu.Lock()
+		defer mu.Unlock()
+		changed, all, next := fsm.ChangedLogs(s, mark)
+		mark = next
+		if all {
+			clear(sizes)
+			clear(counts)
+		}
+		for id, l := range changed {
+			if old, ok := sizes[id]; ok {
+				counts[old]--
+				delete(sizes, id)
+			}
+			if l == nil {
+				continue
+			}
+			if n := size(l); n > least {
+				sizes[id] = n
+				counts[n]++
+			}
+		}
+		most := least * min(s.LogCount(), 1)
+		for n, logs := range counts {
+			if logs > 0 {
+				most = max(most, n)
+			}
 		}
 		return float64(most)
 	}

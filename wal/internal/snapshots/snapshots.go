@@ -34,6 +34,8 @@ type Service struct {
 	Info func(ctx context.Context, log fragment.LogID) (api.LogInfo, error)
 	// ValueStart returns where the large value begins that a trim before lsn would cut, or else lsn.
 	ValueStart func(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error)
+	// Unfinished is kept from call to call.
+	Unfinished *Unfinished
 }
 
 var _ api.Snapshots = Service{}
@@ -230,8 +232,8 @@ func (s Service) Expire(ctx context.Context) error {
 	cutoff := time.Now().Add(-idleMax)
 	var old []*fsm.Log
 	s.Meta.View(func(st *fsm.State) {
-		for data := range st.Logs(fsm.SnapshotPrefix) {
-			if int64(data.Created) < cutoff.UnixMicro() && !st.InUse(data.ID) {
+		for _, data := range s.Unfinished.list(st) {
+			if int64(data.Created) < cutoff.UnixMicro() {
 				old = append(old, data)
 			}
 		}

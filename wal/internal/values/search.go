@@ -24,7 +24,7 @@ const (
 func (s Service) SearchAll(ctx context.Context) error {
 	var logs []*fsm.Log
 	s.Meta.View(func(st *fsm.State) {
-		for l := range st.Logs("") {
+		for l := range s.Pending.Logs(st) {
 			if l.UnknownValuesFrom() != 0 {
 				logs = append(logs, l)
 			}

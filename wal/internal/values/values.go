@@ -27,6 +27,15 @@ type Logs interface {
 type Service struct {
 	Meta *metadata.Client
 	Logs Logs
+	// Pending is the result of SelectPending, kept from call to call.
+	Pending *fsm.Selection
+}
+
+// SelectPending selects the logs that Expire or SearchAll must look at.
+func SelectPending() *fsm.Selection {
+	return fsm.Select(func(l *fsm.Log) bool {
+		return l.UnknownValuesFrom() != 0 || slices.ContainsFunc(l.ValueSpans, unfinished)
+	})
 }
 
 // SetValueSpan implements logservice.Appends. The caller vouches that the log has reached x.Last.
@@ -100,7 +109,7 @@ func (s Service) Expire(ctx context.Context) error {
 	cutoff := fragment.Micros(time.Now().Add(-largevalue.IdleMax).UnixMicro())
 	idle := map[fragment.LogID][]fsm.ValueSpan{}
 	s.Meta.View(func(st *fsm.State) {
-		for l := range st.Logs("") {
+		for l := range s.Pending.Logs(st) {
 			for _, x := range l.ValueSpans {
 				if unfinished(x) && x.Renewed < cutoff {
 					idle[l.ID] = append(idle[l.ID], x)
