@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/rpc"
@@ -28,6 +29,8 @@ type collector struct {
 
 	started chan struct{} // holds one for the cycle of StartGC that runs, and one for the next
 	surveys chan struct{} // holds one for each survey; each has a copy of the metadata
+
+	paused *fsm.Selection // the logs whose retention is paused
 }
 
 // askNodePatience is how long the status waits for another node.
@@ -35,6 +38,7 @@ const askNodePatience = 5 * time.Second
 
 func (c *collector) init(n *Node) {
 	c.n, c.started, c.surveys = n, make(chan struct{}, 2), make(chan struct{}, 2)
+	c.paused = fsm.Select(retention.Paused)
 }
 
 // begin admits a call once the node is open. The returned context also ends when the node
@@ -304,7 +308,9 @@ func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err 
 		// Appends are averaged over an hour too, unless the node and all logs are younger.
 		age := time.Since(c.n.started)
 		for l := range src.State.Logs("") {
-			age = max(age, time.Since(time.UnixMicro(int64(l.Created))))
+			if age = max(age, time.Since(time.UnixMicro(int64(l.Created)))); age >= rateWindow {
+				break
+			}
 		}
 		if u, err = survey.Usage(ctx, src, prefix, sum, min(max(age, rateWindowMin), rateWindow)); err != nil {
 			return err

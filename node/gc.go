@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"math"
 	"sync"
 	"time"
@@ -50,9 +51,10 @@ func (n *Node) openGC() error {
 	if c.CompactionDelay < 0 {
 		return errors.New("the compaction delay is negative")
 	}
-	n.retention = retention.New(n.member, n.logs)
+	watchGrowth := engine.Of(n.logs).WatchGrowth
+	n.retention = retention.New(n.member, n.logs, watchGrowth())
 	cleaner := keycompact.New(keycompact.Config{
-		Meta: n.member, Logs: n.logs, Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve, Alone: n.cfg.Stateless,
+		Meta: n.member, Logs: n.logs, Grown: watchGrowth(), Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve, Alone: n.cfg.Stateless,
 		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, TopicSettings: engine.Of(n.logs).Topics.Settings, Logger: n.cfg.Logger,
 	})
 	n.gc = gc.New(gc.Config{
@@ -78,9 +80,13 @@ func (n *Node) openGC() error {
 	return nil
 }
 
-func (n *Node) retentionPaused() (logs uint64) {
-	n.member.View(func(s *fsm.State) { logs = retention.PausedLogs(s) })
-	return logs
+func (n *Node) retentionPaused() (count uint64) {
+	var logs iter.Seq[*fsm.Log]
+	n.member.View(func(s *fsm.State) { logs = n.collector.paused.Logs(s) })
+	for range logs {
+		count++
+	}
+	return count
 }
 
 // scratchSpace lets a compaction use half of what the data directory's disk can spare, so

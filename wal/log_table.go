@@ -24,6 +24,7 @@ type logTable struct {
 	tasks  *tasks.Group
 	chains *chains.Set
 	newLog func(*fsm.Log) *log
+	growth growth
 
 	mu   sync.RWMutex
 	byID map[fragment.LogID]*log
@@ -116,6 +117,7 @@ func (t *logTable) applyMetadata(l *log, m *fsm.Log) {
 // durable publishes a fragment that has become durable. The chain calls it in order, and before it acknowledges anything in
 // the fragment.
 func (t *logTable) durable(f *fragment.Frozen) {
+	defer t.growth.note(f) // once the tails show it
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for _, a := range f.Directory.Attached {

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/agenda"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -33,6 +34,7 @@ type Logs interface {
 type Config struct {
 	Meta   retention.Meta
 	Logs   Logs
+	Grown  agenda.Grown
 	Router logservice.Router // appends to bases, which may move like any log
 	// TopicSettings returns the Kafka settings of a log, by name.
 	TopicSettings func(fragment.LogID) (map[string]string, error)
@@ -89,7 +91,8 @@ type Cleaner struct {
 	started time.Time
 	large   chan struct{} // holds one while a run writes a base that is large for the disk
 
-	unused map[fragment.LogID]time.Time // since when a base has had neither a user nor a writer
+	agenda *agenda.Agenda[struct{}]
+	unused unusedBases
 
 	mu   sync.Mutex
 	logs map[fragment.LogID]known
@@ -102,18 +105,26 @@ func New(cfg Config) *Cleaner {
 		memory: semaphore.NewWeighted(cfg.MemoryBytes), large: make(chan struct{}, 1), logs: map[fragment.LogID]known{},
 		started: time.Now(),
 	}
+	enabled := func(l *fsm.Log) bool { return l.Config.Compaction.Enabled }
+	c.agenda = agenda.New[struct{}](agenda.Config{Meta: cfg.Meta, Grown: cfg.Grown, Match: enabled, Left: c.forget})
 	c.metrics.init(c)
 	return c
 }
 
 // Run cleans the logs that are due. A log that fails does not hold up the others.
 func (c *Cleaner) Run(ctx context.Context, p Pass) (total Stats, _ error) {
-	swept := c.sweep(ctx, p.Eager)
+	all := p.Eager || p.OnReserve
+	round, err := c.agenda.Begin(fragment.Micros(time.Now().UnixMicro()), agenda.Scope{Others: all, Early: all})
+	if err != nil {
+		return Stats{}, fmt.Errorf("compaction by key: %w", err)
+	}
+	swept := c.sweep(ctx, round.State, p.Eager)
 	var g errgroup.Group
 	g.SetLimit(logsAtOnce)
-	for _, id := range c.choose(p.Eager || p.OnReserve) {
+	for l := range round.Logs(ctx) {
 		g.Go(func() error {
-			s := c.visit(ctx, id, p)
+			s, due := c.visit(ctx, l.ID, p)
+			round.Done(l, due, struct{}{})
 			c.metrics.add(s)
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -121,7 +132,7 @@ func (c *Cleaner) Run(ctx context.Context, p Pass) (total Stats, _ error) {
 			return context.Cause(ctx)
 		})
 	}
-	stopped := g.Wait()
+	stopped := cmp.Or(g.Wait(), context.Cause(ctx))
 	return total, errors.Join(swept, stopped, c.Err())
 }
 
@@ -142,34 +153,16 @@ func (c *Cleaner) Err() (err error) {
 	return fmt.Errorf("compaction by key: logs that could not be cleaned: %d, among them %w", failed, err)
 }
 
-// choose returns the logs of a pass, and forgets the others.
-func (c *Cleaner) choose(all bool) (ids []fragment.LogID) {
-	leads, me := c.cfg.Meta.Leads(), c.cfg.Meta.Identity()
-	chosen := map[fragment.LogID]bool{}
-	c.cfg.Meta.View(func(m *fsm.State) {
-		for l := range m.Logs("") {
-			if !l.Config.Compaction.Enabled {
-				continue
-			}
-			ours := leads // the leader handles the logs without a writer
-			if _, chain, attached := m.Attached(l); attached {
-				ours = chain.Node == me
-			}
-			if all || ours {
-				ids = append(ids, l.ID)
-				chosen[l.ID] = true
-			}
-		}
-	})
+func (c *Cleaner) forget(id fragment.LogID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.logs, func(id fragment.LogID, _ known) bool { return !chosen[id] })
-	return ids
+	delete(c.logs, id)
 }
 
-// visit cleans a log if that is due, and records the outcome.
-func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) Stats {
+// visit cleans a log if that is due, and records the outcome. It returns when the background must visit the log again.
+func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) (_ Stats, due fragment.Micros) {
 	c.mu.Lock()
+	logs := len(c.logs)
 	v := &visit{Cleaner: c, id: id, pass: p, eager: p.Eager || p.OnReserve, known: c.logs[id]}
 	c.mu.Unlock()
 	err := v.clean(ctx)
@@ -194,7 +187,10 @@ func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) Stats {
 		c.metrics.failures.Inc()
 	}
 	v.publish()
-	return v.stats
+	if err != nil || v.log == nil {
+		return v.stats, agenda.Always
+	}
+	return v.stats, v.nextDue(logs)
 }
 
 // overtaken reports whether a run failed because its log was trimmed, held, configured, cleaned or deleted meanwhile.
@@ -207,31 +203,63 @@ func overtaken(err error) bool {
 	return proposalRefused || inputGone || errors.Is(err, errChanged)
 }
 
-// sweep deletes the bases that cleaners have left unfinished. A mistake only fails the run that writes one.
-func (c *Cleaner) sweep(ctx context.Context, eager bool) (err error) {
-	leads, me := c.cfg.Meta.Leads(), c.cfg.Meta.Identity()
-	unused := map[fragment.LogID]time.Time{}
-	var abandoned []fragment.LogID
-	c.cfg.Meta.View(func(m *fsm.State) {
-		for l := range m.Logs(fsm.BasePrefix) {
-			ours := leads || eager // if it has no writer
-			if chain, written := m.Owner(l.ID); written {
-				ours = chain.Node == me
-			}
-			if !ours || m.InUse(l.ID) {
-				continue
-			}
-			since := cmp.Or(c.unused[l.ID], time.Now())
-			if created := time.UnixMicro(int64(l.Created)); c.cfg.Alone && created.Before(c.started) {
-				since = created // this process may not last for abandonedAge
-			}
-			unused[l.ID] = since
-			if eager || time.Since(since) >= abandonedAge {
-				abandoned = append(abandoned, l.ID)
-			}
+// unusedBases follows the bases that no log uses. Only a new base is one: a command that takes a base's last user deletes it.
+type unusedBases struct {
+	mark fsm.Mark
+	// since says from when on this node was to sweep a base; zero: another node is.
+	since map[fragment.LogID]time.Time
+}
+
+// follow brings the set up to date. With all it looks at every base.
+func (u *unusedBases) follow(m *fsm.State, all bool) {
+	next := make(map[fragment.LogID]time.Time)
+	add := func(l *fsm.Log) {
+		if l != nil && fsm.IsBase(l.Name) && !m.InUse(l.ID) {
+			next[l.ID] = u.since[l.ID]
 		}
-	})
-	c.unused = unused
+	}
+	changed, unknown, mark := fsm.ChangedLogs(m, u.mark)
+	if all || unknown {
+		for l := range m.Logs(fsm.BasePrefix) {
+			add(l)
+		}
+	} else {
+		for id := range u.since {
+			l, _ := m.Log(id)
+			add(l)
+		}
+		for _, l := range changed {
+			add(l)
+		}
+	}
+	*u = unusedBases{mark: mark, since: next}
+}
+
+// sweep deletes the bases that cleaners have left unfinished. A mistake only fails the run that writes one.
+func (c *Cleaner) sweep(ctx context.Context, m *fsm.State, eager bool) (err error) {
+	leads, me := c.cfg.Meta.Leads(), c.cfg.Meta.Identity()
+	c.unused.follow(m, eager)
+	var abandoned []fragment.LogID
+	for id, since := range c.unused.since {
+		ours := leads || eager // if it has no writer
+		if chain, written := m.Owner(id); written {
+			ours = chain.Node == me
+		}
+		if !ours {
+			c.unused.since[id] = time.Time{}
+			continue
+		}
+		l, _ := m.Log(id)
+		since = cmp.Or(since, time.Now())
+		if created := time.UnixMicro(int64(l.Created)); c.cfg.Alone && created.Before(c.started) {
+			since = created // this process may not last for abandonedAge
+		}
+		c.unused.since[id] = since
+		if eager || time.Since(since) >= abandonedAge {
+			abandoned = append(abandoned, id)
+		}
+	}
+	slices.Sort(abandoned)
 	for _, id := range abandoned {
 		_, failed := c.discard(ctx, id)
 		err = cmp.Or(err, failed)

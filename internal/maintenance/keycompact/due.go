@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/entries/lost"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/agenda"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
@@ -25,6 +26,9 @@ const (
 	smallIntervals = 6
 	// restMax bounds how long the background leaves expired tombstones and trimmed entries in a base.
 	restMax = 24 * time.Hour
+
+	// lossChecksPerSec bounds the visits that only look for an accepted loss.
+	lossChecksPerSec = 20
 
 	rowsAtOnce = 1024
 	noCutoff   = fragment.Micros(math.MaxInt64)
@@ -322,8 +326,50 @@ func (v *visit) dueUpTo(ctx context.Context, end fragment.LSN, cutoff fragment.M
 	err := v.advance(ctx, &v.cleanable, end, cutoff)
 	bytes := max(v.cleanable.bytes, 1)
 	enough := v.eager || bytes >= v.enoughBytes || age >= v.enoughAge
-	dirty := float64(bytes) >= cmp.Or(c.DirtyRatio, api.DirtyRatioDefault)*float64(bytes+v.baseBytes)
-	return enough && dirty, err
+	return enough && v.reachesRatio(bytes), err
+}
+
+// reachesRatio reports whether so many uncleaned bytes are a large enough share of the log.
+func (v *visit) reachesRatio(bytes uint64) bool {
+	return float64(bytes) >= cmp.Or(v.log.Config.Compaction.DirtyRatio, api.DirtyRatioDefault)*float64(bytes+v.baseBytes)
+}
+
+// nextDue returns a time before which the background finds no work in the log, while its record and its tail stay
+// the same. The node cleans so many logs.
+func (v *visit) nextDue(logs int) fragment.Micros {
+	c, b := v.log.Config.Compaction, v.base()
+	due := agenda.Never
+	atMost := func(from, wait fragment.Micros) {
+		if wait < due-from {
+			due = from + wait
+		}
+	}
+	if b.Start > b.From {
+		return agenda.Always
+	}
+	if b.Tombstones != 0 {
+		atMost(b.Tombstones, v.tombstoneAge())
+	}
+	hold, held := v.log.TrimLimit()
+	if v.dirty.to <= v.first || held && hold.From <= v.first {
+		return due
+	}
+	if len(v.losses.accepted)+len(v.losses.ofBase) > 0 {
+		return agenda.Always
+	}
+	// The acceptance of a loss changes only the record of a chain.
+	atMost(v.now, micros(time.Duration(logs)*time.Second/lossChecksPerSec))
+	if c.MaxLag != 0 {
+		atMost(v.oldest, c.MaxLag)
+	}
+	switch bytes := max(v.dirty.bytes, v.cleanable.bytes, 1); {
+	case !v.reachesRatio(bytes):
+	case bytes < v.enoughBytes:
+		atMost(v.oldest, max(v.enoughAge, c.MinLag))
+	default:
+		atMost(v.oldest, c.MinLag)
+	}
+	return due
 }
 
 // baseOutdated reports whether the base is to be written again for its expired tombstones or trimmed entries.
@@ -345,5 +391,9 @@ func (v *visit) baseOutdated() bool {
 
 // expired reports whether a tombstone may go that entered a base at the given time.
 func (v *visit) expired(entered fragment.Micros) bool {
-	return v.now-entered >= cmp.Or(v.log.Config.Compaction.TombstoneAge, micros(api.TombstoneAgeDefault))
+	return v.now-entered >= v.tombstoneAge()
+}
+
+func (v *visit) tombstoneAge() fragment.Micros {
+	return cmp.Or(v.log.Config.Compaction.TombstoneAge, micros(api.TombstoneAgeDefault))
 }

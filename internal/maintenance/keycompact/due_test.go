@@ -1,6 +1,8 @@
 package keycompact
 
 import (
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -139,5 +141,40 @@ func TestIdleLogCostsNoRead(t *testing.T) {
 		time.Sleep(time.Hour)
 		w.run(background)
 		require.Equal(w, []step{stepTail}, steps)
+	})
+}
+
+// Each log is visited after it has changed, and when it is due. A full look then finds nothing more to do.
+func TestIdleLogsAreNotVisited(t *testing.T) {
+	const logs = 100
+	inWorld(t, fragment.Compaction{}, func(w *world) {
+		for i := range logs {
+			w.id = w.create(fmt.Sprint("idle", i), fragment.Compaction{Enabled: true}, myChain)
+			w.append("a=1 a=2")
+		}
+		var visits atomic.Int64
+		w.node.before = func(s step, _ fragment.LogID) error {
+			if s == stepTail {
+				visits.Add(1)
+			}
+			return nil
+		}
+		require.Zero(w, w.run(background).Logs)
+		time.Sleep(6 * interval)
+		require.EqualValues(w, logs, w.run(background).Logs)
+		w.run(background) // their records have changed
+
+		visits.Store(0)
+		time.Sleep(30 * 24 * time.Hour)
+		w.run(background)
+		require.Zero(w, visits.Load())
+		w.append("a=3")
+		w.run(background)
+		require.EqualValues(w, 1, visits.Load())
+
+		time.Sleep(6 * interval)
+		w.run(background)
+		w.startCleaner(8<<20, "")
+		require.Zero(w, w.run(background).Logs)
 	})
 }

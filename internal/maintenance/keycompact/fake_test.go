@@ -63,6 +63,27 @@ func (n *fakeNode) View(f func(*fsm.State)) {
 	f(n.state)
 }
 
+func (n *fakeNode) FreezeApplied() (f *fsm.Frozen, _ error) {
+	n.View(func(m *fsm.State) { f = m.Freeze() })
+	return f, nil
+}
+
+// watchGrowth returns an agenda.Grown that reports only the logs whose tails have moved.
+func (n *fakeNode) watchGrowth() func() ([]fragment.LogID, bool) {
+	seen := make(map[fragment.LogID][3]fragment.LSN)
+	return func() (grown []fragment.LogID, _ bool) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		for id, batches := range n.batches {
+			if tails := [3]fragment.LSN{fragment.LSN(len(batches)), n.notUploaded, n.unstable}; seen[id] != tails {
+				seen[id] = tails
+				grown = append(grown, id)
+			}
+		}
+		return grown, true
+	}
+}
+
 func (n *fakeNode) apply(c *fsmpb.Command) (fsm.Result, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

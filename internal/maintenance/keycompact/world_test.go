@@ -67,7 +67,7 @@ func inWorld(t *testing.T, c fragment.Compaction, script func(w *world)) {
 
 func (w *world) startCleaner(memoryBytes int64, scratch string) {
 	w.cleaner = New(Config{
-		Meta: w.node, Logs: w.node, Router: w.node, Disk: w.disk, Interval: interval, MemoryBytes: memoryBytes,
+		Meta: w.node, Logs: w.node, Grown: w.node.watchGrowth(), Router: w.node, Disk: w.disk, Interval: interval, MemoryBytes: memoryBytes,
 		TopicSettings: func(fragment.LogID) (map[string]string, error) { return w.settings, nil },
 		Scratch:       func() (string, int64) { return scratch, 1 << 20 },
 		Logger:        slog.New(slog.DiscardHandler),

@@ -22,6 +22,20 @@ func (w *World) Log(c fsm.LogConfig) fragment.LogID {
 	return id
 }
 
+// Logs is Log for n logs without settings. It leaves the check of the state to the next other command.
+func (w *World) Logs(n int) (logs []fragment.LogID) {
+	c := fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault}
+	for range n {
+		r, err := w.apply(w.t.Context(), fsm.NewCreateLog(fmt.Sprint("log", len(w.batches)+1), c, 1), false)
+		require.NoError(w.t, err)
+		_, err = w.apply(w.t.Context(), fsm.NewAttach(r.Log.ID, Epoch, 1, 0, false), false)
+		require.NoError(w.t, err)
+		w.batches[r.Log.ID] = nil
+		logs = append(logs, r.Log.ID)
+	}
+	return logs
+}
+
 // Tail returns the LSN after a log's last entry.
 func (w *World) Tail(id fragment.LogID) fragment.LSN {
 	if all := w.batches[id]; len(all) > 0 {

@@ -133,6 +133,12 @@ func (w *World) Snapshot(_ context.Context, to io.Writer) (err error) {
 	return err
 }
 
+// FreezeApplied returns the state as it is now.
+func (w *World) FreezeApplied() (f *fsm.Frozen, _ error) {
+	w.View(func(s *fsm.State) { f = s.Freeze() })
+	return f, nil
+}
+
 // Confirm has nothing to wait for.
 func (w *World) Confirm(context.Context) error { return nil }
 

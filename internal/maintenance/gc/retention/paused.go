@@ -14,7 +14,7 @@ func Paused(l *fsm.Log) bool {
 	return slices.ContainsFunc(l.Holds, func(h fsm.Hold) bool { return h.Name == api.RecoveryHold })
 }
 
-// PausedLogs counts the logs whose retention a recovery or a restore has paused.
+// PausedLogs counts the logs whose retention a recovery or a restore has paused. It looks at every log.
 func PausedLogs(s *fsm.State) (count uint64) {
 	for l := range s.Logs("") {
 		if Paused(l) {

@@ -3,7 +3,7 @@
 // in between, and enforces holds.
 //
 // It remembers, per log, when the oldest entry is due and how large the log is. A pass
-// therefore makes no request for a log that has nothing to expire.
+// therefore does not look at an idle log that has nothing to expire.
 package retention
 
 import (
@@ -11,7 +11,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -21,15 +20,15 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/agenda"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
 type Meta interface {
+	agenda.Meta
 	View(func(*fsm.State))
 	Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error)
-	Identity() string
-	Leads() bool
 	ClockSkew() (skew time.Duration, ok bool)
 }
 
@@ -44,18 +43,22 @@ type Logs interface {
 // logsAtOnce is how many logs a pass examines together; each may wait for the store.
 const logsAtOnce = 8
 
-// Service applies retention on one node. Safe for concurrent use.
+// Service applies retention on one node. Only one Run may be active at a time; Plan may run beside it.
 type Service struct {
-	meta Meta
-	logs Logs
-
-	mu    sync.Mutex
-	known map[fragment.LogID]known // of logs that have a limit
+	meta   Meta
+	logs   Logs
+	agenda *agenda.Agenda[known]
 }
 
 // New returns a Service. It does nothing by itself.
-func New(meta Meta, logs Logs) *Service {
-	return &Service{meta: meta, logs: logs, known: map[fragment.LogID]known{}}
+func New(meta Meta, logs Logs, grown agenda.Grown) *Service {
+	return &Service{meta: meta, logs: logs, agenda: agenda.New[known](agenda.Config{Meta: meta, Grown: grown, Match: limited})}
+}
+
+// limited reports whether a log has a limit, and may have entries.
+func limited(l *fsm.Log) bool {
+	hasLimit := l.Config.RetentionAge != 0 || l.Config.RetentionBytes != 0
+	return hasLimit && (len(l.Extents)+len(l.Shared()) > 0 || l.Base != nil)
 }
 
 // Run trims logs to their limits, and returns the trims that it proposed. With all it
@@ -85,35 +88,48 @@ func (s *Service) Plan(ctx context.Context) ([]fsm.Expiry, error) {
 func (s *Service) pass(ctx context.Context, all, remember bool) (now fragment.Micros, expiries []fsm.Expiry, err error) {
 	now = fragment.Micros(time.Now().UnixMicro())
 	skew, clockOK := s.meta.ClockSkew() // after now, so that a jump in between is noticed
+	round, err := s.agenda.Begin(now, agenda.Scope{Others: all, Preview: !remember})
+	if err != nil {
+		return now, nil, fmt.Errorf("retention: %w", err)
+	}
 	var (
+		mu               sync.Mutex
 		g                errgroup.Group
 		failed           int
 		logErr, clockErr error
 	)
+	if !clockOK && round.Any(func(l *fsm.Log) bool { return l.Config.RetentionAge > 0 }) {
+		clockErr = fmt.Errorf("retention: this node trims nothing by age while its clock is %v off the leader's", skew.Abs())
+	}
 	g.SetLimit(logsAtOnce)
-	for _, t := range s.choose(all) {
-		if remember && t.log.UnknownValuesFrom() != 0 { // the metadata would not trim it yet
-			continue
+	restoring := restoringLogs(round.State)
+	pauses := make(topicPauses)
+	for l, k := range round.Logs(ctx) {
+		refused := remember && l.UnknownValuesFrom() != 0 // the metadata would not trim it yet
+		if refused || restoring[l.ID] || pauses.has(l) {
+			continue // it stays due
 		}
-		t.now = now
-		if age := t.log.Config.RetentionAge; age > 0 && clockOK {
+		if k.base != l.Base.ID() {
+			k = known{base: l.Base.ID()}
+		}
+		// Only its writer knows all that a log has acknowledged.
+		_, _, attached := round.State.Attached(l)
+		level := api.Level{Linearizable: attached && !round.Handles(l), Uploaded: true, Stable: true}
+		t := &trimmer{logs: s.logs, log: l, level: level, now: now, known: k}
+		if age := l.Config.RetentionAge; age > 0 && clockOK {
 			t.cutoff = max(now-age, 0)
-		} else if age > 0 && clockErr == nil {
-			clockErr = fmt.Errorf("retention: this node trims nothing by age while its clock is %v off the leader's", skew.Abs())
 		}
 		g.Go(func() error {
 			before, err := t.point(ctx)
-			s.mu.Lock()
-			defer s.mu.Unlock()
+			mu.Lock()
+			defer mu.Unlock()
 			switch _, trimmed := errors.AsType[*api.TrimmedError](err); {
 			case trimmed, errors.Is(err, api.ErrDeleted): // meanwhile; the next pass starts from there
 			case err != nil:
 				failed++
 				logErr = cmp.Or(logErr, fmt.Errorf("log %q: %w", t.log.Name, err))
 			default:
-				if remember {
-					s.known[t.log.ID] = t.known
-				}
+				round.Done(l, t.nextDue(), t.known)
 				if before > t.log.Start() {
 					expiries = append(expiries, fsm.Expiry{Log: t.log.ID, Version: t.log.ConfigVersion, Before: before})
 				}
@@ -121,7 +137,7 @@ func (s *Service) pass(ctx context.Context, all, remember bool) (now fragment.Mi
 			return ctx.Err()
 		})
 	}
-	if err := g.Wait(); err != nil {
+	if err := cmp.Or(g.Wait(), ctx.Err()); err != nil {
 		return now, nil, err
 	}
 	if failed > 0 {
@@ -143,41 +159,4 @@ func restoringLogs(m *fsm.State) map[fragment.LogID]bool {
 		}
 	}
 	return logs
-}
-
-// choose returns the logs of a pass, and forgets those that have no limit any more.
-func (s *Service) choose(all bool) (chosen []*trimmer) {
-	leads, me := s.meta.Leads(), s.meta.Identity()
-	limited := map[fragment.LogID]bool{}
-	s.meta.View(func(m *fsm.State) {
-		restoring := restoringLogs(m)
-		pauses := make(topicPauses)
-		for l := range m.Logs("") {
-			if l.Config.RetentionAge == 0 && l.Config.RetentionBytes == 0 || restoring[l.ID] || pauses.has(l) {
-				continue
-			}
-			empty := len(l.Extents)+len(l.Shared()) == 0 && l.Base == nil
-			if empty {
-				continue
-			}
-			limited[l.ID] = true
-			_, c, attached := m.Attached(l)
-			mine := attached && c.State == fsm.ChainOpen && c.Node == me
-			if all || mine || !attached && leads {
-				// Only its writer knows all that a log has acknowledged.
-				level := api.Level{Linearizable: attached && !mine, Uploaded: true, Stable: true}
-				chosen = append(chosen, &trimmer{logs: s.logs, log: l, level: level})
-			}
-		}
-	})
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.known, func(id fragment.LogID, _ known) bool { return !limited[id] })
-	for _, t := range chosen {
-		t.known = s.known[t.log.ID]
-		if t.base != t.log.Base.ID() {
-			t.known = known{base: t.log.Base.ID()}
-		}
-	}
-	return chosen
 }

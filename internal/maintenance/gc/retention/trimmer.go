@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/agenda"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -46,13 +47,30 @@ type trimmer struct {
 	known
 
 	metLoss bool // the trim point depends on lost entries
+	exceeds bool // the log exceeds a limit
+	settled bool // it is empty or held at its start, so time alone lets nothing expire
+}
+
+// nextDue returns when point may give another answer, although the log's record and tail stay the same.
+func (t *trimmer) nextDue() fragment.Micros {
+	age := t.log.Config.RetentionAge
+	switch {
+	case t.exceeds, t.metLoss: // the trim may fail, and lost objects may be put back
+		return agenda.Always
+	case age == 0, t.settled:
+		return agenda.Never
+	case t.log.Start() < t.oldest:
+		return agenda.Always
+	}
+	return t.oldestTime + min(age, agenda.Never-t.oldestTime)
 }
 
 // point returns the first LSN to keep. A large value expires with its final entry.
 func (t *trimmer) point(ctx context.Context) (fragment.LSN, error) {
 	before, err := t.byLimits(ctx)
+	t.exceeds = before > t.log.Start()
 	_, partition := fsm.SplitPartition(t.log.Name)
-	if err != nil || before <= t.log.Start() || partition > 0 { // only a topic's first partition can have values
+	if err != nil || !t.exceeds || partition > 0 { // only a topic's first partition can have values
 		return before, err
 	}
 	start, err := largevalue.Start(ctx, t.logs, t.log.ID, before)
@@ -73,11 +91,13 @@ func (t *trimmer) byLimits(ctx context.Context) (fragment.LSN, error) {
 	// A remembered time in the future is from a pass during which the clock was wrong.
 	aged := t.cutoff > 0 && (first < t.oldest || t.oldestTime < t.cutoff || TimeAhead(t.oldestTime, t.now))
 	hold, held := t.log.TrimLimit()
-	if !aged && limit == 0 || held && hold.From == first {
+	t.settled = held && hold.From == first
+	if !aged && limit == 0 || t.settled {
 		return first, nil
 	}
 	tail, err := t.logs.Tail(ctx, t.log.ID, t.level)
-	if err != nil || tail <= first {
+	t.settled = tail <= first
+	if err != nil || t.settled {
 		return first, err
 	}
 	end := tail

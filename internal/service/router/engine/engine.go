@@ -21,6 +21,8 @@ type Calls struct {
 	Streams   Streams
 	Topics    topics.Extended
 	Trash     Trash
+	// WatchGrowth returns a new agenda.Grown, for one caller.
+	WatchGrowth func() func() (logs []fragment.LogID, complete bool)
 }
 
 // Imports is the calls of an importer.
