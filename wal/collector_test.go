@@ -44,9 +44,9 @@ type collector struct {
 func (collector) Identity() string { return "collector" }
 func (collector) Leads() bool      { return true }
 
-func (c collector) Snapshot(_ context.Context, w io.Writer) (err error) {
-	c.View(func(s *fsm.State) { err = s.Snapshot(w) })
-	return err
+func (c collector) FreezeApplied() (f *fsm.Frozen, _ error) {
+	c.View(func(s *fsm.State) { f = s.Freeze() })
+	return f, nil
 }
 
 // Propose answers a request for cuts in the name of frozen nodes, so that a cycle takes no time.

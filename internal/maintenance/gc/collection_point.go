@@ -1,7 +1,6 @@
 package gc
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,13 +13,30 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
-// state returns a private copy of the committed metadata.
-func (s *Service) state(ctx context.Context) (*fsm.State, error) {
-	var snapshot bytes.Buffer
-	if err := s.cfg.Meta.Snapshot(ctx, &snapshot); err != nil {
+// applied returns a private copy of this node's metadata. It shares their records, and so takes no memory of its own.
+func (s *Service) applied() (*fsm.State, error) {
+	frozen, err := s.cfg.Meta.FreezeApplied()
+	if err != nil {
 		return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
 	}
-	return fsm.RestorePacked(&snapshot)
+	return frozen.Copy(), nil
+}
+
+// state is applied for all that is committed.
+func (s *Service) state(ctx context.Context) (*fsm.State, error) {
+	if err := s.cfg.Meta.Confirm(ctx); err != nil {
+		return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
+	}
+	return s.applied()
+}
+
+// read returns the state of a checkpoint. Only the logs that have changed since take memory for their records.
+func (s *Service) read(ctx context.Context, id checkpoint.ID) (*fsm.State, error) {
+	known, err := s.applied()
+	if err != nil {
+		return nil, err
+	}
+	return checkpoint.ReadShared(ctx, s.cfg.Store, id, known)
 }
 
 // checkpoint writes the metadata to the bucket, under an index that no checkpoint had before.
@@ -104,7 +120,7 @@ func (s *Service) collectionPoint(ctx context.Context) (*fsm.State, error) {
 		return nil, err
 	}
 	id := all[i-1]
-	point, err := checkpoint.Read(ctx, s.cfg.Store, id)
+	point, err := s.read(ctx, id)
 	if err != nil {
 		return nil, fmt.Errorf("read the collection point: %w", err)
 	}
@@ -125,7 +141,7 @@ func (s *Service) resume(ctx context.Context, point *fsm.State) {
 	case swept.Index >= point.AppliedIndex():
 		s.collector.Resume(point)
 	default:
-		state, err := checkpoint.Read(ctx, s.cfg.Store, swept)
+		state, err := s.read(ctx, swept)
 		if err != nil {
 			s.cfg.Logger.Debug("the point of the last collection cannot be read, so this one lists more", "err", err)
 			return

@@ -21,6 +21,8 @@ const (
 	starvedIntervals = 3
 	// uncollectedChainsMax makes the first collection due in a bucket whose logs are all too young to date it.
 	uncollectedChainsMax = 64
+	// oldestLogs is up to which id the oldest log is looked for, because a wrong clock may have dated the first.
+	oldestLogs = 1024
 )
 
 // Overdue reports whether an Interval has passed without a collection. It makes no request.
@@ -41,8 +43,11 @@ func (s *Service) sinceCollection() time.Duration {
 			last = collected
 			return
 		}
-		for l := range m.Logs("") {
-			last = min(last, l.Created)
+		logs, _, _ := fsm.ChangedLogs(m, fsm.Mark{}) // all of them, in the order of their creation
+		for _, l := range logs {
+			if last = min(last, l.Created); l.ID > oldestLogs {
+				break
+			}
 		}
 		for item := range m.Trash() {
 			last = min(last, item.Time)

@@ -8,7 +8,7 @@
 //   - Collection deletes the objects that are dead: package gc/collect.
 //
 // Beside them, gc/survey forecasts what a cycle would delete, gc/reserve keeps disk space for
-// a cycle, and gc/save writes checkpoints between cycles.
+// a cycle, gc/save writes checkpoints between cycles, and gc/agenda keeps retention and cleaning from idle logs.
 //
 // In the background each node trims the logs and compacts the chains that it writes. The
 // leader also trims the logs that have no writer, purges the trash, compacts and retires sealed
@@ -20,7 +20,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"slices"
 	"sync"
@@ -37,6 +36,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -48,7 +48,7 @@ import (
 type Meta interface {
 	repack.Meta
 	Changed() <-chan struct{}
-	Snapshot(ctx context.Context, w io.Writer) error
+	FreezeApplied() (*fsm.Frozen, error)
 	CheckIncarnation(ctx context.Context) error
 	Identity() string
 	Leads() bool
@@ -103,7 +103,8 @@ type Service struct {
 	cfg     Config
 	deletes *rate.Limiter
 	metrics *metrics
-	uncut   repack.Uncut // for surveys
+	uncut   repack.Uncut   // for surveys
+	paused  *fsm.Selection // the logs whose retention is paused
 
 	store *countingStore
 	// cleaning holds one while the Cleaner runs. That can take hours, so it does not take the turn.
@@ -135,7 +136,7 @@ func New(c Config) *Service {
 		limit = rate.Limit(c.DeletesPerSec)
 	}
 	s := &Service{
-		cfg: c, deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(),
+		cfg: c, deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(), paused: fsm.Select(retention.Paused),
 		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1), compactor: repack.New(c.Compaction),
 	}
 	s.collector.Guard = &collect.Guard{View: c.Meta.View, Confirm: c.Meta.Confirm, Rows: c.Rows, Pace: s.compactor.Pace}

@@ -2,7 +2,6 @@ package gc
 
 import (
 	"context"
-	"io"
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -52,8 +51,4 @@ func (m failFastMeta) Propose(ctx context.Context, c *fsmpb.Command) (r fsm.Resu
 
 func (m failFastMeta) Confirm(ctx context.Context) error {
 	return unlessStalled(ctx, m.space, m.Meta.Confirm)
-}
-
-func (m failFastMeta) Snapshot(ctx context.Context, w io.Writer) error {
-	return unlessStalled(ctx, m.space, func(ctx context.Context) error { return m.Meta.Snapshot(ctx, w) })
 }

@@ -31,7 +31,7 @@ func (s *Service) EmptyTrash(ctx context.Context, cycle logservice.Cycle) (uint6
 // expireTrash removes the items that have outlived the window.
 func (s *Service) expireTrash(ctx context.Context, r *Report) error {
 	var expired []*fsm.TrashItem
-	s.cfg.Meta.View(func(m *fsm.State) { expired = expiredTrash(m) })
+	s.cfg.Meta.View(func(m *fsm.State) { expired = expiredTrash(m, s.paused) })
 	n, err := s.purgeTrash(ctx, s.finishRestores(ctx, expired), "its window has passed")
 	r.PurgedItems += n
 	return err
@@ -60,7 +60,7 @@ func beingRestored(item *fsm.TrashItem) bool { return item.Restored != 0 }
 
 // expiredTrash returns the items that a cycle removes by their age. While collection is paused, that would
 // free nothing. While a recovery has paused retention, the operator has yet to decide about what it brought back.
-func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
+func expiredTrash(m *fsm.State, paused *fsm.Selection) (expired []*fsm.TrashItem) {
 	if m.Collection().Paused {
 		return nil
 	}
@@ -70,8 +70,10 @@ func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
 			expired = append(expired, item)
 		}
 	}
-	if slices.ContainsFunc(expired, m.TrashRecovered) && retention.PausedLogs(m) > 0 {
-		return slices.DeleteFunc(expired, m.TrashRecovered)
+	if slices.ContainsFunc(expired, m.TrashRecovered) {
+		for range paused.Logs(m) {
+			return slices.DeleteFunc(expired, m.TrashRecovered)
+		}
 	}
 	return expired
 }
@@ -144,7 +146,7 @@ func (s *Service) Trash() (items uint64, window time.Duration) {
 func forecastPurge(private *fsm.State, cycle logservice.Cycle) error {
 	items := slices.Collect(private.Trash())
 	if cycle.KeepTrash {
-		items = expiredTrash(private)
+		items = expiredTrash(private, fsm.Select(retention.Paused))
 	}
 	if len(items) == 0 {
 		return nil

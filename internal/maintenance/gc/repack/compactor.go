@@ -66,8 +66,9 @@ type Compactor struct {
 
 	mu       sync.Mutex
 	chains   map[fragment.Epoch]*visit
-	budget   int64 // the bytes that may still be copied
-	heldBack bool  // see HeldBack
+	followed fsm.Mark // see followLogs
+	budget   int64    // the bytes that may still be copied
+	heldBack bool     // see HeldBack
 }
 
 // New returns a Compactor.
@@ -109,7 +110,7 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 		return Stats{}, nil
 	}
 	last := c.lastVisit(e)
-	if last.holds(c.cfg.Meta, before, eager) {
+	if c.holds(last, before, eager) {
 		return Stats{}, nil
 	}
 	p := &pass{
@@ -139,7 +140,7 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.limited && !c.heldBack && !p.stopped {
-		c.chains[e] = p.visit(before)
+		p.remember(before)
 	}
 	return p.stats, nil
 }
@@ -195,6 +196,7 @@ type pass struct {
 	epoch fragment.Epoch
 	end   uint64 // cuts made during the pass wait for the next, so that it ends under load
 	eager bool
+	began fsm.Mark // before it looked at any log
 
 	indexes *readahead.Store // for reading those of the cuts
 	hasTurn bool             // see takeTurn

@@ -15,15 +15,20 @@ type need struct {
 	ranges fsm.Ranges // their union
 }
 
+// staysPerView bounds how long the metadata are locked for a large index.
+const staysPerView = 256
+
 // needsOf returns the need of each element of x.Logs. The metadata are viewed after the cut
 // was committed, so they know all its attachments.
 func needsOf(view func(func(*fsm.State)), x *fragment.Index) []need {
 	needs := make([]need, len(x.Logs))
-	view(func(s *fsm.State) {
-		for i, l := range x.Logs {
-			needs[i].uses = s.Uses(l.Log, l.Attachment)
-		}
-	})
+	for from := 0; from < len(needs); from += staysPerView {
+		view(func(s *fsm.State) {
+			for i := from; i < min(from+staysPerView, len(needs)); i++ {
+				needs[i].uses = s.Uses(x.Logs[i].Log, x.Logs[i].Attachment)
+			}
+		})
+	}
 	for i := range needs {
 		needs[i].ranges = fsm.Union(needs[i].uses)
 	}

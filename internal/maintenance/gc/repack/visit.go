@@ -4,7 +4,6 @@ import (
 	"hash/maphash"
 	"maps"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -43,7 +42,7 @@ type noted struct {
 const nowhere = math.MaxUint64
 
 // holds reports whether a pass would find nothing to do that the last one has left.
-func (v *visit) holds(meta Meta, now fingerprint, eager bool) bool {
+func (c *Compactor) holds(v *visit, now fingerprint, eager bool) bool {
 	was := v.seen
 	was.changed = now.changed
 	switch {
@@ -54,18 +53,26 @@ func (v *visit) holds(meta Meta, now fingerprint, eager bool) bool {
 	case !eager && v.seen == now:
 		return true
 	}
-	same := true
-	meta.View(func(s *fsm.State) {
-		for d := range v.stays.all() {
-			if same = digest(s.Uses(d.log, d.attachment), d.entries) == d.sum; !same {
-				return
-			}
-		}
-	})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.followLogs()
+	same := v.stays.unchanged(c.cfg.Meta, eager) // an operator may need entries destroyed, so that rests on no list of changes
 	if same {
 		v.seen = now
 	}
 	return same
+}
+
+// followLogs marks the stays of the logs that have changed since its last call, in all visits. The caller holds c.mu.
+func (c *Compactor) followLogs() {
+	var changed changedLogs
+	changed, c.followed = changedSince(c.cfg.Meta, c.followed)
+	if !changed.all && len(changed.ids) == 0 {
+		return
+	}
+	for _, v := range c.chains {
+		v.stays.suspect(changed)
+	}
 }
 
 // resume takes over what the last visit knew, and finds the stays whose uses have changed since.
@@ -74,18 +81,23 @@ func (p *pass) resume(last *visit) {
 	p.settled = make(map[string]settled)
 	p.changes = make(map[stayKey]change)
 	p.noted = make(map[stayKey]noted)
-	p.cfg.Meta.View(func(s *fsm.State) {
-		for d := range last.stays.all() {
-			n := noted{entries: d.entries, at: d.at, uses: s.Uses(d.log, d.attachment)}
-			if sum := digest(n.uses, d.entries); sum != d.sum {
-				p.changes[d.stayKey] = changeOf(d, n.uses, sum)
-				n.at = nowhere
-			}
-			if fsm.Union(n.uses).Count(d.entries.From, d.entries.To) > 0 {
-				p.noted[d.stayKey] = n
-			}
+	p.cfg.Meta.View(func(s *fsm.State) { _, _, p.began = fsm.ChangedLogs(s, fsm.Mark{}) })
+	for i := range last.stays {
+		p.cfg.Meta.View(func(s *fsm.State) { p.resumeBlock(s, &last.stays[i]) })
+	}
+}
+
+func (p *pass) resumeBlock(s *fsm.State, b *stayBlock) {
+	for _, d := range b.all() {
+		n := noted{entries: d.entries, at: d.at, uses: s.Uses(d.log, d.attachment)}
+		if sum := digest(n.uses, d.entries); sum != d.sum {
+			p.changes[d.stayKey] = changeOf(d, n.uses, sum)
+			n.at = nowhere
 		}
-	})
+		if fsm.Union(n.uses).Count(d.entries.From, d.entries.To) > 0 {
+			p.noted[d.stayKey] = n
+		}
+	}
 }
 
 // note records the stays of an index that the pass has read.
@@ -113,16 +125,13 @@ func (p *pass) note(o openedCut) {
 	}
 }
 
-// visit returns what is to be remembered of a pass that has covered the chain.
-func (p *pass) visit(seen fingerprint) *visit {
-	v := &visit{seen: seen, eager: p.eager, due: p.due, futile: p.futile, settled: p.settled}
-	for k, n := range p.noted {
-		if n.at != nowhere {
-			v.stays = v.stays.append(stayDigest{k, n.entries, n.at, digest(n.uses, n.entries)})
-		}
-	}
-	v.stays = slices.Clone(v.stays) // without spare capacity
-	return v
+// remember stores the visit of a pass that has covered the chain. The caller holds p.mu.
+func (p *pass) remember(seen fingerprint) {
+	v := &visit{seen: seen, eager: p.eager, due: p.due, futile: p.futile, settled: p.settled, stays: digestsOf(p.noted)}
+	p.followLogs() // before v counts, which needs only the changes during the pass
+	changed, _ := changedSince(p.cfg.Meta, p.began)
+	v.stays.suspect(changed)
+	p.chains[p.epoch] = v
 }
 
 var digestSeed = maphash.MakeSeed()

@@ -24,6 +24,9 @@ type account struct {
 	fragments, packed float64
 }
 
+// unlisted has one account for all logs that a report leaves out. No log has that id.
+const unlisted fragment.LogID = 0
+
 // Usage accounts for the bucket: in total, and for the logs whose names start with prefix.
 // requests is what the nodes have counted. Its creates are attributed to logs by their appends
 // within the window that ends now. What only the trash keeps counts for its items, and is reclaimable.
@@ -64,6 +67,9 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 			}
 			if log, ok := snapshotLog(src.State, s.Log); ok {
 				s.Log, cleaned = log, s.Live
+			}
+			if l, ok := src.State.Log(s.Log); !ok || !strings.HasPrefix(l.Name, prefix) {
+				s.Log = unlisted
 			}
 			a := accounts[s.Log]
 			if a == nil {
