@@ -64,7 +64,11 @@ func (w *reachWatch) releaseCutOff(ctx context.Context, logs *wal.Service) {
 	for l := range logs.Owned() {
 		g.Go(func() error { return logs.Release(ctx, l.Log) })
 	}
-	if err := g.Wait(); err != nil {
+	err := g.Wait()
+	if err == nil {
+		err = wal.ReleaseEvicted(ctx, logs)
+	}
+	if err != nil {
 		w.logger.Info("a log of this cut-off node was not handed over; trying again", "err", err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -109,9 +110,8 @@ func (w *Writer) CutErr() error {
 // plannedCut is a cut from its first attempt until its commit.
 type plannedCut struct {
 	index  *fragment.Index
-	states map[fragment.LogID]fragment.LogState // of all logs at its end
-	split  bool                                 // fixed, so that every attempt has the same index
-	before []indexstore.Part                    // the state parts of the last cut
+	split  bool              // fixed, so that every attempt has the same index
+	before []indexstore.Part // the state parts of the last cut
 
 	ref        Ref // zero until the index is stored
 	stored     indexstore.Index
@@ -144,27 +144,23 @@ func (w *Writer) tryCut(ctx context.Context, p *plannedCut) (err error) {
 // expire forgets the anonymous producers that had been idle for producerIdle when their log got its last batch. It
 // records the highest forgotten id, so that none of them is mistaken for a new producer. It uses only times stored in
 // the chain, so that a rebuilt index is identical byte for byte.
-func expire(states map[fragment.LogID]fragment.LogState) {
-	for id, s := range states {
-		if s.Deleted != nil { // all earlier states are merged into this one
-			s.Deleted = nil
-			states[id] = s
+func expire(states []fragment.LogState) {
+	for i := range states {
+		s := &states[i]
+		s.Deleted = nil // all earlier states are merged into this one
+		s.Kafka = s.Kafka.Expire(s.Time)
+		idle := func(p fragment.ProducerState) bool { return p.Name == "" && p.Time < s.Time-producerIdle }
+		if !slices.ContainsFunc(s.Producers, idle) {
+			continue
 		}
-		if kafka := s.Kafka.Expire(s.Time); kafka != s.Kafka {
-			s.Kafka = kafka
-			states[id] = s
-		}
-		var kept []fragment.ProducerState
+		var kept []fragment.ProducerState // the old slice is shared
 		for _, p := range s.Producers {
-			if p.Name == "" && p.Time < s.Time-producerIdle {
+			if idle(p) {
 				s.Dropped = max(s.Dropped, p.ID)
 			} else {
 				kept = append(kept, p)
 			}
 		}
-		if len(kept) < len(s.Producers) {
-			s.Producers = kept
-			states[id] = s
-		}
+		s.Producers = kept
 	}
 }

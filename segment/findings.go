@@ -179,12 +179,12 @@ func (f *findings) incomplete() bool { return len(f.lost) > 0 || f.unaccounted |
 func (f *findings) index(at uint64) *fragment.Index {
 	f.settle()
 	f.tally.to = at
-	expire(f.tally.states)
 	x := f.tally.index()
+	expire(x.States)
 	for i := range x.Logs {
 		slices.SortStableFunc(x.Logs[i].Rows, func(a, b fragment.Row) int { return cmp.Compare(a.First, b.First) })
 	}
-	addRecordTimes(x, f.tally.states)
+	addRecordTimes(x)
 	return x
 }
 

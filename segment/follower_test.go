@@ -70,12 +70,15 @@ func requireFollows(t testing.TB, s *store, w *Writer, f *watcher) {
 	have, want := View{Chain: testChain, Open: f}, View{Chain: testChain, Open: w}
 	logs := make(map[fragment.LogID]bool)
 	w.segment.mu.RLock()
-	for _, m := range []*tally{w.segment.fresh, w.segment.cutting, {states: w.segment.base}} {
+	for _, m := range []*tally{w.segment.fresh, w.segment.cutting} {
 		if m != nil {
 			for log := range m.states {
 				logs[log] = true
 			}
 		}
+	}
+	for _, state := range w.segment.base {
+		logs[state.Log] = true
 	}
 	w.segment.mu.RUnlock()
 	for log := range logs {

@@ -39,13 +39,13 @@ func (w *Writer) State(log fragment.LogID) (fragment.LogState, bool) { return w.
 type openSegment struct {
 	mu      sync.RWMutex
 	fresh   *tally
-	cutting *tally                               // being cut; nil if none
-	planned *plannedCut                          // of cutting; set once
-	working chan struct{}                        // closed when the goroutine that makes the cut stops; nil if there is none
-	base    map[fragment.LogID]fragment.LogState // states of all logs at the last cut
-	cuts    []Cut                                // committed; see Writer.Compacted
-	ranks   []uint8                              // how often each of cuts was merged; see mergeRun
-	begun   time.Time                            // when fresh began
+	cutting *tally              // being cut; nil if none
+	planned *plannedCut         // of cutting; set once
+	working chan struct{}       // closed when the goroutine that makes the cut stops; nil if there is none
+	base    []fragment.LogState // states of all logs at the last cut, by log
+	cuts    []Cut               // committed; see Writer.Compacted
+	ranks   []uint8             // how often each of cuts was merged; see mergeRun
+	begun   time.Time           // when fresh began
 
 	lastSlices int               // how many slices the last cut holds
 	lastBytes  int               // of its index, with the parts
@@ -59,7 +59,6 @@ type openSegment struct {
 
 func (s *openSegment) init(from uint64, at time.Time) {
 	s.fresh, s.begun, s.opened = newTally(from), at, at
-	s.base = make(map[fragment.LogID]fragment.LogState)
 	s.feeds = make(map[*feed]struct{})
 }
 
@@ -128,9 +127,10 @@ func (s *openSegment) plan(split bool) *plannedCut {
 	if s.planned != nil {
 		return s.planned
 	}
-	p := &plannedCut{index: s.cutting.index(), states: mergeStates(s.base, s.cutting.states), split: split, before: s.lastStates}
-	expire(p.states)
-	addRecordTimes(p.index, p.states)
+	p := &plannedCut{index: s.cutting.index(), split: split, before: s.lastStates}
+	p.index.States = mergeStates(s.base, p.index.States)
+	expire(p.index.States)
+	addRecordTimes(p.index)
 	if !split {
 		p.stateBytes = encodedStates(p.index.States...)
 	}
@@ -138,18 +138,25 @@ func (s *openSegment) plan(split bool) *plannedCut {
 	return p
 }
 
-func mergeStates(base, later map[fragment.LogID]fragment.LogState) map[fragment.LogID]fragment.LogState {
-	all := make(map[fragment.LogID]fragment.LogState, len(base)+len(later))
-	for id, st := range base {
-		all[id] = st
-	}
-	for id, st := range later {
-		if have, ok := all[id]; ok {
-			st = have.Merge(st)
+// mergeStates returns a new slice. All three are sorted by log.
+func mergeStates(base, later []fragment.LogState) []fragment.LogState {
+	all := make([]fragment.LogState, 0, len(base)+len(later))
+	for _, st := range later {
+		i, found := searchStates(base, st.Log)
+		all = append(all, base[:i]...)
+		base = base[i:]
+		if found {
+			st = base[0].Merge(st)
+			base = base[1:]
 		}
-		all[id] = st
+		all = append(all, st)
 	}
-	return all
+	return append(all, base...)
+}
+
+func searchStates(states []fragment.LogState, log fragment.LogID) (int, bool) {
+	i := sort.Search(len(states), func(i int) bool { return states[i].Log >= log })
+	return i, i < len(states) && states[i].Log == log
 }
 
 // committed ends a cut: its slices are found through its index from now on.
@@ -160,7 +167,7 @@ func (s *openSegment) committed(c Cut, p *plannedCut) {
 	s.lastBytes = int(c.Index.Size) + indexstore.Size(p.stored.Root.Parts())
 	s.lastStates = p.stored.Root.StateParts()
 	s.stateSize.measured, s.stateSize.cutting = p.stateBytes, 0
-	s.base = p.states
+	s.base = p.index.States
 	s.cutting = nil
 	s.planned = nil
 	s.cutErr = nil
@@ -184,7 +191,11 @@ func (s *openSegment) committedCuts() []Cut {
 func (s *openSegment) state(log fragment.LogID) (fragment.LogState, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	all, found := s.base[log]
+	var all fragment.LogState
+	i, found := searchStates(s.base, log)
+	if found {
+		all = s.base[i]
+	}
 	for _, t := range []*tally{s.cutting, s.fresh} {
 		if t == nil {
 			continue

@@ -15,23 +15,20 @@ func (w *Writer) AppendBounded(s fragment.LogState, batches []fragment.Batch, bo
 	return w.append(s, batches, bound, atomic, ready, waiter)
 }
 
-// addRecordTimes extends the states at the end of a cut by the bounds of its rows, and makes them
-// the states of its index. It uses only the index before and the rows, so that a rebuilt index is
-// identical byte for byte.
-func addRecordTimes(x *fragment.Index, states map[fragment.LogID]fragment.LogState) {
+// addRecordTimes extends the states at the end of a cut by the bounds of its rows. It uses only the
+// index before and the rows, so that a rebuilt index is identical byte for byte.
+func addRecordTimes(x *fragment.Index) {
 	for _, l := range x.Logs {
-		if s, ok := states[l.Log]; ok {
-			s.RecordTimes = s.RecordTimes.Add(l.Rows)
-			states[l.Log] = s
+		if i, ok := searchStates(x.States, l.Log); ok {
+			x.States[i].RecordTimes = x.States[i].RecordTimes.Add(l.Rows)
 		}
 	}
-	for id, s := range states {
-		if s.RecordTimes != nil && s.RecordTimes.End() < s.End { // a sum may have brought back those of an attachment's start
+	for i := range x.States {
+		s := &x.States[i]
+		if s.RecordTimes.End() < s.End { // a sum may have brought back those of an attachment's start
 			s.RecordTimes = nil
-			states[id] = s
 		}
 	}
-	x.States = (&tally{states: states}).index().States
 }
 
 // RecordTimes bounds the timestamps of a log up to its durable end on this chain.

@@ -58,11 +58,11 @@ func encodedStates(states ...fragment.LogState) int {
 // cut. Every later index has the state of every log that the chain ever held.
 func (w *Writer) StateBytes(of func(fragment.LogID) bool) int {
 	w.segment.mu.RLock()
-	states := w.segment.base // a cut replaces the map and does not change it
+	states := w.segment.base // a cut replaces the slice and does not change it
 	w.segment.mu.RUnlock()
 	size := fragment.HeadLen + fragment.FootLen
-	for id, s := range states {
-		if of(id) {
+	for _, s := range states {
+		if of(s.Log) {
 			size += encodedStates(s)
 		}
 	}

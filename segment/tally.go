@@ -148,6 +148,7 @@ func (t *tally) index() *fragment.Index {
 	slices.SortFunc(x.Logs, func(a, b fragment.IndexLog) int {
 		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Attachment, b.Attachment))
 	})
+	x.States = slices.Grow(x.States, len(t.states))
 	for _, id := range slices.Sorted(maps.Keys(t.states)) {
 		x.States = append(x.States, t.states[id])
 	}

@@ -110,10 +110,12 @@ func (s *Service) info(ctx context.Context, id fragment.LogID) (api.LogInfo, err
 // infoAsOf is info for a call that began earlier.
 func infoAsOf(ctx context.Context, s *Service, id fragment.LogID, called time.Time) (info api.LogInfo, err error) {
 	err = s.meta.RetryStale(ctx, func() error {
-		l, err := s.logs.find(ctx, id)
-		if err == nil {
-			info, err = s.reads.Describe(ctx, l.read, called, infoOf)
+		l, err := s.logs.acquire(ctx, id)
+		if err != nil {
+			return err
 		}
+		defer l.release()
+		info, err = s.reads.Describe(ctx, l.read, called, infoOf)
 		return err
 	})
 	if err == nil {
@@ -124,10 +126,11 @@ func infoAsOf(ctx context.Context, s *Service, id fragment.LogID, called time.Ti
 
 // Configure implements api.Service.
 func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint64, c api.LogConfig) (api.LogInfo, error) {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return api.LogInfo{}, err
 	}
+	defer l.release()
 	change, err := s.planConfigure(ctx, l, version, c)
 	if err != nil {
 		return api.LogInfo{}, err
@@ -211,10 +214,11 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err := s.meta.Writable(); err != nil {
 		return 0, err
 	}
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return 0, err
 	}
+	defer l.release()
 	if err := s.reads.Reach(ctx, l.read, named); err != nil {
 		return 0, err
 	}

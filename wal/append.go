@@ -27,9 +27,10 @@ func (s *Service) AppendQueued(ctx context.Context, arrived time.Time, r api.App
 		if err := confirmPipeline(ctx, s.meta, r.Batch); err != nil {
 			return err
 		}
-		if w.log, err = s.logs.find(ctx, r.Log); err != nil {
+		if w.log, err = s.logs.acquire(ctx, r.Log); err != nil {
 			return err
 		}
+		defer w.log.release()
 		return s.offer(ctx, w)
 	})
 }

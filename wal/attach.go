@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -19,11 +18,6 @@ import (
 // attachTries is how often a log's location is checked again without a pause. It may change while the log is being
 // attached.
 const attachTries = 4
-
-// refusalLook is how often an attach that waits checks whether this node still takes logs.
-const refusalLook = 100 * time.Millisecond
-
-var errRefused = errors.New("this node takes no logs any more")
 
 // attached makes sure that a log is attached to a chain that this node writes, and returns that chain. handovers is the
 // result of handoverCount when the call began. Errors: *api.ElsewhereError, *api.LimitError, api.ErrMoved,
@@ -75,7 +69,7 @@ func (s *Service) attachGated(ctx context.Context, l *log) (*chains.Chain, error
 		case l.currentChain() != nil: // its chain's seal is committed, but this node has not processed it yet
 			err = s.chains.AwaitEnd(ctx, l.currentChain())
 		default:
-			err = untilRefused(ctx, s.meta.MayAttach, func(ctx context.Context) error { return s.attach(ctx, l, st) })
+			err = s.attaches.untilRefused(ctx, func(ctx context.Context) error { return s.attach(ctx, l, st) })
 		}
 		if errors.Is(err, api.ErrArchived) { // appends wait for the restore: a refusal would make writers drop their batches
 			return nil, &api.BusyError{What: err.Error(), RetryAfter: time.Second}
@@ -89,25 +83,6 @@ func (s *Service) attachGated(ctx context.Context, l *log) (*chains.Chain, error
 			return nil, fmt.Errorf("%w: attach log %q: %w", api.ErrUnavailable, l.name, err)
 		}
 	}
-}
-
-// untilRefused runs attach, and interrupts it once mayAttach returns an error. It then returns nil, so the caller must
-// check again. A node that cannot reach the bucket would otherwise keep the log's appends waiting for the whole timeout.
-func untilRefused(ctx context.Context, mayAttach func() error, attach func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() {
-		for retry.Sleep(ctx, refusalLook) == nil {
-			if mayAttach() != nil {
-				cancel(errRefused)
-			}
-		}
-	}()
-	err := attach(ctx)
-	if errors.Is(context.Cause(ctx), errRefused) {
-		return nil
-	}
-	return err
 }
 
 // attach attaches an unattached log to a chain of this node. It also returns nil if the state changed and nothing was
@@ -245,10 +220,11 @@ func (s *Service) awaitDurable(ctx context.Context, l *log) error {
 // because the previous writer has only just released the log. It returns nil if this node is the writer already. Errors:
 // *api.ElsewhereError, ErrDeleted, ErrNotFound, *api.LimitError, ErrMoved, ErrUnavailable.
 func (s *Service) Take(ctx context.Context, id fragment.LogID) error {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	if err := s.meta.Confirm(ctx); err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 
 // Metadata is Info without the writer, the tail, the extents and the sizes, so it reads no index. It is for the router.
 func (s *Service) Metadata(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
-	if _, err := s.logs.find(ctx, id); err != nil {
+	if err := s.logs.checkExists(ctx, id); err != nil {
 		return api.LogInfo{}, err
 	}
 	m, err := s.meta.Log(id)
@@ -24,10 +24,11 @@ func (s *Service) Metadata(ctx context.Context, id fragment.LogID) (api.LogInfo,
 
 // CheckConfigure returns the error of Configure, or the configuration before and after it. It changes nothing.
 func (s *Service) CheckConfigure(ctx context.Context, id fragment.LogID, version uint64, c api.LogConfig) (before, after api.LogConfig, _ error) {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return before, after, err
 	}
+	defer l.release()
 	change, err := s.planConfigure(ctx, l, version, c)
 	if err != nil {
 		return before, after, err

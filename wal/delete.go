@@ -26,10 +26,11 @@ func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o trashops.Op
 	if err := s.meta.Writable(); err != nil {
 		return err
 	}
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	if err := l.gate.lock(ctx); err != nil {
 		return err
 	}

@@ -32,6 +32,9 @@
 // known, however long that takes. Otherwise a late Detach could drop acknowledged
 // entries from the extent.
 //
+// A call holds its log from logTable.acquire to log.release. A log that nothing holds may be evicted
+// from memory once all its batches are in the bucket. It stays attached, and the next call resumes it.
+//
 // # Parts
 //
 // This package has the state of each log's writer, and the one write path (write.go). Below

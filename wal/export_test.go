@@ -35,3 +35,9 @@ func SetUnsplitStateBytesMax(t *testing.T, n int) {
 	chains.UnsplitStateBytesMax = n
 	t.Cleanup(func() { chains.UnsplitStateBytesMax = old })
 }
+
+// Resident reports whether a log is in the table.
+func (s *Service) Resident(id fragment.LogID) bool { return s.logs.known(id) != nil }
+
+// Attached counts the logs on this node's chains.
+func (s *Service) Attached() int { return s.logs.countAttached() }

@@ -35,10 +35,11 @@ type entryReader interface {
 
 // planFork checks a fork of a log at an LSN, or at its tail for 0. It returns the log, and the command without its Create.
 func (p *forkPlanner) planFork(ctx context.Context, id fragment.LogID, at fragment.LSN) (*fsm.Log, *fsmpb.ForkLog, error) {
-	l, err := p.logs.find(ctx, id)
+	l, err := p.logs.acquire(ctx, id)
 	if err != nil {
 		return nil, nil, err
 	}
+	defer l.release()
 	// The base is read before the tail, so that the markers of all its entries lie before that.
 	source, err := p.meta.Log(id)
 	if err != nil {

@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 // TestGate: who waits for the gate stops when its context ends.
 func TestGate(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		g := make(gate, 1)
+		g := newGate()
 		require.NoError(t, g.lock(t.Context()))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -26,10 +26,11 @@ import (
 // It returns nil if this node does not write the log. Errors: ErrDeleted, ErrNotFound, ErrUnavailable. After ErrUnavailable
 // the log is not released, though the release may still complete if the cause was the end of ctx.
 func (s *Service) Release(ctx context.Context, id fragment.LogID) error {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	if err := l.gate.lock(ctx); err != nil {
 		return err
 	}
@@ -111,7 +112,7 @@ func (s *Service) ReleaseAll(ctx context.Context, parallel int) error {
 	for n := 0; ; n++ {
 		logs := slices.SortedFunc(s.Owned(), func(a, b Owned) int { return cmp.Compare(b.BytesPerSec, a.BytesPerSec) })
 		if len(logs) == 0 {
-			return nil
+			return s.chains.ReleaseEvicted(ctx)
 		}
 		if n > 0 && !s.tasks.Pause(n) {
 			return api.ErrClosed

@@ -141,10 +141,11 @@ func (i importer) SetMirrorState(ctx context.Context, first fragment.LogID, vers
 // Open implements importing.Local.
 func (i importer) Open(ctx context.Context, id fragment.LogID) (importing.Opened, error) {
 	s := i.s
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return importing.Opened{}, err
 	}
+	defer l.release()
 	c, err := s.confirmWriter(ctx, l, l.handoverCount(), s.meta.Now())
 	if err != nil {
 		return importing.Opened{}, err
@@ -182,10 +183,11 @@ func (i importer) Open(ctx context.Context, id fragment.LogID) (importing.Opened
 // Promote implements importing.Local.
 func (i importer) Promote(ctx context.Context, id fragment.LogID) error {
 	s := i.s
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	handovers := l.handoverCount()
 	if err := s.commitPromotion(ctx, id); err != nil {
 		return err

@@ -23,10 +23,11 @@ const importedStreamBytesMax = 1 << 20
 // ImportWriters implements logservice.ImportStates.
 func (i importer) ImportWriters(ctx context.Context, id fragment.LogID, w importing.Writers) error {
 	s := i.s
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	handovers := l.handoverCount()
 	c, err := s.confirmWriter(ctx, l, handovers, s.meta.Now())
 	if err != nil {

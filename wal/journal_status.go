@@ -26,11 +26,11 @@ type JournalStatus struct {
 	Blocked map[fragment.Epoch]error
 }
 
-// JournalStatus returns the current status. It looks at every attached log.
+// JournalStatus returns the current status. Fallback counts only the logs that are not evicted.
 func (s *Service) JournalStatus() (st JournalStatus) {
 	for _, c := range s.chains.Live() {
 		if c.Journaled() {
-			st.Logs += int(max(c.Logs.Load(), 0))
+			st.Logs += c.Attached()
 			st.Failing = append(st.Failing, c.FailingJournals()...)
 		}
 	}

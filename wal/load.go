@@ -47,15 +47,21 @@ func (s *Service) loadGated(ctx context.Context, l *log, m *fsm.Log) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.loaded, l.seen, l.empty = true, last.Attachment, empty
+	l.seen, l.empty = last.Attachment, empty
+	l.loadLocked(m, state, s.cfg.AnonymousProducersMax)
+	return nil
+}
+
+// loadLocked takes in a log's metadata and its durable state, and takes ownership of that.
+func (l *log) loadLocked(m *fsm.Log, state fragment.LogState, anonymousMax int) {
+	l.loaded = true
 	l.generation, l.released = m.Generation, m.Released
 	l.term64 = m.Term64
 	l.assigned, l.time = state.End, max(l.time, state.Time)
-	l.producers = producers.New(state, s.cfg.AnonymousProducersMax)
+	l.producers = producers.New(state, anonymousMax)
 	l.protocols.Load(state)
 	l.read.PublishTxns(state.Txns, true)
 	l.recordTimes = state.RecordTimes
 	l.read.PublishUploaded(state.End) // never lowers the tail, which another writer may have advanced since
 	l.read.PublishState(state)
-	return nil
 }

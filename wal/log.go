@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -25,6 +26,7 @@ type log struct {
 	keyID  fragment.KeyID // zero unless it is encrypted
 	forkAt fragment.LSN   // 1 unless it is a fork
 	read   *reading.Log   // has the durable tail; while chain is set, that changes only under mu
+	used   atomic.Bool    // it was acquired since the last sweep
 
 	// gate is held for every change of the log's state other than an append: loading, attaching, detaching, and opening an
 	// exclusive writer. Appends wait for it only when they must; see blocked.
@@ -73,7 +75,7 @@ type log struct {
 func newLog(s *Service, m *fsm.Log) *log {
 	l := &log{
 		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Journaled(),
-		producerExpiry: m.Config.ProducerExpiry, keyID: m.Config.Key, gate: make(gate, 1), deep: atDepthLimit(m),
+		producerExpiry: m.Config.ProducerExpiry, keyID: m.Config.Key, gate: newGate(), deep: atDepthLimit(m),
 		codec: catalog.EntryCodec(m), forkAt: m.Fork.Start(),
 	}
 	l.imports.apply(m)
@@ -84,12 +86,25 @@ func newLog(s *Service, m *fsm.Log) *log {
 	return l
 }
 
+// release ends the use of a log that logTable.acquire has returned.
+func (l *log) release() { l.read.Release() }
+
 // gate is a mutex whose lock can be cancelled, because its holder may wait for the store. Any goroutine may unlock it.
+// The channel has a token while it is unlocked.
 type gate chan struct{}
+
+func newGate() gate {
+	g := make(gate, 1)
+	g.unlock()
+	return g
+}
 
 func (g gate) lock(ctx context.Context) error {
 	select {
-	case g <- struct{}{}:
+	case _, open := <-g:
+		if !open {
+			return reading.ErrEvicted
+		}
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("%w: the log is being attached, handed over, or opened for an exclusive writer: %w", api.ErrUnavailable, ctx.Err())
@@ -98,14 +113,17 @@ func (g gate) lock(ctx context.Context) error {
 
 func (g gate) tryLock() bool {
 	select {
-	case g <- struct{}{}:
-		return true
+	case _, open := <-g:
+		return open
 	default:
 		return false
 	}
 }
 
-func (g gate) unlock() { <-g }
+func (g gate) unlock() { g <- struct{}{} }
+
+// close makes every later lock fail, so that an evicted log is never loaded or attached. The caller holds the gate.
+func (g gate) close() { close(g) }
 
 func limitsOf(c fsm.LogConfig) fragment.Limits {
 	return fragment.Limits{EntryBytesMax: int(c.EntryBytesMax)}
@@ -196,14 +214,10 @@ func (l *log) detached() {
 // Limits returns the limits for a log's batches, from this node's metadata alone. An unknown log gets the largest limits,
 // because another node may have created it; Append checks again. Errors: ErrDeleted, ErrClosed.
 func (s *Service) Limits(id fragment.LogID) (fragment.Limits, error) {
-	_, err := s.logs.findHere(id)
+	m, err := s.logs.metadataHere(id)
 	if notKnownYet(err) {
 		return fragment.Limits{EntryBytesMax: fragment.EntryBytesMax}, nil
 	}
-	if err != nil {
-		return fragment.Limits{}, err
-	}
-	m, err := s.meta.Log(id)
 	if err != nil {
 		return fragment.Limits{}, err
 	}

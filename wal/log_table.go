@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/idlelogs"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -17,45 +18,56 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/tasks"
 )
 
-// logTable holds the logs that this node has used. A log enters it at its first use, and leaves when it is deleted.
+// logTable holds the logs that this node uses. A log enters it when it is acquired, and leaves when it is deleted or evicted.
 // The table passes on to its logs what chains and the metadata report. It attaches no log, and proposes nothing.
 type logTable struct {
-	meta   *metadata.Client
-	tasks  *tasks.Group
-	chains *chains.Set
-	newLog func(*fsm.Log) *log
-	growth growth
+	meta         *metadata.Client
+	tasks        *tasks.Group
+	chains       *chains.Set
+	newLog       func(*fsm.Log) *log
+	resumed      func(*log) // starts the upkeep that a log has missed while it was evicted
+	anonymousMax int
+	grown        chan struct{} // wakes evictUnused
+	growth       growth
 
 	mu   sync.RWMutex
 	byID map[fragment.LogID]*log
 }
 
-// find returns a log that exists. Errors: ErrDeleted, ErrNotFound.
-func (t *logTable) find(ctx context.Context, id fragment.LogID) (*log, error) {
-	l, err := t.findHere(id)
+// acquire returns a log that exists, which stays in the table until the caller releases it. Errors: ErrDeleted, ErrNotFound.
+func (t *logTable) acquire(ctx context.Context, id fragment.LogID) (*log, error) {
+	l, err := t.acquireHere(id)
 	if !notKnownYet(err) {
 		return l, err
 	}
 	if err := t.meta.Confirm(ctx); err != nil {
 		return nil, err
 	}
-	return t.findHere(id)
+	return t.acquireHere(id)
 }
 
-// notKnownYet reports whether an error of findHere may only mean that this node's metadata lags: another node may have
+// checkExists returns the errors of acquire, and loads nothing.
+func (t *logTable) checkExists(ctx context.Context, id fragment.LogID) error {
+	if _, err := t.metadataHere(id); !notKnownYet(err) {
+		return err
+	}
+	if err := t.meta.Confirm(ctx); err != nil {
+		return err
+	}
+	_, err := t.metadataHere(id)
+	return err
+}
+
+// notKnownYet reports whether an error of metadataHere may only mean that this node's metadata lags: another node may have
 // created the log.
 func notKnownYet(err error) bool {
 	return errors.Is(err, api.ErrNotFound) && !errors.Is(err, api.ErrDeleted)
 }
 
-// findHere returns a log that exists as far as this node knows.
-func (t *logTable) findHere(id fragment.LogID) (*log, error) {
-	l := t.known(id)
+// metadataHere returns the record of a log that exists as far as this node knows.
+func (t *logTable) metadataHere(id fragment.LogID) (*fsm.Log, error) {
 	if err := t.tasks.Err(); err != nil {
 		return nil, err
-	}
-	if l != nil {
-		return l, nil
 	}
 	var m *fsm.Log
 	var highest fragment.LogID
@@ -69,17 +81,58 @@ func (t *logTable) findHere(id fragment.LogID) (*log, error) {
 	case m == nil:
 		return nil, fmt.Errorf("log %d: %w", id, api.ErrNotFound)
 	}
+	return m, nil
+}
+
+// acquireHere is acquire for a log that exists as far as this node knows.
+func (t *logTable) acquireHere(id fragment.LogID) (*log, error) {
+	if err := t.tasks.Err(); err != nil {
+		return nil, err
+	}
+	t.mu.RLock()
+	l := t.holdLocked(id)
+	t.mu.RUnlock()
+	if l != nil {
+		return l, nil
+	}
+	l, resumed, err := t.add(id)
+	if resumed {
+		t.resumed(l)
+	}
+	return l, err
+}
+
+// holdLocked acquires a log that is in the table, or returns nil.
+func (t *logTable) holdLocked(id fragment.LogID) *log {
+	l := t.byID[id]
+	if l != nil {
+		l.read.Hold()
+		l.used.Store(true)
+	}
+	return l
+}
+
+// add puts a log into the table, unless it is there, and acquires it.
+func (t *logTable) add(id fragment.LogID) (_ *log, resumed bool, _ error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if l = t.byID[id]; l == nil {
-		// It may have been deleted since; then it must not come back.
-		if _, err := t.meta.Log(id); err != nil {
-			return nil, err
-		}
-		l = t.newLog(m)
-		t.byID[id] = l
+	if l := t.holdLocked(id); l != nil {
+		return l, false, nil
 	}
-	return l, nil
+	m, err := t.metadataHere(id) // under the lock, so that a log that was deleted meanwhile does not come back
+	if err != nil {
+		return nil, false, err
+	}
+	l := t.newLog(m)
+	resumed = l.resume(m, t.chains, t.anonymousMax)
+	t.byID[id] = l
+	if len(t.byID) > idlelogs.Limits.Resident {
+		select {
+		case t.grown <- struct{}{}:
+		default:
+		}
+	}
+	return t.holdLocked(id), resumed, nil
 }
 
 // known returns a log that is in the table already, or nil.
@@ -166,7 +219,7 @@ func (t *logTable) forgetDeleted(id fragment.LogID) {
 	if _, gone := t.meta.Log(id); gone == nil {
 		return
 	}
-	if l, err := t.findHere(id); err == nil {
+	if l := t.known(id); l != nil {
 		t.forget(l)
 	}
 }
@@ -174,6 +227,9 @@ func (t *logTable) forgetDeleted(id fragment.LogID) {
 // forget drops this node's state of a deleted log.
 func (t *logTable) forget(l *log) {
 	t.mu.Lock()
+	if current := t.byID[l.id]; current != nil { // l itself may have been evicted
+		l = current
+	}
 	delete(t.byID, l.id)
 	t.mu.Unlock()
 	l.mu.Lock()
@@ -193,18 +249,22 @@ func (t *logTable) forget(l *log) {
 	}
 }
 
-// population counts the logs on chains of this node, and the producers of all
-// that are in use.
-func (t *logTable) population() (attached, producers int) {
+// countAttached counts the logs on chains of this node, with the evicted ones.
+func (t *logTable) countAttached() (n int) {
+	for _, c := range t.chains.Live() {
+		n += c.Attached()
+	}
+	return n
+}
+
+// countProducers counts the producers of the logs in the table.
+func (t *logTable) countProducers() (n int) {
 	for _, l := range t.all() {
 		l.mu.Lock()
-		if l.chain != nil && l.chain.Alive() {
-			attached++
-		}
-		producers += l.producers.Len()
+		n += l.producers.Len()
 		l.mu.Unlock()
 	}
-	return attached, producers
+	return n
 }
 
 // fullestProducers returns the highest use among the logs that this node writes. The tables of others are outdated.

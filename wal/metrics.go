@@ -64,7 +64,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 	m.GaugeFunc("prefetched_bytes", "Bytes that readers have fetched ahead, all together. At their limit, readers get only what they need next.",
 		func() float64 { return float64(s.Prefetched()) })
 	m.GaugeFunc("attached_logs", "Logs attached to chains that this node writes. A rise means more logs in use, each of which takes memory.",
-		func() float64 { n, _ := s.logs.population(); return float64(n) })
+		func() float64 { return float64(s.logs.countAttached()) })
 	m.GaugeFunc("chains", "Chains that this node writes: one for all logs, and one for each log in use that has its own. Each of these costs requests of its own.",
 		func() float64 { return float64(len(s.chains.Live())) })
 	m.GaugeFunc("lapsed_leases", "Chains of this node whose lease has expired: nothing is written to them until the leader renews it. Not 0 for long, while the node runs, means that it is cut off from the others.",
@@ -76,7 +76,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 	m.GaugeFunc("journal_failing_members", "Journals of this node's chains that take no records. With one more, their logs fall back to the bucket. wpd status names them.",
 		func() float64 { return float64(len(s.JournalStatus().Failing)) })
 	m.GaugeFunc("producers", "Producers in the tables of logs in use. A rise means more writers, or named producers that are no longer used; each takes memory.",
-		func() float64 { _, n := s.logs.population(); return float64(n) })
+		func() float64 { return float64(s.logs.countProducers()) })
 	m.GaugeFunc("followed_chains", "Chains of other nodes that this one follows for its readers.", func() float64 { return float64(s.reads.Followed()) })
 	m.CounterFunc("broken_feeds_total", "Feeds of other nodes' chains that broke; they are asked for again. A rise means that nodes, or the network between them, come and go.", s.reads.BrokenFeeds.Load)
 	m.CounterFunc("walks_total", "Times that the bucket was asked what is durable of another node's chain. A rise means that readers wait while its writer can't be reached.", s.reads.Walks.Load)

@@ -28,10 +28,11 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 		return api.Opened{}, fmt.Errorf("%w: a term is given as term or as term64, not as both", api.ErrInvalid)
 	}
 	r.Term64 = max(r.Term64, uint64(r.Term)) // only this one counts from here on
-	l, err := s.logs.find(ctx, r.Log)
+	l, err := s.logs.acquire(ctx, r.Log)
 	if err != nil {
 		return api.Opened{}, err
 	}
+	defer l.release()
 	handovers := l.handoverCount()
 	o, err := s.openProducer(ctx, l, handovers, r)
 	nameRefused := r.Name != "" && errs.Has[*api.LimitError](err)

@@ -17,7 +17,10 @@ var errProducersUnknown = errors.New("this node does not have the log's producer
 // confirmed says that the caller has confirmed the metadata since its request arrived. The call then waits for a
 // take-over and for the log's state. Otherwise it waits only for a fence to become durable.
 func (s *Service) CheckProducer(ctx context.Context, c logservice.Claim, confirmed bool) error {
-	l, err := s.logs.find(ctx, c.Log)
+	l, err := s.logs.acquire(ctx, c.Log)
+	if err == nil {
+		defer l.release()
+	}
 	if err == nil && confirmed {
 		err = s.meta.RetryStale(ctx, func() error { return s.catchUp(ctx, l) })
 	} else if err == nil {

@@ -12,10 +12,11 @@ var _ api.Writers = (*Service)(nil)
 // CloseProducer implements api.Writers. It changes memory only, and does nothing
 // unless this node writes the log.
 func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error {
-	l, err := s.logs.find(ctx, log)
+	l, err := s.logs.acquire(ctx, log)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.chain != nil {
@@ -26,10 +27,11 @@ func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id frag
 
 // ReleaseExclusive implements api.Writers.
 func (s *Service) ReleaseExclusive(ctx context.Context, log fragment.LogID) error {
-	l, err := s.logs.find(ctx, log)
+	l, err := s.logs.acquire(ctx, log)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	handovers := l.handoverCount()
 	if _, err := s.confirmWriter(ctx, l, handovers, s.meta.Now()); err != nil {
 		return err

@@ -21,10 +21,11 @@ func (s *Service) DeleteProducer(ctx context.Context, id fragment.LogID, name st
 	if name == "" {
 		return fmt.Errorf("%w: the producer's name is empty; only a named producer can be deleted", api.ErrInvalid)
 	}
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	deleted, err := s.deleteProducers(ctx, l, l.handoverCount(), func() []fragment.ProducerID {
 		if p := l.producers.Find(name, 0); p != nil {
 			return []fragment.ProducerID{p.ID}

@@ -33,10 +33,11 @@ func (s *Service) Producers(ctx context.Context, id fragment.LogID, after string
 
 // named returns the named producers that pick selects. The result is durable, and current as of the start of the call.
 func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(*producers.Table) []api.ProducerInfo) ([]api.ProducerInfo, error) {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return nil, err
 	}
+	defer l.release()
 	err = s.current(ctx, l)
 	switch {
 	case errs.Has[*api.ElsewhereError](err): // read the durable state from the bucket instead

@@ -26,10 +26,11 @@ func (s *Service) read(ctx context.Context, r api.ReadRequest, redirects bool) (
 	if r.Level.Uploaded {
 		return nil, fmt.Errorf("%w: the level 'uploaded' is for the tail, not for a read", api.ErrInvalid)
 	}
-	l, err := s.logs.find(ctx, r.Log)
+	l, err := s.logs.acquire(ctx, r.Log)
 	if err != nil {
 		return nil, err
 	}
+	defer l.release()
 	return s.reads.Read(ctx, l.read, r, redirects)
 }
 
@@ -42,20 +43,22 @@ func (s *Service) Tail(ctx context.Context, id fragment.LogID, level api.Level) 
 // TailAge returns the tail and an upper bound of its age: the time since it was known to be current. The age is
 // math.MaxInt64 if it is unknown.
 func (s *Service) TailAge(ctx context.Context, id fragment.LogID, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return 0, 0, err
 	}
+	defer l.release()
 	return s.reads.Tail(ctx, l.read, level)
 }
 
 // Rows returns up to most index rows of a log, beginning with the one that holds from. It reads no entries. An empty result
 // means that this node does not know that LSN yet. Errors: *api.TrimmedError (the row is gone), ErrDeleted, ErrUnavailable.
 func (s *Service) Rows(ctx context.Context, id fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error) {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return nil, err
 	}
+	defer l.release()
 	return s.reads.Rows(ctx, l.read, from, most)
 }
 
@@ -72,10 +75,11 @@ func (s *Service) Feed(ctx context.Context, epoch fragment.Epoch, send func(mess
 // OwnerTail returns the linearizable tail of a log that this node writes or that has no writer. It first waits for the tail
 // to reach known; see Peers.Tail. Errors: *api.ElsewhereError, and those of Tail.
 func (s *Service) OwnerTail(ctx context.Context, id fragment.LogID, known fragment.LSN) (fragment.LSN, error) {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return 0, err
 	}
+	defer l.release()
 	if err := s.current(ctx, l); err != nil {
 		return 0, err
 	}

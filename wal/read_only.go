@@ -16,10 +16,11 @@ func (s *Service) doReadOnly(ctx context.Context, r streams.Request) (streams.Re
 	if r.Post != nil {
 		return streams.Result{}, api.ErrReadOnly
 	}
-	l, err := s.logs.find(ctx, r.Log)
+	l, err := s.logs.acquire(ctx, r.Log)
 	if err != nil {
 		return streams.Result{}, err
 	}
+	defer l.release()
 	result, err := s.reads.StreamState(ctx, l.read, r)
 	if err != nil {
 		return streams.Result{}, err

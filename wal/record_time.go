@@ -16,10 +16,11 @@ import (
 // next are trimmed, or have a timestamp below millis. The rows are those of Rows from next on, if next is below to.
 // Errors: those of Rows.
 func (s *Service) RowsByRecordTime(ctx context.Context, id fragment.LogID, from, to fragment.LSN, millis int64) (next fragment.LSN, _ []fragment.Row, _ error) {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return 0, nil, err
 	}
+	defer l.release()
 	return s.reads.RowsByRecordTime(ctx, l.read, from, to, millis)
 }
 

@@ -47,7 +47,7 @@ func (l *log) countLocked(now time.Time, entries uint64, bytes int) {
 // Report is what a node sends to the leader with each lease renewal.
 type Report struct {
 	Chains      []ChainReport // that it writes, by epoch
-	Logs        uint64        // attached to them
+	Logs        uint64        // attached to them, and not evicted
 	BytesPerSec uint64        // appended within the last seconds
 }
 
@@ -56,7 +56,7 @@ type ChainReport struct {
 	Epoch       fragment.Epoch
 	Log         fragment.LogID // the log of a dedicated chain; 0: the chain is shared
 	Durable     uint64         // objects 0..Durable are durable
-	Logs        uint64         // attached
+	Logs        uint64         // attached, and not evicted
 	BytesPerSec uint64         // appended within the last seconds
 }
 
@@ -108,10 +108,10 @@ type Owned struct {
 	BytesPerSec uint64         // appended within the last seconds
 
 	Tail           fragment.LSN // follows the last acknowledged entry
-	Entries, Bytes uint64       // accepted by this node since it was opened
+	Entries, Bytes uint64       // accepted by this node since it last loaded the log
 }
 
-// Owned yields the logs that this node writes, in no order.
+// Owned yields the logs that this node writes, in no order. Of very many logs, it leaves out those that were not used lately.
 func (s *Service) Owned() iter.Seq[Owned] {
 	return func(yield func(Owned) bool) {
 		now := time.Now()

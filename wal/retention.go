@@ -16,7 +16,7 @@ var _ api.Retention = (*Service)(nil)
 
 // SetHold implements api.Retention.
 func (s *Service) SetHold(ctx context.Context, id fragment.LogID, h api.Hold) (api.Hold, error) {
-	if _, err := s.logs.find(ctx, id); err != nil {
+	if err := s.logs.checkExists(ctx, id); err != nil {
 		return api.Hold{}, err
 	}
 	r, err := s.meta.ProposeAtLevel(ctx, fsm.NewSetHold(id, h.Name, h.From))
@@ -37,7 +37,7 @@ func (s *Service) SetHold(ctx context.Context, id fragment.LogID, h api.Hold) (a
 
 // ReleaseHold implements api.Retention.
 func (s *Service) ReleaseHold(ctx context.Context, id fragment.LogID, name string) error {
-	if _, err := s.logs.find(ctx, id); err != nil {
+	if err := s.logs.checkExists(ctx, id); err != nil {
 		return err
 	}
 	_, err := s.meta.ProposeAtLevel(ctx, fsm.NewReleaseHold(id, name))

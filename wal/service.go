@@ -57,6 +57,7 @@ type Service struct {
 	undo     *trashops.Service
 	draining atomic.Bool
 	reports  reports
+	attaches attaches
 	fellBack chan struct{} // wakes watchFallback
 }
 
@@ -83,7 +84,11 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	}
 	s.meta = &metadata.Client{Source: cfg.Meta, Self: cfg.Identity, Store: cfg.Store, Tasks: s.tasks, Logger: cfg.Logger, SoleProposer: cfg.Stateless}
 	s.meta.ReadOnly = cfg.ReadOnly
-	s.logs = &logTable{meta: s.meta, tasks: s.tasks, byID: make(map[fragment.LogID]*log)}
+	s.attaches = attaches{tasks: s.tasks, mayAttach: s.meta.MayAttach}
+	s.logs = &logTable{
+		meta: s.meta, tasks: s.tasks, anonymousMax: cfg.AnonymousProducersMax, resumed: s.lookAtLog,
+		byID: make(map[fragment.LogID]*log), grown: make(chan struct{}, 1),
+	}
 	s.logs.newLog = func(m *fsm.Log) *log { return newLog(s, m) }
 	s.chains = chains.New(s.meta, chains.Config{
 		Options: segment.Options{
@@ -123,6 +128,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.tasks.Go(s.reads.Watch)
 	s.tasks.Go(s.watchLogs)
 	s.tasks.Go(s.watchFallback)
+	s.tasks.Go(s.evictUnused)
 	if cfg.ScrubBytesPerSec > 0 {
 		s.tasks.Go(cfg.Jobs.Add(s.tasks.Context(), s.scrub.Job()))
 		s.tasks.Go(cfg.Jobs.Add(s.tasks.Context(), s.scrub.RecheckJob()))

@@ -29,7 +29,7 @@ func (s *Service) TrimFenced(ctx context.Context, id fragment.LogID, g fragment.
 	if _, err := s.meta.ProposeAtLevel(ctx, trim); err != nil {
 		return snapshots.Refusal(err)
 	}
-	if l, err := s.logs.findHere(id); err == nil {
+	if l := s.logs.known(id); l != nil {
 		l.read.Wake()
 	}
 	return nil
@@ -50,10 +50,11 @@ func (s *Service) awaitUploaded(ctx context.Context, id fragment.LogID, before f
 	if err := s.meta.Writable(); err != nil {
 		return err
 	}
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	if err := s.reads.Reach(ctx, l.read, before); err != nil {
 		return err
 	}

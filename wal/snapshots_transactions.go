@@ -33,9 +33,13 @@ func (s *Service) awaitSnapshotted(ctx context.Context, id fragment.LogID, befor
 	if err := s.awaitUploaded(ctx, id, before); err != nil {
 		return err
 	}
-	l, err := s.logs.find(ctx, id)
-	if err != nil || !l.hasOpenTxnBefore(before) {
+	l, err := s.logs.acquire(ctx, id)
+	if err != nil {
 		return err
+	}
+	defer l.release()
+	if !l.hasOpenTxnBefore(before) {
+		return nil
 	}
 	for began := time.Now(); ; {
 		stable, err := s.Tail(ctx, id, api.Level{Linearizable: true, Stable: true})
@@ -141,9 +145,10 @@ func (p *forkPlanner) dropSplitSnapshots(ctx context.Context, checked, fork *fsm
 }
 
 func (p *forkPlanner) checkLateSnapshot(ctx context.Context, source *fsm.Log, next, at fragment.LSN) error {
-	l, err := p.logs.find(ctx, source.ID)
+	l, err := p.logs.acquire(ctx, source.ID)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	return p.checkForkOfSnapshot(ctx, l, source, next, at)
 }

@@ -58,10 +58,11 @@ func (w streamWriter) Do(ctx context.Context, r streams.Request) (res streams.Re
 		ctx, cancel = context.WithTimeout(ctx, streams.AdmitTimeout)
 		defer cancel()
 	}
-	l, err := w.s.logs.find(ctx, r.Log)
+	l, err := w.s.logs.acquire(ctx, r.Log)
 	if err != nil {
 		return res, err
 	}
+	defer l.release()
 	expires, err := w.expire(ctx, l, r.Renew)
 	switch {
 	case err != nil:

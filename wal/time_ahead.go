@@ -17,8 +17,8 @@ type LogAhead struct {
 	Time time.Time
 }
 
-// LogsAhead returns the logs whose time is in the future, sorted by name. It covers the logs that this node writes, and
-// those without a writer that it has read or applied retention to since it started.
+// LogsAhead returns the logs whose time is in the future, sorted by name. It covers the logs in this node's table: those
+// that it writes, and those without a writer that it has read or applied retention to.
 func (s *Service) LogsAhead() (ahead []LogAhead) {
 	now := fragment.Micros(time.Now().UnixMicro())
 	for _, l := range s.logs.all() {
@@ -36,9 +36,10 @@ func (s *Service) LogsAhead() (ahead []LogAhead) {
 // It is 0 if that is unknown: the entry is in a pack, or its fragment is missing or damaged.
 // Errors: those of Rows.
 func (s *Service) StoredAt(ctx context.Context, id fragment.LogID, lsn fragment.LSN) (fragment.Micros, error) {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return 0, err
 	}
+	defer l.release()
 	return s.reads.StoredAt(ctx, l.read, lsn)
 }

@@ -67,9 +67,10 @@ func (t *localTopics) Append(ctx context.Context, b topics.Batch, resumes func()
 	s, k := t.s, t.write(b, resumes, done)
 	w := &k.write
 	return s.submit(ctx, w, func() (err error) {
-		if w.log, err = s.logs.find(ctx, b.Log); err != nil {
+		if w.log, err = s.logs.acquire(ctx, b.Log); err != nil {
 			return err
 		}
+		defer w.log.release()
 		return k.member.offer(ctx, s, w)
 	})
 }

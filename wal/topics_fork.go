@@ -44,11 +44,12 @@ func (t *localTopics) Fork(ctx context.Context, source *topics.Topic, name strin
 
 // MarkersEnd implements topics.Forker.
 func (t *localTopics) MarkersEnd(ctx context.Context, id fragment.LogID, tail fragment.LSN) (fragment.LSN, error) {
-	l, err := t.s.logs.find(ctx, id)
-	if err == nil {
-		err = t.s.reads.AwaitUploaded(ctx, l.read, tail)
-	}
+	l, err := t.s.logs.acquire(ctx, id)
 	if err != nil {
+		return 0, err
+	}
+	defer l.release()
+	if err := t.s.reads.AwaitUploaded(ctx, l.read, tail); err != nil {
 		return 0, err
 	}
 	m, err := t.s.meta.Log(id)

@@ -10,11 +10,12 @@ import (
 
 // Producers implements topics.Extended. The result is durable.
 func (t *localTopics) Producers(ctx context.Context, id fragment.LogID) ([]*fragment.KafkaProducer, error) {
-	l, err := t.s.logs.find(ctx, id)
-	if err == nil {
-		err = t.s.current(ctx, l)
-	}
+	l, err := t.s.logs.acquire(ctx, id)
 	if err != nil {
+		return nil, err
+	}
+	defer l.release()
+	if err := t.s.current(ctx, l); err != nil {
 		return nil, err
 	}
 	l.mu.Lock()

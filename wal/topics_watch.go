@@ -97,6 +97,7 @@ func (x *watched) isCurrent() bool { return x.bounds.Tail != 0 && !x.woken.Load(
 
 func (x *watched) stop() {
 	x.log.read.StopNotify(x)
+	x.log.release()
 	if x.unfollow != nil {
 		x.unfollow()
 	}
@@ -128,7 +129,10 @@ func (w *watcher) look(ctx context.Context, id fragment.LogID, follow bool) (top
 		return x.bounds, nil
 	}
 	w.mu.Unlock()
-	l, err := w.set.logs.find(ctx, id)
+	l, err := w.set.logs.acquire(ctx, id)
+	if err == nil {
+		defer l.release()
+	}
 	x := w.replace(id, l)
 	switch {
 	case err != nil:
@@ -159,6 +163,7 @@ func (w *watcher) replace(id fragment.LogID, l *log) *watched {
 	}
 	x := &watched{log: l, changed: w.changed}
 	w.logs[id] = x
+	l.read.Hold()
 	l.read.Notify(x)
 	return x
 }

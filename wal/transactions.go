@@ -172,10 +172,11 @@ func (p participant) await(ctx context.Context, w *write, send func() error) (ap
 
 // End implements txn.Participants.
 func (p participant) End(ctx context.Context, id fragment.LogID, e txn.End) (began fragment.Micros, _ error) {
-	l, err := p.s.logs.find(ctx, id)
+	l, err := p.s.logs.acquire(ctx, id)
 	if err != nil {
 		return 0, err
 	}
+	defer l.release()
 	w := markerWrite(l, e, &began)
 	_, err = p.await(ctx, w, func() error { return p.s.offer(ctx, w) })
 	return began, err
@@ -183,10 +184,11 @@ func (p participant) End(ctx context.Context, id fragment.LogID, e txn.End) (beg
 
 // Stage implements txn.Logs.
 func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.Join, part api.AtomicPart) (api.Ack, error) {
-	l, err := p.s.logs.find(ctx, part.Log)
+	l, err := p.s.logs.acquire(ctx, part.Log)
 	if err != nil {
 		return api.Ack{}, err
 	}
+	defer l.release()
 	var post streams.Post
 	for _, e := range part.Entries {
 		post.Messages, post.Headers = append(post.Messages, e.Data), append(post.Headers, e.Headers)
@@ -220,11 +222,12 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 
 // Open implements txn.Logs.
 func (p participant) Open(ctx context.Context, id fragment.LogID) ([]fragment.OpenTxn, error) {
-	l, err := p.s.logs.find(ctx, id)
-	if err == nil {
-		err = p.s.current(ctx, l)
-	}
+	l, err := p.s.logs.acquire(ctx, id)
 	if err != nil {
+		return nil, err
+	}
+	defer l.release()
+	if err := p.s.current(ctx, l); err != nil {
 		return nil, err
 	}
 	return l.read.Txns().AllOpen(), nil

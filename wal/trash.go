@@ -31,10 +31,11 @@ func newUndo(s *Service) *trashops.Service {
 
 // recordRestored implements trashops.Service.Record. It gives the log up again, so that its first use places it.
 func recordRestored(ctx context.Context, s *Service, id fragment.LogID) error {
-	l, err := s.logs.find(ctx, id)
+	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return err
 	}
+	defer l.release()
 	if _, err := s.attached(ctx, l, l.handoverCount()); err != nil {
 		return err
 	}

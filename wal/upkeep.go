@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/reading"
 )
 
 // relocatePause is the time between attempts to move a log to its configured chain.
@@ -35,7 +36,9 @@ func (s *Service) upkeep(l *log, what string, f func(context.Context, *log) erro
 	s.tasks.Go(func() {
 		ctx, cancel := context.WithTimeout(s.tasks.Context(), relocatePause)
 		defer cancel()
-		if err := f(ctx, l); err != nil && s.tasks.Context().Err() == nil && !errors.Is(err, api.ErrNotFound) {
+		err := f(ctx, l)
+		gone := errors.Is(err, api.ErrNotFound) || errors.Is(err, reading.ErrEvicted)
+		if err != nil && s.tasks.Context().Err() == nil && !gone {
 			s.cfg.Logger.Warn(what, "log", l.name, "err", err)
 		}
 	})

@@ -47,7 +47,7 @@ func (s *Service) freeDeleted() (complete bool) {
 		s.logs.forget(l)
 		l.gate.unlock()
 	}
-	s.reads.FreeDeleted()
+	s.reads.FreeDropped()
 	s.topics.freeDeleted()
 	return complete
 }

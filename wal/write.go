@@ -153,9 +153,10 @@ func (s *Service) offer(ctx context.Context, w *write) error {
 
 // offerNow is offer, but returns errWouldWait if the log is not ready.
 func (s *Service) offerNow(ctx context.Context, id fragment.LogID, w *write) (err error) {
-	if w.log, err = s.logs.findHere(id); err != nil {
+	if w.log, err = s.logs.acquireHere(id); err != nil {
 		return errWouldWait // leave the lookup to Append
 	}
+	defer w.log.release()
 	c := w.log.currentChain()
 	if c == nil || !c.Alive() || w.log.isBlocked() {
 		return errWouldWait

@@ -2,7 +2,9 @@ package sim
 
 import (
 	"testing"
+	"time"
 
+	"github.com/wpd-io/wpd/internal/admission/idlelogs"
 	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
@@ -13,5 +15,6 @@ func TestMain(m *testing.M) {
 	testenv.Prepare()
 	indexstore.Limits = indexstore.Sizes{Whole: 400, Block: 200, RowPart: 1200, StatePart: 1200}
 	shardlog.PartBytes = 200
+	idlelogs.Limits = idlelogs.Policy{Resident: 1, Sweep: 300 * time.Millisecond, Idle: 5 * time.Second, PerChain: 2}
 	m.Run()
 }

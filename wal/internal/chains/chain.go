@@ -18,8 +18,11 @@ type Chain struct {
 	Epoch  fragment.Epoch
 	Log    fragment.LogID // the log of a dedicated chain; 0: the chain is shared
 	Writer *segment.Writer
-	Logs   atomic.Int64  // attached
+	Logs   atomic.Int64  // attached, and not evicted
 	Taken  atomic.Uint64 // bytes of batches, since it was opened
+
+	Evicted   Evicted
+	published atomic.Uint64 // the last fragment that Config.Durable was told of
 
 	journal *replication  // nil: it acknowledges from the bucket
 	over    chan struct{} // closed, under Set.mu, once it accepts no more batches

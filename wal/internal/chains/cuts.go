@@ -37,6 +37,7 @@ func (s *Set) tendCuts(c *Chain) {
 		var request uint64
 		s.meta.View(func(st *fsm.State) {
 			m, _ = st.Chain(c.Epoch)
+			c.Evicted.dropDeleted(st)
 			request = st.Collection().CutsRequested
 			idle = idle && st.Require(fsm.LevelCollection) == nil
 		})
@@ -47,6 +48,7 @@ func (s *Set) tendCuts(c *Chain) {
 				seen = m
 			}
 			s.replaceIfMostlyGone(c)
+			s.replaceIfMostlyIdle(c)
 			var err error
 			switch {
 			case !c.Alive():
@@ -140,7 +142,7 @@ func (s *Set) replaceIfBloated(c *Chain) {
 
 // replaceIfMostlyGone ends a chain that has the states of far more logs than are attached to it.
 func (s *Set) replaceIfMostlyGone(c *Chain) {
-	attached := int(c.Logs.Load())
+	attached := c.Attached()
 	gone := c.Writer.LastIndexLogs() - attached
 	if gone < max(goneLogsMax, attached) || !c.Alive() {
 		return

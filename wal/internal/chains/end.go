@@ -146,9 +146,9 @@ func (s *Set) RetireUnused() {
 	for _, c := range s.chains {
 		switch {
 		case c.Slot() == Slot{} || !c.Alive():
-		case c.Logs.Load() > 0 && c.Log == 0:
+		case c.Attached() > 0 && c.Log == 0:
 			c.idle = idleness{}
-		case c.Logs.Load() == 0 && c.idle.since(noFragment) >= unusedMax:
+		case c.Attached() == 0 && c.idle.since(noFragment) >= unusedMax:
 			idle = append(idle, c)
 		}
 	}

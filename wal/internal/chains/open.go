@@ -199,6 +199,10 @@ func (s *Set) segmentOptions(c *Chain) segment.Options {
 	if level := c.Level(); level >= recordedLevel {
 		o.Level = level
 	}
+	o.Durable = func(f *fragment.Frozen) {
+		s.cfg.Durable(f)
+		c.published.Store(f.Head.N)
+	}
 	o.Lease = func() bool { return s.meta.LeaseHeld(c.Epoch) && !s.pauser.stops(c) }
 	o.Commit = func(ctx context.Context, cut segment.Cut) error { return s.commitCut(ctx, c.Epoch, cut) }
 	o.Merge = func(ctx context.Context, cut segment.Cut) error { return s.commitMerge(ctx, c.Epoch, cut) }

@@ -103,13 +103,13 @@ func (s *Service) Followed() int {
 	return len(s.follows.chains)
 }
 
-// FreeDeleted drops the deleted logs from the followed chains, which may outlive them by far.
-func (s *Service) FreeDeleted() {
+// FreeDropped drops the deleted and the evicted logs from the followed chains, which may outlive them by far.
+func (s *Service) FreeDropped() {
 	s.follows.mu.Lock()
 	defer s.follows.mu.Unlock()
 	for _, f := range s.follows.chains {
 		f.mu.Lock()
-		maps.DeleteFunc(f.logs, func(_ fragment.LogID, l *Log) bool { return l.Deleted() })
+		maps.DeleteFunc(f.logs, func(_ fragment.LogID, l *Log) bool { return l.Deleted() || l.isEvicted() })
 		f.mu.Unlock()
 	}
 }

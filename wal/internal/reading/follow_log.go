@@ -85,13 +85,13 @@ func unlessUnfollowed(err error) error {
 }
 
 // join makes the chain update a log's tail from now on. The caller passes turn to initTail. It returns
-// false if the log was already seen on a later attachment.
+// false if the log was already seen on a later attachment, or is evicted.
 func (f *follow) join(l *Log, a fragment.Attachment) (turn uint64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if a < l.source.attachment {
+	if a < l.source.attachment || l.evicted {
 		return 0, false
 	}
 	if l.source.from != f || l.source.attachment != a {

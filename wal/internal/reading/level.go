@@ -87,7 +87,7 @@ func (s *Service) awaitWatchedTail(ctx context.Context, l *Log, most time.Durati
 			return ctx.Err()
 		case err == nil:
 			n = 0
-		case !errors.Is(err, api.ErrUnavailable) && !errors.Is(err, api.ErrMoved):
+		case errors.Is(err, ErrEvicted), !errors.Is(err, api.ErrUnavailable) && !errors.Is(err, api.ErrMoved):
 			return err
 		}
 		if tail, err := l.Tail(); err == nil && enough(tail) {

@@ -40,10 +40,12 @@ type Log struct {
 	asks   rounds[fragment.LSN]
 	base   atomic.Pointer[keptBase]          // the last one that was read
 	txns   atomic.Pointer[fragment.TxnState] // changed under mu
+	holds  atomic.Int32
 
 	mu      sync.Mutex
 	chain   *chains.Chain // of this node, which the log is attached to; nil: none
 	deleted bool
+	evicted bool
 	durable fragment.LSN     // durable tail
 	end     fragment.LSN     // the tail at which the log was closed; 0: no close is known
 	recent  []fragment.Batch // committed and not uploaded; they end at durable

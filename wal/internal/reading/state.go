@@ -37,6 +37,9 @@ func (s *Service) tryLoad(ctx context.Context, l *Log) error {
 		if l.home() != nil {
 			return nil // also while that is being sealed, and after a failure
 		}
+		if l.isEvicted() {
+			return ErrEvicted
+		}
 		st, err := s.chains.Locate(l.id)
 		var done bool
 		switch {

@@ -90,14 +90,17 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 		st.left = 1<<64 - 1
 	}
 	st.ahead = newPrefetcher(s, l, r.Memory)
-	st.close = st.ahead.close
+	l.Hold()
 	if r.Follow {
-		st.close = sync.OnceFunc(func() {
-			st.ahead.close()
-			s.removeReader(l)
-		})
 		s.addReader(l)
 	}
+	st.close = sync.OnceFunc(func() {
+		st.ahead.close()
+		if r.Follow {
+			s.removeReader(l)
+		}
+		l.Release()
+	})
 	return inKnownCodecs(st, l.id, r), nil
 }
 

@@ -1,0 +1,155 @@
+package chains
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/idlelogs"
+	"github.com/wpd-io/wpd/wal/internal/producers"
+)
+
+// EvictedLog is what a node keeps of an attached log that it has evicted from its table. The chain's Writer and the
+// metadata have the rest.
+type EvictedLog struct {
+	Producers producers.Unstored
+	Term      uint64 // in the attach record
+	Importing bool   // the attach record says so
+	Idle      bool   // see idlelogs.Policy.Idle
+
+	round uint32 // Evicted.round at the eviction
+}
+
+// idleRounds is how often in idlelogs.Policy.Idle the evicted logs are checked for their age.
+const idleRounds = 24
+
+// Evicted holds the evicted logs of a chain. It is safe for concurrent use, and the zero value is empty.
+type Evicted struct {
+	mu      sync.Mutex
+	logs    map[fragment.LogID]EvictedLog
+	idle    int
+	round   uint32
+	roundAt time.Time // when the round began
+	deleted fsm.Mark  // only tendCuts uses it
+}
+
+// Put adds a log.
+func (e *Evicted) Put(id fragment.LogID, l EvictedLog) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.logs == nil {
+		e.logs = make(map[fragment.LogID]EvictedLog)
+	}
+	l.round = e.round
+	e.logs[id] = l
+	if l.Idle {
+		e.idle++
+	}
+}
+
+// Take removes a log, and returns it.
+func (e *Evicted) Take(id fragment.LogID) (EvictedLog, bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.takeLocked(id)
+}
+
+func (e *Evicted) takeLocked(id fragment.LogID) (EvictedLog, bool) {
+	l, ok := e.logs[id]
+	delete(e.logs, id)
+	if l.Idle {
+		e.idle--
+	}
+	return l, ok
+}
+
+// Len returns the number of logs.
+func (e *Evicted) Len() int {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return len(e.logs)
+}
+
+// countIdle returns the number of idle logs. It looks at the logs once in a round.
+func (e *Evicted) countIdle() int {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if time.Since(e.roundAt) < idlelogs.Limits.Idle/idleRounds {
+		return e.idle
+	}
+	e.round++
+	e.roundAt = time.Now()
+	for id, l := range e.logs {
+		if !l.Idle && e.round-l.round > idleRounds {
+			l.Idle = true
+			e.logs[id] = l
+			e.idle++
+		}
+	}
+	return e.idle
+}
+
+// dropDeleted removes the logs that were deleted without a call at this node, such as the partitions of a topic.
+func (e *Evicted) dropDeleted(m *fsm.State) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	changed, all, next := fsm.ChangedLogs(m, e.deleted)
+	e.deleted = next
+	if all || len(e.logs) == 0 {
+		for id := range e.logs {
+			if _, exists := m.Log(id); !exists {
+				e.takeLocked(id)
+			}
+		}
+		return
+	}
+	for id, l := range changed {
+		if l == nil {
+			e.takeLocked(id)
+		}
+	}
+}
+
+// Attached returns how many logs are attached to the chain, with the evicted ones.
+func (c *Chain) Attached() int { return int(max(c.Logs.Load(), 0)) + c.Evicted.Len() }
+
+// Published reports whether the Writer's states, and the readers, have everything up to fragment n.
+func (c *Chain) Published(n uint64) bool { return c.published.Load() >= n }
+
+// CheckIdle has each chain check whether it should be replaced because of its idle logs.
+func (s *Set) CheckIdle() {
+	for _, c := range s.Live() {
+		c.wakeCuts()
+	}
+}
+
+// replaceIfMostlyIdle ends a chain that has more idle logs than others. Only the others attach to the next one, so
+// its indexes and its seal do no work for the idle logs.
+func (s *Set) replaceIfMostlyIdle(c *Chain) {
+	idle := c.Evicted.countIdle()
+	if idle < max(idlelogs.Limits.PerChain, c.Attached()-idle) || !c.Alive() {
+		return
+	}
+	// A node that takes no logs could not attach the others again.
+	if s.meta.MayAttach() != nil {
+		return
+	}
+	s.cfg.Logger.Info("replace a chain to leave its idle logs behind", "chain", c.Epoch, "logs", idle)
+	s.Retire(c)
+}
+
+// ReleaseEvicted ends the chains that have evicted logs, and waits for their seals. That releases all their logs in one step.
+func (s *Set) ReleaseEvicted(ctx context.Context) error {
+	for _, c := range s.Live() {
+		if c.Evicted.Len() == 0 {
+			continue
+		}
+		s.Retire(c)
+		if err := s.AwaitEnd(ctx, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
