@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
-	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/internal/service/streams/sweep"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -103,7 +103,7 @@ func (s *Router) SetPeers(peers *peer.Client, dialer rpc.Dialer) {
 // SetMeta must be called before gRPC calls arrive, and before Start.
 func (s *Router) SetMeta(m Meta) {
 	s.meta = m
-	s.streams.sweep = streams.Sweep(s.streams, m, s.cfg.Logger)
+	s.streams.sweep = sweep.Job(s.streams, m, s.cfg.Logger)
 }
 
 // Start lets calls through to the node's logs.

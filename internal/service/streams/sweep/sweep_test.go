@@ -1,4 +1,4 @@
-package streams
+package sweep
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -32,12 +33,12 @@ func (w *sweepWorld) View(f func(*fsm.State)) {
 
 func (w *sweepWorld) Identity() string { return "here" }
 
-func (w *sweepWorld) Do(_ context.Context, r Request) (Result, error) {
+func (w *sweepWorld) Do(_ context.Context, r streams.Request) (streams.Result, error) {
 	w.asked = append(w.asked, r.Log)
 	if w.err != nil {
-		return Result{}, w.err
+		return streams.Result{}, w.err
 	}
-	return Result{Expires: fragment.Micros(time.Now().Add(24 * time.Hour).UnixMicro())}, nil
+	return streams.Result{Expires: fragment.Micros(time.Now().Add(24 * time.Hour).UnixMicro())}, nil
 }
 
 func (w *sweepWorld) apply(c *fsmpb.Command) fsm.Result {
@@ -48,7 +49,7 @@ func (w *sweepWorld) apply(c *fsmpb.Command) fsm.Result {
 }
 
 func (w *sweepWorld) create(ttl int64) fragment.LogID {
-	config := fsm.LogConfig{EntryBytesMax: 1, Attributes: Attributes{TTL: &ttl}.String()}
+	config := fsm.LogConfig{EntryBytesMax: 1, Attributes: streams.Attributes{TTL: &ttl}.String()}
 	return w.apply(fsm.NewCreateLog(fmt.Sprint("log", w.state.HighestLog()), config, fragment.Micros(time.Now().UnixMicro()))).Log.ID
 }
 
@@ -58,7 +59,7 @@ func TestSweepLooksOnlyAtLogsThatAreDue(t *testing.T) {
 		w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions))
 		w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: "other", Name: "other", Boot: 1, Feature: fsm.LevelTransactions}))
 		chain := w.apply(fsm.NewGrantChain("other", 1, 8, fsm.KindObjects, 0)).Epoch
-		job := Sweep(w, w, slog.New(slog.DiscardHandler))
+		job := Job(w, w, slog.New(slog.DiscardHandler))
 		round := func(want ...fragment.LogID) {
 			t.Helper()
 			w.asked = nil

@@ -1,4 +1,5 @@
-package streams
+// Package sweep deletes the HTTP streams that have expired without a request.
+package sweep
 
 import (
 	"cmp"
@@ -12,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -26,10 +28,10 @@ type Meta interface {
 	Identity() string
 }
 
-// Sweep returns the job that deletes expired logs that no request comes for, if this node writes them or no node does.
+// Job returns the job that deletes expired logs that no request comes for, if this node writes them or no node does.
 // A log's writer deletes it when it is asked for its state, so the job only asks, and not before the time that the
 // last answer gave. A round looks at the logs that have changed or are due. Rounds may be called concurrently.
-func Sweep(w Writer, meta Meta, logger *slog.Logger) jobs.Job {
+func Job(w streams.Writer, meta Meta, logger *slog.Logger) jobs.Job {
 	s := &sweeper{
 		writer: w, meta: meta, logger: logger, busy: make(chan struct{}, 1),
 		queue: btree.NewG(32, dueLog.before), elsewhere: make(map[fragment.Epoch]map[fragment.LogID]bool),
@@ -38,7 +40,7 @@ func Sweep(w Writer, meta Meta, logger *slog.Logger) jobs.Job {
 }
 
 type sweeper struct {
-	writer Writer
+	writer streams.Writer
 	meta   Meta
 	logger *slog.Logger
 
@@ -95,7 +97,7 @@ func (s *sweeper) applyChanges() {
 			clear(s.elsewhere)
 		}
 		for id, l := range changed {
-			if l != nil && len(l.Holds) == 0 && MayExpire(l.Config.Attributes) {
+			if l != nil && len(l.Holds) == 0 && streams.MayExpire(l.Config.Attributes) {
 				expiring = append(expiring, l)
 			} else {
 				s.remove(id)
@@ -103,12 +105,12 @@ func (s *sweeper) applyChanges() {
 		}
 	})
 	var text string // the last one parsed; many logs have the same
-	var a Attributes
+	var a streams.Attributes
 	var err error
 	for _, l := range expiring {
 		if l.Config.Attributes != text {
 			text = l.Config.Attributes
-			a, err = ParseAttributes(text)
+			a, err = streams.ParseAttributes(text)
 		}
 		if err != nil { // a request for the log reports it
 			s.remove(l.ID)
@@ -149,7 +151,7 @@ func (s *sweeper) ask(ctx context.Context, id fragment.LogID) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
-	r, err := s.writer.Do(ctx, Request{Log: id})
+	r, err := s.writer.Do(ctx, streams.Request{Log: id})
 	if err != nil && !errors.Is(err, api.ErrNotFound) {
 		s.logger.Debug("check whether a log has expired", "log", id, "err", err)
 	}
