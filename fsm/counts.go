@@ -31,18 +31,18 @@ func UserLogCountOn(s *State, e fragment.Epoch) int {
 }
 
 // recount updates the counts for a log whose record changes. Either record may be nil.
-func (s *State) recount(old, next *Log) {
-	s.countLog(old, -1)
-	s.countLog(next, 1)
-	s.recountExtents(old, next)
+func recount(s *State, old, next *Log) {
+	countLog(s, old, -1)
+	countLog(s, next, 1)
+	recountExtents(s, old, next)
 	if from, to := userEpoch(old), userEpoch(next); from != to {
-		s.addChainUse(chainUse{epoch: from, userLogs: -1})
-		s.addChainUse(chainUse{epoch: to, userLogs: 1})
+		addChainUse(s, chainUse{epoch: from, userLogs: -1})
+		addChainUse(s, chainUse{epoch: to, userLogs: 1})
 	}
-	s.relinkKeys(old, next)
+	relinkKeys(s, old, next)
 }
 
-func (s *State) countLog(l *Log, n int) {
+func countLog(s *State, l *Log, n int) {
 	if l == nil {
 		return
 	}
@@ -65,7 +65,7 @@ func userEpoch(l *Log) fragment.Epoch {
 var noLog Log
 
 // recountExtents unpacks only the runs that differ, so that a command does not cost more as a log ages.
-func (s *State) recountExtents(old, next *Log) {
+func recountExtents(s *State, old, next *Log) {
 	if old == nil {
 		old = &noLog
 	}
@@ -80,19 +80,19 @@ func (s *State) recountExtents(old, next *Log) {
 	}
 	gone, added = differing(gone, added, func(a, b Extent) bool { return a.Epoch == b.Epoch })
 	for _, x := range added {
-		s.addChainUse(chainUse{epoch: x.Epoch, extents: 1})
+		addChainUse(s, chainUse{epoch: x.Epoch, extents: 1})
 	}
 	for _, x := range gone {
-		s.addChainUse(chainUse{epoch: x.Epoch, extents: -1})
+		addChainUse(s, chainUse{epoch: x.Epoch, extents: -1})
 	}
 	if old.Fork == next.Fork && old.First == next.First {
 		return
 	}
 	for _, x := range next.Shared() {
-		s.addChainUse(chainUse{epoch: x.Epoch, extents: 1})
+		addChainUse(s, chainUse{epoch: x.Epoch, extents: 1})
 	}
 	for _, x := range old.Shared() {
-		s.addChainUse(chainUse{epoch: x.Epoch, extents: -1})
+		addChainUse(s, chainUse{epoch: x.Epoch, extents: -1})
 	}
 }
 
@@ -107,7 +107,7 @@ func differing[T any](a, b []T, equal func(T, T) bool) (_, _ []T) {
 	return a, b
 }
 
-func (s *State) addChainUse(change chainUse) {
+func addChainUse(s *State, change chainUse) {
 	if change.epoch == 0 {
 		return
 	}
@@ -122,7 +122,7 @@ func (s *State) addChainUse(change chainUse) {
 }
 
 // relinkKeys updates keyLinks for a log whose record changes. Either record may be nil.
-func (s *State) relinkKeys(old, next *Log) {
+func relinkKeys(s *State, old, next *Log) {
 	var from, to []fragment.KeyID
 	if old != nil {
 		from = old.Keys()

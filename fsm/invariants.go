@@ -11,14 +11,14 @@ import (
 
 // Check returns the first invariant that the state breaks, nil if it keeps
 // all. It looks at everything: for tests, restores and tools.
-func (s *State) Check() error { return cmp.Or(s.checkNames(), s.checkRecords()) }
+func (s *State) Check() error { return cmp.Or(checkNames(s), checkRecords(s)) }
 
 // checkNames checks that the tree by name has exactly the logs. A restore has just built it, and need not.
-func (s *State) checkNames() error {
+func checkNames(s *State) error {
 	if s.names.Len() != s.logs.Len() {
 		return fmt.Errorf("%d names for %d logs", s.names.Len(), s.logs.Len())
 	}
-	sorted, err := s.sortLogsByName()
+	sorted, err := sortLogsByName(s)
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (s *State) checkNames() error {
 }
 
 // checkRecords is the rest of Check.
-func (s *State) checkRecords() error {
+func checkRecords(s *State) error {
 	if err := s.checkCluster(); err != nil {
 		return err
 	}

@@ -105,7 +105,7 @@ func (l *loader) enter(stage int) error {
 
 // nameLogs fills the tree by name.
 func (l *loader) nameLogs() error {
-	sorted, err := l.s.sortLogsByName()
+	sorted, err := sortLogsByName(l.s)
 	for _, x := range sorted {
 		l.s.names.ReplaceOrInsert(x.log)
 	}
@@ -122,7 +122,7 @@ func (l *loader) flush() {
 		l.log.Extents = slices.Concat(l.extents)
 		l.extents = l.extents[:0]
 		if l.item == nil {
-			l.s.putLogByID(l.share(l.log))
+			putLogByID(l.s, l.share(l.log))
 		}
 	}
 	l.chain, l.log = nil, nil

@@ -30,7 +30,7 @@ func linkOf(l *Log) chainLink {
 }
 
 // relink updates chainLinks for a log whose record changes. Either record may be nil.
-func (s *State) relink(old, next *Log) {
+func relink(s *State, old, next *Log) {
 	from, to := linkOf(old), linkOf(next)
 	if from == to {
 		return

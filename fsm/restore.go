@@ -70,7 +70,7 @@ func restore(l *loader, r io.Reader) (*State, error) {
 		return nil, err
 	}
 	l.flush()
-	if err := l.s.checkRecords(); err != nil {
+	if err := checkRecords(l.s); err != nil {
 		return nil, sr.corrupt("the state contradicts itself", err)
 	}
 	return l.s, nil

@@ -183,7 +183,7 @@ type namedLog struct {
 
 // sortLogsByName returns what the tree by name must have. For a million logs, that takes a third of the time of
 // as many searches in that tree. It fails if two logs have one name.
-func (s *State) sortLogsByName() ([]namedLog, error) {
+func sortLogsByName(s *State) ([]namedLog, error) {
 	all := make([]namedLog, 0, s.logs.Len())
 	for l := range ascend(s.logs) {
 		all = append(all, namedLog{name: l.Name, log: l})
@@ -278,18 +278,18 @@ func (s *State) putChain(c *Chain) {
 
 // putLog puts a log in, or in the place of what it was.
 func (s *State) putLog(l *Log) {
-	s.putLogByID(l)
+	putLogByID(s, l)
 	s.names.ReplaceOrInsert(l)
 }
 
 // putLogByID is putLog without the tree by name.
-func (s *State) putLogByID(l *Log) {
+func putLogByID(s *State, l *Log) {
 	if s.packs {
 		l.pack()
 	}
 	old, replaced := s.logs.ReplaceOrInsert(l)
-	s.relink(old, l)
-	s.recount(old, l)
+	relink(s, old, l)
+	recount(s, old, l)
 	s.changes.add(l.ID, s.logs.Len())
 	if replaced {
 		s.release(old)
@@ -313,8 +313,8 @@ func (s *State) dropLog(l *Log) {
 	if stored, ok := s.logs.Delete(l); ok {
 		s.snapshotMetadataBytes -= stored.snapshotMetadataBytes()
 		s.logsFootprint.add(stored, -1)
-		s.relink(stored, nil)
-		s.recount(stored, nil)
+		relink(s, stored, nil)
+		recount(s, stored, nil)
 		s.changes.add(l.ID, s.logs.Len())
 	}
 	s.names.Delete(l)
