@@ -115,7 +115,7 @@ func newBenchReadCommand() *cobra.Command {
 		Short: "Fill a log, then read it from the start with a cold cache",
 		Long: `Fill logs with --bytes, then read them from the start once per round. The node is
 reopened for each round, so its cache is cold; the operating system's cache is not.
-Latencies are those of one call for a batch.
+Latencies are those of one call for a batch. Several logs are read one after another.
 
 The raw limit is the driver reading the same number of bytes as 8 MiB objects, several
 at once. With --raw-fastest the benchmark also measures the checksum loop: raw reads

@@ -1,67 +1,13 @@
 package e2e
 
 import (
-	"fmt"
 	"os/exec"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
-
-	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/node"
 )
 
 const manyLogs = 1000
-
-// BenchmarkManyLogsAppend compares appends to 1,000 logs with appends to one, on the local disk.
-func BenchmarkManyLogsAppend(b *testing.B) {
-	b.Run("embedded", func(b *testing.B) {
-		config := node.Config{Bucket: "file://" + b.TempDir(), DataDir: b.TempDir()}
-		memory.Prepare(&config.Log)
-		n, err := node.Open(b.Context(), config)
-		require.NoError(b, err)
-		defer func() { require.NoError(b, n.Close()) }()
-		inTurns(b, "MB/s", appendRound(b, n.Client(), manyLogs), appendRound(b, n.Client(), 1))
-	})
-	b.Run("grpc", func(b *testing.B) {
-		client := startDaemon(b).native
-		inTurns(b, "MB/s", appendRound(b, client, manyLogs), appendRound(b, client, 1))
-	})
-}
-
-// appendRound creates logs, and warms up. The result appends to them in turns, and returns the MB/s.
-// The writers share the bytes in flight, as those of wpd bench do.
-func appendRound(b *testing.B, client *wpd.Client, logs int) func(int) float64 {
-	const roundBytes, inFlight = 512 << 20, 64 << 20
-	ctx := b.Context()
-	writers := make([]*wpd.Writer, logs)
-	var g errgroup.Group
-	for i := range writers {
-		g.Go(func() error {
-			log, err := client.Create(ctx, fmt.Sprintf("of%d-%d", logs, i), wpd.LogConfig{})
-			if err != nil {
-				return err
-			}
-			writers[i], err = log.Writer(ctx, wpd.InFlight(inFlight/logs))
-			return err
-		})
-	}
-	require.NoError(b, g.Wait())
-	round := func(int) float64 {
-		return roundBytes / 1e6 / seconds(func() {
-			for i := range roundBytes / len(payload) {
-				writers[i%logs].AppendAsync(ctx, wpd.Entry{Data: payload})
-			}
-			for _, w := range writers {
-				require.NoError(b, w.Flush(ctx))
-			}
-		})
-	}
-	round(0)
-	return round
-}
 
 // BenchmarkManyLogsReplay compares the replay of 1,000 logs or partitions with that of one, on the local disk.
 // The node is restarted for each.

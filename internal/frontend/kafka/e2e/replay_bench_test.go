@@ -198,7 +198,6 @@ func filled(b *testing.B, start restartable, fill replayLoad, n int) (read func(
 func BenchmarkReplay(b *testing.B) {
 	for _, where := range []string{"far", "disk"} {
 		for _, load := range replayLoads {
-			one := make(map[bool]float64) // MB/s of one log, by whether it is compacted
 			for _, n := range load.counts {
 				b.Run(fmt.Sprintf("%s/%s/%d", where, load.name, n), func(b *testing.B) {
 					start := farNode(b)
@@ -214,12 +213,7 @@ func BenchmarkReplay(b *testing.B) {
 							d, stop := start(0)
 							defer stop()
 							d.b = b
-							speed := measureReplay(d, read)
-							if n == 1 {
-								one[compacted] = speed
-							} else if one[compacted] > 0 {
-								b.ReportMetric(speed/one[compacted], "of-one")
-							}
+							measureReplay(d, read)
 						})
 					}
 				})
@@ -266,8 +260,8 @@ func compact(b *testing.B, start restartable) {
 	require.NoError(b, err)
 }
 
-// measureReplay reports what a read costs, and returns its MB/s.
-func measureReplay(d replayNode, read func(*daemon) int) float64 {
+// measureReplay reports what a read costs.
+func measureReplay(d replayNode, read func(*daemon) int) {
 	bytesBefore, getsBefore := d.reads()
 	const cpu = "process_cpu_seconds_total"
 	mb, cpuBefore := 0.0, d.metric(cpu)
@@ -280,7 +274,6 @@ func measureReplay(d replayNode, read func(*daemon) int) float64 {
 	if d.pid != 0 {
 		d.reportPeakRSS()
 	}
-	return mb / took
 }
 
 // BenchmarkBesideRelease compares WPD_BINARY with WPD_RELEASED_BINARY: at reading one log after a
