@@ -49,7 +49,7 @@ one process per node, or a stateless node, and goes through these phases:
 
 1. It creates the logs with AppendIf, each with one entry, and measures each node's memory.
 2. It appends to each active log once a second, and measures the latency. It then times
-   single creations and pages of a listing, while the appends go on.
+   single creations and pages of a listing at the leader, while the appends go on.
 3. It kills the node that writes most active logs, and restarts it. The pause is the
    longest that an append has waited. For a stateless node that includes the restart.
 4. It checks 20 pages of the listing, the active logs, and about 1,000 others.
@@ -164,9 +164,6 @@ func (r *metadataRun) run(ctx context.Context) (clusterResult, error) {
 	for _, x := range r.cluster.Nodes {
 		go r.watch(ctx, x)
 		r.say("node %s: gRPC %s, profiles at http://%s/debug/pprof/", x.Name, x.GRPC, x.HTTP)
-	}
-	if _, err := r.cluster.Settled(ctx); err != nil {
-		return nil, err
 	}
 	for _, phase := range []func(context.Context) error{r.createBulk, r.measureMemory, r.whileActive, r.verify, r.measureIdle, r.saveSnapshots} {
 		if err := phase(ctx); err != nil {

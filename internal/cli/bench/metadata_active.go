@@ -29,7 +29,7 @@ func (r *metadataRun) whileActive(ctx context.Context) error {
 	// An append waits for its node for ever, so an interrupt or a failure must close the client.
 	abort := func() { _ = r.cluster.Client.Close() } // Cluster.Close returns the same error
 	defer context.AfterFunc(ctx, abort)()
-	for _, phase := range []func(context.Context) error{r.measureAppends, r.createSingles, r.timePages, r.killAndRestart} {
+	for _, phase := range []func(context.Context) error{r.measureAppends, r.timeCalls, r.killAndRestart} {
 		if err := phase(ctx); err != nil {
 			r.appends.stop()
 			abort()
@@ -170,11 +170,15 @@ func (r *metadataRun) busiestWriter(ctx context.Context) (int, error) {
 // kill ends a node. In a cluster it waits until the others have acknowledged an append to every active log, and
 // returns the longest wait in milliseconds.
 func (r *metadataRun) kill(ctx context.Context, victim int) (pause float64, err error) {
+	leader, err := r.leader(ctx)
+	if err != nil {
+		return 0, err
+	}
 	if _, err := r.waitsAfter(ctx, 0); err != nil {
 		return 0, err
 	}
 	node := r.cluster.Nodes[victim]
-	r.say("killing node %s", node.Name)
+	r.say("killing node %s; the leader is %s", node.Name, leader.Name)
 	r.killed.Store(node, true)
 	if err := node.Cmd.Process.Kill(); err != nil {
 		return 0, err

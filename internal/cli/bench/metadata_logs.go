@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -13,8 +14,10 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
 // A log's name and first entry follow from its number, so bench metadata keeps nothing for an idle log.
@@ -79,11 +82,32 @@ func createWithEntry(ctx context.Context, c *wpd.Client, i int) error {
 	}
 }
 
-// createBulk creates logs through all nodes, as fast as they go.
+// leader returns the node that leads.
+func (r *metadataRun) leader(ctx context.Context) (*devcluster.Node, error) {
+	nodes, err := r.cluster.Settled(ctx)
+	if err != nil {
+		return nil, err
+	}
+	leads := slices.IndexFunc(nodes, func(n *adminv1.Node) bool { return n.GetRole() == "leader" })
+	i, err := r.cluster.Index(nodes[leads].GetNodeId())
+	return r.cluster.Nodes[i], err
+}
+
+// dialLeader connects to the leader. Another node would ask it several times for each creation, so a run
+// would be slower, and its times would depend on the election.
+func (r *metadataRun) dialLeader(ctx context.Context) (*wpd.Client, error) {
+	leader, err := r.leader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return wpd.Dial(ctx, leader.GRPC)
+}
+
+// createBulk creates logs as fast as it goes. The leader spreads them over the nodes.
 func (r *metadataRun) createBulk(ctx context.Context) (err error) {
-	clients := make([]*wpd.Client, max(metadataConnections, r.nodes))
+	clients := make([]*wpd.Client, metadataConnections)
 	for i := range clients {
-		if clients[i], err = wpd.Dial(ctx, r.cluster.Nodes[i%r.nodes].GRPC); err != nil {
+		if clients[i], err = r.dialLeader(ctx); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, clients[i].Close()) }()
@@ -135,12 +159,25 @@ func (r *metadataRun) sayCreated(created *atomic.Int64, ended <-chan error) erro
 	}
 }
 
+// timeCalls times creations and pages of the listing.
+func (r *metadataRun) timeCalls(ctx context.Context) (err error) {
+	c, err := r.dialLeader(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	if err := r.createSingles(ctx, c); err != nil {
+		return err
+	}
+	return r.timePages(ctx, c)
+}
+
 // createSingles creates the remaining logs one at a time.
-func (r *metadataRun) createSingles(ctx context.Context) error {
+func (r *metadataRun) createSingles(ctx context.Context, c *wpd.Client) error {
 	times := newStretch(1)
 	for i := r.bulk(); i < r.logs; i++ {
 		begin := time.Now()
-		if err := createWithEntry(ctx, r.cluster.Client, i); err != nil {
+		if err := createWithEntry(ctx, c, i); err != nil {
 			return err
 		}
 		times.all = append(times.all, int64(time.Since(begin)))
@@ -153,11 +190,11 @@ func (r *metadataRun) createSingles(ctx context.Context) error {
 }
 
 // timePages lists pages that are spread over all names.
-func (r *metadataRun) timePages(ctx context.Context) error {
+func (r *metadataRun) timePages(ctx context.Context, c *wpd.Client) error {
 	var times []float64
 	for page := range metadataPages {
 		begin := time.Now()
-		if _, err := listPage(ctx, r.cluster.Client, page); err != nil {
+		if _, err := listPage(ctx, c, page); err != nil {
 			return err
 		}
 		times = append(times, msSince(begin))
