@@ -10,7 +10,7 @@ import (
 )
 
 // evictUnused keeps the table near idlelogs.Policy.Resident, as far as its logs are unused. It sleeps while the table is small.
-func (s *Service) evictUnused() {
+func evictUnused(s *Service) {
 	for {
 		select {
 		case <-s.logs.grown:
@@ -21,7 +21,7 @@ func (s *Service) evictUnused() {
 			if retry.Sleep(s.tasks.Context(), idlelogs.Limits.Sweep) != nil {
 				return
 			}
-			if s.sweepLogs() {
+			if s.logs.sweep() {
 				s.reads.FreeDropped()
 				s.chains.CheckIdle()
 			}
@@ -29,10 +29,10 @@ func (s *Service) evictUnused() {
 	}
 }
 
-// sweepLogs evicts logs that were not used since the last sweep, and reports whether it found any.
-func (s *Service) sweepLogs() (evicted bool) {
-	for _, l := range s.logs.all() {
-		if !l.used.Swap(false) && s.logs.evict(l) {
+// sweep evicts logs that were not used since the last sweep, and reports whether it found any.
+func (t *logTable) sweep() (evicted bool) {
+	for _, l := range t.all() {
+		if !l.used.Swap(false) && t.evict(l) {
 			evicted = true
 		}
 	}

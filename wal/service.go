@@ -128,7 +128,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.tasks.Go(s.reads.Watch)
 	s.tasks.Go(s.watchLogs)
 	s.tasks.Go(s.watchFallback)
-	s.tasks.Go(s.evictUnused)
+	s.tasks.Go(func() { evictUnused(s) })
 	if cfg.ScrubBytesPerSec > 0 {
 		s.tasks.Go(cfg.Jobs.Add(s.tasks.Context(), s.scrub.Job()))
 		s.tasks.Go(cfg.Jobs.Add(s.tasks.Context(), s.scrub.RecheckJob()))

@@ -8,13 +8,12 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/idlelogs"
-	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
 // EvictedLog is what a node keeps of an attached log that it has evicted from its table. The chain's Writer and the
 // metadata have the rest.
 type EvictedLog struct {
-	Producers producers.Unstored
+	Producers idlelogs.Producers
 	Term      uint64 // in the attach record
 	Importing bool   // the attach record says so
 	Idle      bool   // see idlelogs.Policy.Idle
