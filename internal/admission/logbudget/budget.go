@@ -18,7 +18,11 @@ const (
 	recordBytes   = 610 // its record with one extent, and its places in the trees of the metadata
 	attachedBytes = 240 // its state in a chain's writer, while it is idle and still attached
 	logBytes      = recordBytes + attachedBytes
+	loadedBytes   = 2 << 10 // in addition, while it is in a node's table of logs
 )
+
+// workBytes is what even the smallest node needs to seal and compact a chain with many logs.
+const workBytes = 32 << 20
 
 // BytesFor returns how much memory a node has for logs. total is its memory limit, and heap the part of that which Go may
 // use. settings is what all bounded parts want of the heap, and cache what the cache gets of it.
@@ -26,11 +30,14 @@ func BytesFor(total, heap, cache, settings int64) int64 {
 	// The last quarter is for garbage, and for the copies that cuts, checkpoints and collection make.
 	beside := (heap - settings) / 4 * 3
 	// A small node could not fill its buffers anyway. Its cache does fill, and stays full.
-	least := (heap - cache) / 4
+	least := max((heap-max(cache, workBytes))/4, 1<<20)
 	// A large node's buffers grow with its limit, and Go collects cheaply only with as much free as in use.
 	most := total / 100 * 55
 	return min(max(beside, least), most)
 }
+
+// Resident returns how many unused logs a node with so many bytes for logs may keep loaded. They take a further quarter of that.
+func Resident(bytes int64) int { return int(bytes / 4 / loadedBytes) }
 
 // Limit is the memory that a node has for logs. The zero Limit refuses nothing.
 type Limit struct {

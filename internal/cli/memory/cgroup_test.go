@@ -56,7 +56,7 @@ func TestFullCacheIsNoShortage(t *testing.T) {
 }
 
 func TestMemoryForLogs(t *testing.T) {
-	for total, want := range map[int64]int64{160: 20, 256: 44, 512: 84, 1024: 450, 1536: 834, 2048: 1126, 4096: 2252} {
+	for total, want := range map[int64]int64{160: 12, 256: 36, 512: 84, 1024: 450, 1536: 834, 2048: 1126, 4096: 2252} {
 		ceiling := max(total<<20-outsideHeap, total<<19)
 		require.Equal(t, want, forLogs(wal.Config{}, total<<20, ceiling)>>20, "the figure of docs/reference/details/clusters.md for %d MiB", total)
 	}

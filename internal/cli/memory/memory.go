@@ -10,6 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
+	"github.com/wpd-io/wpd/internal/admission/idlelogs"
 	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/wal"
@@ -72,6 +73,9 @@ func PrepareWithin(c *wal.Config, total int64) {
 			Total: total, InUseMax: inUseMax(*c, ceiling), InUse: inUseWithoutBallast, Refused: measureAgain,
 			Logs: forLogs(*c, total, ceiling),
 		})
+		if resident := logbudget.Resident(forLogs(*c, total, ceiling)); resident < idlelogs.Limits.Resident {
+			idlelogs.Limits.Resident = resident
+		}
 	}
 	hugePages.Do(func() { preferHugePages(min(Limit(*c), ceiling)) })
 	if os.Getenv("GOMEMLIMIT") == "" {
