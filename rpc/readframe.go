@@ -31,8 +31,8 @@ func NewReadData(data ...[]byte) *ReadFrame {
 		n += len(d)
 	}
 	pool := mem.DefaultBufferPool()
-	if n+readHeadBytes > defaultPoolBytes {
-		pool = &fullFrames
+	if n+readHeadBytes > frameStepBytes {
+		pool = &dataFrames
 	}
 	b := pool.Get(n + readHeadBytes)
 	to := protowire.AppendTag((*b)[:0], fieldReadData, protowire.BytesType)
@@ -47,28 +47,36 @@ func NewReadData(data ...[]byte) *ReadFrame {
 const (
 	// readHeadBytes is an upper bound of the header before a frame's data.
 	readHeadBytes = 8
-	// defaultPoolBytes is the size above which gRPC's own pool returns buffers of 1 MiB. With those, a slow reader
-	// would pin sixteen times what is sent to it.
-	defaultPoolBytes = 32 << 10
+	// frameStepBytes is the difference between two sizes of buffers.
+	frameStepBytes = 4 << 10
 )
 
-// fullFrames has buffers for frames above defaultPoolBytes.
-var fullFrames framePool
+// dataFrames has the buffers of frames above frameStepBytes. gRPC's own pool clears each buffer, and has so few sizes
+// that a slow reader would pin up to thirty times what is sent to it.
+var dataFrames framePool
 
-type framePool struct{ free sync.Pool }
+// framePool has a pool for each multiple of frameStepBytes that a frame may need.
+type framePool [ReadFrameBytes/frameStepBytes + 2]sync.Pool
 
-// Get implements mem.BufferPool.
+// Get implements mem.BufferPool. The buffer may hold what was in it before.
 func (p *framePool) Get(n int) *[]byte {
-	if b, ok := p.free.Get().(*[]byte); ok && cap(*b) >= n {
-		*b = (*b)[:n]
-		return b
+	steps := (n + frameStepBytes - 1) / frameStepBytes
+	if steps < len(p) {
+		if b, ok := p[steps].Get().(*[]byte); ok {
+			*b = (*b)[:n]
+			return b
+		}
 	}
-	b := make([]byte, n, max(n, ReadFrameBytes+readHeadBytes))
+	b := make([]byte, n, steps*frameStepBytes)
 	return &b
 }
 
 // Put implements mem.BufferPool.
-func (p *framePool) Put(b *[]byte) { p.free.Put(b) }
+func (p *framePool) Put(b *[]byte) {
+	if steps := cap(*b) / frameStepBytes; steps < len(p) {
+		p[steps].Put(b)
+	}
+}
 
 func (f *ReadFrame) marshal() (mem.BufferSlice, error) {
 	if f.Message != nil {
