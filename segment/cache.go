@@ -79,6 +79,7 @@ type cached struct {
 	bytes  int64
 	slices map[fragment.LogID][]fragment.Batch
 	whole  bool // all slices are here
+	shared bool // some slices lie in the buffer of a range request, which bytes counts in full
 	ranges int  // the range requests that slices came from
 	index  *indexstore.Index
 
@@ -141,12 +142,18 @@ func (c *Cache) insert(x *cached) {
 			x.class = classTail
 		}
 		if !x.whole && x.index == nil { // slices of one fragment add up
+			var kept int64
 			for log, batches := range have.slices {
 				if x.slices[log] == nil {
 					x.slices[log] = batches
-					x.bytes += batchBytes(batches)
+					kept += batchBytes(batches)
 				}
 			}
+			if have.shared && kept > 0 {
+				kept = have.bytes
+				x.shared = true
+			}
+			x.bytes += kept
 			x.ranges = have.ranges
 			if len(x.slices) > len(have.slices) {
 				x.ranges++

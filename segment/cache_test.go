@@ -138,3 +138,15 @@ func TestTailIsEvictedInOrderOfArrival(t *testing.T) {
 	require.NotNil(t, c.get(cacheKey{n: 2}))
 	require.Nil(t, c.get(cacheKey{n: 0}))
 }
+
+// A slice that lies in the buffer of a range request keeps all of that in memory.
+func TestCacheCountsSharedBuffersInFull(t *testing.T) {
+	c := NewCache(1 << 20)
+	key := cacheKey{epoch: 7, n: 1}
+	slice := []fragment.Batch{makeBatch(1, 1, 1, 1, 1, 100)}
+	c.insert(&cached{key: key, bytes: 10_000, shared: true, slices: map[fragment.LogID][]fragment.Batch{1: slice}})
+	c.putSlice(key, 2, slice, 200)
+	c.putSlice(key, 3, slice, 200)
+	_, _, bytes := c.Stats()
+	require.EqualValues(t, 10_400, bytes)
+}

@@ -13,10 +13,14 @@ import (
 type SliceRead struct {
 	Stay Stay
 	Row  fragment.Row
+	// MayShare allows the slice to stay in the buffer of the request, which it then keeps in memory.
+	MayShare bool
 
 	// As Reader.Slice returns them.
 	Slice Slice
 	Err   error
+	// SharedBytes is the size of that buffer, or 0 if the slice is not in it. One call has at most one such buffer.
+	SharedBytes int64
 }
 
 // popularAfter is the number of range requests for different slices of a cached fragment after
@@ -40,7 +44,7 @@ func (r *Reader) ReadsWhole(e fragment.Epoch, row fragment.Row, span int64) bool
 // ReadSlices reads slices of one object of chain e. Those that no cache has cost one request
 // together, which also covers the bytes between them. The rows must be sorted by offset, and none may be lost.
 //
-// Unlike the result of Slice, each slice keeps little more than its own length in memory.
+// Unlike the result of Slice, each slice keeps little more than its own length in memory, unless it has SharedBytes.
 func (r *Reader) ReadSlices(ctx context.Context, e fragment.Epoch, reads []*SliceRead) {
 	if reads = r.readCached(ctx, e, reads); len(reads) == 0 {
 		return
@@ -53,9 +57,10 @@ func (r *Reader) ReadSlices(ctx context.Context, e fragment.Epoch, reads []*Slic
 		if !errors.Is(err, errNotWhole) {
 			all, _ := v.(map[fragment.LogID][]fragment.Batch)
 			size := sliceBytes(all)
+			share := worthSharing(reads, size)
 			for _, x := range reads {
 				x.Slice, x.Err = r.result(v, err, key, x.Stay, x.Row)
-				x.Slice.Batches = detach(x, x.Slice.Batches, size)
+				x.shareOrDetach(share, size)
 			}
 			return
 		}
@@ -81,7 +86,7 @@ func (r *Reader) readCached(ctx context.Context, e fragment.Epoch, reads []*Slic
 	for _, x := range reads {
 		if c := r.cache.touch(keyOf(e, x.Row)); c != nil && fits(c.slices[x.Stay.Log], x.Stay, x.Row) {
 			x.Slice.Batches = c.slices[x.Stay.Log]
-			if c.whole {
+			if c.whole || c.shared {
 				x.Slice.Batches = detach(x, x.Slice.Batches, c.bytes)
 			}
 			continue
@@ -115,9 +120,15 @@ func (r *Reader) readSpan(ctx context.Context, key string, e fragment.Epoch, rea
 	}
 	data := v.([]byte)
 	entry := &cached{key: keyOf(e, reads[0].Row), ranges: 1, slices: make(map[fragment.LogID][]fragment.Batch)}
+	// The disk cache counts each slice by its own length, and so does the cache in memory with those of a pack.
+	size := int64(cap(data))
+	entry.shared = r.disk == nil && reads[0].Row.Job.IsZero() && worthSharing(reads, size)
 	for _, x := range reads {
 		own := data[min(int64(x.Row.Offset)-from, int64(len(data))):] // the object may be cut short
-		own = bytes.Clone(own[:min(int64(x.Row.Length), int64(len(own)))])
+		own = own[:min(int64(x.Row.Length), int64(len(own)))]
+		if !entry.shared {
+			own = bytes.Clone(own)
+		}
 		batches, err := fragment.ReadRow(x.Stay.Log, x.Stay.Attachment, e, x.Row, own)
 		if err != nil {
 			failed = append(failed, x)
@@ -127,10 +138,15 @@ func (r *Reader) readSpan(ctx context.Context, key string, e fragment.Epoch, rea
 		if r.disk != nil {
 			r.disk.Put(diskSliceKey(e, x.Row), own)
 		}
-		if x.Row.Job.IsZero() {
+		switch {
+		case entry.shared:
+			entry.slices[x.Stay.Log] = batches
+			entry.bytes = size
+			x.shareOrDetach(true, size)
+		case x.Row.Job.IsZero():
 			entry.slices[x.Stay.Log] = batches
 			entry.bytes += int64(cap(own))
-		} else {
+		default:
 			r.cache.putSlice(keyOf(e, x.Row), x.Stay.Log, batches, cap(own))
 		}
 	}
@@ -147,9 +163,31 @@ func sliceBytes(all map[fragment.LogID][]fragment.Batch) (n int64) {
 	return n
 }
 
+// worthSharing reports whether the slices that may share a buffer of so many bytes fill at least half of it.
+func worthSharing(reads []*SliceRead, buffer int64) bool {
+	var filled int64
+	for _, x := range reads {
+		if x.MayShare && !x.fillsMostOf(buffer) {
+			filled += int64(x.Row.Length)
+		}
+	}
+	return 2*filled >= buffer
+}
+
+func (x *SliceRead) fillsMostOf(buffer int64) bool { return int64(x.Row.Length) >= buffer/8*7 }
+
+// shareOrDetach is for a result that lies in a buffer of so many bytes.
+func (x *SliceRead) shareOrDetach(share bool, buffer int64) {
+	if share && x.MayShare && len(x.Slice.Batches) > 0 {
+		x.SharedBytes = buffer
+	} else {
+		x.Slice.Batches = detach(x, x.Slice.Batches, buffer)
+	}
+}
+
 // detach copies the batches of x out of a buffer of so many bytes, unless they fill most of it.
 func detach(x *SliceRead, batches []fragment.Batch, buffer int64) []fragment.Batch {
-	if len(batches) == 0 || int64(x.Row.Length) >= buffer/8*7 {
+	if len(batches) == 0 || x.fillsMostOf(buffer) {
 		return batches
 	}
 	copies := make([]fragment.Batch, len(batches))

@@ -46,7 +46,7 @@ type reading struct {
 }
 
 func newReading(s *Server, r api.ReadRequest, stream grpc.ServerStream) *reading {
-	r.Memory = &readmem.Options{BorrowChunks: true, FreesChunks: true}
+	r.Memory = &readmem.Options{BorrowChunks: true, FreesChunks: true, CopiedBytes: rpc.ReadFrameBytes}
 	x := &reading{s: s, r: r, stream: stream, ctx: stream.Context(), left: r.Limit}
 	x.stall = time.AfterFunc(time.Hour, x.stalled)
 	x.stall.Stop()
@@ -117,9 +117,17 @@ func (x *reading) chunk() error {
 	}
 	x.mu.Lock()
 	c := x.nextChunk()
+	var whole *rpc.ReadFrame
+	if x.now.bytes <= rpc.ReadFrameBytes { // see readmem.Options.CopiedBytes
+		whole = x.nextFrame()
+		x.now.end()
+	}
 	x.mu.Unlock()
 	if err := x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Chunk{Chunk: c}}); err != nil {
 		return err
+	}
+	if whole != nil {
+		return x.send(whole)
 	}
 	for {
 		x.mu.Lock()
@@ -130,19 +138,27 @@ func (x *reading) chunk() error {
 			}
 			continue
 		}
-		pieces := x.now.take(rpc.ReadFrameBytes)
-		if len(pieces) == 0 {
+		frame := x.nextFrame()
+		if frame == nil {
 			x.now.end()
 			x.mu.Unlock()
 			return nil
 		}
-		frame := rpc.NewReadData(pieces...)
-		clear(pieces) // must not keep alive what the stall timer frees
 		x.mu.Unlock()
 		if err := x.send(frame); err != nil {
 			return err
 		}
 	}
+}
+
+// nextFrame copies the next bytes of the chunk. It returns nil at the chunk's end. mu is held.
+func (x *reading) nextFrame() *rpc.ReadFrame {
+	pieces := x.now.take(rpc.ReadFrameBytes)
+	if len(pieces) == 0 {
+		return nil
+	}
+	defer clear(pieces) // must not keep alive what the stall timer frees
+	return rpc.NewReadData(pieces...)
 }
 
 // fetch fills x.rest. It reopens the source if a stall has closed it.

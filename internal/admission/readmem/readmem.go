@@ -18,6 +18,9 @@ type Options struct {
 	FreesChunks bool
 	// PrivateChunks says that the caller has to copy the batches of a chunk unless that is api.Chunk.Private. It needs FreesChunks.
 	PrivateChunks bool
+	// CopiedBytes says that the caller copies a chunk of up to so many bytes, and lets go of it, before it waits for
+	// anything. Such a chunk may lie in much larger buffers, and may have several slices.
+	CopiedBytes int
 }
 
 // Gate is called before a read fetches a slice of so many bytes that it needs at once. No budget
@@ -41,3 +44,21 @@ func (o *Options) TakesPrivate() bool { return o != nil && o.PrivateChunks }
 
 // Frees reports whether FreesChunks is set.
 func (o *Options) Frees() bool { return o != nil && o.FreesChunks }
+
+// Copied returns CopiedBytes.
+func (o *Options) Copied() int {
+	if o == nil {
+		return 0
+	}
+	return o.CopiedBytes
+}
+
+// Holding returns the options for a stream whose chunks are held on their way to the caller.
+func (o *Options) Holding() *Options {
+	if o.Copied() == 0 {
+		return o
+	}
+	held := *o
+	held.CopiedBytes = 0
+	return &held
+}

@@ -44,7 +44,7 @@ func (s *Service) keepBase(l *Log, m *fsm.Log) *keptBase {
 func (s *Service) baseOf(l *Log, m *fsm.Log, memory *readmem.Options) *base.Base {
 	kept := s.keepBase(l, m)
 	b := base.OnNode(kept.Base, func(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
-		r.Memory = memory
+		r.Memory = memory.Holding()
 		return s.cfg.Read(ctx, r)
 	})
 	b.SharedDirectory = &kept.directory

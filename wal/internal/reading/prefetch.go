@@ -3,6 +3,7 @@ package reading
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -97,13 +98,14 @@ func (w *want) epoch() fragment.Epoch { return w.at.view.Chain.Epoch }
 
 func (w *want) stored() fragment.Row { return w.at.stored(*w.row) }
 
-// fetch is a slice that a stream is reading.
+// fetch is a slice that a stream is reading, or several small ones in a row.
 type fetch struct {
 	row   fragment.Row
 	slice segment.Slice
 	from  origin
 
 	private bool // see sweep.isPrivate
+	shared  bool // the batches may lie in a buffer of the sweep
 }
 
 func newPrefetcher(s *Service, l *Log, memory *readmem.Options) *prefetcher {
@@ -182,9 +184,16 @@ func (p *prefetcher) trySlice(ctx context.Context, lsn, end fragment.LSN) (*fetc
 		p.drop()
 		return nil, chains.StoreError(err, "read log %d at LSN %d", p.l.id, lsn)
 	}
-	p.advance(ctx, w, end)
 	from := origin{log: w.at.attachment.Log, key: w.at.key, chain: w.epoch()}
-	return &fetch{row: *w.row, slice: slice, from: from, private: read.private}, nil
+	f := &fetch{row: *w.row, slice: slice, from: from, private: read.private, shared: read.SharedBytes > 0}
+	atOnce := w.lendable() && needsNoWait(slice)
+	if atOnce {
+		w = p.join(f, end)
+	} else if !p.driven {
+		f.unshare()
+	}
+	p.advance(ctx, w, end, atOnce)
+	return f, nil
 }
 
 // first returns the want of the slice that holds lsn, which it makes the first of the queue.
@@ -246,12 +255,15 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 		}
 	}
 	shared := false
+	wants := make([]want, len(rows))
+	p.queue = slices.Grow(p.queue, len(rows))
 	for i := range rows {
 		if i > 0 && rows[i].First >= end {
 			break
 		}
 		stored := at.stored(rows[i])
-		w := &want{p: p, at: &at, row: &rows[i], offset: stored.Offset, length: stored.Length}
+		w := &wants[i]
+		*w = want{p: p, at: &at, row: &rows[i], offset: stored.Offset, length: stored.Length}
 		if n := len(p.queue); n > 0 {
 			last := p.queue[n-1]
 			w.seq, w.before = last.seq+1, last.before+int64(last.length)
@@ -280,7 +292,7 @@ func (p *prefetcher) await(ctx context.Context, w *want) (loaded, error) {
 			return loaded{}, err
 		}
 	} else if l.ready() {
-		return l.loaded, nil
+		return p.sweep.resultOf(l), nil
 	}
 	defer p.sweep.endNeed(w)
 	for {
@@ -290,7 +302,7 @@ func (p *prefetcher) await(ctx context.Context, w *want) (loaded, error) {
 		}
 		select {
 		case <-done:
-			return l.loaded, nil
+			return p.sweep.resultOf(l), nil
 		case <-p.wake:
 		case <-ctx.Done():
 			return loaded{}, ctx.Err()
@@ -298,8 +310,9 @@ func (p *prefetcher) await(ctx context.Context, w *want) (loaded, error) {
 	}
 }
 
-// advance notes that the reader has taken w, the first of the queue, and prefetches further.
-func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN) {
+// advance notes that the reader has taken w, the first of the queue, and prefetches further. atOnce says that
+// the reader will be done with w before it waits for anything.
+func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN, atOnce bool) {
 	sw := p.sweep
 	sw.mu.Lock()
 	if !w.taken {
@@ -323,8 +336,8 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN) {
 	defer sw.mu.Unlock()
 	p.used = sw.now()
 	ahead := p.queue[1:min(len(p.queue), p.depth+1)]
-	// A front end holds the slice until it asks for the next. An embedded client owns it from now on.
-	if p.driven || w.load != nil && p.memory.Borrows() {
+	// A front end holds the slice until it asks for the next, unless it copies it at once. An embedded client owns it from now on.
+	if p.driven || w.load != nil && p.memory.Borrows() && !atOnce {
 		sw.markInUse(w.load)
 	} else {
 		p.popLocked()

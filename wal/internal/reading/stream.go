@@ -59,6 +59,9 @@ type stream struct {
 // Read opens a stream. With redirects, it is wal.Service.ReadUntilMoved.
 func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects bool) (api.Stream, error) {
 	r.Level.Stable = false
+	if !r.KafkaBatches {
+		r.Memory = r.Memory.Holding() // see expander
+	}
 	start, tail, err := s.startOf(ctx, l, r)
 	if errs.Has[*api.BeyondTailError](err) && ctx.Err() == nil {
 		// The client may have seen this LSN at another node, and this node may lag.
@@ -169,6 +172,9 @@ func (st *stream) read(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 		return api.Chunk{}, st.awaitMarker(ctx, st.next)
 	}
 	chunk, err := st.from(ctx, m, tail, age)
+	if st.have != nil && !st.ahead.driven { // the rest of it waits for the next call
+		st.have.unshare()
+	}
 	if part := cleanedPartOf(m); len(chunk.Batches) > 0 && chunk.From < part.To { // it was cleaned before its import
 		chunk.Cleaned = part
 	}

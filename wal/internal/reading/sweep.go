@@ -28,7 +28,7 @@ const (
 // fetches the nearby slices that other readers have announced. Databases call this a cooperative scan.
 // sweep_wait.go decides when a request has to wait.
 //
-// Each loaded slice has memory of its own, so a reader that falls behind holds only its own bytes.
+// A reader that falls behind holds only its own bytes, or else bytes that the sweep can take back: see sweep_buffer.go.
 // mu guards all fields. The methods that do not take it expect the caller to hold it.
 type sweep struct {
 	reader   *segment.Reader
@@ -45,6 +45,9 @@ type sweep struct {
 	ahead   int64                    // bytes of slices that no reader needs yet, in memory or in flight
 	inUse   int64                    // bytes of the other slices
 	loading int64                    // bytes of the requests that have not ended
+
+	buffers []*buffer
+	spent   int64 // bytes of buffers that belong to no load
 
 	blocked []*want // in the order of their arrival; some may be blocked no longer
 	polling bool
@@ -73,12 +76,14 @@ type object struct {
 
 // load is a slice that is in memory or on its way. Readers of the same log may share it.
 type load struct {
-	loaded // may be read once done is closed
+	loaded // may be read once done is closed, with sweep.mu
 	done   <-chan struct{}
 
 	bytes int64
 	refs  int         // its wants, plus one while it is in flight
 	ahead *prefetcher // the reader whose prefetch it counts as; nil: it counts as in use
+
+	buffer *buffer // nil: it has memory of its own
 
 	exclusive bool // no other want may share it
 }
@@ -158,6 +163,13 @@ func (sw *sweep) loadOf(w *want) *load {
 	return w.load
 }
 
+// resultOf returns the result of a load that is ready.
+func (sw *sweep) resultOf(l *load) loaded {
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	return l.loaded
+}
+
 // attach gives w a load, and wakes its reader if that is blocked.
 func (sw *sweep) attach(w *want, l *load) {
 	w.load = l
@@ -183,6 +195,7 @@ func (sw *sweep) release(l *load) {
 	if l.refs == 0 {
 		sw.markInUse(l)
 		sw.inUse -= l.bytes
+		sw.leaveBuffer(l)
 	}
 }
 
@@ -358,8 +371,8 @@ func (sw *sweep) prefetch(w *want) bool {
 // start sends a request on behalf of w.
 func (sw *sweep) start(w *want, r request) {
 	done := make(chan struct{})
-	var loads []*load
-	var reads []*segment.SliceRead
+	loads := make([]*load, 0, len(r.wants)+1)
+	reads := make([]*segment.SliceRead, 0, len(r.wants))
 	newLoad := func(x *want, bytes int64) *load {
 		l := &load{done: done, bytes: bytes, refs: 1}
 		switch {
@@ -380,6 +393,7 @@ func (sw *sweep) start(w *want, r request) {
 		if i == 0 || x.offset != r.wants[i-1].offset {
 			l := newLoad(x, int64(x.length))
 			l.Stay, l.Row = x.at.attachment, x.stored()
+			l.MayShare = x.lendable()
 			reads = append(reads, &l.SliceRead)
 			gaps -= int64(x.length)
 		}
@@ -395,6 +409,7 @@ func (sw *sweep) start(w *want, r request) {
 	exclusive := sw.isPrivate(r)
 	loads[0].exclusive = exclusive
 	sw.loading += r.bytes
+	sw.reclaim()
 	go func() {
 		ctx := link.WithFlow(sw.tasks.Context(), w.p.flow)
 		switch x := reads[0]; {
@@ -408,12 +423,14 @@ func (sw *sweep) start(w *want, r request) {
 		sw.mu.Lock()
 		defer sw.mu.Unlock()
 		sw.loading -= r.bytes
+		sw.addBuffer(loads)
 		for _, l := range loads {
 			if l.Err != nil && ctx.Err() != nil {
 				l.Err = segment.ErrClosed
 			}
 			sw.release(l)
 		}
+		sw.reclaim()
 		close(done)
 	}()
 }
