@@ -31,7 +31,7 @@ type BatchBuilder struct {
 	expect int // bytes of entries that Grow has announced
 }
 
-// Grow announces that the entries of the next batch will take about n bytes, as encoded. That saves a large batch
+// Grow announces that the entries of the next batch will take about n bytes, as encoded. That saves the batch
 // a copy. It has no effect once the batch has an entry.
 func (b *BatchBuilder) Grow(n int) { b.expect = min(n, b.Limits.BatchBytesMax()) }
 
@@ -93,7 +93,7 @@ func (b *BatchBuilder) Add(headers []Header, data []byte) error {
 }
 
 func (b *BatchBuilder) firstChunk() []byte {
-	if b.expect >= BatchBytesTarget/4*3 { // join keeps such a chunk
+	if b.expect > 0 {
 		return fresh(batchHeaderLen + b.expect)
 	}
 	return getScratch(0)
@@ -132,7 +132,7 @@ func (b *BatchBuilder) grow() {
 // join returns what was collected in one piece, which is the caller's, and gives
 // back the chunks. No more than a quarter of the memory is left unused.
 func (b *BatchBuilder) join() []byte {
-	if whole := b.chunks[0]; len(b.chunks) == 1 && len(whole) >= max(cap(whole), BatchBytesTarget)/4*3 {
+	if whole := b.chunks[0]; len(b.chunks) == 1 && len(whole) >= cap(whole)/4*3 {
 		return whole[:len(whole):len(whole)]
 	}
 	buf := bytes.Join(b.chunks, nil)

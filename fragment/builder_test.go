@@ -40,3 +40,18 @@ func TestBuilderGrowForAlmostTheTarget(t *testing.T) {
 	got := b.Finish(BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1, LowestSeq: 1})
 	require.Same(t, &chunk[0], &got.Bytes()[0], "the entries were copied again")
 }
+
+// A batch keeps its first chunk if, and only if, that leaves at most a quarter unused.
+func TestBuilderGrowForSmallBatch(t *testing.T) {
+	const entryBytes, announced = 1024, 31 * (1024 + 10)
+	for entries, kept := range map[int]bool{1: false, 22: false, 24: true, 31: true, 32: false} {
+		var b BatchBuilder
+		b.Grow(announced)
+		for range entries {
+			require.NoError(t, b.Add(nil, make([]byte, entryBytes)))
+		}
+		chunk := b.chunks[0]
+		got := b.Finish(BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1, LowestSeq: 1})
+		require.Equal(t, kept, &chunk[0] == &got.Bytes()[0], "%d entries", entries)
+	}
+}

@@ -8,7 +8,7 @@ import (
 
 // scratches keep the chunks that batches are built in between batches, so that
 // building costs little fresh memory: what Finish returns has its exact size, or is
-// the one chunk of a large batch. A batch gets chunk after chunk, four of each size,
+// the one chunk that a batch has filled. A batch gets chunk after chunk, four of each size,
 // so little is copied when it grows, and all of them need the same few sizes: a small
 // one, since a thousand batches may be open at once, and most may stay small; larger
 // ones once it has some entries.
