@@ -15,6 +15,11 @@ const (
 	entryOverheadMax = 10
 	// batchTargetMax is the largest batch that every log accepts, whatever its limit for an entry.
 	batchTargetMax = 4 << 20
+	// smallInFlight is the limit up to which a writer's batches are so small that their fixed costs dominate.
+	smallInFlight = 128 << 10
+	// Go rounds an allocation above smallObjectMax up to whole pages.
+	smallObjectMax = 32 << 10
+	pageBytes      = 8 << 10
 )
 
 // batcher collects entries into batches. It holds one open batch, which still takes entries, and a
@@ -22,11 +27,25 @@ const (
 type batcher struct {
 	limits   fragment.Limits
 	inFlight int    // the writer's limit, in bytes
+	half     int    // see halfOf
 	deep     bool   // the log allows a deep pipeline
 	open     *batch // nil, or with at least one entry
 	queue    []*batch
 	due      bool // the open batch has waited long enough
-	filled   bool // the last batch was full, and no other has begun
+	willFill bool // the next batch is likely to become full, so it is built in one piece of memory
+}
+
+// halfOf returns the size at which a writer with a small limit closes a batch, so that it can fill one while another is
+// in flight. It returns 0 for any other limit.
+func halfOf(inFlight int) int {
+	half := max(1, inFlight/2)
+	switch {
+	case inFlight > smallInFlight:
+		return 0
+	case half > smallObjectMax:
+		return half - half%pageBytes
+	}
+	return half
 }
 
 // add puts an entry into the open batch, or into a new one if that is full. It returns the batch
@@ -39,9 +58,9 @@ func (c *batcher) add(headers []Header, data []byte, size int) (*batch, int) {
 	if b == nil {
 		b = c.newBatch()
 	}
-	if c.filled { // after a full batch, another is likely
+	if c.willFill {
 		b.builder.Grow(min(filledBytes(c.target(size), size), fragment.BatchEntriesMax*(size+entryOverheadMax)))
-		c.filled = false
+		c.willFill = false
 	}
 	if err := b.builder.Add(headers, data); err != nil {
 		panic(fmt.Sprintf("an entry of %d bytes in a batch of %d: %v", size, b.builder.Len(), err)) // it was checked
@@ -49,7 +68,9 @@ func (c *batcher) add(headers []Header, data []byte, size int) (*batch, int) {
 	i := b.count
 	b.count++
 	b.cost += costOf(size)
-	if c.open = b; b.count == fragment.BatchEntriesMax {
+	c.open = b
+	halfFull := c.half != 0 && !c.fits(b, size) // the limit may keep the next entry from coming to close it
+	if halfFull || b.count == fragment.BatchEntriesMax {
 		c.closeFull()
 	}
 	return b, i
@@ -58,14 +79,20 @@ func (c *batcher) add(headers []Header, data []byte, size int) (*batch, int) {
 // fits reports whether an entry of so many bytes may join a batch.
 func (c *batcher) fits(b *batch, size int) bool {
 	after := b.builder.Len() + size + entryOverheadMax
+	if c.half != 0 {
+		return max(after, b.cost+costOf(size)) <= c.half
+	}
 	return after <= fragment.BatchBytesTarget || after <= c.target(size)
 }
 
 // target returns the size at which a batch of such entries is closed. A log allows only so many batches in flight,
 // so their size decides how much of its limit a writer can use. The target is the smallest that lets it use three
 // quarters, because on a slow link other logs wait for whole batches. It is a power of two, so that whole batches
-// fill a fragment.
+// fill a fragment. A small limit has a target of its own: see halfOf.
 func (c *batcher) target(size int) int {
+	if c.half != 0 {
+		return c.half
+	}
 	depth := fragment.InFlightMax
 	if c.deep {
 		depth = fragment.InFlightDeepMax
@@ -99,7 +126,7 @@ func (c *batcher) closeBatch() {
 
 func (c *batcher) closeFull() {
 	c.closeBatch()
-	c.filled = true
+	c.willFill = true
 }
 
 // push queues a complete batch after all entries that were added so far.
@@ -119,7 +146,11 @@ func (c *batcher) take(idle bool) *batch {
 	}
 	b := c.queue[0]
 	c.queue[0] = nil
-	c.queue = c.queue[1:]
+	if len(c.queue) == 1 {
+		c.queue = c.queue[:0] // the next batch reuses the array
+	} else {
+		c.queue = c.queue[1:]
+	}
 	return b
 }
 

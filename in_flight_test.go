@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -132,4 +134,47 @@ func TestInFlightBatches(t *testing.T) {
 			t.Errorf("%d entries, want 200", len(got))
 		}
 	})
+}
+
+// A writer with a small limit closes a batch at half of it. If it is backlogged under load, the next batch waits to become
+// as full, but only until nothing is in flight.
+func TestSmallInFlightIsSentInHalves(t *testing.T) {
+	const small = 64 << 10
+	for name, c := range map[string]struct {
+		opts                []wpd.WriterOption
+		loadMiB             int
+		entries, entryBytes int
+		beforeAck, afterAck []int
+	}{
+		"backlogged":   {[]wpd.WriterOption{wpd.InFlight(small)}, 16, 40, 1024, []int{1, 31}, []int{1, 31, 9}},
+		"at its limit": {[]wpd.WriterOption{wpd.InFlight(small)}, 16, 63, 1024, []int{1, 31, 31}, []int{1, 31, 31, 1}},
+		"tiny entries": {[]wpd.WriterOption{wpd.InFlight(small)}, 16, 600, 1, []int{1, 512}, []int{1, 512, 88}},
+		"quiet":        {[]wpd.WriterOption{wpd.InFlight(small)}, 16, 5, 1024, []int{1, 5}, []int{1, 5}},
+		"no load":      {[]wpd.WriterOption{wpd.InFlight(small)}, 0, 40, 1024, []int{1, 31, 9}, []int{1, 31, 9}},
+		"own linger":   {[]wpd.WriterOption{wpd.InFlight(small), wpd.Linger(time.Millisecond)}, 16, 40, 1024, []int{1, 31, 9}, []int{1, 31, 9}},
+		"large limit":  {nil, 16, 40, 1024, []int{1, 40}, []int{1, 40}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				writer, other := w.writer(c.opts...), w.writer()
+				for range c.loadMiB {
+					other.AppendBatchAsync(t.Context(), []wpd.Entry{{Data: make([]byte, 1<<20)}})
+				}
+				synctest.Wait()
+				skip := len(w.sent())
+				w.async(writer, "alone")
+				for range c.entries {
+					writer.AppendAsync(t.Context(), wpd.Entry{Data: make([]byte, c.entryBytes)})
+				}
+				time.Sleep(w.delay / 2)
+				if got := w.sent()[skip:]; !slices.Equal(got, c.beforeAck) {
+					t.Errorf("batches of %v entries before an acknowledgement, want %v", got, c.beforeAck)
+				}
+				time.Sleep(w.delay)
+				if got := w.sent()[skip:]; !slices.Equal(got, c.afterAck) {
+					t.Errorf("batches of %v entries in the end, want %v", got, c.afterAck)
+				}
+			})
+		})
+	}
 }

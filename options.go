@@ -72,6 +72,9 @@ func ProducerID(name string) WriterOption { return func(o *writerOptions) { o.na
 // flight. The default is an eighth of the usual time to an acknowledgement. It grows to a half as
 // the client's writers approach 32 MiB in flight, and stays between 1 and 100 ms. With nothing in
 // flight an entry is sent at once. 0 means never to wait.
+//
+// The default has one exception, for a writer that uses much of an InFlight of at most 128 KiB while the
+// client has 16 MiB in flight. Its batch waits until it holds half of InFlight, or the earlier ones are acknowledged.
 func Linger(d time.Duration) WriterOption { return func(o *writerOptions) { o.linger = max(0, d) } }
 
 // InFlight bounds the bytes of the writer's entries that have no outcome yet. An entry counts as

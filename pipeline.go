@@ -3,6 +3,7 @@ package wpd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -81,10 +82,9 @@ func (p *pipeline) renumber(b *batch) {
 func (p *pipeline) compact() {
 	n := 0
 	for n < len(p.flight) && p.flight[n].settled {
-		p.flight[n] = nil
 		n++
 	}
-	p.flight = p.flight[n:]
+	p.flight = slices.Delete(p.flight, 0, n)
 	p.next = max(0, p.next-n)
 }
 

@@ -35,18 +35,33 @@ const closeProducerWait = time.Second
 // its last acknowledged entries are lost (*DataLossError). All further appends then return that error.
 // Use Done and Err to detect this without appending.
 type Writer struct {
-	client    *Client
+	// What each append uses stands together, from here to failures. With many writers it is rarely in the CPU's caches.
+	client  *Client
+	log     LogID
+	limits  fragment.Limits
+	tracer  *tracing.Tracer // nil: it does not trace
+	stopped chan struct{}   // closed when err is set
+	budget  inflight.Budget // this writer's; the client has another for all writers
+
+	mu       sync.Mutex // guards the fields up to failedCondition, and the batches in them
+	batcher  batcher
+	err      error // why the writer takes no more appends
+	failures failures
+	pipeline pipeline
+	latency  time.Duration // from sending a batch to its acknowledgement, smoothed
+
+	asyncValues []*batch // the results that large values of AppendValueAsync still lack, the oldest first
+
+	failedCondition failedCondition // only set while failures has an error
+
 	service   api.Service
-	log       LogID
 	stored    uint64
 	linger    time.Duration // lingerAdaptive: follows latency
 	exclusive bool
 	closable  bool // Close gives the producer back
-	limits    fragment.Limits
 
 	stopOnError bool
 
-	tracer *tracing.Tracer // nil: it does not trace
 	handle *Log
 
 	wake   chan struct{} // tells run that there may be work
@@ -65,20 +80,6 @@ type Writer struct {
 	openedAt LSN // the log's tail when the writer was opened
 
 	nodeKnowsValues atomic.Bool // see checkNodeKnowsValues
-
-	budget  *inflight.Budget // this writer's; the client has another for all writers
-	stopped chan struct{}    // closed when err is set
-
-	mu       sync.Mutex // guards what follows, and the batches in it
-	batcher  batcher
-	pipeline pipeline
-	latency  time.Duration // from sending a batch to its acknowledgement, smoothed
-	err      error         // why the writer takes no more appends
-	failures failures
-
-	asyncValues []*batch // the results that large values of AppendValueAsync still lack, the oldest first
-
-	failedCondition failedCondition // only set while failures has an error
 }
 
 func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
@@ -107,14 +108,14 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		closable: reuse && opened.Closable, exclusive: o.exclusive, linger: o.linger, limits: limits,
 		tracer: l.client.tracer.Load(), handle: l, stopOnError: o.stopOnError, openedAt: opened.Tail,
 		wake: make(chan struct{}, 1), cancel: cancel, ended: make(chan struct{}), closed: make(chan struct{}),
-		budget:  inflight.NewBudget(o.inFlight),
 		stopped: make(chan struct{}),
-		batcher: batcher{limits: limits, inFlight: o.inFlight, deep: opened.DeepPipeline},
+		batcher: batcher{limits: limits, inFlight: o.inFlight, half: halfOf(o.inFlight), deep: opened.DeepPipeline},
 		pipeline: pipeline{
 			id: opened.ID, name: o.name, epoch: opened.Epoch, generation: opened.Generation,
 			codec: cmp.Or(o.codec, opened.Codec), seq: opened.Last + 1, deep: opened.DeepPipeline,
 		},
 	}
+	w.budget.Raise(o.inFlight)
 	if o.generation != 0 {
 		w.exclusive = true
 		w.pipeline.generation = o.generation
@@ -216,16 +217,15 @@ func (w *Writer) collect(ctx context.Context, headers []Header, data []byte, asy
 		call.refused(err)
 		return nil, 0, err
 	}
+	if w.batcher.open == nil && w.backloggedLocked() {
+		w.batcher.willFill = true
+	}
 	b, i := w.batcher.add(headers, data, size)
 	b.async = b.async || async
 	b.round = w.failures.round
 	call.joined(b, i)
 	if i == 0 && w.batcher.open == b {
-		if linger := w.lingerLocked(); linger <= 0 || w.pipeline.idle() {
-			w.batcher.due = true
-		} else {
-			w.timer.Reset(linger)
-		}
+		w.scheduleLocked()
 	}
 	ready := w.batcher.ready() && !w.pipeline.full()
 	w.mu.Unlock()
@@ -233,6 +233,29 @@ func (w *Writer) collect(ctx context.Context, headers []Header, data []byte, asy
 		w.signal()
 	}
 	return b, i, nil
+}
+
+// scheduleLocked decides when a new open batch is sent if it does not fill up. It is always sent once nothing is in flight.
+func (w *Writer) scheduleLocked() {
+	switch {
+	case w.linger == 0 || w.pipeline.idle():
+		w.batcher.due = true
+	case w.backloggedLocked():
+		w.timer.Stop()
+	default:
+		w.timer.Reset(w.lingerLocked())
+	}
+}
+
+// backloggedLocked reports whether the writer has a batch's worth of its small limit in flight, while the client is
+// under load. A timer would then cut the limit into ever more batches as the service gets slower, and their fixed costs
+// would slow it further. TCP avoids its silly window syndrome in the same way.
+func (w *Writer) backloggedLocked() bool {
+	half := w.batcher.half
+	if half == 0 || w.linger != lingerAdaptive || w.pipeline.idle() {
+		return false
+	}
+	return w.budget.Taken() >= half/4*3 && w.client.budget.Taken() >= heavyLoadBytes/2
 }
 
 // lingerLocked returns how long the open batch waits for more entries. Unless Linger was given,
