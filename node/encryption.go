@@ -311,7 +311,7 @@ func (m keyMetadata) Wanted(most int) (wanted map[keys.ID]bool) {
 		if fsm.KeyCount(s) <= most {
 			wanted = usedKeys(s)
 		} else {
-			wanted = attachedKeys(s, most)
+			wanted = attachedKeys(s, m.Identity(), most)
 		}
 	})
 	return wanted
@@ -325,10 +325,13 @@ func usedKeys(s *fsm.State) map[keys.ID]bool {
 	return used
 }
 
-// attachedKeys returns the keys of some logs that have a writer. It looks at no more than most logs.
-func attachedKeys(s *fsm.State, most int) map[keys.ID]bool {
+// attachedKeys returns the keys of some logs that a node writes. It looks at no more than most logs.
+func attachedKeys(s *fsm.State, node string, most int) map[keys.ID]bool {
 	attached := make(map[keys.ID]bool)
 	for c := range s.Unsealed() {
+		if c.Node != node {
+			continue
+		}
 		for l := range s.LogsOn(c.Epoch) {
 			if most == 0 {
 				return attached

@@ -2,10 +2,13 @@ package wal
 
 import (
 	"context"
+	"time"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/idlelogs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 )
 
@@ -67,11 +70,13 @@ func (t *logTable) evict(l *log) bool {
 func (l *log) leaveMemory(m *fsm.Log) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.read.Txns().AllOpen()) > 0 { // coordinators look for those in the table
+	if l.loaded && len(l.read.Txns().AllOpen()) > 0 { // coordinators look for those in the table
 		return false
 	}
 	if c := l.chain; c != nil {
-		if c.Log != 0 || !c.Alive() || !c.Published(l.last) || l.ttl.expired {
+		// With a time in the future, only l knows when the log was last used.
+		ahead := retention.TimeAhead(l.time, fragment.Micros(time.Now().UnixMicro()))
+		if c.Log != 0 || !c.Alive() || !c.Published(l.last) || l.ttl.expired || ahead {
 			return false
 		}
 		stored, _ := c.Writer.State(l.id)
@@ -113,6 +118,25 @@ func (l *log) resume(m *fsm.Log, own *chains.Set, anonymousMax int) bool {
 	l.read.SetChain(c)
 	c.Logs.Add(1)
 	return true
+}
+
+// reload resumes an evicted log, so that it gets its upkeep. A log that is gone needs none.
+func (t *logTable) reload(id fragment.LogID) {
+	if l, err := t.acquireHere(id); err == nil {
+		l.release()
+	}
+}
+
+// writesAny reports whether a log is attached to this node, evicted or not.
+func (t *logTable) writesAny() bool {
+	t.mu.RLock() // no log is evicted or resumed meanwhile
+	defer t.mu.RUnlock()
+	for _, l := range t.byID {
+		if c := l.currentChain(); c != nil && c.Alive() {
+			return true
+		}
+	}
+	return len(t.chains.WithEvicted()) > 0
 }
 
 // ReleaseEvicted is for package node. It releases the logs that s writes and that Owned does not yield, because they have not

@@ -3,9 +3,11 @@ package wal_test
 import (
 	"fmt"
 	"math"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
@@ -167,4 +169,30 @@ func TestDeletedLogLeavesTheEvicted(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		require.Zero(g, a.Attached())
 	}, "a")
+}
+
+// A drain must not depend on a moment in which no call has resumed a log.
+func TestDrainEndsWhileLogsAreResumed(t *testing.T) {
+	evicting(t, math.MaxInt, func(g *group) {
+		a := g.node("a")
+		var ids []fragment.LogID
+		for i := range 200 {
+			w := a.writer(g.create(fmt.Sprint("log-", i), api.LogConfig{}))
+			ids = append(ids, w.id)
+		}
+		a.awaitEviction(ids[len(ids)-1])
+		var reading sync.WaitGroup
+		reading.Go(func() {
+			for _, id := range ids {
+				_, err := a.Tail(g.Context(), id, api.Level{})
+				assert.NoError(g, err)
+				time.Sleep(10 * time.Millisecond)
+			}
+		})
+		time.Sleep(15 * time.Millisecond)
+		require.NoError(g, a.ReleaseAll(g.Context(), 1))
+		require.Equal(g, fsm.ChainSealed, g.chain(1).State)
+		require.Greater(g, fsm.UserLogCountOn(g.meta.now().state, 1), len(ids)/2, "the seal has released most")
+		reading.Wait()
+	}, "a", "b")
 }

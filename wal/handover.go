@@ -109,14 +109,11 @@ func (s *Service) SetDraining(draining bool) { s.draining.Store(draining) }
 // them.
 func (s *Service) ReleaseAll(ctx context.Context, parallel int) error {
 	s.SetDraining(true)
-	for n := 0; ; n++ {
-		logs := slices.SortedFunc(s.Owned(), func(a, b Owned) int { return cmp.Compare(b.BytesPerSec, a.BytesPerSec) })
-		if len(logs) == 0 {
-			return s.chains.ReleaseEvicted(ctx)
-		}
+	for n := 0; s.logs.writesAny(); n++ {
 		if n > 0 && !s.tasks.Pause(n) {
 			return api.ErrClosed
 		}
+		logs := slices.SortedFunc(s.Owned(), func(a, b Owned) int { return cmp.Compare(b.BytesPerSec, a.BytesPerSec) })
 		errs := make([]error, len(logs))
 		var g errgroup.Group
 		g.SetLimit(max(parallel, 1))
@@ -130,6 +127,10 @@ func (s *Service) ReleaseAll(ctx context.Context, parallel int) error {
 		}
 		_ = g.Wait() // the errors are in errs
 		if ctx.Err() == nil {
+			// In every round, because calls keep resuming evicted logs.
+			if err := s.chains.ReleaseEvicted(ctx); err != nil {
+				return fmt.Errorf("hand all logs over: %w", err)
+			}
 			continue
 		}
 		errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
@@ -138,6 +139,7 @@ func (s *Service) ReleaseAll(ctx context.Context, parallel int) error {
 		}
 		return fmt.Errorf("hand all logs over: %d are left, the first: %w: %w", len(errs), errs[0], ctx.Err())
 	}
+	return nil
 }
 
 // releasesAtOnce is how many logs Close hands over at a time, and handOverMax

@@ -92,6 +92,9 @@ func (s *Service) Report() Report {
 			Epoch: c.Epoch, Log: c.Log, Durable: c.Writer.Durable(),
 			Logs: uint64(max(c.Logs.Load(), 0)), BytesPerSec: t.rate.perSec(now),
 		}
+		if s.draining.Load() { // the leader takes 0 for the end of the drain
+			r.Logs = uint64(c.Attached())
+		}
 		all.Chains = append(all.Chains, r)
 		all.Logs += r.Logs
 		all.BytesPerSec += r.BytesPerSec

@@ -97,7 +97,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		},
 		Journals: cfg.Journals, Window: cfg.Window, UploadInterval: cfg.UploadInterval, BufferBytes: cfg.BufferBytes, ChainsMax: cfg.ChainsMax,
 		JournalBufferBytes: given.journalBufferBytes(), OnJournalBuffer: cfg.OnJournalBuffer, Alone: cfg.Peers == nil, Stateless: cfg.Stateless, Sealed: s.logs.sealed,
-		Jobs: cfg.Jobs,
+		Misplaced: s.logs.reload, Jobs: cfg.Jobs,
 	})
 	s.logs.chains = s.chains
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}

@@ -35,12 +35,16 @@ func (s *Set) tendCuts(c *Chain) {
 	for idle := false; ; {
 		var m *fsm.Chain
 		var request uint64
+		var misplaced []fragment.LogID
 		s.meta.View(func(st *fsm.State) {
 			m, _ = st.Chain(c.Epoch)
-			c.Evicted.dropDeleted(st)
+			misplaced = c.Evicted.applyChanges(st, c.Journaled())
 			request = st.Collection().CutsRequested
 			idle = idle && st.Require(fsm.LevelCollection) == nil
 		})
+		for _, id := range misplaced {
+			s.cfg.Misplaced(id)
+		}
 		if m != nil && m.State == fsm.ChainOpen {
 			if m != seen {
 				c.Writer.Compacted(c.cuts(m))

@@ -2,6 +2,8 @@ package chains
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -31,7 +33,7 @@ type Evicted struct {
 	idle    int
 	round   uint32
 	roundAt time.Time // when the round began
-	deleted fsm.Mark  // only tendCuts uses it
+	seen    fsm.Mark  // by applyChanges
 }
 
 // Put adds a log.
@@ -90,25 +92,33 @@ func (e *Evicted) countIdle() int {
 	return e.idle
 }
 
-// dropDeleted removes the logs that were deleted without a call at this node, such as the partitions of a topic.
-func (e *Evicted) dropDeleted(m *fsm.State) {
+// applyChanges removes the logs that were deleted without a call at this node, such as the partitions of a topic. For a
+// journal chain, it returns the logs that no longer ask for journals.
+func (e *Evicted) applyChanges(m *fsm.State, journaled bool) (misplaced []fragment.LogID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	changed, all, next := fsm.ChangedLogs(m, e.deleted)
-	e.deleted = next
+	apply := func(id fragment.LogID, l *fsm.Log) {
+		switch _, evicted := e.logs[id]; {
+		case !evicted:
+		case l == nil:
+			e.takeLocked(id)
+		case journaled && !l.Journaled():
+			misplaced = append(misplaced, id)
+		}
+	}
+	changed, all, next := fsm.ChangedLogs(m, e.seen)
+	e.seen = next
 	if all || len(e.logs) == 0 {
 		for id := range e.logs {
-			if _, exists := m.Log(id); !exists {
-				e.takeLocked(id)
-			}
+			l, _ := m.Log(id)
+			apply(id, l)
 		}
-		return
+		return misplaced
 	}
 	for id, l := range changed {
-		if l == nil {
-			e.takeLocked(id)
-		}
+		apply(id, l)
 	}
+	return misplaced
 }
 
 // Attached returns how many logs are attached to the chain, with the evicted ones.
@@ -139,12 +149,17 @@ func (s *Set) replaceIfMostlyIdle(c *Chain) {
 	s.Retire(c)
 }
 
+// WithEvicted returns the chains that have evicted logs, also those that are being sealed.
+func (s *Set) WithEvicted() []*Chain {
+	s.mu.RLock()
+	all := slices.Collect(maps.Values(s.chains))
+	s.mu.RUnlock()
+	return slices.DeleteFunc(all, func(c *Chain) bool { return c.Evicted.Len() == 0 })
+}
+
 // ReleaseEvicted ends the chains that have evicted logs, and waits for their seals. That releases all their logs in one step.
 func (s *Set) ReleaseEvicted(ctx context.Context) error {
-	for _, c := range s.Live() {
-		if c.Evicted.Len() == 0 {
-			continue
-		}
+	for _, c := range s.WithEvicted() {
 		s.Retire(c)
 		if err := s.AwaitEnd(ctx, c); err != nil {
 			return err

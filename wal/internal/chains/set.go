@@ -49,7 +49,9 @@ type Config struct {
 	JournalBufferBytes int64
 	// Sealed is called once a chain's seal is committed and its appends are answered.
 	Sealed func(*Chain)
-	Jobs   *jobs.Set // may hold the cuts of idle chains; nil: nothing does
+	// Misplaced is called for an evicted log that should leave its chain.
+	Misplaced func(fragment.LogID)
+	Jobs      *jobs.Set // may hold the cuts of idle chains; nil: nothing does
 }
 
 // Set is the chains of one node. Safe for concurrent use.

@@ -59,7 +59,7 @@ func (t *trimmer) nextDue() fragment.Micros {
 		return agenda.Always
 	case age == 0, t.settled:
 		return agenda.Never
-	case t.log.Start() < t.oldest:
+	case t.log.Start() < t.oldest, TimeAhead(t.oldestTime, t.now):
 		return agenda.Always
 	}
 	return t.oldestTime + min(age, agenda.Never-t.oldestTime)
