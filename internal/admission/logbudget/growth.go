@@ -13,10 +13,17 @@ func MayGrow(c *fsmpb.Command) bool {
 	case *fsmpb.Command_CreateLog:
 		return !c.GetCreateLog().GetInternal() // existing logs need their bases and shards
 	case *fsmpb.Command_ForkLog, *fsmpb.Command_CreateTopic, *fsmpb.Command_ForkTopic, *fsmpb.Command_CreateImport,
-		*fsmpb.Command_ConfigureTopic, *fsmpb.Command_RestoreTrash, *fsmpb.Command_BeginSnapshot:
+		*fsmpb.Command_ConfigureTopic:
 		return true
 	}
 	return false
+}
+
+// Unnamed returns a command that needs room for so many logs. It is only for checks, by callers whose own command
+// does not tell whether its logs replace others: a snapshot, or a restore from the trash.
+func Unnamed(logs int) *fsmpb.Command {
+	config := &fsmpb.LogConfig{Topic: &fsmpb.Topic{Partitions: uint32(logs)}}
+	return &fsmpb.Command{Command: &fsmpb.Command_CreateTopic{CreateTopic: &fsmpb.CreateLog{Config: config}}}
 }
 
 // growth returns what a command adds, and whether it needs room at all. One that the state machine will refuse for its
@@ -35,12 +42,6 @@ func growth(s *fsm.State, c *fsmpb.Command) (added fsm.Footprint, needsRoom bool
 		return newTopic(s, k.CreateImport.GetCreate())
 	case *fsmpb.Command_ConfigureTopic:
 		return newPartitions(s, k.ConfigureTopic)
-	case *fsmpb.Command_RestoreTrash:
-		return restored(s, k.RestoreTrash)
-	case *fsmpb.Command_BeginSnapshot:
-		// A log that has a snapshot must be able to replace it, or it could not be trimmed any more.
-		l, ok := s.Log(fragment.LogID(k.BeginSnapshot.GetLog()))
-		return fsm.Footprint{Logs: 1}, ok && len(l.Snapshots) == 0
 	}
 	return fsm.Footprint{}, false
 }
@@ -61,14 +62,6 @@ func newPartitions(s *fsm.State, c *fsmpb.ConfigureTopic) (fsm.Footprint, bool) 
 	}
 	n := int(c.GetConfig().GetTopic().GetPartitions()) - first.Partitions()
 	return footprint(n, first.Name, c.GetCreator(), c.GetConfig()), n > 0
-}
-
-// restored counts nothing, because the new logs take the place of the item's copies. A restore may also keep the item,
-// so it is still refused above the limit.
-func restored(s *fsm.State, c *fsmpb.RestoreTrash) (fsm.Footprint, bool) {
-	_, found := s.TrashItem(fragment.LogID(c.GetItem()))
-	_, taken := s.Partition(c.GetName(), 0)
-	return fsm.Footprint{}, found && !taken
 }
 
 func footprint(logs int, name, creator string, c *fsmpb.LogConfig) fsm.Footprint {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -45,11 +46,24 @@ func (s Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (frag
 	if err := s.check(ctx, r); err != nil {
 		return 0, err
 	}
+	if err := s.checkRoom(ctx, r); err != nil {
+		return 0, err
+	}
 	done, err := s.Meta.ProposeAtLevel(ctx, fsm.NewBeginSnapshot(r.Log, r.Generation, r.Snapshot.Next, now()))
 	if err != nil {
 		return 0, metadata.Harmless(Refusal(err)) // a data log that nobody knows of expires
 	}
 	return done.Log.ID, nil
+}
+
+// checkRoom refuses a snapshot whose data log does not fit. One that replaces another always fits, or the log could
+// not be trimmed any more.
+func (s Service) checkRoom(ctx context.Context, r api.SnapshotRequest) error {
+	m, err := s.Meta.Log(r.Log)
+	if err != nil || len(m.Snapshots) >= int(max(r.Keep, 1)) {
+		return err
+	}
+	return Refusal(s.Meta.CheckRoom(ctx, logbudget.Unnamed(1)))
 }
 
 // CommitSnapshot implements api.Snapshots.

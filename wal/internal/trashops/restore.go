@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/topics"
@@ -103,8 +104,10 @@ func (r *restore) create(ctx context.Context) error {
 	if err := r.checkName(creator); err != nil {
 		return err
 	}
-	if err := r.Meta.CheckRoom(ctx, fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, nil)); err != nil {
-		return metadata.Refusal(err)
+	if r.copies { // otherwise the logs take the place of the item's copies
+		if err := r.Meta.CheckRoom(ctx, logbudget.Unnamed(len(r.item.Logs))); err != nil {
+			return metadata.Refusal(err)
+		}
 	}
 	groups, err := r.allowedGroups(auth.From(ctx))
 	if err != nil {

@@ -3,6 +3,7 @@ package save
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"golang.org/x/time/rate"
 
@@ -14,6 +15,9 @@ import (
 
 // interimBurst is how many interim checkpoints SaveNow writes in a row. After that it keeps the pace of waitedBytesPerSec.
 const interimBurst = 10
+
+// waitedPauseMax leaves a caller of SaveNow most of its deadline for the write.
+const waitedPauseMax = 5 * time.Second
 
 // ErrDeferred means that SaveNow has left the changes to the leader's Job.
 var ErrDeferred = fmt.Errorf("the next checkpoint may take %v; wpd gc run writes it now, and wpd cluster upgrade ends such delays", ordinaryEvery)
@@ -91,7 +95,7 @@ func (s *Saver) saveChanges(ctx context.Context, cluster fsm.Cluster, collection
 	if err != nil || reaches(interim, want) {
 		return err
 	}
-	limits.interim.SetLimit(s.lastWritten().pace(waitedBytesPerSec))
+	limits.interim.SetLimit(max(s.lastWritten().pace(waitedBytesPerSec), rate.Every(waitedPauseMax)))
 	slot := limits.interim.Reserve()
 	if err := retry.Sleep(ctx, slot.Delay()); err != nil {
 		slot.Cancel()
