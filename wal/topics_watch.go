@@ -196,12 +196,13 @@ func (w *watcher) Close() {
 func (s *watcherSet) bounds(ctx context.Context, l *log, follow bool) (topics.Bounds, error) {
 	at, err := s.chains.Locate(l.id)
 	elsewhere := s.chains.Elsewhere(at)
+	_, unsealed := s.reads.AwaitsSeal(l.read)
 	switch {
 	case err != nil:
 		return topics.Bounds{}, err
 	case elsewhere != nil && !follow:
 		return topics.Bounds{}, elsewhere
-	case elsewhere == nil && at.Chain != nil && at.Chain.Node != s.meta.Self.Node:
+	case unsealed, elsewhere == nil && at.Chain != nil && at.Chain.Node != s.meta.Self.Node:
 		return topics.Bounds{}, errLogMoving
 	case s.leaseLapsed():
 		return topics.Bounds{}, fmt.Errorf("%w: this node's lease has expired, so another may write the log", api.ErrUnavailable)

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/rpc"
@@ -158,7 +159,7 @@ func (s *Service) CommitCursor(ctx context.Context, log fragment.LogID, name str
 		return api.Cursor{}, fmt.Errorf("%w: a commit needs the epoch that opening the cursor gave, and an LSN from 1", api.ErrInvalid)
 	}
 	if !rpc.Forwarded(ctx) {
-		tail, err := s.cfg.Logs.Tail(ctx, log, api.Level{})
+		tail, err := s.cfg.Logs.Tail(ctx, log, logcall.KnownTail())
 		if err == nil && next > tail { // this node may lag
 			_, err = s.resolve(ctx, log, atLSN(next))
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -20,7 +21,7 @@ func (s *Router) WriterTail(ctx context.Context, log fragment.LogID) (fragment.L
 		}
 	})
 	if addr == "" {
-		return s.Tail(ctx, log, api.Level{})
+		return s.Tail(ctx, log, logcall.KnownTail())
 	}
 	tail, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
 		return writer.Tail(ctx, log, api.Level{})

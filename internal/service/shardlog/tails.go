@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -17,8 +18,11 @@ const tailsAtOnce = 16
 // TailFunc returns the tail of a log.
 type TailFunc func(context.Context, fragment.LogID) (fragment.LSN, error)
 
-// TailAt returns a TailFunc that reads at a level.
+// TailAt returns a TailFunc that reads at a level. The tails are for lags, so the zero Level waits for no take-over.
 func (s *Set) TailAt(level api.Level) TailFunc {
+	if level == (api.Level{}) {
+		level = logcall.KnownTail()
+	}
 	return func(ctx context.Context, log fragment.LogID) (fragment.LSN, error) {
 		return s.cfg.Logs.Tail(ctx, log, level)
 	}

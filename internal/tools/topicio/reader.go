@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"container/heap"
 	"context"
+	"errors"
 	"math"
 	"sort"
 	"sync"
@@ -158,6 +159,9 @@ func (r *Reader) locate(ctx context.Context, p *partition) error {
 	// Opening a stream resolves from, which may be a time or relative to the tail, to an LSN. This stream
 	// ends before the first LSN, so it fetches no records.
 	resolver, err := p.reader(ctx, from, append(r.level(), wpd.To(1))...)
+	if r.q.Follow && r.lacksTail(err) {
+		resolver, err = p.reader(ctx, from, anyLag, wpd.To(1))
+	}
 	if err != nil {
 		return err
 	}
@@ -166,12 +170,28 @@ func (r *Reader) locate(ctx context.Context, p *partition) error {
 	return r.findEnd(ctx, p)
 }
 
+// anyLag accepts the tail that a node knows of a log whose true one is in the journals of an unsealed chain.
+var anyLag = wpd.MaxLag(math.MaxInt64)
+
+// lacksTail reports whether a call that has failed may succeed with anyLag.
+func (r *Reader) lacksTail(err error) bool {
+	return errors.Is(err, wpd.ErrUnavailable) && !r.q.Linearizable
+}
+
 func (r *Reader) findEnd(ctx context.Context, p *partition) (err error) {
-	if p.Tail, err = p.log.Tail(ctx, r.level()...); err != nil {
+	var level []wpd.ReadOption // for the stable tail
+	p.Tail, err = p.log.Tail(ctx, r.level()...)
+	if (r.q.Follow || r.q.To != 0) && r.lacksTail(err) {
+		if known, failed := p.log.Tail(ctx, anyLag); failed == nil && (r.q.Follow || known >= r.q.To) {
+			p.Tail, err = known, nil
+			level = append(level, anyLag)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	p.Tail = min(p.Tail, cmp.Or(r.q.To, p.Tail))
-	p.Stable, err = p.log.Stable(ctx)
+	p.Stable, err = p.log.Stable(ctx, level...)
 	p.End = p.Tail
 	if !r.q.Linearizable { // only a linearizable read waits for open transactions
 		p.End = min(p.Stable, p.Tail)

@@ -111,7 +111,11 @@ func (s *Set) AwaitSeal(ctx context.Context, e fragment.Epoch) error {
 	case <-s.tasks.Context().Done():
 		return api.ErrClosed
 	case <-ctx.Done():
-		return fmt.Errorf("%w: chain %d is being sealed%s: %w", api.ErrUnavailable, uint64(e), w.obstacle(), ctx.Err())
+		obstacle := w.obstacle()
+		if c, ok := s.meta.Chain(e); ok && c.Kind == fsm.KindJournal && obstacle == "" {
+			obstacle = " from its journals (wpd status says what it waits for, and what to do if they are lost)"
+		}
+		return fmt.Errorf("%w: chain %d is being sealed%s: %w", api.ErrUnavailable, uint64(e), obstacle, ctx.Err())
 	}
 }
 

@@ -143,7 +143,7 @@ func (st *stream) awaitMarker(ctx context.Context, first fragment.LSN) error {
 	}
 	if !st.r.Follow {
 		err := st.s.Load(ctx, st.l) // the log may have moved to another node
-		if err == nil && st.s.meta.ReadOnly {
+		if err == nil {
 			err = st.refresh(ctx, true)
 		}
 		if err == nil {

@@ -103,7 +103,7 @@ const askTimeout = 2 * time.Second
 // fresh refreshes the view of a log unless it is at most as old as most, counted from the call. With 0,
 // any age is accepted. Errors: *api.LagError.
 func (s *Service) fresh(ctx context.Context, l *Log, most time.Duration) error {
-	if most <= 0 || s.age(l) <= most {
+	if most <= 0 || most >= anyLag || s.age(l) <= most {
 		return nil
 	}
 	ask, cancel := context.WithTimeout(ctx, 2*askTimeout)

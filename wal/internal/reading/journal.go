@@ -95,6 +95,9 @@ func (s *Service) AwaitUploaded(ctx context.Context, l *Log, lsn fragment.LSN) e
 func (s *Service) uploadedTail(ctx context.Context, l *Log, level api.Level) (fragment.LSN, time.Duration, error) {
 	lsn := level.AtLeast
 	level.Uploaded = false
+	if !s.meta.ReadOnly && level.MaxLag == 0 { // what is only in journals does not count
+		level.MaxLag = anyLag
+	}
 	tail, age, err := s.Tail(ctx, l, level)
 	if err != nil {
 		return 0, 0, err

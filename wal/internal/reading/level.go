@@ -28,9 +28,10 @@ func (s *Service) Tail(ctx context.Context, l *Log, level api.Level) (tail fragm
 	if err == nil && level.Linearizable {
 		tail, err = s.Linear(ctx, l)
 	}
-	// A call that has got what it asks for does not wait for a further upload.
+	// A call that has got what it asks for does not wait for a further upload, nor for a seal.
 	satisfied := level.Linearizable || level.AtLeast != 0 && level.MaxLag == 0
-	if skip := satisfied && s.awaitsUploads(l); err == nil && !skip {
+	onlySeal := !s.meta.ReadOnly && level.MaxLag == 0
+	if skip := satisfied && (onlySeal || s.awaitsUploads(l)); err == nil && !skip {
 		err = s.freshTail(ctx, l, level.MaxLag)
 	}
 	if err != nil {

@@ -35,8 +35,8 @@ const (
 	plainLagMax = time.Second
 	// untilGrace is how long a follower waits beyond its Until, for entries that the writer had accepted by then.
 	untilGrace = 5 * time.Second
-	// anyLag is a MaxLag that every view meets.
-	anyLag time.Duration = math.MaxInt64
+	// anyLag is the least MaxLag that every view meets. It is the largest that gRPC carries, which counts microseconds.
+	anyLag = math.MaxInt64 / time.Microsecond * time.Microsecond
 )
 
 // errUnchecked ends a poll at the first object that is not a fragment.
@@ -150,6 +150,9 @@ func (s *Service) freshTail(ctx context.Context, l *Log, asked time.Duration) er
 	if asked != 0 {
 		return s.fresh(ctx, l, asked)
 	}
+	if !s.meta.ReadOnly {
+		return s.awaitTakeover(ctx, l)
+	}
 	return s.freshByDefault(ctx, l, 0)
 }
 
@@ -173,9 +176,9 @@ func (s *Service) freshByDefault(ctx context.Context, l *Log, elapsed time.Durat
 }
 
 // openingLevel returns the level at which a read looks for its start. One from an LSN needs no current tail for that.
-// Nor does one from the earliest entry wait for an upload.
+// Nor does one from the earliest entry wait for an upload. On other nodes, startAfterTakeover decides.
 func (s *Service) openingLevel(l *Log, r api.ReadRequest) api.Level {
-	if s.meta.ReadOnly && r.From == api.FromLSN || r.From == api.FromEarliest && s.awaitsUploads(l) {
+	if !s.meta.ReadOnly || r.From == api.FromLSN || r.From == api.FromEarliest && s.awaitsUploads(l) {
 		r.Level.MaxLag = cmp.Or(r.Level.MaxLag, anyLag)
 	}
 	return r.Level

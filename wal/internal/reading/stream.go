@@ -116,6 +116,9 @@ func (s *Service) startOf(ctx context.Context, l *Log, r api.ReadRequest) (start
 	if err == nil {
 		start, err = s.Position(ctx, l, r, tail)
 	}
+	if err == nil && !s.meta.ReadOnly && !r.Level.Linearizable && r.Level.MaxLag == 0 {
+		return s.startAfterTakeover(ctx, l, r, start, tail)
+	}
 	return start, tail, err
 }
 
