@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -203,7 +204,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		x.Stays = append(x.Stays, s)
 	}
 	slices.SortFunc(x.Stays, func(a, b FoundStay) int { return cmp.Compare(a.Attachment, b.Attachment) })
-	return x, f.completeStays(ctx, x.Stays, latest)
+	return x, f.completeStays(ctx, c.epoch, x.Stays, latest)
 }
 
 // lastObject is the last object of a chain that holds a slice of some attachment.
@@ -218,23 +219,25 @@ const (
 	stayBytesAtOnce = 64 << 20
 )
 
-// completeStays calls lastBatches for each stay that has a slice.
-func (f *Finder) completeStays(ctx context.Context, stays []FoundStay, latest map[fragment.Attachment]lastObject) error {
+// completeStays calls lastBatches once for each object that has the last slice of some stays.
+func (f *Finder) completeStays(ctx context.Context, e fragment.Epoch, stays []FoundStay, latest map[fragment.Attachment]lastObject) error {
+	ending := make(map[lastObject][]*FoundStay)
+	for i := range stays {
+		if last, hasSlice := latest[stays[i].Attachment]; hasSlice {
+			ending[last] = append(ending[last], &stays[i])
+		}
+	}
 	memory := semaphore.NewWeighted(stayBytesAtOnce)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(staysAtOnce)
-	for i := range stays {
-		last, hasSlice := latest[stays[i].Attachment]
-		if !hasSlice {
-			continue
-		}
+	for _, last := range slices.SortedFunc(maps.Keys(ending), func(a, b lastObject) int { return cmp.Compare(a.n, b.n) }) {
 		g.Go(func() error {
 			weight := min(last.size, stayBytesAtOnce)
 			if err := memory.Acquire(ctx, weight); err != nil {
 				return err
 			}
 			defer memory.Release(weight)
-			return f.lastBatches(ctx, &stays[i], last.n)
+			return f.lastBatches(ctx, e, last.n, ending[last])
 		})
 	}
 	return g.Wait()
@@ -253,23 +256,33 @@ func (x *FoundChain) noteDamage(o *segment.Scanned, durable uint64) {
 	}
 }
 
-// lastBatches completes s from its last batches, which are in object n. They have the highest generation, which no
-// directory records. Their key id keeps the log encrypted if its attach record is lost.
-func (f *Finder) lastBatches(ctx context.Context, s *FoundStay, n uint64) error {
-	o := segment.ScanOptions{Only: segment.Stay{Log: s.Log, Attachment: s.Attachment}}
-	for x, err := range segment.ScanRange(ctx, f.bucket.store, f.bucket.segment(s.Epoch), n, n+1, o) {
+// lastBatches completes stays from their last batches, which are in object n. They have the highest generation, which no
+// directory records. Their key id keeps the log encrypted if its attach record is lost. stays are sorted by attachment.
+func (f *Finder) lastBatches(ctx context.Context, e fragment.Epoch, n uint64, stays []*FoundStay) error {
+	o := segment.ScanOptions{Whole: true}
+	if len(stays) == 1 {
+		o = segment.ScanOptions{Only: segment.Stay{Log: stays[0].Log, Attachment: stays[0].Attachment}}
+	}
+	for x, err := range segment.ScanRange(ctx, f.bucket.store, f.bucket.segment(e), n, n+1, o) {
 		if err != nil {
 			return err
 		}
 		for _, c := range x.Contents {
-			for _, b := range c.Batches {
-				s.Generation, s.Key = max(s.Generation, b.Generation()), cmp.Or(s.Key, b.KeyID())
-				s.KafkaBatches = s.KafkaBatches || b.Codec() == fragment.CodecKafka
-				s.KeyVersions = s.KeyVersions || b.KeyVersion() != 0
+			i, found := slices.BinarySearchFunc(stays, c.Attachment, func(s *FoundStay, a fragment.Attachment) int { return cmp.Compare(s.Attachment, a) })
+			if found && stays[i].Log == c.Log {
+				stays[i].noteBatches(c.Batches)
 			}
 		}
 	}
 	return nil
+}
+
+func (s *FoundStay) noteBatches(batches []fragment.Batch) {
+	for _, b := range batches {
+		s.Generation, s.Key = max(s.Generation, b.Generation()), cmp.Or(s.Key, b.KeyID())
+		s.KafkaBatches = s.KafkaBatches || b.Codec() == fragment.CodecKafka
+		s.KeyVersions = s.KeyVersions || b.KeyVersion() != 0
+	}
 }
 
 // Cuts returns a series of consecutive, readable indexes of a chain, starting at object from. They end below the

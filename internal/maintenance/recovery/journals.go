@@ -211,15 +211,23 @@ func (s *sealing) withJournals(ctx context.Context, q *segment.SealRequest, x *o
 		}
 	}
 	// Also for a chain that has its seal already: every run must arrive at the same index.
-	exposed := s.exposed(x, f)
+	found := attachmentsOf(x.Stays)
+	exposed := attachmentsOf(s.exposed(x, f))
 	q.Attached = slices.DeleteFunc(q.Attached, func(k segment.Stay) bool {
-		is := func(stay offline.FoundStay) bool { return stay.Attachment == k.Attachment }
-		if !slices.ContainsFunc(x.Stays, is) {
+		if !found[k.Attachment] {
 			return !x.Incomplete // without its attach record, the log has taken no append here
 		}
-		return !slices.ContainsFunc(exposed, is)
+		return !exposed[k.Attachment]
 	})
 	return ctx.Err()
+}
+
+func attachmentsOf(stays []offline.FoundStay) map[fragment.Attachment]bool {
+	all := make(map[fragment.Attachment]bool, len(stays))
+	for _, stay := range stays {
+		all[stay.Attachment] = true
+	}
+	return all
 }
 
 // journalsLostSince returns the value of Found.JournalsLostSince. A chain that was sealed without
