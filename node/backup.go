@@ -231,6 +231,9 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 			return backup.Moment{LastFragments: saved.GetLastFragments(), Failure: saved.GetFailure(), Temporary: saved.GetTemporary()}, err
 		}
 	}
+	if n, embedded := from.(*Node); embedded {
+		run.Freeze = sharedMetadata(n)
+	}
 	report, err := backup.Run(ctx, run)
 	if !lacks.Backups {
 		recordGoodBackup(ctx, admin, report, targetStore.URL(), c.Logger)

@@ -6,6 +6,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/moment"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -16,17 +18,38 @@ import (
 // chains ended when the metadata were captured. If that fails, it still writes the metadata, and the result says
 // why the chain ends are missing.
 func (n *Node) SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error) {
-	until := time.Now().Add(snapshotCutsWait)
-	if err := n.cutForSnapshot(ctx); err != nil {
+	metadata, m, err := freezeMoment(ctx, n)
+	if err != nil {
 		return nil, err
 	}
-	m, err := moment.Cluster{Meta: n.member, Call: n.callPause}.Take(ctx, until)
-	if err != nil {
-		failed := &adminv1.Moment{Failure: err.Error(), Temporary: !errors.Is(err, moment.ErrOlderNode)}
-		return failed, refusal("save the metadata", n.member.Snapshot(ctx, w))
+	_, err = metadata.WriteTo(w)
+	return &adminv1.Moment{LastFragments: m.LastFragments, Failure: m.Failure, Temporary: m.Temporary}, err
+}
+
+// freezeMoment returns what SaveMoment writes and returns.
+func freezeMoment(ctx context.Context, n *Node) (*fsm.Frozen, backup.Moment, error) {
+	until := time.Now().Add(snapshotCutsWait)
+	if err := n.cutForSnapshot(ctx); err != nil {
+		return nil, backup.Moment{}, err
 	}
-	_, err = m.Metadata.WriteTo(w)
-	return &adminv1.Moment{LastFragments: m.LastFragments}, err
+	m, err := moment.Cluster{Meta: n.member, Call: n.callPause}.Take(ctx, until)
+	if err == nil {
+		return m.Metadata, backup.Moment{LastFragments: m.LastFragments}, nil
+	}
+	failed := backup.Moment{Failure: err.Error(), Temporary: !errors.Is(err, moment.ErrOlderNode)}
+	metadata, err := n.member.Freeze(ctx)
+	return metadata, failed, refusal("save the metadata", err)
+}
+
+// sharedMetadata returns backup.Config.Freeze for a node in this process.
+func sharedMetadata(n *Node) func(context.Context) (*fsm.State, backup.Moment, error) {
+	return func(ctx context.Context) (*fsm.State, backup.Moment, error) {
+		metadata, m, err := freezeMoment(ctx, n)
+		if err != nil {
+			return nil, m, err
+		}
+		return metadata.Copy(), m, nil
+	}
 }
 
 func (n *Node) callPause(ctx context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {

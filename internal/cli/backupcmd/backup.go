@@ -138,9 +138,12 @@ func fullAdvice(full *backup.FullError) string {
 	return "give the target more space, or run the backup with a shorter --keep or --keep off, which deletes old runs first. Delete nothing in the copy by hand"
 }
 
+// logsShown bounds the table of a run, which often goes into the log of a scheduled job.
+const logsShown = 1000
+
 func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport, to string) error {
 	var rows [][]string
-	for _, l := range r.Logs {
+	for _, l := range r.Logs[:min(len(r.Logs), logsShown)] {
 		first, last := "-", "-"
 		if l.End > l.First {
 			first, last = fmt.Sprint(uint64(l.First)), fmt.Sprint(uint64(l.End-1))
@@ -149,6 +152,9 @@ func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport, to string) e
 	}
 	if err := output.Table(w, ink, []output.Column{{Title: "LOG", Left: true}, {Title: "FIRST"}, {Title: "LAST"}}, rows); err != nil {
 		return err
+	}
+	if left := len(r.Logs) - logsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
 	}
 	fmt.Fprintln(w)
 	if !r.OneMoment {

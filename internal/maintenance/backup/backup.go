@@ -64,7 +64,9 @@ type Config struct {
 	// Snapshot writes the metadata, with every command that was committed before the call.
 	Snapshot func(ctx context.Context, w io.Writer) error
 	// Moment is used in place of Snapshot, unless it is nil. It also says where the unsealed chains end.
-	Moment   func(ctx context.Context, w io.Writer) (Moment, error)
+	Moment func(ctx context.Context, w io.Writer) (Moment, error)
+	// Freeze is used in place of both, unless it is nil. It is Moment for a node in this process, which shares its metadata.
+	Freeze   func(ctx context.Context) (*fsm.State, Moment, error)
 	Pause    txn.Pauser // may be nil for a cluster without transactions
 	Source   segment.Store
 	Target   Target
@@ -85,10 +87,13 @@ type Config struct {
 
 	asOf     time.Time                // when the last snapshot was asked for; Report.Began for the first
 	previous *previous                // nil: the run rechecks
+	current  *fsm.State               // the last snapshot; nil before the first
 	moment   Moment                   // of the last snapshot
 	reaches  map[fragment.Epoch]reach // of the unsealed chains of the last snapshot
 	// storeWait is how long it last took to find those in the bucket. That waits for the end of an outage.
 	storeWait time.Duration
+
+	summaryBytesMax int // for tests; 0: the size of an object
 
 	ofCluster bool       // the source is a cluster's bucket, and not a copy
 	approved  bool       // Approve has agreed
@@ -263,6 +268,19 @@ func (c *Config) incompleteLogs(s *fsm.State) []string {
 	return IncompleteLogs(s)
 }
 
+// metadata returns the cluster's metadata, and sets c.moment.
+func (c *Config) metadata(ctx context.Context) (s *fsm.State, err error) {
+	if c.Freeze != nil {
+		s, c.moment, err = c.Freeze(ctx)
+		return s, err
+	}
+	var snapshot bytes.Buffer
+	if c.moment, err = c.save(ctx, &snapshot); err != nil {
+		return nil, err
+	}
+	return fsm.RestoreShared(&snapshot, c.current)
+}
+
 func (c *Config) save(ctx context.Context, w io.Writer) (Moment, error) {
 	if c.Moment != nil {
 		return c.Moment(ctx, w)
@@ -278,6 +296,7 @@ func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
 	for attempt := 1; ; attempt++ {
 		s, err := c.capture(ctx)
 		if err == nil {
+			c.current = s
 			return s, nil
 		}
 		temporary := errs.Has[*api.BusyError](err) || errors.Is(err, api.ErrUnavailable)
@@ -291,17 +310,13 @@ func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
 // capture takes a snapshot and finds the ends of its unsealed chains. A commit
 // in progress could leave the copy with only some of its markers.
 func (c *Config) capture(ctx context.Context) (s *fsm.State, err error) {
-	if c.Moment != nil && c.Pause != nil {
+	if c.Freeze == nil && c.Moment != nil && c.Pause != nil {
 		if s, err = c.captureMoment(ctx); s != nil || err != nil {
 			return s, err
 		}
 	}
 	take := func() (err error) {
-		var snapshot bytes.Buffer
-		if c.moment, err = c.save(ctx, &snapshot); err != nil {
-			return err
-		}
-		if s, err = fsm.RestorePacked(&snapshot); err != nil {
+		if s, err = c.metadata(ctx); err != nil {
 			return err
 		}
 		asked := time.Now()
@@ -431,7 +446,7 @@ func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID) (err error) {
 	var point *fsm.State
 	if p.previous != nil && checkpoint.Of(p.previous.state) == id {
 		point = p.previous.state
-	} else if point, err = checkpoint.Read(ctx, p.Target, id); err != nil {
+	} else if point, err = p.readCheckpoint(ctx, id); err != nil {
 		return err
 	}
 	swept, err := p.sweptState(ctx, point)

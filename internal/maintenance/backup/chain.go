@@ -35,7 +35,7 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	copied := make(map[segment.Cut]bool)
 	sizes := make([]uint64, len(cuts))
 	p.sizes[uint64(c.Epoch)] = sizes
-	if was := p.previous.chain(c.Epoch); was != nil {
+	if was := p.previous.chain(c.Epoch); was != nil && p.previous.describes(was) {
 		for _, cut := range cutsOf(was) {
 			copied[cut] = true
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -324,7 +323,7 @@ func (c *Config) lastWholeRun(ctx context.Context, last *record, runs []runKey, 
 		if foundDamage && f.damaged != "" {
 			continue // it would take as long to find the same loss
 		}
-		at, err := checkpoint.Read(ctx, c.Target, run.checkpoint())
+		at, err := c.readCheckpoint(ctx, run.checkpoint())
 		if errs.Damaged(err) {
 			continue
 		}

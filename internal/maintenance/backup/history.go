@@ -342,7 +342,7 @@ func (p *pass) facts() *runFacts {
 	}
 	return &runFacts{
 		Number: p.begun.n, Previous: p.begun.previousRun(), Time: p.timeAfter(p.begun.Backup),
-		Logs: uint64(len(p.ranges())), Bytes: size, CopiedBytes: p.report.CopiedBytes,
+		Logs: reportedLogs(p.state), Bytes: size, CopiedBytes: p.report.CopiedBytes,
 		OneMoment: p.oneMoment(), Damaged: p.damagedTotal, Incomplete: uint64(len(p.incompleteLogs(p.state))),
 	}
 }

@@ -162,12 +162,15 @@ type stay struct {
 	fsm.Range
 }
 
-// stays returns those of all logs and of the trash.
-func (p *pass) stays() map[fragment.Attachment]stay {
+// stays returns those of all logs and of the trash, on the chosen chains.
+func (p *pass) stays(chosen func(fragment.Epoch) bool) map[fragment.Attachment]stay {
 	all := make(map[fragment.Attachment]stay)
 	add := func(log fragment.LogID, e fragment.Epoch, a fragment.Attachment, first, end fragment.LSN) {
+		if !chosen(e) {
+			return
+		}
 		if _, unsealed := p.tails[uint64(e)]; unsealed || end == 0 { // checkEnds covers the tails
-			end = min(cmp.Or(end, fsm.NoEnd), p.cutEnds[a])
+			end = min(cmp.Or(end, fsm.NoEnd), p.cutEnd(a))
 		}
 		if known, ok := all[a]; ok {
 			first, end = min(first, known.From), max(end, known.To)
@@ -208,12 +211,9 @@ func (p *pass) checkHoles() error {
 	if p.previous != nil {
 		return p.checkNewSeals()
 	}
-	all := p.stays()
+	all := p.stays(func(e fragment.Epoch) bool { return !p.unindexed[e] }) // a lost index is reported
 	for _, a := range slices.Sorted(maps.Keys(all)) {
 		s := all[a]
-		if p.unindexed[s.epoch] { // that is reported
-			continue
-		}
 		covered := p.covered[a]
 		slices.SortFunc(covered, func(a, b fsm.Range) int { return cmp.Compare(a.From, b.From) })
 		next := s.From
@@ -239,9 +239,9 @@ func (p *pass) checkNewSeals() error {
 	if len(sealed) == 0 {
 		return nil
 	}
-	for a, s := range p.stays() {
-		reached := max(s.From, p.cutEnds[a])
-		if !sealed[s.epoch] || reached >= s.To {
+	for a, s := range p.stays(func(e fragment.Epoch) bool { return sealed[e] }) {
+		reached := max(s.From, p.cutEnd(a))
+		if reached >= s.To {
 			continue
 		}
 		if kept, _ := keptRanges(p.state, s.epoch, row{s.log, a, fragment.Row{First: reached, Count: uint64(s.To - reached)}}); len(kept) > 0 {

@@ -212,7 +212,7 @@ func (p *pass) deleteDamagedCheckpoints(ctx context.Context) error {
 		if id.Compare(checkpoint.Of(p.state)) >= 0 {
 			continue
 		}
-		if _, err := checkpoint.Read(ctx, p.Target, id); !errs.Damaged(err) {
+		if _, err := p.readCheckpoint(ctx, id); !errs.Damaged(err) {
 			return err
 		}
 		if err := p.Target.Delete(ctx, id.Key()); err != nil {
@@ -229,12 +229,12 @@ func (p *pass) writeCheckpoint(ctx context.Context) error {
 		if _, err := checkpoint.Write(ctx, p.Target, p.state); err != nil {
 			return err
 		}
-		_, err := checkpoint.Read(ctx, p.Target, id)
+		_, err := p.readCheckpoint(ctx, id)
 		return err
 	}
 	err := write()
 	if errors.Is(err, fs.ErrExist) {
-		if _, damage := checkpoint.Read(ctx, p.Target, id); errs.Damaged(damage) {
+		if _, damage := p.readCheckpoint(ctx, id); errs.Damaged(damage) {
 			err = damage
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -49,8 +48,8 @@ type pass struct {
 
 	// These belong to the goroutine that walks.
 	tails     map[uint64]uint64                    // see contents.Tails
-	ends      map[fragment.Attachment]fragment.LSN // where the copy of each extent ends
-	cutEnds   map[fragment.Attachment]fragment.LSN // the same without the tails
+	tailEnds  map[fragment.Attachment]fragment.LSN // see end
+	cutEnds   map[fragment.Attachment]fragment.LSN // see cutEnd
 	latest    map[logOnChain]fragment.Attachment   // by the indexes of unsealed chains
 	sizes     map[uint64][]uint64                  // see summary.Sizes
 	tailBytes uint64                               // of the entries in the tails
@@ -89,19 +88,13 @@ func (p *pass) run(ctx context.Context) (err error) {
 	}
 	p.memory = semaphore.NewWeighted(bytesAtOnce)
 	p.tails = make(map[uint64]uint64)
-	p.ends = make(map[fragment.Attachment]fragment.LSN)
+	p.tailEnds = make(map[fragment.Attachment]fragment.LSN)
 	p.covered = make(map[fragment.Attachment][]fsm.Range)
 	p.unindexed = make(map[fragment.Epoch]bool)
 	p.mendedParts = make(map[string]bool)
 	p.latest = make(map[logOnChain]fragment.Attachment)
 	p.sizes = make(map[uint64][]uint64)
 	p.cutEnds = make(map[fragment.Attachment]fragment.LSN)
-	if p.previous != nil {
-		for a, end := range p.previous.Ends {
-			p.cutEnds[fragment.Attachment(a)] = fragment.LSN(end)
-		}
-		maps.Copy(p.ends, p.cutEnds)
-	}
 	for c := range p.state.Chains() {
 		p.ofCuts += uint64(len(cutsOf(c)))
 	}
@@ -247,28 +240,16 @@ func historyAndKeyRecords(ctx context.Context, store segment.Store) (map[string]
 	return all, eachKey(ctx, store, keys.InUsePrefix, func(key string) { all[key] = true })
 }
 
-// reach notes that the copy of an extent reaches an LSN.
-func (p *pass) reach(log fragment.LogID, a fragment.Attachment, end fragment.LSN) {
-	if _, live := p.state.Floor(log, a); live {
-		p.ends[a] = max(p.ends[a], end)
-	}
-}
-
-// reachInCut is reach, for what an index says.
-func (p *pass) reachInCut(log fragment.LogID, a fragment.Attachment, end fragment.LSN) {
-	if _, live := p.state.Floor(log, a); live {
-		p.ends[a] = max(p.ends[a], end)
-		p.cutEnds[a] = max(p.cutEnds[a], end)
-	}
-}
-
 // checkEnds reports entries that the metadata know of and a tail does not hold. Nothing
 // else shows that the newest fragments of a chain are lost. It reports none on the word of a summary, which
 // may lack the extent. Errors: errOpenAll.
 func (p *pass) checkEnds() (err error) {
 	check := func(l *fsm.Log, e fragment.Epoch, a fragment.Attachment, first, want fragment.LSN) {
 		n, unsealed := p.tails[uint64(e)]
-		if have := max(p.ends[a], first); unsealed && have < want {
+		if !unsealed {
+			return
+		}
+		if have := max(p.end(a), first); have < want {
 			d := Damage{Object: fragment.ChainKey(e, n), Reason: "the chain ends here, but the metadata know of later entries", Ranges: []Range{}}
 			accepted := fsm.ObjectLossAccepted(p.state, d.Object)
 			if want > l.First {

@@ -145,11 +145,26 @@ func (p *pass) fill(r *Report) {
 func (p *pass) ranges() []Range {
 	all := make([]Range, 0, p.state.LogCount())
 	for l := range p.state.Logs("") {
-		if _, isData := fsm.SnapshotOwner(l.Name); isData || fsm.IsBase(l.Name) {
+		if !isReported(l) {
 			continue
 		}
 		x, _ := l.Last()
-		all = append(all, Range{Log: l.Name, First: l.Start(), End: max(l.OwnFirst(), x.First, x.End, p.ends[x.Attachment])})
+		all = append(all, Range{Log: l.Name, First: l.Start(), End: max(l.OwnFirst(), x.First, x.End, p.end(x.Attachment))})
 	}
 	return all
+}
+
+// reportedLogs returns the length of Report.Logs.
+func reportedLogs(s *fsm.State) (n uint64) {
+	for l := range s.Logs("") {
+		if isReported(l) {
+			n++
+		}
+	}
+	return n
+}
+
+func isReported(l *fsm.Log) bool {
+	_, isData := fsm.SnapshotOwner(l.Name)
+	return !isData && !fsm.IsBase(l.Name)
 }

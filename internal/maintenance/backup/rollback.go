@@ -9,12 +9,17 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
+// readCheckpoint reads one of the target's checkpoints. It shares the records of unchanged logs with the last snapshot.
+func (c *Config) readCheckpoint(ctx context.Context, id checkpoint.ID) (*fsm.State, error) {
+	return checkpoint.ReadShared(ctx, c.Target, id, c.current)
+}
+
 // copiedState returns the metadata of the copy's backup; nil if it has none, or if they are damaged.
 func (c *Config) copiedState(ctx context.Context, last *record) (*fsm.State, error) {
 	if last.Backup == nil {
 		return nil, nil
 	}
-	s, err := checkpoint.Read(ctx, c.Target, checkpoint.ID{Incarnation: last.Incarnation, Index: last.Backup.Index})
+	s, err := c.readCheckpoint(ctx, checkpoint.ID{Incarnation: last.Incarnation, Index: last.Backup.Index})
 	if errs.Damaged(err) {
 		c.Logger.Warn("the whole copy is rechecked, because its checkpoint cannot be read", "err", err)
 		return nil, nil

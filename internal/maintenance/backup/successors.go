@@ -229,7 +229,7 @@ func (c *Config) sweptState(ctx context.Context, point *fsm.State) (*fsm.State, 
 		return point, nil
 	}
 	if c.swept > 0 && c.swept < id.Index {
-		s, err := checkpoint.Read(ctx, c.Target, checkpoint.ID{Incarnation: id.Incarnation, Index: c.swept})
+		s, err := c.readCheckpoint(ctx, checkpoint.ID{Incarnation: id.Incarnation, Index: c.swept})
 		if !errs.Damaged(err) {
 			return s, err
 		}
@@ -239,7 +239,7 @@ func (c *Config) sweptState(ctx context.Context, point *fsm.State) (*fsm.State, 
 	if err != nil || len(all) == 0 || all[0].Compare(id) >= 0 {
 		return nil, err
 	}
-	s, err := checkpoint.Read(ctx, c.Target, all[0])
+	s, err := c.readCheckpoint(ctx, all[0])
 	if errs.Damaged(err) {
 		return nil, nil
 	}

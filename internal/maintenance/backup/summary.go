@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -38,8 +40,8 @@ type summary struct {
 	Swept     uint64    `json:"swept"`            // raft index of the checkpoint whose garbage is deleted; 0: none
 	Sample    uint32    `json:"sample"`           // see sampleOf
 	// Ends has how far the cuts reach, for each extent whose end the metadata lack or whose chain is not sealed.
-	Ends map[uint64]uint64 `json:"ends"`
-	// Sizes has, by epoch, the bytes of the entries in each of cutsOf.
+	Ends endList `json:"ends"`
+	// Sizes has, by epoch, the bytes of the entries in each of cutsOf. A sealed chain that it lacks may have no Ends either.
 	Sizes map[uint64][]uint64 `json:"sizes,omitempty"`
 }
 
@@ -149,6 +151,11 @@ func (p *previous) chain(e fragment.Epoch) *fsm.Chain {
 	return c
 }
 
+// describes reports whether the summary has what the indexes of one of its chains say.
+func (p *previous) describes(was *fsm.Chain) bool {
+	return was.State != fsm.ChainSealed || len(p.Sizes[uint64(was.Epoch)]) == len(cutsOf(was))
+}
+
 // copySizes sets the sizes of those cuts that the previous backup has in its chain was.
 func (p *previous) copySizes(sizes []uint64, cuts []segment.Cut, was *fsm.Chain) {
 	known := make(map[segment.Cut]uint64)
@@ -162,42 +169,12 @@ func (p *previous) copySizes(sizes []uint64, cuts []segment.Cut, was *fsm.Chain)
 	}
 }
 
-// neededEnds returns summary.Ends.
-func (p *pass) neededEnds() map[uint64]uint64 {
-	ends := make(map[uint64]uint64)
-	note := func(e fragment.Epoch, a fragment.Attachment, end fragment.LSN) {
-		if _, unsealed := p.tails[uint64(e)]; (unsealed || end == 0) && p.cutEnds[a] > 0 {
-			ends[uint64(a)] = uint64(p.cutEnds[a])
-		}
-	}
-	for l := range logsAndTrash(p.state) { // a restore from the trash makes a log with the same extents
-		for _, x := range l.Shared() {
-			note(x.Epoch, x.Attachment, x.End)
-		}
-		for _, x := range l.AllExtents() {
-			note(x.Epoch, x.Attachment, x.End)
-			if x.End > 0 && x.Attachment < p.latest[logOnChain{l.ID, x.Epoch}] { // see checkEnds
-				ends[uint64(x.Attachment)] = max(ends[uint64(x.Attachment)], uint64(trimmedEnd(l, x)))
-			}
-		}
-	}
-	return ends
-}
-
-// trimmedEnd returns the end of an extent that is all trimmed, and otherwise 0.
-func trimmedEnd(l *fsm.Log, x fsm.Extent) fragment.LSN {
-	if x.End <= l.First {
-		return x.End
-	}
-	return 0
-}
-
 // summarize replaces the summary. whole and swept are its fields.
 func (p *pass) summarize(ctx context.Context, whole bool, swept uint64) error {
 	if p.state.Require(levelSummary) != nil {
 		return nil
 	}
-	s := summary{Version: summaryVersion, Record: p.committed.Nonce, Number: p.committed.n, Whole: whole, Rechecked: p.report.Began, Swept: swept, Ends: p.neededEnds()}
+	s := summary{Version: summaryVersion, Record: p.committed.Nonce, Number: p.committed.n, Whole: whole, Rechecked: p.report.Began, Swept: swept}
 	s.Sizes = maps.Clone(p.sizes)
 	maps.DeleteFunc(s.Sizes, func(_ uint64, cuts []uint64) bool { return len(cuts) == 0 })
 	if p.previous != nil {
@@ -207,12 +184,12 @@ func (p *pass) summarize(ctx context.Context, whole bool, swept uint64) error {
 	if s.Sample, err = p.committed.sampleOf(ctx, p.Target); err != nil {
 		return err
 	}
-	b, err := encodeChecked(s)
+	b, err := p.encodeWithEnds(s)
 	if err != nil {
 		return err
 	}
-	if len(b) >= fragment.ObjectBytesMax {
-		p.Logger.Warn("the next run rechecks the whole copy, because the summary of so many logs does not fit into an object", "bytes", len(b))
+	if b == nil {
+		p.Logger.Warn("the next run rechecks the whole copy, because the summary of so many logs does not fit into an object")
 		return nil
 	}
 	err = p.Target.Delete(ctx, summaryKey)
@@ -223,4 +200,34 @@ func (p *pass) summarize(ctx context.Context, whole bool, swept uint64) error {
 		return fmt.Errorf("the backup is committed, but the next run must recheck it: replace %s: %w", summaryKey, err)
 	}
 	return nil
+}
+
+// encodeWithEnds adds the ends to a summary, and encodes it. To make it fit into an object, it leaves out the sealed
+// chains with the most ends. It returns nil if that is not enough.
+func (p *pass) encodeWithEnds(s summary) ([]byte, error) {
+	omitted := make(map[fragment.Epoch]bool)
+	for {
+		var sizes map[fragment.Epoch]int
+		s.Ends, sizes = p.neededEnds(omitted)
+		b, err := encodeChecked(s)
+		excess := len(b) + 1 - cmp.Or(p.summaryBytesMax, fragment.ObjectBytesMax)
+		if err != nil || excess <= 0 {
+			return b, err
+		}
+		for e := range p.tails {
+			delete(sizes, fragment.Epoch(e))
+		}
+		if len(sizes) == 0 {
+			return nil, nil
+		}
+		largestFirst := func(a, b fragment.Epoch) int { return cmp.Or(cmp.Compare(sizes[b], sizes[a]), cmp.Compare(a, b)) }
+		for _, e := range slices.SortedFunc(maps.Keys(sizes), largestFirst) {
+			if excess <= 0 {
+				break
+			}
+			omitted[e] = true
+			delete(s.Sizes, uint64(e))
+			excess -= sizes[e]
+		}
+	}
 }

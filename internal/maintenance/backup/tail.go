@@ -169,11 +169,11 @@ func (p *pass) lostRows(ctx context.Context, c *fsm.Chain, n uint64) (rows []row
 		if len(needed) == 0 {
 			continue
 		}
-		first := max(needed[0].From, p.ends[e.Attachment])
+		first := max(needed[0].From, p.end(e.Attachment))
 		if l, live := p.state.Log(e.Log); live {
 			extents := l.AllExtents()
 			if i := slices.IndexFunc(extents, func(x fsm.Extent) bool { return x.Attachment == e.Attachment }); i >= 0 {
-				first = max(extents[i].First, p.ends[e.Attachment])
+				first = max(extents[i].First, p.end(e.Attachment))
 			}
 		}
 		if first < e.LSN {
