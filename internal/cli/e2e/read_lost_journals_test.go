@@ -125,13 +125,16 @@ func TestReadDoesNotEndBeforeLostJournals(t *testing.T) {
 				}
 				requireKafkaShowsNoEnd(t, w)
 
-				followers := []*clitest.Process{w.Go("read", "a", "--follow"), w.Go("topic", "read", "t", "--follow")}
-				for _, p := range followers {
+				began := time.Now()
+				followers := []*clitest.Process{
+					w.Go("read", "a", "--follow"), w.Go("topic", "read", "t", "--follow"),
+					w.Go("read", "a", "--follow", "--from", "tail"), w.Go("topic", "read", "t", "--follow", "--from", "latest"),
+				}
+				for _, p := range followers[:2] {
 					require.Equal(t, "1", strings.TrimSpace(p.Line()))
 					require.Equal(t, "2", strings.TrimSpace(p.Line()))
 				}
-				followers = append(followers, w.Go("read", "a", "--follow", "--from", "tail"), w.Go("topic", "read", "t", "--follow", "--from", "latest"))
-				time.Sleep(time.Minute)
+				time.Sleep(clitest.ServeWait*3/4 - time.Since(began))
 				chain := advice.FindStringSubmatch(w.OK("status"))
 				require.NotNil(t, chain)
 				waiting := w.Go("read", "a")
@@ -139,11 +142,11 @@ func TestReadDoesNotEndBeforeLostJournals(t *testing.T) {
 				w.OK("cluster", "accept-loss", chain[1], "--yes")
 				code, _ := waiting.End()
 				require.Equal(t, exit.DataLoss, code, "a seal in time lets the read go on: %s", waiting.Said())
-				time.Sleep(time.Minute)
+				time.Sleep(5 * time.Second)
 				for _, p := range followers {
 					p.Interrupt()
 					p.End()
-					require.Contains(t, p.Said(), "lost", "it has waited for the seal")
+					assert.Contains(t, p.Said(), "lost", "it has waited for the seal")
 				}
 			})
 		})
