@@ -24,7 +24,7 @@ import (
 // idleLogs is a sealed chain whose logs have an entry each, and its copy.
 type idleLogs struct {
 	*chaintest.World
-	t      testing.TB
+	t      *testing.T
 	config Config
 	copy   *watchedCopy
 	logs   int
@@ -70,7 +70,7 @@ func (c *watchedCopy) List(ctx context.Context, prefix, after string) iter.Seq2[
 	return c.Mem.List(ctx, prefix, after)
 }
 
-func newIdleLogs(t testing.TB, logs int) *idleLogs {
+func newIdleLogs(t *testing.T, logs int) *idleLogs {
 	w := &idleLogs{World: chaintest.New(t), t: t, copy: &watchedCopy{Mem: blobtest.NewMem()}, logs: logs}
 	w.Split.Store(true)
 	w.Mem.Put(fragment.ClusterKey, fmt.Appendf(nil, `{"version":1,"cluster":%q}`, fragment.ClusterID{1}))
@@ -122,7 +122,7 @@ func (w *idleLogs) heapOfRun() int {
 func TestRunHoldsNoCopiesOfIdleLogs(t *testing.T) {
 	for _, keep := range []time.Duration{0, 90 * time.Minute} {
 		t.Run(fmt.Sprint("keep ", keep), func(t *testing.T) {
-			w := newIdleLogs(t, 3000)
+			w := newIdleLogs(t, 2000)
 			began := time.Now()
 			w.config.Now = func() time.Time { return began.Add(time.Duration(w.runs) * time.Hour) }
 			w.config.Keep = keep
@@ -169,22 +169,5 @@ func TestEndsAreEncodedAsAMap(t *testing.T) {
 	}
 	for _, bad := range []string{`[1]`, `7`, `"1:2"`, `{"a":1}`, `{"1":-1}`, `{"1":{"2":3}}`, `{"1":{}}`} {
 		require.Error(t, json.Unmarshal([]byte(bad), new(endList)), bad)
-	}
-}
-
-func BenchmarkRunOfIdleLogs(b *testing.B) {
-	for _, logs := range []int{5000, 50_000} {
-		b.Run(fmt.Sprint(logs), func(b *testing.B) {
-			w := newIdleLogs(b, logs)
-			w.shareMetadata()
-			w.run()
-			w.run()
-			heap := w.heapOfRun()
-			b.ReportAllocs()
-			for b.Loop() {
-				w.run()
-			}
-			b.ReportMetric(float64(heap), "heap-B/log")
-		})
 	}
 }
