@@ -89,6 +89,16 @@ type cached struct {
 	since time.Time // the time of tick
 }
 
+// What the cache needs beside the stored bytes. With an entry or two in each fragment or slice, that is most of its memory.
+const (
+	cachedBytes      = 512
+	cachedSliceBytes = 96
+	cachedStateBytes = 128 // of a log in a decoded index
+)
+
+// memory is what an entry counts against the limit. It does not change while the entry is in the cache.
+func (x *cached) memory() int64 { return x.bytes + cachedBytes + cachedSliceBytes*int64(len(x.slices)) }
+
 // NewCache makes a cache of at most bytesMax bytes. With 0 it holds nothing.
 func NewCache(bytesMax int64) *Cache {
 	return &Cache{bytesMax: bytesMax, entries: make(map[cacheKey]*list.Element)}
@@ -125,8 +135,11 @@ func (c *Cache) putSlice(k cacheKey, log fragment.LogID, batches []fragment.Batc
 }
 
 func (c *Cache) putIndex(key cacheKey, x indexstore.Index, bytes int) {
-	// Decoded rows are about four times their encoding.
-	c.insert(&cached{key: key, bytes: 4 * int64(bytes), index: &x, class: classIndex})
+	decoded := 4 * int64(bytes) // the rows are about four times their encoding
+	if x.Whole != nil {
+		decoded += cachedStateBytes * int64(len(x.Whole.States))
+	}
+	c.insert(&cached{key: key, bytes: decoded, index: &x, class: classIndex})
 }
 
 func (c *Cache) insert(x *cached) {
@@ -160,7 +173,7 @@ func (c *Cache) insert(x *cached) {
 			}
 		}
 	}
-	if x.bytes > c.bytesMax || c.closed {
+	if x.memory() > c.bytesMax || c.closed {
 		return
 	}
 	c.addLocked(x)
@@ -210,8 +223,8 @@ func older(a, b *list.Element) *list.Element {
 func (c *Cache) addLocked(x *cached) {
 	q := &c.queues[x.class]
 	c.entries[x.key] = q.order.PushFront(x)
-	q.bytes += x.bytes
-	c.bytes += x.bytes
+	q.bytes += x.memory()
+	c.bytes += x.memory()
 	c.stampLocked(x)
 }
 
@@ -233,8 +246,8 @@ func (c *Cache) removeLocked(e *list.Element) *cached {
 	q := &c.queues[x.class]
 	q.order.Remove(e)
 	delete(c.entries, x.key)
-	q.bytes -= x.bytes
-	c.bytes -= x.bytes
+	q.bytes -= x.memory()
+	c.bytes -= x.memory()
 	return x
 }
 

@@ -107,12 +107,12 @@ func TestCacheShares(t *testing.T) {
 	}
 	bubble.Test(t, func(t *testing.T) {
 		for class := range classes {
-			c := NewCache(slots * size)
+			c := NewCache(slots * (size + cachedBytes))
 			fill(c, class, 50)
 			require.Equal(t, slots, held(c)[class], "alone, class %d has the whole cache", class)
 		}
 
-		c := NewCache(slots * size)
+		c := NewCache(slots * (size + cachedBytes))
 		fill(c, classTail, 50)
 		fill(c, classIndex, 50)
 		require.Equal(t, [classes]int{classTail: 8, classIndex: 4}, held(c), "the indexes of a catch-up read leave the tail its share")
@@ -128,7 +128,7 @@ func TestCacheShares(t *testing.T) {
 
 // A catch-up read that reaches the tail does not make its old fragments outlast the newest.
 func TestTailIsEvictedInOrderOfArrival(t *testing.T) {
-	c := NewCache(300)
+	c := NewCache(3 * (100 + cachedBytes))
 	for n := range uint64(3) {
 		c.insert(&cached{key: cacheKey{n: n}, bytes: 100, class: classTail})
 	}
@@ -148,5 +148,5 @@ func TestCacheCountsSharedBuffersInFull(t *testing.T) {
 	c.putSlice(key, 2, slice, 200)
 	c.putSlice(key, 3, slice, 200)
 	_, _, bytes := c.Stats()
-	require.EqualValues(t, 10_400, bytes)
+	require.EqualValues(t, 10_400+cachedBytes+3*cachedSliceBytes, bytes)
 }

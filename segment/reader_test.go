@@ -364,16 +364,17 @@ func TestReadLostFragment(t *testing.T) {
 }
 
 func TestCacheIsBounded(t *testing.T) {
-	c := NewCache(1000)
+	const limit = 4000 + cachedBytes
+	c := NewCache(limit)
 	batch := makeBatch(1, 1, 1, 1, 1, 100)
 	slice := []fragment.Batch{batch}
 	size := batch.Len()
-	room := uint64(1000 / size)
+	room := uint64(limit / (size + cachedBytes + cachedSliceBytes))
 	for n := uint64(1); n <= 20; n++ {
 		c.putSlice(cacheKey{epoch: 7, n: n}, 1, slice, size)
 		require.NotNil(t, c.Slice(7, 1, 1), "the first is used all the time")
 		_, _, bytes := c.Stats()
-		require.LessOrEqual(t, bytes, int64(1000))
+		require.LessOrEqual(t, bytes, int64(limit))
 	}
 	for n := uint64(2); n <= 20; n++ {
 		require.Equal(t, n > 20-room+1, c.Slice(7, n, 1) != nil, "%d", n)
@@ -382,12 +383,12 @@ func TestCacheIsBounded(t *testing.T) {
 	c.putSlice(cacheKey{epoch: 7, n: 20}, 2, slice, size)
 	require.NotNil(t, c.Slice(7, 20, 1))
 	require.NotNil(t, c.Slice(7, 20, 2))
-	c.putSlice(cacheKey{epoch: 7, n: 30}, 1, slice, 2000)
+	c.putSlice(cacheKey{epoch: 7, n: 30}, 1, slice, limit)
 	require.Nil(t, c.Slice(7, 30, 1))
-	c.putIndex(cacheKey{index: "a"}, indexstore.Index{}, 250)
+	c.putIndex(cacheKey{index: "a"}, indexstore.Index{}, 1000)
 	require.NotNil(t, c.get(cacheKey{index: "a"}))
 	require.Nil(t, c.Slice(7, 20, 1))
-	c.putIndex(cacheKey{index: "b"}, indexstore.Index{}, 251)
+	c.putIndex(cacheKey{index: "b"}, indexstore.Index{}, 1001)
 	require.Nil(t, c.get(cacheKey{index: "b"}))
 	hits, misses, _ := c.Stats()
 	require.NotZero(t, hits)

@@ -18,9 +18,12 @@ type bounds struct{ floor, ceiling int64 }
 // The floor covers what the settings bound. Metadata and producer tables have no such bound. Under a
 // fixed limit they would use up the room for garbage, and Go would collect without a pause. So what
 // does not fit below the floor counts twice, as it would without a limit.
-func (b bounds) limit(inUse int64) int64 {
+//
+// A collection takes time for the memory that has pointers, which is scanned bytes. So there is at least that much
+// room for garbage, also below the floor.
+func (b bounds) limit(inUse, scanned int64) int64 {
 	excess := max(inUse+garbageMin-b.floor, 0)
-	return min(b.floor+2*excess, b.ceiling)
+	return min(max(b.floor+2*excess, inUse+scanned), b.ceiling)
 }
 
 // softLimit keeps Go's limit in step with the memory in use.
@@ -70,8 +73,8 @@ func adjustLimit() {
 	if s.fixed {
 		return
 	}
-	limit := s.bounds.limit(bytesInUse()-s.ballast) + s.ballast // Go counts the ballast
-	if limit != s.applied {                                     // setting it stops the world
+	limit := s.bounds.limit(bytesInUse()-s.ballast, bytesScanned()) + s.ballast // Go counts the ballast
+	if limit != s.applied {                                                     // setting it stops the world
 		debug.SetMemoryLimit(limit)
 		s.applied = limit
 	}
@@ -90,4 +93,11 @@ func bytesInUse() (sum int64) {
 		sum += int64(s.Value.Uint64())
 	}
 	return sum
+}
+
+// bytesScanned returns how much of the heap has pointers. Right after a collection, that is hardly any garbage.
+func bytesScanned() int64 {
+	sample := []metrics.Sample{{Name: "/gc/scan/heap:bytes"}}
+	metrics.Read(sample)
+	return int64(sample[0].Value.Uint64())
 }

@@ -16,8 +16,9 @@ import (
 func TestLimitsOfTheDocs(t *testing.T) {
 	b := bounds{floor: Limit(wal.Config{}), ceiling: 4<<30 - outsideHeap}
 	for inUse, want := range map[int64]int64{0: 344, 306: 344, 307: 346, 1000: 1732, 3000: 4016, 5000: 4016} {
-		require.Equal(t, want, b.limit(inUse<<20)>>20, "%d MiB in use", inUse)
+		require.Equal(t, want, b.limit(inUse<<20, 0)>>20, "%d MiB in use", inUse)
 	}
+	require.EqualValues(t, 500, b.limit(300<<20, 200<<20)>>20, "metadata leave room for as much garbage")
 }
 
 func TestLimitFollowsTheHeap(t *testing.T) {
