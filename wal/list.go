@@ -42,6 +42,7 @@ func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]
 		}
 	})
 	slices.SortFunc(page, byPlaceInIndexes)
+	s.reads.PrepareListing(ctx, page)
 	all := make([]api.LogInfo, len(page))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(infosAtOnce)

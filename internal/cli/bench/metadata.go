@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // metadataBenchmark measures what many logs cost, of which few are active.
@@ -47,7 +48,8 @@ func newBenchMetadataCommand() *cobra.Command {
 		Long: `Measure what many logs cost, of which 1,000 are active. The benchmark starts a cluster with
 one process per node, or a stateless node, and goes through these phases:
 
-1. It creates the logs with AppendIf, each with one entry, and measures each node's memory.
+1. It creates the logs with AppendIf, each with one entry. It runs wpd gc run, which
+   compacts the creation's small objects, and measures each node's memory.
 2. It appends to each active log once a second, and measures the latency. It then times
    single creations and pages of a listing at the leader, while the appends go on.
 3. It kills the node that writes most active logs, and restarts it. The pause is the
@@ -165,7 +167,7 @@ func (r *metadataRun) run(ctx context.Context) (clusterResult, error) {
 		go r.watch(ctx, x)
 		r.say("node %s: gRPC %s, profiles at http://%s/debug/pprof/", x.Name, x.GRPC, x.HTTP)
 	}
-	for _, phase := range []func(context.Context) error{r.createBulk, r.measureMemory, r.whileActive, r.verify, r.measureIdle, r.saveSnapshots} {
+	for _, phase := range []func(context.Context) error{r.createBulk, r.compact, r.measureMemory, r.whileActive, r.verify, r.measureIdle, r.saveSnapshots} {
 		if err := phase(ctx); err != nil {
 			return nil, cmp.Or(context.Cause(ctx), err)
 		}
@@ -190,6 +192,20 @@ func (r *metadataRun) watch(ctx context.Context, x *devcluster.Node) {
 		}
 	case <-ctx.Done():
 	}
+}
+
+// compact does the work that the creation leaves behind, which would otherwise fall into any later phase.
+func (r *metadataRun) compact(ctx context.Context) error {
+	c, err := wpd.Dial(ctx, r.cluster.Nodes[0].GRPC)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	report, err := logservice.Of(c).RunCycle(ctx, logservice.Cycle{})
+	if err == nil {
+		r.say("compacted and collected in %s: %d objects deleted", output.Duration(time.Since(began)), report.DeletedObjects)
+	}
+	return errors.Join(err, c.Close())
 }
 
 // verify reads through the node that restarted last. A difference is a result, so the run goes on.

@@ -27,8 +27,15 @@ func (s *Service) DescribeIdle(ctx context.Context, id fragment.LogID, infoOf fu
 	return info, true, err
 }
 
-// idleState returns a log's durable state, as current as Load would make it.
+// idleState returns a log's durable end and whether it is closed, as current as Load would make them.
 func (s *Service) idleState(ctx context.Context, st chains.Location) (_ fragment.LogState, ok bool, _ error) {
+	if sum, ok := s.summed(st.Last); ok && sum.last && sum.end >= st.Last.End {
+		state := fragment.LogState{End: sum.end}
+		if sum.closed {
+			state.Stream = &fragment.StreamState{Closed: 1}
+		}
+		return state, true, nil
+	}
 	if st.Chain == nil {
 		state, _, err := s.StateOf(ctx, st.Log)
 		return state, true, err

@@ -86,6 +86,15 @@ func (l *Log) recentTime() time.Time {
 
 // measure adds up the bytes of an extent, and notes its last append.
 func (s *Service) measure(ctx context.Context, info *api.LogInfo, x fsm.Extent, to fragment.LSN) error {
+	untrimmed := max(info.First, info.Cleaning.To) <= x.First
+	if sum, ok := s.summed(x); ok && untrimmed && sum.end == to {
+		info.Bytes += sum.bytes
+		info.Cleaning.UncleanedBytes += sum.bytes
+		if t := time.UnixMicro(int64(sum.appended)); sum.appended != 0 && t.After(info.LastAppend) {
+			info.LastAppend = t
+		}
+		return nil
+	}
 	v, _, err := s.readable(ctx, x.Epoch)
 	if err != nil {
 		return err

@@ -62,6 +62,8 @@ type Service struct {
 	follows follows
 	settle  atomic.Pointer[txn.Settle] // nil until the node has started
 
+	summaries summaries
+
 	subscriber feedslices.Subscriber // Config.Peers, unless that is a user's own and cannot subscribe
 }
 
