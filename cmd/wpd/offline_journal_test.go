@@ -105,7 +105,7 @@ func TestEmbeddedReadWarnsOfMissingJournals(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
 		dir := crashedWithJournals(t)
 		code, stdout, stderr := base.NewEmbedded(dir).Run("read", "commits")
-		require.Zero(t, code, stderr)
+		require.Equal(t, 5, code, stderr)
 		require.Empty(t, stdout)
 		require.Contains(t, stderr, mayBeMissing)
 

@@ -179,7 +179,7 @@ func TestClusterAdvertises(t *testing.T) {
 		x.Args = append(x.Args, "--insecure")
 	})
 	n := nodesOf(w)[0]
-	require.Equal(t, told, []string{n.GRPC, n.Raft, n.Gossip, n.HTTP})
+	require.Equal(t, told, []string{n.GRPC, n.HTTP, n.Raft, n.Gossip})
 
 	w.OK("log", "create", "a")
 	w.OK("cluster", "move", "a", "n1")
