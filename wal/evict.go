@@ -82,10 +82,14 @@ func (l *log) leaveMemory(m *fsm.Log) bool {
 		stored, _ := c.Writer.State(l.id)
 		last, _ := m.Last()
 		hasFirstEntry := last.First == l.forkAt && l.assigned > last.First
-		c.Evicted.Put(l.id, chains.EvictedLog{
+		evicted := chains.EvictedLog{
 			Producers: l.producers.Unstored(stored), Term: l.recorded, Importing: l.imports.recorded,
 			Idle: last.Previous == 0 || hasFirstEntry,
-		})
+		}
+		if l.ttl.usedIn == l.attachment {
+			evicted.Renewed = l.ttl.used
+		}
+		c.Evicted.Put(l.id, evicted)
 		c.Logs.Add(-1)
 	}
 	l.chain = nil
@@ -115,6 +119,9 @@ func (l *log) resume(m *fsm.Log, own *chains.Set, anonymousMax int) bool {
 	l.imports.recorded = evicted.Importing
 	l.chain = c
 	l.attachment = state.Attachment
+	if evicted.Renewed != 0 {
+		l.ttl = ttlState{used: evicted.Renewed, usedIn: state.Attachment}
+	}
 	l.read.SetChain(c)
 	c.Logs.Add(1)
 	return true

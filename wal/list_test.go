@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -53,9 +54,12 @@ func TestListingOfIdleLogsReadsIndexesOnce(t *testing.T) {
 		closed.puts(1)
 		_, err := engine.Of(a.Service).Streams.Do(g.Context(), streams.Request{Log: closed.id, Post: &streams.Post{Close: true}})
 		require.NoError(g, err)
-		a.stop()
+		a.crash()
 
 		b, c := g.start("b", uncached), g.start("c", nil)
+		g.takeOver("a", c)
+		time.Sleep(time.Second)
+		require.Equal(g, fsm.ChainSealed, g.chain(1).State)
 		listed, err := b.List(g.Context(), "", "", 0)
 		require.NoError(g, err)
 		require.Len(g, listed, logs)

@@ -109,6 +109,9 @@ func TestReadDoesNotEndBeforeLostJournals(t *testing.T) {
 				w.RequireNumbers("b", 3)
 				w.OK("log", "show", "a")
 				w.OK("log", "list")
+				shown, _, warning := w.Run("topic", "show", "t")
+				require.Zero(t, shown, warning)
+				require.Contains(t, warning, "may have acknowledged entries beyond the end shown")
 
 				for _, client := range []*wpd.Client{w.Client(), w.Node.Client()} {
 					log, err := client.Log(t.Context(), "a")

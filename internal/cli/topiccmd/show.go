@@ -3,6 +3,7 @@ package topiccmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -19,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/rpc"
@@ -212,10 +214,18 @@ values and the offsets that an import has skipped.`,
   wpd topic show clicks --all -o json | jq .settings`,
 	}
 	all := cmd.Flags().Bool("all", false, "also show the Kafka settings that have their defaults")
-	return topicCommand(cmd, func(ctx context.Context, a *client.Admin, name string) error {
+	var c *wpd.Client
+	dial := func(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func() error, err error) {
+		ctx, c, a, done, err = connect.ClientAndAdmin(cmd)
+		return ctx, a, done, err
+	}
+	return topicCommandVia(cmd, dial, func(ctx context.Context, a *client.Admin, name string) error {
 		t, partitions, err := a.Topic(ctx, name)
 		if err != nil {
 			return err
+		}
+		if rpc.ConfigFrom(t.GetConfig()).Durability == wpd.DurabilityJournal {
+			warnOfUnknownEnds(ctx, cmd, c, partitions)
 		}
 		j := makeTopicJSON(t, partitions)
 		j.ForkOf.lookForRestore(ctx, a, t)
@@ -224,6 +234,26 @@ values and the offsets that an import has skipped.`,
 		}
 		return output.Result(cmd, j, func(w io.Writer, ink output.Ink) error { return printTopic(w, ink, j, rpc.ConfigFrom(t.GetConfig())) })
 	})
+}
+
+// warnOfUnknownEnds names the first partition that may have records in the journals of a chain that is not sealed.
+func warnOfUnknownEnds(ctx context.Context, cmd *cobra.Command, c *wpd.Client, partitions []*logv1.Partition) {
+	for _, p := range partitions {
+		if p.GetWriter() != "" {
+			continue
+		}
+		asking, cancel := context.WithTimeout(ctx, patience.ForWriter)
+		log, err := c.Log(asking, p.GetLog())
+		if err == nil {
+			_, err = log.Tail(asking)
+		}
+		cancel()
+		// Other errors say nothing of the end. For example, the token may not read the topic.
+		if errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
+			cmd.PrintErrf("warning: log %s may have acknowledged entries beyond the end shown; no writer confirms it: %v\n", p.GetLog(), err)
+			return
+		}
+	}
 }
 
 func printTopic(w io.Writer, ink output.Ink, t TopicJSON, config wpd.LogConfig) error {

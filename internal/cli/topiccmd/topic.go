@@ -60,6 +60,13 @@ func (e advised) Unwrap() error { return e.error }
 
 // topicCommand is a command about the topic that its first argument names. Any others must be names of topics too.
 func topicCommand(cmd *cobra.Command, run func(ctx context.Context, a *client.Admin, name string) error) *cobra.Command {
+	return topicCommandVia(cmd, connect.Admin, run)
+}
+
+// dialAdmin is connect.Admin, or does more beside it.
+type dialAdmin func(*cobra.Command) (ctx context.Context, a *client.Admin, done func() error, err error)
+
+func topicCommandVia(cmd *cobra.Command, dial dialAdmin, run func(ctx context.Context, a *client.Admin, name string) error) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.Topics
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range args {
@@ -70,7 +77,7 @@ func topicCommand(cmd *cobra.Command, run func(ctx context.Context, a *client.Ad
 				return exit.UsageError(cmd, err)
 			}
 		}
-		ctx, a, done, err := connect.Admin(cmd)
+		ctx, a, done, err := dial(cmd)
 		if err != nil {
 			return err
 		}

@@ -16,9 +16,10 @@ import (
 // metadata have the rest.
 type EvictedLog struct {
 	Producers idlelogs.Producers
-	Term      uint64 // in the attach record
-	Importing bool   // the attach record says so
-	Idle      bool   // see idlelogs.Policy.Idle
+	Term      uint64          // in the attach record
+	Renewed   fragment.Micros // the last use that counts for its time to live; 0: none in this attachment
+	Importing bool            // the attach record says so
+	Idle      bool            // see idlelogs.Policy.Idle
 
 	round uint32 // Evicted.round at the eviction
 }
