@@ -66,7 +66,9 @@ func (w *reachWatch) releaseCutOff(ctx context.Context, logs *wal.Service) {
 	}
 	err := g.Wait()
 	if err == nil {
-		err = wal.ReleaseEvicted(ctx, logs)
+		sealing, cancel := context.WithTimeout(ctx, reachLeases*w.every) // a seal may be stuck, and goes on by itself
+		defer cancel()
+		err = wal.ReleaseEvicted(sealing, logs)
 	}
 	if err != nil {
 		w.logger.Info("a log of this cut-off node was not handed over; trying again", "err", err)

@@ -21,6 +21,8 @@ import (
 const (
 	summaryKey     = Prefix + "summary"
 	summaryVersion = 1
+	// partialSummaryVersion has left out the ends of some chains. An older release would take their logs for empty.
+	partialSummaryVersion = 2
 	// levelSummary is the feature level from which copies have a summary.
 	levelSummary = 6
 	// recheckEvery is after how long a run checks the whole copy again.
@@ -77,7 +79,8 @@ func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.Sta
 		return nil, nil
 	}
 	age := c.now().Sub(p.Rechecked)
-	describesLastRun := p.Version == summaryVersion && p.Record == last.Nonce
+	known := p.Version == summaryVersion || p.Version == partialSummaryVersion
+	describesLastRun := known && p.Record == last.Nonce
 	recheckDue := age < 0 || age >= recheckEvery
 	if !describesLastRun || !p.Whole || recheckDue {
 		return nil, nil
@@ -226,6 +229,7 @@ func (p *pass) encodeWithEnds(s summary) ([]byte, error) {
 				break
 			}
 			omitted[e] = true
+			s.Version = partialSummaryVersion
 			delete(s.Sizes, uint64(e))
 			excess -= sizes[e]
 		}

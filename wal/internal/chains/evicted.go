@@ -160,8 +160,11 @@ func (s *Set) WithEvicted() []*Chain {
 
 // ReleaseEvicted ends the chains that have evicted logs, and waits for their seals. That releases all their logs in one step.
 func (s *Set) ReleaseEvicted(ctx context.Context) error {
-	for _, c := range s.WithEvicted() {
+	ending := s.WithEvicted()
+	for _, c := range ending {
 		s.Retire(c)
+	}
+	for _, c := range ending {
 		if err := s.AwaitEnd(ctx, c); err != nil {
 			return err
 		}

@@ -41,15 +41,17 @@ func (p *prefetcher) join(f *fetch, end fragment.LSN) *want {
 	defer p.sweep.mu.Unlock()
 	joined := p.queue[1:1]
 	batches := len(f.slice.Batches)
+	next := first.row.End()
 	for _, w := range p.queue[1:] {
 		room -= int(w.length)
 		l := w.load
 		inMemory := l != nil && l.ready() && l.Err == nil
 		sameExtent := w.at.attachment == first.at.attachment
-		if room < 0 || w.row.First >= end || !inMemory || !sameExtent || !needsNoWait(l.Slice) {
+		if room < 0 || w.row.First != next || next >= end || !inMemory || !sameExtent || !needsNoWait(l.Slice) {
 			break
 		}
 		joined = joined[:len(joined)+1]
+		next = w.row.End()
 		batches += len(l.Slice.Batches)
 	}
 	if len(joined) == 0 {

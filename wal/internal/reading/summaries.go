@@ -25,6 +25,7 @@ const (
 	// summaryReadPerLog bounds the bytes of index that a summary may read for each log that ends on its chain.
 	summaryReadPerLog = 2 << 10
 	summariesAtOnce   = 4
+	summaryWait       = 5 * time.Second
 	summaryIdle       = 5 * time.Minute
 )
 
@@ -44,21 +45,37 @@ type listedChain struct {
 	used    time.Time
 }
 
-// PrepareListing makes the summaries that pay off with one more page. page is sorted by last chain and id. A chain that
-// cannot be summarized is described block by block, which also reports its damage.
+// PrepareListing begins the summaries that pay off with one more page, and waits a while for them. They go on without the
+// caller, whose deadline may be too short. page is sorted by last chain and id.
 func (s *Service) PrepareListing(ctx context.Context, page []*fsm.Log) {
+	due := s.countBlocks(page)
+	made := make(chan struct{})
+	if len(due) == 0 || !s.tasks.Go(func() { s.summarizeAll(due, made) }) {
+		return
+	}
+	patience := time.NewTimer(summaryWait)
+	defer patience.Stop()
+	select {
+	case <-made:
+	case <-patience.C:
+	case <-ctx.Done():
+	}
+}
+
+// summarizeAll closes made at its end. A chain that it cannot summarize is described block by block, which also reports damage.
+func (s *Service) summarizeAll(chains []*listedChain, made chan<- struct{}) {
+	defer close(made)
 	var making errgroup.Group
 	making.SetLimit(summariesAtOnce)
-	for _, c := range s.countBlocks(page) {
+	for _, c := range chains {
 		making.Go(func() error {
-			made, err := summarize(ctx, s.meta.Store, c.record, c.logs*summaryReadPerLog)
+			sums, err := summarize(s.tasks.Context(), s.meta.Store, c.record, c.logs*summaryReadPerLog)
 			if err != nil {
 				s.meta.Logger.Debug("summarize a chain for listings", "chain", c.record.Epoch, "err", err)
 			}
 			s.summaries.mu.Lock()
 			defer s.summaries.mu.Unlock()
-			c.summary = made
-			c.tried = ctx.Err() == nil
+			c.summary = sums
 			return nil
 		})
 	}
