@@ -236,7 +236,8 @@ values and the offsets that an import has skipped.`,
 	})
 }
 
-// warnOfUnknownEnds names the first partition that may have records in the journals of a chain that is not sealed.
+// warnOfUnknownEnds warns if a partition may have records in the journals of a chain that is not sealed. It stops at the
+// first, because each takes its time.
 func warnOfUnknownEnds(ctx context.Context, cmd *cobra.Command, c *wpd.Client, partitions []*logv1.Partition) {
 	for _, p := range partitions {
 		if p.GetWriter() != "" {
@@ -250,7 +251,8 @@ func warnOfUnknownEnds(ctx context.Context, cmd *cobra.Command, c *wpd.Client, p
 		cancel()
 		// Other errors say nothing of the end. For example, the token may not read the topic.
 		if errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
-			cmd.PrintErrf("warning: log %s may have acknowledged entries beyond the end shown; no writer confirms it: %v\n", p.GetLog(), err)
+			cmd.PrintErrf("warning: each partition without a writer may have acknowledged entries beyond the end shown, "+
+				"because the end of %s is not known; wpd status says why\n", p.GetLog())
 			return
 		}
 	}
