@@ -53,7 +53,7 @@ func TestRequestBudgetRulesOnFullLink(t *testing.T) {
 			require.Greater(t, r.rate, 0.75*rate)
 			require.Less(t, r.percentile(50), c.quiet)
 			require.Less(t, n.Stats().GetCreates(), uint64(c.createsPerSecond*(seconds+4)), "with what an idle node has saved")
-			require.NotZero(t, n.Stats().GetFullUplinkBytesPerSecond())
+			require.Less(t, r.rate, 1.05*rate, "the link is the limit")
 		})
 	}
 }
