@@ -220,7 +220,7 @@ func TestLogConfigIsRecoveredFromChains(t *testing.T) {
 			require.NoError(w, w.Store.Delete(w.Context(), c.Key()))
 		}
 		w.recoverFromBucket()
-		// Entries are readable and safe without these. docs/operations/repair.md tells operators to set them again.
+		// Entries are readable and safe without these. docs/operations/recover.md tells operators to set them again.
 		notInRecord := []string{"Dedicated", "Zone", "RetentionAge", "RetentionBytes", "Durability", "ProducerExpiry"}
 		w.requireConfig(logConfigWithout(w.full, notInRecord...), "log", "topic")
 	})

@@ -83,7 +83,7 @@ What no grant allows is denied. The permissions are:
   create    create logs
   append    append entries
   read      read entries
-  trim      trim logs, and set and release holds
+  trim      trim logs, set and release holds, and store and delete snapshots
   delete    delete logs
   describe  see logs, topics and consumer groups with their lag, but no entries
   admin     all of the above, and change settings; without a log, everything

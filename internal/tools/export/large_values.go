@@ -18,6 +18,6 @@ func (x *Exporter) checkLargeValue(e wpd.Entry) error {
 		return fmt.Errorf(`%w: --where selects the large value of %d bytes at %s, but not its chunks; export to a new destination without --where, or with && !("wpd.value" in headers)`,
 			wpd.ErrInvalid, size, where)
 	}
-	x.once("large values", fmt.Errorf("%s is a large value: its row has no data, which is in the rows of its chunks; docs/internals/format.md says how to join them", where))
+	x.once("large values", fmt.Errorf("%s is a large value: its row has no data, which is in the rows of its chunks; docs/internals/format/logs.md#large-values says how to join them", where))
 	return nil
 }
