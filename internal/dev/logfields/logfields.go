@@ -31,8 +31,8 @@ const (
 	cleared fate = "cleared" // it is zero
 )
 
-// table has the fields of fsm.Log, fsm.LogConfig and fragment.LogState. The pages trash-restores.md and restored-logs.md
-// in docs/reference/details, and docs/use/forks.md, tell users the same.
+// table has the fields of fsm.Log, fsm.LogConfig and fragment.LogState. docs/reference/details/recovery.md
+// and docs/use/forks.md tell users the same.
 var table = map[string][4]fate{
 	"Log.ID":            {own, own, own, kept},
 	"Log.Name":          {own, kept, kept, kept},
