@@ -31,7 +31,7 @@ seeded-bugs:
 
 # The random tests, again and again, for DURATION; SEED is by default that of a run
 # that was interrupted, or else a new one. The last lines are a verdict in JSON.
-# CLOUD=true runs every round on the model of S3.
+# CLOUD=true runs every round on the model of S3, and gives real nodes limited links to it.
 DURATION ?= 8h
 CLOUD ?= false
 soak:

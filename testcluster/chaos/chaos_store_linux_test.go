@@ -20,7 +20,13 @@ import (
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
-var cloudFlag = flag.Bool("cloud", false, "put the model of S3 in front of the store of the chaos tests")
+var cloudFlag = flag.Bool("cloud", false, "put limited links and the model of S3 in front of the store of the chaos tests")
+
+// With -cloud, each node's link to the store has this rate, in bytes a second, and this queue.
+const (
+	chaosLinkRate  = 5e6
+	chaosLinkQueue = 1200 * time.Millisecond
+)
 
 // chaosWindow is how many creates of a chain are under way at most.
 const chaosWindow = 8
@@ -30,6 +36,7 @@ type chaosStore struct {
 	t         testing.TB
 	addr, url string
 	ways      []*tamper.Proxy // by node
+	links     []*relay        // by node, in front of the ways; only with -cloud
 }
 
 // newChaosStore starts a versitygw, or, where there is none, an S3 in memory.
@@ -60,6 +67,10 @@ func (s *chaosStore) way(int) string {
 	p, url := s.addWay()
 	if *cloudFlag {
 		p.ModelS3()
+		link := startRelay(s.t, p.Addr())
+		link.shape(chaosLinkRate, chaosLinkQueue)
+		s.links = append(s.links, link)
+		url = strings.ReplaceAll(url, p.Addr(), link.listener.Addr().String())
 	} else {
 		p.SetLine(tamper.Line{Latency: 5 * time.Millisecond, Jitter: 5 * time.Millisecond})
 	}
@@ -97,6 +108,11 @@ func (s *chaosStore) calm() {
 		s.t.Logf("between node %d and the store: %+v", i+1, counts)
 		require.Positive(s.t, counts[tamper.Latency].Hits, "delayed requests")
 		p.Clear()
+	}
+	for i, link := range s.links {
+		up, down := link.up.longestWait(), link.down.longestWait()
+		s.t.Logf("the longest waits in the queues of node %d's link: %v up, %v down", i+1, up, down)
+		require.Positive(s.t, up, "nothing had to wait for the link")
 	}
 }
 

@@ -73,6 +73,8 @@ var (
 	ZoneFallbacks     = Figure{Name: "journal buckets: fallbacks to the main bucket", Min: 50, Test: zones}
 	ZoneFollowerReads = Figure{Name: "journal buckets: linearizable reads at read-only instances", Min: 1000, Test: zones}
 
+	ContentionSeeds = Figure{Name: "contention on limited links: seeds", Min: 120, Test: contention}
+
 	Lives         = Figure{Name: "an operator's life: seeds", Min: 1000, Test: life}
 	LivesRepaired = Figure{Name: "an operator's life: seeds that needed a repair", Min: 500, Test: life}
 
@@ -118,6 +120,7 @@ const (
 	quietRuns  = "./testcluster/sim TestQuietRuns"
 	stateless  = "./testcluster/sim TestStateless"
 	zones      = "./testcluster/sim TestJournalBuckets"
+	contention = "./testcluster/sim TestContention"
 	linear     = "./testcluster/internal/faults TestHistories"
 	planted    = "./testcluster/internal/faults TestPlanted"
 	crashes    = "./testcluster/internal/faults TestCrashPoints"
@@ -137,6 +140,7 @@ func All() []Figure {
 		QuietRecoveries, QuietFiveNodes, QuietOneJournal, QuietNoCheckpoint, QuietIdleMoves,
 		StatelessSeeds, StatelessSuperseded, StatelessSupersededStarts, StatelessStrayFences, StatelessFollowerReads, StatelessRestores,
 		ZoneSeeds, ZoneRecovered, ZoneFencesMet, ZoneLostStarts, ZoneFallbacks, ZoneFollowerReads,
+		ContentionSeeds,
 		Lives, LivesRepaired,
 		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,

@@ -25,6 +25,7 @@ func TestContention(t *testing.T) {
 		}
 	})
 	t.Logf("%d seeds, faults %v, %v", all.seeds, all.faults, all.space)
+	figures.Record(t, figures.ContentionSeeds, all.seeds)
 }
 
 // contentionSeeds are those to run. The full run has each neighbour and each trouble, and the one for the record each pair.

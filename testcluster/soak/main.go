@@ -3,7 +3,7 @@
 //
 //	make soak DURATION=8h SEED=1
 //
-// With CLOUD=true, every round has the model of S3 as its store.
+// With CLOUD=true, every round has the model of S3 as its store, and real nodes reach it over limited links.
 //
 // It says once a minute how far it is, and ends with a verdict in JSON. If it is
 // interrupted, the same command goes on where it was. What a failed round has left
@@ -38,6 +38,7 @@ var jobs = []job{
 	{test: figures.ChaosDeletions.Test},
 	{figures.Seeds.Test, []string{"-seeds=30"}},
 	{test: figures.ChaosDeletions.Test},
+	{figures.ContentionSeeds.Test, []string{"-seeds=8"}},
 	{test: figures.Kills.Test},
 	{figures.StatelessSeeds.Test, []string{"-seeds=12"}},
 }
@@ -49,7 +50,7 @@ func main() {
 	seed := flag.String("seed", "", "`NUMBER` that the seeds of all rounds come from; none: that of a run that is not finished, or else a new one")
 	duration := flag.Duration("for", 8*time.Hour, "no round begins after that")
 	dir := flag.String("dir", "soak", "`DIRECTORY` in which each run has its own")
-	cloud := flag.Bool("cloud", false, "run every round on the model of S3")
+	cloud := flag.Bool("cloud", false, "run every round on the model of S3, and give real nodes limited links to it")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()

@@ -38,7 +38,8 @@ type lane struct {
 	mu     sync.Mutex
 	rate   float64 // bytes a second; 0: no limit
 	queue  time.Duration
-	freeAt time.Time // when all that has a place will have passed
+	freeAt time.Time     // when all that has a place will have passed
+	waited time.Duration // the longest that bytes have waited for earlier ones
 }
 
 // startRelay starts a relay without a limit, on loopback. It ends with the test.
@@ -183,7 +184,14 @@ func (l *lane) reserve(n int) (enters, arrives time.Time) {
 	if l.freeAt.Before(now) {
 		l.freeAt = now
 	}
+	l.waited = max(l.waited, l.freeAt.Sub(now))
 	enters = l.freeAt.Add(-l.queue)
 	l.freeAt = l.freeAt.Add(time.Duration(float64(n) / l.rate * float64(time.Second)))
 	return enters, l.freeAt
+}
+
+func (l *lane) longestWait() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.waited
 }
