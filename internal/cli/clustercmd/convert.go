@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -60,7 +61,7 @@ metadata are complete. If it is interrupted, run it again; no node starts before
 	f.StringVar(&c.DataDir, "data-dir", "", "data directory that the metadata come from, or go to")
 	f.StringVar(&c.Name, "node-id", "", "name of the node (default: the name that it had)")
 	addJournalBucketsFlag(cmd, &c.JournalBuckets)
-	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{toStateless, toDataDir}, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
+	cmdline.CompleteValues(cmd, "to", toStateless, toDataDir)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case c.Bucket == "":

@@ -17,22 +17,6 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
-// CompleteValues completes a flag by its values, and lets it take them in either case.
-func CompleteValues(cmd *cobra.Command, flag string, values ...string) {
-	if f := cmd.Flag(flag); f != nil {
-		f.Value = rewritten{f.Value, func(s string) (string, error) { return Word(values, s), nil }}
-	}
-	_ = cmd.RegisterFlagCompletionFunc(flag, func(_ *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
-		var fit []string
-		for _, v := range values {
-			if strings.HasPrefix(v, prefix) {
-				fit = append(fit, v)
-			}
-		}
-		return fit, cobra.ShellCompDirectiveNoFileComp
-	}) // it fails only for a flag that is not there, or has one
-}
-
 // InitRoot gives a root command the flags and the error handling that all
 // commands share.
 func InitRoot(root *cobra.Command) {
@@ -58,6 +42,9 @@ func RunProcess(program Program) int {
 // Execute runs one command line, reports its error and returns the exit code. The end of ctx counts as an interrupt.
 func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 	useCommonSyntax(root)
+	if asksForCompletion(args) {
+		registerValues(root)
+	}
 	root.SetArgs(args)
 	started := false
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {

@@ -34,7 +34,7 @@ func AddFlags(cmd *cobra.Command) *Flags {
 			f.add(cmd.Flags(), s)
 		}
 	}
-	_ = cmd.RegisterFlagCompletionFunc("durability", cobra.FixedCompletions([]string{"bucket", "journal"}, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
+	cmdline.CompleteValues(cmd, "durability", "bucket", "journal")
 	return f
 }
 
