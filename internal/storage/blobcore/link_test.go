@@ -168,6 +168,34 @@ func TestBothDirectionsFull(t *testing.T) {
 	}
 }
 
+// A probe asks for transfers like those before it. The link must be measured even if only smaller ones follow.
+func TestLinkIsMeasuredWhenTransfersShrink(t *testing.T) {
+	for _, size := range []int64{64 << 10, 128 << 10, 256 << 10} {
+		bubble.Test(t, func(t *testing.T) {
+			l := newLinked(t, sink{}, steadyS3(), 5*mb, 1)
+			down := link.Of(l).Down
+			initial := down.Bytes()
+			var probed atomic.Bool
+			var wg sync.WaitGroup
+			for range 8 {
+				wg.Go(func() {
+					for !probed.Load() {
+						l.read(mb)
+						probed.CompareAndSwap(false, down.Bytes() < initial)
+					}
+				})
+			}
+			wg.Wait()
+			var got float64
+			load := func() { got = keepBusy(int(initial/size), 6*time.Second, func() int64 { return l.read(size) }) }
+			load()
+			small := beside(load, func() { l.read(1000) })
+			require.Less(t, small, 400*time.Millisecond, "reads of %d bytes", size)
+			require.Greater(t, got, 0.8*5*mb, "reads of %d bytes", size)
+		})
+	}
+}
+
 // Each store delivers more if more is in flight, although its transfers are slow.
 func TestSlowStoreIsNoFullLink(t *testing.T) {
 	far := steadyS3()

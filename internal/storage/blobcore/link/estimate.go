@@ -124,8 +124,8 @@ func (e *estimate) end(now time.Time, s sample, delivered int64) {
 	e.transfers--
 	switch {
 	case e.probe != nil:
-		if s.probe == e.probe && delivered >= e.probe.size/2 {
-			e.measured(now, took, delivered)
+		if s.probe == e.probe {
+			e.measured(now, timed{delivered, max(took, 1)})
 		}
 	case e.other.probe != nil:
 		e.beginRound() // its rate is held back
@@ -156,15 +156,15 @@ func (e *estimate) addToRound(now time.Time, took time.Duration, delivered int64
 	}
 }
 
-// advance adds the time since the last change, and gives up a probe that finds no transfer to time.
+// advance adds the time since the last change, and ends a probe that finds no transfer to time.
 func (e *estimate) advance(now time.Time) {
 	if e.transfers > 0 {
 		e.round.busy += now.Sub(e.changed)
 		e.busySinceFull += now.Sub(e.changed)
 	}
 	e.changed = now
-	e.abandonOverdueProbe(now)
-	e.other.abandonOverdueProbe(now)
+	e.endOverdueProbe(now)
+	e.other.endOverdueProbe(now)
 }
 
 func (e *estimate) beginRound() {

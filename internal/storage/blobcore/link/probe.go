@@ -18,7 +18,19 @@ type probe struct {
 	loaded   time.Duration // the latency of the round before it
 	deadline time.Time
 	first    time.Duration // the latency of its first transfer; 0: that has not ended
+
+	// Of the transfers that it has timed, but that were too small for it:
+	smallerBytes int64 // in all
+	fastest      timed // the one with the highest rate
 }
+
+// timed is a transfer that had the link to itself.
+type timed struct {
+	size int64
+	took time.Duration
+}
+
+func (t timed) rate() float64 { return rateOf(t.size, t.took) }
 
 // outdated reports whether the unloaded latency must be measured before it can explain transfers of a size and latency.
 func (e *estimate) outdated(now time.Time, latency time.Duration, size int64) bool {
@@ -50,33 +62,60 @@ func (e *estimate) extendProbes(now time.Time, s sample, delivered int64) {
 	}
 }
 
-func (e *estimate) abandonOverdueProbe(now time.Time) {
-	if e.probe != nil && now.After(e.probe.deadline) {
-		e.probe = nil
-		e.abandonedAt = now
-		e.changed = now
-		e.beginRound()
+// endOverdueProbe ends a probe that has found no transfer of its size. If the load has gone on in smaller ones, it
+// takes one of those. To give up would leave a full link with a limit that may be far too high.
+func (e *estimate) endOverdueProbe(now time.Time) {
+	p := e.probe
+	if p == nil || !now.After(p.deadline) {
+		return
 	}
+	e.changed = now
+	if p.smallerBytes >= p.size {
+		p.size = p.fastest.size
+		e.endProbe(now, p.fastest)
+		return
+	}
+	e.probe = nil
+	e.abandonedAt = now
+	e.beginRound()
 }
 
 // measured takes the latency of a transfer that had the link to itself. If the link's rate does not explain most of
 // it, it may be the store's tail, so the shorter of two counts.
-func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
+func (e *estimate) measured(now time.Time, t timed) {
 	p := e.probe
-	took = max(took, 1)
 	switch {
+	case t.size < p.size/2:
+		p.noteSmaller(t)
 	case p.first > 0:
-		took = min(took, p.first)
-	case rateOf(size, took) < e.rate/2:
-		p.first = took
+		t.took = min(t.took, p.first)
+		e.endProbe(now, t)
+	case t.rate() < e.rate/2:
+		p.first = t.took
+	default:
+		e.endProbe(now, t)
+	}
+}
+
+func (p *probe) noteSmaller(t timed) {
+	if t.size <= SmallBytes { // it says nothing about the rate
 		return
 	}
+	p.smallerBytes += t.size
+	if t.rate() > p.fastest.rate() {
+		p.fastest = t
+	}
+}
+
+// endProbe takes a transfer's latency as the unloaded one.
+func (e *estimate) endProbe(now time.Time, t timed) {
+	p := e.probe
 	before := e.target
 	first := e.unloaded == 0
-	e.unloaded = took
-	e.probedSize = max(size, p.size)
+	e.unloaded = t.took
+	e.probedSize = max(t.size, p.size)
 	e.probedAt = now
-	e.size = size
+	e.size = t.size
 	e.setTarget(now)
 	e.confirmed = !first && e.target > before*3/4 && e.target < before*4/3
 	if e.queued(p.loaded) || e.fitting() > e.limit { // otherwise the store is slow, and the limit was not too high
