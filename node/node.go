@@ -54,36 +54,37 @@ type Node struct {
 
 	httpMetrics []prometheus.Collector // of the HTTP API, which serves before metrics are registered
 
-	store     *blobstore.Bucket
-	budget    *requestbudget.Budget // nil: none
-	keys      keys.Store
-	keyStore  keyAdmin
-	reserve   *reserve.Store
-	member    *cluster.Member
-	history   positions.History
-	logs      *wal.Service
-	gc        *gc.Service
-	saver     *save.Saver
-	retention *retention.Service
-	cursors   *cursors.Service
-	groups    *groups.Service
-	positions *trashpositions.Service
-	txns      *txncoordinator.Service
-	router    *router.Router
-	transfers logservice.Transfers
-	peers     *peers      // nil: there are none
-	reach     *reachWatch // nil without peers
-	mover     *mover
-	departure *departure // nil on a read-only instance
-	client    *wpd.Client
-	server    *server.Server // nil without a listener and without the console
-	early     error          // why it could not be served before the node was open
-	served    chan struct{}  // closed once Open has succeeded
-	done      chan struct{}  // see Done
-	job       exclusiveJob
-	check     storeCheck
-	outages   health.Outage
-	drained   atomic.Bool // it takes no logs: see setDraining
+	store      *blobstore.Bucket
+	budget     *requestbudget.Budget // nil: none
+	keys       keys.Store
+	keyStore   keyAdmin
+	reserve    *reserve.Store
+	member     *cluster.Member
+	history    positions.History
+	logs       *wal.Service
+	gc         *gc.Service
+	saver      *save.Saver
+	retention  *retention.Service
+	cursors    *cursors.Service
+	groups     *groups.Service
+	positions  *trashpositions.Service
+	txns       *txncoordinator.Service
+	router     *router.Router
+	transfers  logservice.Transfers
+	peers      *peers      // nil: there are none
+	reach      *reachWatch // nil without peers
+	mover      *mover
+	departure  *departure // nil on a read-only instance
+	client     *wpd.Client
+	server     *server.Server // nil without a listener and without the console
+	early      error          // why it could not be served before the node was open
+	served     chan struct{}  // closed once Open has succeeded
+	done       chan struct{}  // see Done
+	job        exclusiveJob
+	check      storeCheck
+	stallCheck storeCheck // with less patience
+	outages    health.Outage
+	drained    atomic.Bool // it takes no logs: see setDraining
 
 	storeChecked func() error  // waits for the check of the bucket at the start
 	overdueDone  chan struct{} // closed when the work of startOverdue has ended; nil: there was none

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -44,7 +45,12 @@ func TestJournalLogsKeepNodesReadyInAnOutage(t *testing.T) {
 					rules = append(rules, c.Node(i).Faults.Add(fault))
 				}
 				waiting := toBucket.AppendAsync(ctx, wpd.Entry{Data: []byte("x")})
-				time.Sleep(30 * time.Second)
+				for time.Since(began) < 30*time.Second {
+					time.Sleep(time.Second)
+					probing, cancel := context.WithTimeout(ctx, 2*time.Second) // as a load balancer does
+					require.NoError(t, c.Node(c.Writer("bucket")).Node().Ready(probing), "after %v", time.Since(began))
+					cancel()
+				}
 				require.ErrorContains(t, c.Node(c.Writer("bucket")).Node().Logs().Ready(), "appends have been waiting")
 				for _, i := range c.All() {
 					require.NoError(t, c.Node(i).Node().Ready(ctx))

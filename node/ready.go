@@ -74,7 +74,7 @@ func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 	}
 	var unreachable error
 	if needsBucket {
-		unreachable = n.check.run(n.checkStore)
+		unreachable = n.check.run(checkPatience, n.checkStore)
 	}
 	if unreachable != nil {
 		errs = append(errs, fmt.Errorf("bucket: %w", unreachable))
@@ -89,7 +89,7 @@ func (n *Node) waitsForBucket(err error) bool {
 	if !errors.Is(err, health.ErrAppendsStalled) {
 		return false
 	}
-	return n.store.CreateFailure() != nil || n.check.run(n.checkStore) != nil
+	return n.store.CreateFailure() != nil || n.stallCheck.run(stallPatience, n.checkStore) != nil
 }
 
 // servesJournalLogs reports whether any node of the cluster has a log on an open journal chain.
@@ -146,17 +146,20 @@ type storeCheck struct {
 const (
 	checkEvery    = 5 * time.Second
 	checkPatience = 3 * time.Second
+	// stallPatience is how long the store has to show that stalled appends are not its fault. The node is ready if it
+	// does not answer, and must say so before a load balancer's probe times out.
+	stallPatience = time.Second
 )
 
 // run calls check, unless its last result is recent.
-func (c *storeCheck) run(check func(context.Context) error) error {
+func (c *storeCheck) run(patience time.Duration, check func(context.Context) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.at.IsZero() && time.Since(c.at) < checkEvery {
 		return c.err
 	}
 	// The check does not use the caller's context, because other callers share its result.
-	ctx, cancel := context.WithTimeout(context.Background(), checkPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	c.err = check(ctx)
 	c.at = time.Now()
