@@ -35,8 +35,8 @@ var troubles = []trouble{
 	{name: "forgotten-connections", grace: 5 * time.Second, draw: func(c *contention) fault { return forgottenConnections(c.All()...) }},
 	{name: "two-voters-without-bucket", nonVoters: 2, grace: takeoverGrace, unreadyMax: 2, draw: func(c *contention) fault { return withoutBucket(c.voters(2)) }},
 	{name: "one-of-two-without-bucket", grace: takeoverGrace, unreadyMax: 1, draw: (*contention).oneOfTwoWithoutBucket},
-	// A probe may meet two pauses in a row.
-	{name: "pauses-in-turn", nonVoters: 2, slack: 2 * briefPause, unreadyMax: 2, draw: (*contention).pausesInTurn},
+	// A log may be taken over by the node that pauses next, so a probe may meet the pause of each of the four.
+	{name: "pauses-in-turn", nonVoters: 2, slack: 4 * briefPause, unreadyMax: 2, draw: (*contention).pausesInTurn},
 	{name: "outage", outage: true, draw: func(c *contention) fault { return withoutBucket(c.All()) }},
 }
 
