@@ -25,8 +25,9 @@ const (
 	settleSpan  = 2 * time.Minute
 
 	// burstGrace is how long after the neighbours' start probes may be late. A node learns the rate of its link from
-	// the first burst, which it sends as if the link were fast. It takes a few more rounds to settle on a limit.
-	burstGrace = 10 * time.Second
+	// the first burst, which it sends as if the link were fast. It takes a few more rounds to settle on a limit,
+	// up to 10 s if both directions fill at once. A probe that is under way by then still gets its usual time.
+	burstGrace = 10*time.Second + quietBound
 
 	// slotsMax bounds a log's anonymous producers and a node's Kafka connections, so that a few clients can reach it.
 	slotsMax = 64
