@@ -168,6 +168,41 @@ func TestBothDirectionsFull(t *testing.T) {
 	}
 }
 
+// The queue of the second direction makes the first one probe. That must not keep the second from its own probe.
+func TestSecondDirectionIsMeasuredSoon(t *testing.T) {
+	var late []uint64
+	for seed := range uint64(24) {
+		bubble.Test(t, func(t *testing.T) {
+			l := newLinked(t, sink{}, steadyS3(), int64(5*mb+seed*mb/8), seed)
+			directions := link.Of(l)
+			initial := directions.Down.Bytes()
+			upload := func() int64 { return l.create(l.Bucket, max(256<<10, directions.Up.PieceBytes())) }
+			keepBusy(12, 5*time.Second, upload)
+			var reads atomic.Int64
+			download := func() int64 {
+				if seed%2 == 0 && reads.Add(1)%50 < 6 {
+					return l.read(1536 << 10)
+				}
+				return l.read(256 << 10)
+			}
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			wg.Go(func() { keepBusy(12, 8*time.Second, upload) })
+			wg.Go(func() { keepBusy(32, 8*time.Second, download) })
+			time.Sleep(4 * time.Second)
+			for range 40 {
+				if directions.Down.Bytes() >= initial {
+					late = append(late, seed)
+					return
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+		})
+	}
+	t.Logf("late: %v", late)
+	require.LessOrEqual(t, len(late), 2, "seeds with the initial limit; only by rare chance does a probe find nothing to time")
+}
+
 // A probe asks for transfers like those before it. The link must be measured even if only smaller ones follow.
 func TestLinkIsMeasuredWhenTransfersShrink(t *testing.T) {
 	for _, size := range []int64{64 << 10, 128 << 10, 256 << 10} {

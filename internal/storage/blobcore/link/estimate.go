@@ -124,12 +124,16 @@ func (e *estimate) end(now time.Time, s sample, delivered int64) {
 	e.transfers--
 	switch {
 	case e.probe != nil:
-		if s.probe == e.probe {
-			e.measured(now, timed{delivered, max(took, 1)})
+		if delivered < e.probe.size/2 {
+			e.probe.noteSmaller(now, s, delivered)
+		} else if s.probe == e.probe {
+			e.measured(now, took, delivered)
 		}
-	case e.other.probe != nil:
+	case e.other.probe != nil && !s.began.Before(e.other.probe.began):
 		e.beginRound() // its rate is held back
 	default:
+		// Transfers from before the other direction's probe count. Their queue may have caused that probe, and would
+		// cause the next one too, unless this direction ends a round and lowers its limit.
 		e.addToRound(now, took, delivered)
 	}
 }

@@ -18,19 +18,8 @@ type probe struct {
 	loaded   time.Duration // the latency of the round before it
 	deadline time.Time
 	first    time.Duration // the latency of its first transfer; 0: that has not ended
-
-	// Of the transfers that it has timed, but that were too small for it:
-	smallerBytes int64 // in all
-	fastest      timed // the one with the highest rate
+	smaller  int64         // the bytes of its transfers that were too small to be timed
 }
-
-// timed is a transfer that had the link to itself.
-type timed struct {
-	size int64
-	took time.Duration
-}
-
-func (t timed) rate() float64 { return rateOf(t.size, t.took) }
 
 // outdated reports whether the unloaded latency must be measured before it can explain transfers of a size and latency.
 func (e *estimate) outdated(now time.Time, latency time.Duration, size int64) bool {
@@ -62,17 +51,31 @@ func (e *estimate) extendProbes(now time.Time, s sample, delivered int64) {
 	}
 }
 
-// endOverdueProbe ends a probe that has found no transfer of its size. If the load has gone on in smaller ones, it
-// takes one of those. To give up would leave a full link with a limit that may be far too high.
+// noteSmaller takes a transfer that is too small for the probe. Once those add up to its size, the load has changed,
+// and the probe takes their size. It would otherwise be given up, and leave a limit that may be far too high.
+func (p *probe) noteSmaller(now time.Time, s sample, delivered int64) {
+	if delivered <= SmallBytes || s.began.Before(p.began) {
+		return
+	}
+	p.smaller += delivered
+	if p.smaller < p.size {
+		return
+	}
+	p.size = delivered
+	p.smaller = 0
+	p.first = 0
+	p.deadline = now.Add(probePatience + now.Sub(s.began))
+}
+
+// endOverdueProbe gives a probe up at its deadline, unless it has timed one transfer and waits only for the second.
 func (e *estimate) endOverdueProbe(now time.Time) {
 	p := e.probe
 	if p == nil || !now.After(p.deadline) {
 		return
 	}
 	e.changed = now
-	if p.smallerBytes >= p.size {
-		p.size = p.fastest.size
-		e.endProbe(now, p.fastest)
+	if p.first > 0 {
+		e.measured(now, p.first, p.size)
 		return
 	}
 	e.probe = nil
@@ -82,40 +85,22 @@ func (e *estimate) endOverdueProbe(now time.Time) {
 
 // measured takes the latency of a transfer that had the link to itself. If the link's rate does not explain most of
 // it, it may be the store's tail, so the shorter of two counts.
-func (e *estimate) measured(now time.Time, t timed) {
+func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
 	p := e.probe
+	took = max(took, 1)
 	switch {
-	case t.size < p.size/2:
-		p.noteSmaller(t)
 	case p.first > 0:
-		t.took = min(t.took, p.first)
-		e.endProbe(now, t)
-	case t.rate() < e.rate/2:
-		p.first = t.took
-	default:
-		e.endProbe(now, t)
-	}
-}
-
-func (p *probe) noteSmaller(t timed) {
-	if t.size <= SmallBytes { // it says nothing about the rate
+		took = min(took, p.first)
+	case rateOf(size, took) < e.rate/2:
+		p.first = took
 		return
 	}
-	p.smallerBytes += t.size
-	if t.rate() > p.fastest.rate() {
-		p.fastest = t
-	}
-}
-
-// endProbe takes a transfer's latency as the unloaded one.
-func (e *estimate) endProbe(now time.Time, t timed) {
-	p := e.probe
 	before := e.target
 	first := e.unloaded == 0
-	e.unloaded = t.took
-	e.probedSize = max(t.size, p.size)
+	e.unloaded = took
+	e.probedSize = max(size, p.size)
 	e.probedAt = now
-	e.size = t.size
+	e.size = size
 	e.setTarget(now)
 	e.confirmed = !first && e.target > before*3/4 && e.target < before*4/3
 	if e.queued(p.loaded) || e.fitting() > e.limit { // otherwise the store is slow, and the limit was not too high
