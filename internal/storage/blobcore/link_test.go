@@ -189,6 +189,7 @@ func TestSecondDirectionIsMeasuredSoon(t *testing.T) {
 			defer wg.Wait()
 			wg.Go(func() { keepBusy(12, 8*time.Second, upload) })
 			wg.Go(func() { keepBusy(32, 8*time.Second, download) })
+			wg.Go(func() { keepBusy(2, 8*time.Second, func() int64 { return l.read(1000) }) })
 			time.Sleep(4 * time.Second)
 			for range 40 {
 				if directions.Down.Bytes() >= initial {
@@ -212,15 +213,17 @@ func TestLinkIsMeasuredWhenTransfersShrink(t *testing.T) {
 			initial := down.Bytes()
 			var probed atomic.Bool
 			var wg sync.WaitGroup
+			start := time.Now()
 			for range 8 {
 				wg.Go(func() {
-					for !probed.Load() {
+					for !probed.Load() && time.Since(start) < time.Minute {
 						l.read(mb)
 						probed.CompareAndSwap(false, down.Bytes() < initial)
 					}
 				})
 			}
 			wg.Wait()
+			require.True(t, probed.Load())
 			var got float64
 			load := func() { got = keepBusy(int(initial/size), 6*time.Second, func() int64 { return l.read(size) }) }
 			load()

@@ -12,7 +12,8 @@ const (
 	limitMax     = 4 << 30
 	// pieces is how many transfers of the suitable size fill the limit. It must be well above 2: the unloaded
 	// latency grows with that size, and the limit with twice the unloaded latency.
-	pieces = 6
+	pieces   = 6
+	pieceMin = limitMin / pieces
 
 	// targetInitial holds until a probe has measured the unloaded latency. A link that is not full stays well below
 	// it with transfers of any size, and is never probed.
@@ -123,13 +124,14 @@ func (e *estimate) end(now time.Time, s sample, delivered int64) {
 	e.inFlight -= s.expected
 	e.transfers--
 	switch {
+	case e.probe != nil && delivered < e.probe.size/2:
+		e.probe.noteSmaller(now, s, delivered)
 	case e.probe != nil:
-		if delivered < e.probe.size/2 {
-			e.probe.noteSmaller(now, s, delivered)
-		} else if s.probe == e.probe {
+		e.probe.smaller = 0
+		if s.probe == e.probe {
 			e.measured(now, took, delivered)
 		}
-	case e.other.probe != nil && !s.began.Before(e.other.probe.began):
+	case e.other.probe != nil && s.expected > SmallBytes && !s.began.Before(e.other.probe.began):
 		e.beginRound() // its rate is held back
 	default:
 		// Transfers from before the other direction's probe count. Their queue may have caused that probe, and would

@@ -18,7 +18,7 @@ type probe struct {
 	loaded   time.Duration // the latency of the round before it
 	deadline time.Time
 	first    time.Duration // the latency of its first transfer; 0: that has not ended
-	smaller  int64         // the bytes of its transfers that were too small to be timed
+	smaller  int64         // the bytes of its last transfers, which were all too small to be timed
 }
 
 // outdated reports whether the unloaded latency must be measured before it can explain transfers of a size and latency.
@@ -31,7 +31,7 @@ func (e *estimate) outdated(now time.Time, latency time.Duration, size int64) bo
 func (e *estimate) beginProbe(now time.Time, latency time.Duration) {
 	size := min(e.size, e.piece())
 	if e.unloaded == 0 || e.surprising(latency) { // the limit may be far too high, and its pieces too
-		size = min(size, max(int64(e.rate*targetMin.Seconds()), limitMin/pieces))
+		size = min(size, max(int64(e.rate*targetMin.Seconds()), pieceMin))
 	}
 	e.probe = &probe{began: now, size: size, loaded: latency, deadline: now.Add(probePatience + 4*latency)}
 	e.last = round{}
@@ -61,20 +61,21 @@ func (p *probe) noteSmaller(now time.Time, s sample, delivered int64) {
 	if p.smaller < p.size {
 		return
 	}
-	p.size = delivered
+	p.size = max(delivered, pieceMin)
 	p.smaller = 0
 	p.first = 0
 	p.deadline = now.Add(probePatience + now.Sub(s.began))
 }
 
-// endOverdueProbe gives a probe up at its deadline, unless it has timed one transfer and waits only for the second.
+// endOverdueProbe gives a probe up at its deadline. One timed transfer is enough then if it took far less than the
+// loaded ones, because it cannot have been the store's tail.
 func (e *estimate) endOverdueProbe(now time.Time) {
 	p := e.probe
 	if p == nil || !now.After(p.deadline) {
 		return
 	}
 	e.changed = now
-	if p.first > 0 {
+	if p.first > 0 && p.first < p.loaded/2 {
 		e.measured(now, p.first, p.size)
 		return
 	}
