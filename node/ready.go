@@ -89,7 +89,7 @@ func (n *Node) waitsForBucket(err error) bool {
 	if !errors.Is(err, health.ErrAppendsStalled) {
 		return false
 	}
-	return n.store.CreateFailure() != nil || n.stallCheck.run(stallPatience, n.checkStore) != nil
+	return n.store.CreateFailure() != nil || n.stallCheck.run(stallPatience, n.readClusterByte) != nil
 }
 
 // servesJournalLogs reports whether any node of the cluster has a log on an open journal chain.
@@ -126,10 +126,15 @@ func (n *Node) awaitsVote() bool {
 	return (voters == 2 || voters == 4 && five) && !n.drained.Load()
 }
 
-// checkStore reads a byte of an object that must be there. It also stops a node that a
-// recovery has superseded.
+// readClusterByte reads a byte of an object that must be there.
+func (n *Node) readClusterByte(ctx context.Context) error {
+	_, _, err := n.store.ReadRange(ctx, clusterKey, 0, 1)
+	return err
+}
+
+// checkStore checks that the store answers. It also stops a node that a recovery has superseded.
 func (n *Node) checkStore(ctx context.Context) error {
-	if _, _, err := n.store.ReadRange(ctx, clusterKey, 0, 1); err != nil {
+	if err := n.readClusterByte(ctx); err != nil {
 		return err
 	}
 	return checkForRecovery(ctx, n.store, n.member)
