@@ -109,10 +109,15 @@ func (s *chaosStore) calm() {
 		require.Positive(s.t, counts[tamper.Latency].Hits, "delayed requests")
 		p.Clear()
 	}
+	var longest time.Duration
 	for i, link := range s.links {
 		up, down := link.up.longestWait(), link.down.longestWait()
 		s.t.Logf("the longest waits in the queues of node %d's link: %v up, %v down", i+1, up, down)
-		require.Positive(s.t, up, "nothing had to wait for the link")
+		longest = max(longest, up)
+		link.shape(0, 0)
+	}
+	if len(s.links) > 0 {
+		require.Greater(s.t, longest, 100*time.Millisecond, "no link was ever full")
 	}
 }
 

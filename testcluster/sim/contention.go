@@ -26,7 +26,7 @@ const (
 
 	// burstGrace is how long after the neighbours' start probes may be late. A node learns the rate of its link from
 	// the first burst, which it sends as if the link were fast. It takes a few more rounds to settle on a limit,
-	// up to 10 s if both directions fill at once. A probe that is under way by then still gets its usual time.
+	// up to 10 s if large fragments were cut before. A probe that is under way by then still gets its usual time.
 	burstGrace = 10*time.Second + quietBound
 
 	// slotsMax bounds a log's anonymous producers and a node's Kafka connections, so that a few clients can reach it.
