@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/membership/health"
@@ -89,7 +90,8 @@ func (n *Node) waitsForBucket(err error) bool {
 	if !errors.Is(err, health.ErrAppendsStalled) {
 		return false
 	}
-	return n.store.CreateFailure() != nil || n.stallCheck.run(stallPatience, n.readClusterByte) != nil
+	read := func(ctx context.Context) error { return readClusterByte(ctx, n.store) }
+	return n.store.CreateFailure() != nil || n.stallCheck.run(stallPatience, read) != nil
 }
 
 // servesJournalLogs reports whether any node of the cluster has a log on an open journal chain.
@@ -127,14 +129,14 @@ func (n *Node) awaitsVote() bool {
 }
 
 // readClusterByte reads a byte of an object that must be there.
-func (n *Node) readClusterByte(ctx context.Context) error {
-	_, _, err := n.store.ReadRange(ctx, clusterKey, 0, 1)
+func readClusterByte(ctx context.Context, store *blobstore.Bucket) error {
+	_, _, err := store.ReadRange(ctx, clusterKey, 0, 1)
 	return err
 }
 
 // checkStore checks that the store answers. It also stops a node that a recovery has superseded.
 func (n *Node) checkStore(ctx context.Context) error {
-	if err := n.readClusterByte(ctx); err != nil {
+	if err := readClusterByte(ctx, n.store); err != nil {
 		return err
 	}
 	return checkForRecovery(ctx, n.store, n.member)
