@@ -198,7 +198,8 @@ func (c *contention) voters(n int) []int {
 	return slices.DeleteFunc(c.rnd.Perm(3), func(i int) bool { return i == c.entry })[:n]
 }
 
-// checkReady checks that the trouble has not made more nodes unready than it explains.
+// checkReady checks that the trouble has not made more nodes unready than it explains. It asks for as long as a probe
+// may take, because a well node is unready for the moment in which it replaces its chain.
 func (c *contention) checkReady(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, quietBound)
 	defer cancel()
@@ -207,7 +208,7 @@ func (c *contention) checkReady(ctx context.Context) {
 	for _, i := range c.Up() {
 		up := c.Node(i).Node()
 		asking.Go(func() {
-			if err := up.Ready(ctx); err != nil {
+			if err := untilSuccess(ctx, up.Ready); err != nil {
 				unready[i] = fmt.Errorf("%s: %w", name(i), err)
 			}
 		})
