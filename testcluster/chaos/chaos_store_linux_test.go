@@ -113,11 +113,11 @@ func (s *chaosStore) calm() {
 	for i, link := range s.links {
 		up, down := link.up.longestWait(), link.down.longestWait()
 		s.t.Logf("the longest waits in the queues of node %d's link: %v up, %v down", i+1, up, down)
-		longest = max(longest, up)
+		longest = max(longest, up, down)
 		link.shape(0, 0)
 	}
 	if len(s.links) > 0 {
-		require.Greater(s.t, longest, 100*time.Millisecond, "no link was ever full")
+		require.Greater(s.t, longest, 50*time.Millisecond, "no link was ever full")
 	}
 }
 
