@@ -21,6 +21,8 @@ const (
 	localLatency = time.Millisecond
 	// stuckMin is the least time after which a request counts as stuck.
 	stuckMin = time.Second
+	// stuckMedians is how many times the median latency a slow request and its hedge get before they count as stuck.
+	stuckMedians = 3
 
 	// hedgeSaved is the most hedges that the budget can accumulate. The last hedgeReserve of them are only for stuck
 	// requests, and a new budget starts with those.
@@ -85,6 +87,7 @@ type hedgePolicy struct {
 	took     [hedgeWindow]time.Duration // a ring
 	recorded int                        // in all
 	slow     time.Duration              // 0: not known yet, or the store is local
+	median   time.Duration
 }
 
 // begin counts a request, and returns after which times it is slow and stuck. slow is 0 if it never counts as slow.
@@ -92,7 +95,7 @@ func (p *hedgePolicy) begin() (slow, stuck time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.saved = min(p.saved+p.share, hedgeSaved)
-	return p.slow, max(3*p.slow, stuckMin)
+	return p.slow, max(p.slow+stuckMedians*p.median, stuckMin)
 }
 
 // spend takes one hedge from the budget, if that leaves at least keep.
@@ -125,11 +128,11 @@ func (p *hedgePolicy) record(took time.Duration) {
 	ring := p.took
 	known := ring[:min(p.recorded, hedgeWindow)]
 	slices.Sort(known)
-	median := known[len(known)/2]
+	p.median = known[len(known)/2]
 	high := known[int(float64(len(known))*max(hedgeQuantile, 1-p.share))]
 	// On a store with an even latency, a request just above the quantile is about to end.
-	p.slow = max(high, median*3/2)
-	if median < p.medianMin {
+	p.slow = max(high, p.median*3/2)
+	if p.median < p.medianMin {
 		p.slow = 0
 	}
 }

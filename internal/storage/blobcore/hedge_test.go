@@ -244,6 +244,30 @@ func TestHedgeHungRequest(t *testing.T) {
 	}
 }
 
+// TestHedgeAfterSlowRequests: a few slow requests delay the first hedge of later ones. If that hangs too, the next one
+// does not wait for a multiple of that delay.
+func TestHedgeAfterSlowRequests(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const slow = 1200 * time.Millisecond
+		w := newWorld(blobcore.Options{})
+		hung := w.faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "k", Hang: true, Count: 2})
+		w.faults.Add(blobtest.Fault{Prefix: "slow", Delay: slow})
+		w.faults.Add(blobtest.Fault{Delay: 30 * time.Millisecond})
+		for i := range 64 {
+			key := fmt.Sprint("quick", i)
+			if i < 8 {
+				key = fmt.Sprint("slow", i)
+			}
+			require.NoError(t, w.Create(t.Context(), key, []byte(key)))
+		}
+		start := time.Now()
+		require.NoError(t, w.Create(t.Context(), "k", []byte("k")))
+		wantHits(t, hung, 2)
+		require.Greater(t, time.Since(start), slow)
+		require.Less(t, time.Since(start), slow+200*time.Millisecond)
+	})
+}
+
 // TestHedgeFailsBesideHungRequest: whichever of the two hangs, the other's failure leads to a retry, and not to a wait
 // for the timeout.
 func TestHedgeFailsBesideHungRequest(t *testing.T) {
