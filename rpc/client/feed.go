@@ -35,6 +35,7 @@ type feed struct {
 	next   fragment.LSN // what must come next
 
 	incarnation uint64 // of the cluster
+	sick        bool   // the node said so at the start
 
 	items chan item       // closed at the end
 	done  <-chan struct{} // closed when the reader no longer takes items
@@ -96,6 +97,7 @@ func (f *feed) open(ctx context.Context) (err error) {
 	f.next = f.start
 	f.writer = start.Start.GetWriterAddr()
 	f.incarnation = start.Start.GetIncarnation()
+	f.sick = start.Start.GetSick()
 	if want := f.r.Value; f.start == 0 || f.r.From == api.FromLSN && uint64(f.start) != want {
 		return protocolErrorf("a read starts at LSN %d", f.start)
 	}

@@ -135,6 +135,41 @@ func TestDialPrefersAHealthyNode(t *testing.T) {
 	}
 }
 
+// TestReadsLeaveASickHome: a node that has become sick still answers reads, but slowly.
+func TestReadsLeaveASickHome(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newTown(t, 2)
+		s := w.client("n1:1")
+		read := func() time.Duration {
+			before := time.Now()
+			stream, err := s.Read(t.Context(), api.ReadRequest{Log: 7, From: api.FromEarliest})
+			require.NoError(t, err)
+			_, err = stream.Next(t.Context())
+			require.NoError(t, err)
+			require.NoError(t, stream.Close())
+			return time.Since(before)
+		}
+		require.Zero(t, read())
+		require.Zero(t, w.dialled("n2:1"))
+
+		w.nodes[0].sick.Store(true)
+		w.nodes[1].kill()
+		for range 5 {
+			require.Equal(t, sickReadTakes, read(), "a sick node is better than none")
+		}
+		require.Equal(t, 6, w.nodes[0].count("read"))
+
+		w.nodes[1].start()
+		time.Sleep(time.Minute)
+		require.Zero(t, read(), "the read that learns of the sickness moves")
+		require.Zero(t, read())
+		require.Equal(t, 7, w.nodes[0].count("read"))
+		require.Equal(t, 2, w.nodes[1].count("read"))
+		require.NoError(t, s.Close())
+		w.close()
+	})
+}
+
 // TestDialOtherCluster: the first that answers says which cluster it is; a node
 // of another one is never used, and is told of only when nobody else is left.
 func TestDialOtherCluster(t *testing.T) {

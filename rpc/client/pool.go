@@ -50,6 +50,7 @@ type pool struct {
 	closed  bool
 
 	refusedSince time.Time // see waitsForOthers
+	leaveAfter   time.Time // see mayLeave
 }
 
 // hiddenPool is a *pool. If Admin named that type, the compiler would compile the generic code of gRPC's connections

@@ -18,7 +18,7 @@ type stream struct {
 	pool   *pool
 	r      api.ReadRequest // the remaining request: From is where to resume, Limit is what is left
 	feed   *feed           // nil: broken, or not opened yet
-	back   <-chan struct{} // closed when a feed in the client's zone can replace this one
+	back   <-chan struct{} // closed when a feed in the client's zone, or at a healthy node, can replace this one
 	outage outage
 	ended  bool // there is no more
 	closed bool
@@ -53,7 +53,11 @@ func (st *stream) open(ctx context.Context, n *node) error {
 	if f.writer != "" && st.r.Follow {
 		st.goToWriter(ctx, f)
 	}
-	st.back = st.feed.node.awaitsReturn()
+	if st.feed.sick {
+		st.back = st.pool.leaveSick(st.feed.node)
+	} else {
+		st.back = st.feed.node.awaitsReturn()
+	}
 	return nil
 }
 

@@ -9,10 +9,12 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -237,11 +239,22 @@ func (h *house) tail(context.Context, *logv1.GetTailRequest) (*logv1.GetTailResp
 }
 
 // read gives one chunk of one entry at a time, and then breaks off.
+const sickReadTakes = 2 * time.Second
+
 func (h *house) read(r *logv1.ReadRequest, s readStream) error {
 	h.called("read")
 	at := max(r.Value, 1)
-	err := sendAll(s, append([]*rpc.ReadFrame{start(at)}, whole(h.town.t, 10, int(at), 1)...)...)
-	if err != nil {
+	first := start(at)
+	first.Message.GetStart().Sick = h.sick.Load()
+	if err := sendAll(s, first); err != nil {
+		return err
+	}
+	if h.sick.Load() {
+		if err := retry.Sleep(s.Context(), sickReadTakes); err != nil {
+			return err
+		}
+	}
+	if err := sendAll(s, whole(h.town.t, 10, int(at), 1)...); err != nil {
 		return err
 	}
 	<-s.Context().Done()

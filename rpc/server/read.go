@@ -98,7 +98,12 @@ func (x *reading) all() error {
 		return err
 	}
 	x.src, x.at = src, src.Position()
-	start := &logv1.ReadStart{Position: uint64(x.at), Incarnation: x.s.logs.Incarnation(), WriterAddr: logservice.ReadsAt(src)}
+	start := &logv1.ReadStart{
+		Position:    uint64(x.at),
+		Incarnation: x.s.logs.Incarnation(),
+		WriterAddr:  logservice.ReadsAt(src),
+		Sick:        x.s.logs.Withdrawal().ReadFailure() != nil,
+	}
 	err = x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Start{Start: start}})
 	for err == nil {
 		err = x.chunk()

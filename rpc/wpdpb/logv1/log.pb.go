@@ -3752,7 +3752,9 @@ type ReadStart struct {
 	// with journals. Reading there saves the detour. Empty: there is none.
 	WriterAddr string `protobuf:"bytes,2,opt,name=writer_addr,json=writerAddr,proto3" json:"writer_addr,omitempty"`
 	// Of the cluster. Pass it in Level when you resume the read.
-	Incarnation   uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// As in HelloResponse. The read goes on, but another node would probably be faster.
+	Sick          bool `protobuf:"varint,4,opt,name=sick,proto3" json:"sick,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3806,6 +3808,13 @@ func (x *ReadStart) GetIncarnation() uint64 {
 		return x.Incarnation
 	}
 	return 0
+}
+
+func (x *ReadStart) GetSick() bool {
+	if x != nil {
+		return x.Sick
+	}
+	return false
 }
 
 // ReadChunk begins a run of batches. The first may begin before from_lsn, the
@@ -4270,12 +4279,13 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x05chunk\x18\x02 \x01(\v2\x15.wpd.log.v1.ReadChunkH\x00R\x05chunk\x12\x14\n" +
 	"\x04data\x18\x03 \x01(\fH\x00R\x04data\x12'\n" +
 	"\x04loss\x18\x04 \x01(\v2\x11.wpd.log.v1.ErrorH\x00R\x04lossB\x06\n" +
-	"\x04kind\"j\n" +
+	"\x04kind\"~\n" +
 	"\tReadStart\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vwriter_addr\x18\x02 \x01(\tR\n" +
 	"writerAddr\x12 \n" +
-	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\"\xc0\x01\n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x12\n" +
+	"\x04sick\x18\x04 \x01(\bR\x04sick\"\xc0\x01\n" +
 	"\tReadChunk\x12\x19\n" +
 	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
 	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x12\x19\n" +
