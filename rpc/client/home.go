@@ -19,14 +19,11 @@ const (
 	helloTimeout = connectTimeout + 500*time.Millisecond
 	// healthyWait is how long a search waits for another node once a sick one has answered.
 	healthyWait = time.Second
-	// leaveEvery is how often a client whose home is sick looks for another.
-	leaveEvery = 3 * time.Second
 )
 
 // homeSearch is one search for a home node, shared by all calls that need one.
 type homeSearch struct {
-	done    chan struct{} // closed once the rest is set
-	healthy chan struct{} // closed after done, if node is not sick
+	done chan struct{} // closed once the rest is set
 
 	node    *node // nil: no node answered successfully
 	sick    *node // the first that answered and is sick
@@ -71,7 +68,7 @@ func (p *pool) searchHome() (*homeSearch, error) {
 	case p.search != nil:
 		return p.search, nil
 	}
-	e := &homeSearch{done: make(chan struct{}), healthy: make(chan struct{})}
+	e := &homeSearch{done: make(chan struct{})}
 	p.search = e
 	p.wg.Go(func() {
 		e.run(p)
@@ -79,35 +76,8 @@ func (p *pool) searchHome() (*homeSearch, error) {
 		p.search = nil
 		p.mu.Unlock()
 		close(e.done)
-		if e.node != nil && e.node != e.sick {
-			close(e.healthy)
-		}
 	})
 	return e, nil
-}
-
-// leaveSick looks for another home if n, which has said that it is sick, is home. Calls go to n until there is one.
-// The channel is closed if the search finds a healthy node. It is nil if there is no search.
-func (p *pool) leaveSick(n *node) <-chan struct{} {
-	if p.home.Load() != n || !p.mayLeave() {
-		return nil
-	}
-	e, err := p.searchHome()
-	if err != nil {
-		return nil // the client is closed
-	}
-	return e.healthy
-}
-
-// mayLeave allows a new search in each leaveEvery, and any number of callers to share it.
-func (p *pool) mayLeave() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if time.Now().Before(p.leaveAfter) {
-		return p.search != nil
-	}
-	p.leaveAfter = time.Now().Add(leaveEvery)
-	return true
 }
 
 // helloResult is the outcome of a Hello call to one node.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/rpc"
@@ -138,7 +139,7 @@ func TestDialPrefersAHealthyNode(t *testing.T) {
 // TestReadsLeaveASickHome: a node that has become sick still answers reads, but slowly.
 func TestReadsLeaveASickHome(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newTown(t, 2)
+		w := newTown(t, 3)
 		s := w.client("n1:1")
 		read := func() time.Duration {
 			before := time.Now()
@@ -153,18 +154,20 @@ func TestReadsLeaveASickHome(t *testing.T) {
 		require.Zero(t, w.dialled("n2:1"))
 
 		w.nodes[0].sick.Store(true)
-		w.nodes[1].kill()
+		w.nodes[1].health.SetServingStatus("", healthv1.HealthCheckResponse_NOT_SERVING)
+		w.nodes[2].kill()
 		for range 5 {
-			require.Equal(t, sickReadTakes, read(), "a sick node is better than none")
+			require.Equal(t, sickReadTakes, read(), "a sick node is better than one that is not ready")
 		}
 		require.Equal(t, 6, w.nodes[0].count("read"))
 
-		w.nodes[1].start()
+		w.nodes[2].start()
 		time.Sleep(time.Minute)
 		require.Zero(t, read(), "the read that learns of the sickness moves")
 		require.Zero(t, read())
 		require.Equal(t, 7, w.nodes[0].count("read"))
-		require.Equal(t, 2, w.nodes[1].count("read"))
+		require.Zero(t, w.nodes[1].count("read"))
+		require.Equal(t, 2, w.nodes[2].count("read"))
 		require.NoError(t, s.Close())
 		w.close()
 	})

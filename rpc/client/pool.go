@@ -46,11 +46,11 @@ type pool struct {
 	nodes   map[string]*node
 	told    []string      // addresses of further nodes, from the last Hello response
 	back    chan struct{} // see awaitsReturn; nil: no stream is waiting
+	left    chan struct{} // see leaveSick; nil: it may look again
 	search  *homeSearch
 	closed  bool
 
 	refusedSince time.Time // see waitsForOthers
-	leaveAfter   time.Time // see mayLeave
 }
 
 // hiddenPool is a *pool. If Admin named that type, the compiler would compile the generic code of gRPC's connections

@@ -238,9 +238,9 @@ func (h *house) tail(context.Context, *logv1.GetTailRequest) (*logv1.GetTailResp
 	return &logv1.GetTailResponse{TailLsn: 5}, nil
 }
 
-// read gives one chunk of one entry at a time, and then breaks off.
 const sickReadTakes = 2 * time.Second
 
+// read gives one chunk of one entry at a time, and then breaks off.
 func (h *house) read(r *logv1.ReadRequest, s readStream) error {
 	h.called("read")
 	at := max(r.Value, 1)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
@@ -60,15 +61,18 @@ func (p *pool) keepInZone(ctx context.Context) {
 }
 
 // enterZone makes a ready node of the client's zone home, and reports whether home is there now.
-// A node that only answers will not do: it may be starting, or cut off from the others.
 func (p *pool) enterZone(ctx context.Context) bool {
 	if home := p.home.Load(); home != nil && home.isNear() {
 		return true
 	}
-	for _, n := range p.candidates() {
-		if !n.isNear() {
-			continue
-		}
+	near := slices.DeleteFunc(p.candidates(), func(n *node) bool { return !n.isNear() })
+	return p.moveHome(ctx, near)
+}
+
+// moveHome makes the first ready one of some nodes home, and reports whether there was one.
+// A node that only answers will not do: it may be starting, or cut off from the others.
+func (p *pool) moveHome(ctx context.Context, nodes []*node) bool {
+	for _, n := range nodes {
 		one, cancel := context.WithTimeout(ctx, returnWait)
 		_, err := n.once(one, idempotent, askHealth)
 		if err == nil {
