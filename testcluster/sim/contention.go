@@ -23,6 +23,8 @@ const (
 	loadSpan    = 20 * time.Second
 	troubleSpan = 25 * time.Second
 	settleSpan  = 2 * time.Minute
+	// strictSpan is the least time for which a trouble outlasts its grace.
+	strictSpan = 10 * time.Second
 
 	// burstGrace is how long after the neighbours' start probes may be late. A node learns the rate of its link from
 	// the first burst, which it sends as if the link were fast. It takes a few more rounds to settle on a limit,
@@ -177,7 +179,7 @@ func (c *contention) contend(probes []probe) {
 	e := event{fault: c.trouble.draw(c)}
 	e.kind = c.trouble.name
 	c.begin(e)
-	time.Sleep(troubleSpan)
+	time.Sleep(time.Until(c.troubleAt.Add(max(troubleSpan, c.trouble.grace+strictSpan))))
 	c.checkReady(ctx)
 	c.end(e)
 	if c.result.Faults[e.kind] == 0 {

@@ -26,15 +26,21 @@ type trouble struct {
 // takeoverGrace is how long the cluster may take to serve the logs of a node that cannot use the bucket.
 const takeoverGrace = 15 * time.Second
 
+// lossyGrace is the same for a node that loses only some requests. Hedges hide most of those, so its verdict comes by chance.
+const lossyGrace = 2 * takeoverGrace
+
+// stopSpan is the time that a busy node gets to stop.
+const stopSpan = 10 * time.Second
+
 const briefPause = 1500 * time.Millisecond
 
 var troubles = []trouble{
 	{name: "wrong-mtu", grace: takeoverGrace, unreadyMax: 1, draw: func(c *contention) fault { return wrongMTU(c.voters(1)[0], 8000) }},
 	{name: "crawling-link", grace: takeoverGrace, unreadyMax: 1, draw: func(c *contention) fault { return crawlingLink(c.voters(1)[0]) }},
-	{name: "hanging-requests", grace: takeoverGrace, unreadyMax: 1, draw: func(c *contention) fault { return hangingRequests(c.voters(1)[0]) }},
+	{name: "hanging-requests", grace: lossyGrace, unreadyMax: 1, draw: func(c *contention) fault { return hangingRequests(c.voters(1)[0]) }},
 	{name: "forgotten-connections", grace: 5 * time.Second, draw: func(c *contention) fault { return forgottenConnections(c.All()...) }},
 	{name: "two-voters-without-bucket", nonVoters: 2, grace: takeoverGrace, unreadyMax: 2, draw: func(c *contention) fault { return withoutBucket(c.voters(2)) }},
-	{name: "one-of-two-without-bucket", grace: takeoverGrace, unreadyMax: 1, draw: (*contention).oneOfTwoWithoutBucket},
+	{name: "one-of-two-without-bucket", grace: stopSpan + takeoverGrace, unreadyMax: 1, draw: (*contention).oneOfTwoWithoutBucket},
 	// A log may be taken over by the node that pauses next, so a probe may meet the pause of each of the four.
 	{name: "pauses-in-turn", nonVoters: 2, slack: 4 * briefPause, unreadyMax: 2, draw: (*contention).pausesInTurn},
 	{name: "outage", outage: true, draw: func(c *contention) fault { return withoutBucket(c.All()) }},
@@ -49,13 +55,15 @@ func withoutBucket(nodes []int) fault {
 	return links("cut-from-store", fmt.Sprint(names), testcluster.Link{Cut: testcluster.Stalled}, between(names, []string{testcluster.StoreHost}))
 }
 
-// oneOfTwoWithoutBucket stops one of three nodes for good, and takes the bucket from another.
+// oneOfTwoWithoutBucket stops one of three nodes for good, and takes the bucket from another after stopSpan.
 func (c *contention) oneOfTwoWithoutBucket() fault {
 	victims := c.voters(2)
 	cut := withoutBucket(victims[:1])
 	f := cut
 	f.begin = func(w *world) {
+		stopped := time.After(stopSpan)
 		w.Stop(victims[1])
+		<-stopped
 		cut.begin(w)
 	}
 	return f
