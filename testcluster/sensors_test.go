@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/membership"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -108,6 +109,41 @@ func TestIdleNodeWithoutBucketIsSick(t *testing.T) {
 		rule.Release()
 		rule.Remove()
 		c.AwaitReady()
+	})
+}
+
+// The sick node answers within its grace, so only the start of a read tells the client to leave.
+func TestReaderLeavesASickNodeThatStillAnswers(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		const delay = 1500 * time.Millisecond
+		c := New(t, 3, WithConfig(func(_ int, c *node.Config) { c.Log.CacheBytes = -1 }))
+		home := (c.Leader() + 1) % 3
+		log, err := c.Dial("reader", home).Create(t.Context(), "a", wpd.LogConfig{})
+		require.NoError(t, err)
+		out, err := log.Writer(t.Context())
+		require.NoError(t, err)
+		lsn, err := out.Append(t.Context(), []byte("old"))
+		require.NoError(t, err)
+		require.NoError(t, out.Close())
+		read := func() time.Duration {
+			began := time.Now()
+			entry, err := log.Get(t.Context(), lsn)
+			require.NoError(t, err)
+			require.Equal(t, "old", string(entry.Data))
+			return time.Since(began)
+		}
+
+		hang := c.Node(home).Faults.Add(blobtest.Fault{Hang: true}) // an idle node would not notice a delay
+		c.Await("the verdict", func() bool { return len(membership.Verdicts(c.Node(home).Node())) == 1 })
+		slow := c.Node(home).Faults.Add(blobtest.Fault{Delay: delay})
+		defer slow.Remove()
+		hang.Remove()
+		defer hang.Release()
+		time.Sleep(10 * time.Second) // the takeover is over
+		require.Less(t, read(), health.ReadGrace)
+		require.Less(t, read(), delay)
+		require.Positive(t, slow.Hits())
 	})
 }
 
