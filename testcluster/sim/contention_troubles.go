@@ -26,9 +26,6 @@ type trouble struct {
 // takeoverGrace is how long the cluster may take to serve the logs of a node that cannot use the bucket.
 const takeoverGrace = 15 * time.Second
 
-// lossyGrace is the same for a node that loses only some requests. Hedges hide most of those, so its verdict comes by chance.
-const lossyGrace = 2 * takeoverGrace
-
 // stopSpan is the time that a busy node gets to stop.
 const stopSpan = 10 * time.Second
 
@@ -37,7 +34,7 @@ const briefPause = 1500 * time.Millisecond
 var troubles = []trouble{
 	{name: "wrong-mtu", grace: takeoverGrace, unreadyMax: 1, draw: func(c *contention) fault { return wrongMTU(c.voters(1)[0], 8000) }},
 	{name: "crawling-link", grace: takeoverGrace, unreadyMax: 1, draw: func(c *contention) fault { return crawlingLink(c.voters(1)[0]) }},
-	{name: "hanging-requests", grace: lossyGrace, unreadyMax: 1, draw: func(c *contention) fault { return hangingRequests(c.voters(1)[0]) }},
+	{name: "hanging-requests", grace: takeoverGrace, unreadyMax: 1, draw: func(c *contention) fault { return hangingRequests(c.voters(1)[0]) }},
 	{name: "forgotten-connections", grace: 5 * time.Second, draw: func(c *contention) fault { return forgottenConnections(c.All()...) }},
 	{name: "two-voters-without-bucket", nonVoters: 2, grace: takeoverGrace, unreadyMax: 2, draw: func(c *contention) fault { return withoutBucket(c.voters(2)) }},
 	{name: "one-of-two-without-bucket", grace: stopSpan + takeoverGrace, unreadyMax: 1, draw: (*contention).oneOfTwoWithoutBucket},
