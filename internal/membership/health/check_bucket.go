@@ -20,11 +20,12 @@ const (
 	// CheckBytes is what a check uploads.
 	CheckBytes = trialWrites * TrialBytes
 
-	trialReads = 32
-	// A node at which 30 % of the requests hang reaches hungFault in 19 checks of 20.
-	hungFault = 6
+	trialReads = 48
+	// A node at which 30 % of the requests hang reaches hungFault in 99 checks of 100. Each miss delays its verdict
+	// by up to two rounds and a pause.
+	hungFault = 8
 	// hungQuick allows for the tail of a store's latency.
-	hungQuick = 1
+	hungQuick = 2
 	// refusedQuick is generous, because a real read that fails at once is repeated at once. Only the failure of all is a fault.
 	refusedQuick = trialReads / 4
 )
@@ -43,12 +44,13 @@ type Traffic struct {
 
 // trials counts the outcomes of a check's requests.
 type trials struct {
-	mu      sync.Mutex
-	stored  int           // writes
-	failed  int           // writes
-	slowest time.Duration // of the writes, and of the reads that ended in time
-	ended   int           // reads, in time
-	refused int           // reads that failed in time
+	mu           sync.Mutex
+	stored       int // writes
+	failed       int // writes
+	slowestWrite time.Duration
+	ended        int           // reads, in time
+	refused      int           // reads that failed in time
+	slowestRead  time.Duration // of those that ended in time
 }
 
 // quick reports whether the requests so far show that the store works for this node.
@@ -58,12 +60,21 @@ func (t *trials) quick() bool {
 	return t.stored == trialWrites && trialReads-t.ended <= hungQuick && t.refused <= refusedQuick
 }
 
+// lost reports whether the link's queue cannot explain why reads are so much overdue. All reads began together, so
+// once most have ended, they show how long that queue is.
+func (t *trials) lost(overdue time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	waiting := trialReads - t.ended
+	return waiting >= hungFault && waiting <= t.ended && overdue >= slowerBy*t.slowestRead
+}
+
 func (t *trials) write(ctx context.Context, s LinkSensors) {
 	began := time.Now()
 	err := s.TryBucket(ctx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.slowest = max(t.slowest, time.Since(began))
+	t.slowestWrite = max(t.slowestWrite, time.Since(began))
 	switch {
 	case err == nil:
 		t.stored++
@@ -85,7 +96,7 @@ func (t *trials) read(ctx context.Context, s LinkSensors) {
 		t.refused++
 	}
 	t.ended++
-	t.slowest = max(t.slowest, time.Since(began))
+	t.slowestRead = max(t.slowestRead, time.Since(began))
 }
 
 // checkBucket makes a check's requests in parallel.
@@ -112,7 +123,7 @@ func checkBucket(ctx context.Context, s LinkSensors, l Limits, limit time.Durati
 	// On a full link, the node's own creates may have done what the check's writes could not.
 	working := s.Traffic().Stored-before.Stored >= CheckBytes
 	hung := trialReads - t.ended
-	c := Check{Bucket: t.slowest, Quick: t.quick()}
+	c := Check{Bucket: max(t.slowestWrite, t.slowestRead), Quick: t.quick()}
 	if t.failed == trialWrites && !working || hung >= hungFault || hung+t.refused == trialReads {
 		c.Fault = Bucket
 	}
@@ -120,8 +131,8 @@ func checkBucket(ctx context.Context, s LinkSensors, l Limits, limit time.Durati
 }
 
 // await returns when ctx ends, or the check's time is over. That time is extended while the link is busy, because the
-// requests then wait behind the node's own bytes. A link is busy if it carries at least the rate that a check needs.
-// A check that is quick waits for its last read only for Limits.Bucket.
+// requests may then wait behind the node's own bytes. A link is busy if it carries at least the rate that a check needs.
+// A check that is quick waits for its last reads only for Limits.Bucket.
 func (t *trials) await(ctx context.Context, s LinkSensors, l Limits, limit time.Duration) {
 	began := time.Now()
 	before := s.Traffic().Moved
@@ -133,7 +144,7 @@ func (t *trials) await(ctx context.Context, s LinkSensors, l Limits, limit time.
 			continue
 		}
 		needed := int64(CheckBytes * elapsed.Seconds() / l.Bucket.Seconds())
-		if s.Traffic().Moved-before < needed || elapsed >= l.BucketLimitMax() {
+		if s.Traffic().Moved-before < needed || t.lost(elapsed-limit) || elapsed >= l.BucketLimitMax() {
 			return
 		}
 		pause = step

@@ -91,13 +91,13 @@ func TestRun(t *testing.T) {
 		"all requests fail":     {&fakeSensors{failures: 3}, time.Second, Check{Fault: Bucket}},
 		"large upload":          {&fakeSensors{delays: Delays{Bucket: time.Minute}, takes: 40 * ms}, time.Second, Check{Quick: true, Bucket: 40 * ms}},
 		"writes are declined":   {&fakeSensors{failures: 3, failure: ErrDeclined}, time.Second, Check{}},
-		"one read hangs":        {&fakeSensors{hung: 1}, time.Second, Check{Quick: true}},
-		"a few reads hang":      {&fakeSensors{hung: 5}, time.Second, Check{}},
-		"many reads hang":       {&fakeSensors{hung: 6}, time.Second, Check{Fault: Bucket}},
-		"a few reads fail":      {&fakeSensors{refused: 8}, time.Second, Check{Quick: true}},
-		"most reads fail":       {&fakeSensors{refused: 31}, time.Second, Check{}},
-		"all reads fail":        {&fakeSensors{refused: 32}, time.Second, Check{Fault: Bucket}},
-		"reads are declined":    {&fakeSensors{refused: 32, failure: ErrDeclined}, time.Second, Check{Quick: true}},
+		"two reads hang":        {&fakeSensors{hung: 2}, time.Second, Check{Quick: true}},
+		"a few reads hang":      {&fakeSensors{hung: 7}, time.Second, Check{}},
+		"many reads hang":       {&fakeSensors{hung: 8}, time.Second, Check{Fault: Bucket}},
+		"a few reads fail":      {&fakeSensors{refused: 12}, time.Second, Check{Quick: true}},
+		"most reads fail":       {&fakeSensors{refused: 47}, time.Second, Check{}},
+		"all reads fail":        {&fakeSensors{refused: 48}, time.Second, Check{Fault: Bucket}},
+		"reads are declined":    {&fakeSensors{refused: 48, failure: ErrDeclined}, time.Second, Check{Quick: true}},
 		"behind a replay":       {&fakeSensors{takes: 2000 * ms, rates: replay}, time.Second, Check{Quick: true, Bucket: 2000 * ms}},
 		"hung beside a replay":  {&fakeSensors{takes: time.Hour, rates: replay}, time.Second, Check{Fault: Bucket, Bucket: 4000 * ms}},
 		"far behind uploads":    {&fakeSensors{takes: time.Hour, rates: uploads}, time.Second, Check{Bucket: 4000 * ms}},
@@ -124,6 +124,31 @@ func TestCheckThatIsCutShortFindsNoFault(t *testing.T) {
 		busy := &fakeSensors{takes: 3 * time.Second, rates: Traffic{Moved: 5e6}}
 		require.Equal(t, Check{Bucket: 2 * time.Second}, Run(ctx, busy, defaults, time.Second))
 	})
+}
+
+// On a busy link, a check waits for its other reads only while the time of those that have ended explains them.
+func TestBusyLinkDoesNotExcuseLostReads(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		hung    int32
+		readsIn time.Duration
+		waits   time.Duration
+		fault   Cause
+	}{
+		"the queue is short":      {14, 250 * ms, 2000 * ms, Bucket},
+		"the queue is long":       {14, 900 * ms, 4000 * ms, Bucket},
+		"most reads may be in it": {25, 50 * ms, 4000 * ms, Bucket},
+		"few reads are missing":   {7, 50 * ms, 4000 * ms, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				busy := &fakeSensors{hung: c.hung, readsIn: c.readsIn, rates: Traffic{Moved: 5e6}}
+				began := time.Now()
+				require.Equal(t, c.fault, Run(t.Context(), busy, defaults, time.Second).Fault)
+				require.Equal(t, c.waits, time.Since(began))
+			})
+		})
+	}
 }
 
 func TestWitnessDoesNotWaitLongForItsLastRead(t *testing.T) {
