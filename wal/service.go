@@ -100,6 +100,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		Misplaced: s.logs.reload, Jobs: cfg.Jobs,
 	})
 	s.logs.chains = s.chains
+	s.meta.Abandoned = s.chains.Abandoned()
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)
 	s.values = values.Service{Meta: s.meta, Logs: s, Pending: values.SelectPending()}

@@ -45,7 +45,6 @@ func (s *Set) Stop() (end func(context.Context) error) {
 // answers the waiting appends.
 func (s *Set) Abandon(err error) {
 	s.Fail(err)
-	s.abandon.Do(func() { close(s.abandoned) })
 	s.mu.RLock()
 	all := slices.Collect(maps.Values(s.chains))
 	s.mu.RUnlock()
@@ -53,7 +52,11 @@ func (s *Set) Abandon(err error) {
 		c.Writer.Stop()
 		s.tasks.Go(func() { s.giveUpCreates(c) })
 	}
+	s.abandon.Do(func() { close(s.abandoned) })
 }
+
+// Abandoned is closed once Abandon has stopped all chains, so that none takes another batch.
+func (s *Set) Abandoned() <-chan struct{} { return s.abandoned }
 
 // abandonGrace is how long an abandoned chain waits for its creates in flight, which tell the outcome of their appends.
 const abandonGrace = time.Second

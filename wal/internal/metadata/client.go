@@ -34,6 +34,9 @@ type Client struct {
 	SoleProposer bool
 	// ReadOnly says that this node changes nothing, and has only the bucket to learn from.
 	ReadOnly bool
+	// Abandoned is closed once this node is superseded and its chains take no batches. Nothing that it does then
+	// depends on the outcome of a proposal.
+	Abandoned <-chan struct{}
 
 	confirmed    atomic.Pointer[time.Time] // when a successful ConfirmArrival began
 	afterConfirm confirmQueue

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/tasks"
 )
 
 // Writable returns api.ErrReadOnly on a read-only instance. A call that works before it proposes begins with this.
@@ -56,7 +57,7 @@ const ProposeTimeout = 10 * time.Second
 
 // ProposeUntilKnown proposes a command until its outcome is known. An unanswered attempt may still be applied, until a
 // later one is applied or refused. The command must therefore be idempotent. An error means that the command was
-// refused, that nothing was done, or that the service is closing.
+// refused, that nothing was done, or that the service is closing or superseded.
 func (s *Client) ProposeUntilKnown(c *fsmpb.Command) (fsm.Result, error) {
 	unsure := false
 	for n := 0; ; n++ {
@@ -74,7 +75,11 @@ func (s *Client) ProposeUntilKnown(c *fsmpb.Command) (fsm.Result, error) {
 		}
 		unsure = true
 		s.Logger.Warn("the outcome of a change of the metadata is not known yet", "try", n+1, "err", err)
-		if !s.Tasks.Pause(n) {
+		select {
+		case <-time.After(tasks.Backoff.Delay(n)):
+		case <-s.Abandoned:
+			return r, api.ErrClosed
+		case <-s.Tasks.Context().Done():
 			return r, api.ErrClosed
 		}
 	}
