@@ -30,6 +30,9 @@ func (st *stream) await(ctx context.Context, behind func(fragment.LSN) bool) err
 		}
 	}
 	for n := 0; ; n++ {
+		if err := s.tasks.Err(); err != nil {
+			return err
+		}
 		err := s.awaitAssigned(ctx, l, st.next)
 		if !errors.Is(err, api.ErrUnavailable) && !errors.Is(err, api.ErrMoved) {
 			return err
