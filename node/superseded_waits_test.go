@@ -64,7 +64,7 @@ func supersedeDuringRecord(t *testing.T, call string, stays bool) {
 	if len(result) > 0 || records.Waiting() == 0 {
 		require.NotContains(t, surelyProposing, call)
 		cancel()
-		<-result
+		t.Logf("the call has no record, and ends with: %v", <-result)
 		return
 	}
 
