@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -96,6 +97,7 @@ func (x *mate) start() {
 	m.boot.Number, m.boot.nonce = x.boot, fragment.Nonce{byte(x.boot)}
 	_, inmem := raft.NewInmemTransportWithTimeout(raft.ServerAddress(x.identity), 500*time.Millisecond)
 	m.group.transport = &etherLink{InmemTransport: inmem, net: x.g.net, from: x.identity}
+	m.group.streams = raftstream.New(raftstream.Config{Addr: raftstream.Addr{Identity: x.identity}}) // for the header of a direct transfer
 	conf := m.group.raftConfig()
 	if x.boot == 1 {
 		require.NoError(t, raft.BootstrapCluster(conf, x.stores.Logs, x.stores.Stable, x.stores.Snapshots, m.group.transport, x.first))
