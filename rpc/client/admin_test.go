@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
@@ -90,7 +91,8 @@ func (a *admin) Verify(_ *adminv1.VerifyRequest, s grpc.ServerStreamingServer[ad
 }
 
 // MeasureRaw answers with how many requests there were; one for no objects is
-// forbidden, one for two takes for ever. At the end it takes its time to clean up.
+// forbidden, one for two takes for ever, and one for three is answered when the client has
+// ended the series. At the end it takes its time to clean up.
 func (a *admin) MeasureRaw(s grpc.BidiStreamingServer[adminv1.MeasureRawRequest, adminv1.MeasureRawResponse]) error {
 	defer func() {
 		time.Sleep(cmp.Or(a.cleaning, 10*time.Millisecond))
@@ -108,6 +110,8 @@ func (a *admin) MeasureRaw(s grpc.BidiStreamingServer[adminv1.MeasureRawRequest,
 		case r.Objects == 2:
 			_, _ = s.Recv()
 			return nil
+		case r.Objects == 3:
+			_, _ = s.Recv()
 		}
 		if err := s.Send(&adminv1.MeasureRawResponse{ElapsedMicros: i}); err != nil {
 			return err
@@ -159,6 +163,23 @@ func TestMeasureRaw(t *testing.T) {
 		_, err = c.MeasureRaw(t.Context())
 		require.ErrorIs(t, err, api.ErrClosed)
 		time.Sleep(time.Second) // the node cleans up
+	})
+}
+
+// An answer can cross the client's end of the series. A caller that got it would send another request, which aborts the stream.
+func TestMeasureRawAnsweredAfterItsContextEnded(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a := &admin{}
+		m, err := a.serveAdmin(t).MeasureRaw(t.Context())
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		for err == nil {
+			_, err = m.Measure(ctx, &adminv1.MeasureRawRequest{Objects: 3})
+		}
+		assert.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.True(t, a.cleaned.Load())
+		require.NoError(t, m.Close())
 	})
 }
 

@@ -68,7 +68,10 @@ func (m *Measuring) Measure(ctx context.Context, r *adminv1.MeasureRawRequest) (
 	if err = m.stream.Send(r); err == nil || errors.Is(err, io.EOF) {
 		stop := context.AfterFunc(ctx, m.end)
 		answer, err = m.stream.Recv() // after io.EOF from Send, this returns the reason
-		stop()
+		// An answer that crosses the end is dropped: the caller's next request would abort the stream.
+		for ended := !stop(); ended && err == nil; {
+			_, err = m.stream.Recv()
+		}
 	}
 	if err == nil {
 		return answer, nil
