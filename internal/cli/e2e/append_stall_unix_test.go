@@ -74,8 +74,7 @@ func TestTimeout(t *testing.T) {
 
 	d.Pause()
 	said := d.Fails(exit.Unavailable, "log", "list", "--timeout", "300ms")
-	require.Contains(t, said, d.Addr+": ")
-	require.Contains(t, said, "wpd dev")
+	require.Contains(t, said, d.Addr+": takes the connection, but does not answer")
 	d.GoOn()
 	d.OK("log", "list")
 }
