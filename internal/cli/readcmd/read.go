@@ -68,7 +68,8 @@ last N entries), a time (2026-01-31T15:04:05Z; "2026-01-31 15:04" and 2026-01-31
 local time), or -5m or -7d (that long ago). A relative time
 uses this machine's clock, while entries carry the server's time. --to stops before
 an LSN, and --until before a time. With --follow, a start in the future is waited for,
-and the command ends at --until even if no entry comes.
+and the command ends at --until even if no entry comes. If no node answers then, it waits
+for one, because earlier entries may be unread.
 
 With --bucket and without --data-dir, the command reads the bucket directly. It needs
 no server, node or data directory, writes nothing, and can run while nodes write. LOG
