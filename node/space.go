@@ -27,11 +27,23 @@ func (n *Node) admit() error {
 // reserveSpace returns the view of the bucket that keeps space for garbage collection.
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	b, n.reserve = reserve.Wrap(b, reserve.Config{
-		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Logger: n.cfg.Logger,
+		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, IsOpen: n.chainIsOpen,
+		DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Logger: n.cfg.Logger,
 		DataDirFull: func() error { return dataDirFull(n.member) }, // the member opens later
 	})
 	n.closers = append(n.closers, func(context.Context) error { return n.reserve.Release() })
 	return b
+}
+
+func (n *Node) chainIsOpen(e fragment.Epoch) (open bool) {
+	if n.router.Local() == nil {
+		return false
+	}
+	n.member.View(func(m *fsm.State) {
+		c, ok := m.Chain(e)
+		open = ok && c.State == fsm.ChainOpen
+	})
+	return open
 }
 
 // holdsBase reports whether a chain is dedicated to the output of a cleaning.

@@ -80,6 +80,21 @@ func TestDiskBelowMinFreeIsFull(t *testing.T) {
 	deleteAndCollect(t, n, 12<<20)
 }
 
+// A writer can fill the disk between two of the node's checks. The node would stop at its next write of the Raft log.
+func TestFastAppendsLeaveSpaceForTheDataDirectory(t *testing.T) {
+	dir := smallDisk(t)
+	if dir == "" {
+		return
+	}
+	n := openShared(t, dir, manual)
+	check := overfill(t, n, wpd.DurabilityBucket)
+	free, err := localdisk.Free(dir)
+	require.NoError(t, err)
+	require.Greater(t, free, uint64(sharedMinFree/4))
+	deleteAndCollect(t, n, 12<<20)
+	check()
+}
+
 func TestNewRetentionLimitOnASharedDisk(t *testing.T) {
 	testlevel.FullOnly(t, "it waits for the background")
 	dir := smallDisk(t)

@@ -32,6 +32,8 @@ type Config struct {
 	Awaited func(e fragment.Epoch, n uint64) bool
 	// HoldsBase reports whether a chain holds only the output of a cleaning.
 	HoldsBase func(fragment.Epoch) bool
+	// IsOpen reports whether a chain has a writer, and so no sealer.
+	IsOpen func(fragment.Epoch) bool
 	// The node takes no appends while DataDir has less than MinFree bytes free. It may be on the bucket's disk.
 	DataDir string
 	MinFree int64
@@ -123,6 +125,9 @@ func (s *Store) createOnDisk(c *call, o object, create func() error) error {
 	if err == nil && earlier > 0 && s.ballast.lacks(earlier+o.size) {
 		err = fmt.Errorf("earlier fragments of its chain need the space that is left: %w", syscall.ENOSPC)
 	}
+	if err == nil && o.entries && s.crowdsDataDir(o.head.Epoch, earlier+o.size) {
+		err = fmt.Errorf("half of min_free is kept for the data directory: %w", syscall.ENOSPC)
+	}
 	if err == nil {
 		err = create()
 	}
@@ -133,6 +138,13 @@ func (s *Store) createOnDisk(c *call, o object, create func() error) error {
 		s.backlog.stored(o.head)
 	}
 	return err
+}
+
+// crowdsDataDir reports whether so many bytes of a chain would leave the data directory less than half of MinFree. The
+// node checks MinFree only now and then, and a fast writer can fill the disk in between. A sealer may use that half,
+// because nothing of its chain can be collected before the seal.
+func (s *Store) crowdsDataDir(e fragment.Epoch, bytes int64) bool {
+	return s.cfg.MinFree > 0 && s.ballast.lacks(bytes+s.cfg.MinFree/2) && s.sharesDisk() && s.cfg.IsOpen(e)
 }
 
 // borrow repeats a create on space of the reserve, if the object may use it. Otherwise it returns refused.
