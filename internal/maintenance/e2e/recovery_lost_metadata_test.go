@@ -32,6 +32,7 @@ type aged struct {
 	rand      *rand.Rand
 	logs      []*agedLog
 	created   int
+	tables    map[wpd.LogID]map[string]bool // all that was written to each cleaned log
 
 	oldBucket   *blobtest.Mem
 	oldSnapshot []byte
@@ -58,7 +59,10 @@ func inAged(t *testing.T, stateless bool, seed uint64, script func(a *aged)) {
 		}
 	}
 	inWorld(t, 1, config, func(w *world) {
-		script(&aged{world: w, mem: w.Store.(*blobtest.Mem), stateless: stateless, rand: rand.New(rand.NewPCG(seed, 0))})
+		script(&aged{
+			world: w, mem: w.Store.(*blobtest.Mem), stateless: stateless, rand: rand.New(rand.NewPCG(seed, 0)),
+			tables: make(map[wpd.LogID]map[string]bool),
+		})
 	})
 }
 
@@ -71,15 +75,22 @@ func (a *aged) add(cleaned bool) {
 	l := &agedLog{name: a.newName(), cleaned: cleaned}
 	l.id = a.create(l.name, wpd.LogConfig{Compaction: wpd.Compaction{Enabled: cleaned}}).ID()
 	a.logs = append(a.logs, l)
+	if cleaned {
+		a.tables[l.id] = make(map[string]bool)
+	}
 	a.write(l.name, 3)
 }
 
 func (a *aged) write(name string, entries int) (last wpd.LSN) {
-	writer, err := a.openAt0(name).Writer(a.Context())
+	log := a.openAt0(name)
+	writer, err := log.Writer(a.Context())
 	require.NoError(a, err)
 	for range entries {
 		time.Sleep(time.Millisecond)
 		entry := wpd.Keyed(fmt.Append(nil, a.rand.IntN(3)), fmt.Append(nil, name, a.rand.Uint32()))
+		if table := a.tables[log.ID()]; table != nil {
+			table[string(entry.Data)] = true
+		}
 		last, err = writer.AppendAsync(a.Context(), entry).Wait(a.Context())
 		require.NoError(a, err)
 	}
@@ -231,6 +242,8 @@ func (a *aged) requireEntries() (names []string) {
 		served[name], _ = a.read(name)
 		for _, data := range served[name] {
 			anywhere[data] = true
+			table := a.tables[info.ID]
+			require.True(a, table == nil || table[data], "%s serves %q, which another log had", name, data)
 		}
 	}
 	for _, l := range a.logs {
@@ -320,9 +333,18 @@ var metadataLeft = map[string]func(a *aged) node.RecoverConfig{
 
 // A recovery serves every entry, whichever metadata are left.
 func TestRecoveryFromAnyMetadata(t *testing.T) {
+	rare := []uint64{
+		204, // an unknown fork shares entries that a known one has trimmed
+		221, // the cleaned part of a log in the trash is collected
+		304, // an unknown fork shares more entries than a known one
+		516, // the cleaned parts of two logs end at one LSN
+	}
 	for i, left := range slices.Sorted(maps.Keys(metadataLeft)) {
-		for n := range testlevel.Pick(2, 20) {
+		for n := range 100 {
 			seed := uint64(100*i + n)
+			if n >= testlevel.Pick(2, 40) && !slices.Contains(rare, seed) {
+				continue
+			}
 			t.Run(fmt.Sprint(left, "/", seed), func(t *testing.T) {
 				t.Parallel()
 				inAged(t, seed%2 == 1, seed, func(a *aged) {
@@ -369,6 +391,28 @@ func TestRecoveryFromOldMetadataMovesHoldsAndSnapshots(t *testing.T) {
 			states = append(states, entries[1])
 		}
 		require.Contains(a, states, fmt.Sprint("state ", last), "the newest snapshot is served as a log")
+		a.goOn(report)
+	})
+}
+
+// The cleaned part of a log that the metadata lack ends among the entries of a cleaned log that they have.
+func TestRecoveryGivesNoLogTheCleanedPartOfAnother(t *testing.T) {
+	inAged(t, true, 1, func(a *aged) {
+		a.add(true)
+		a.gc()
+		a.oldBucket = a.mem.Clone()
+		a.write("log1", 3)
+		a.add(true)
+		a.write("log2", 6)
+		a.gc()
+		a.write("log1", 6)
+		a.write("log2", 1)
+		a.crash()
+		a.loseCheckpoints()
+		a.putBackOld("")
+		report := a.recoverAndStart(node.RecoverConfig{})
+		a.requireEntries()
+		require.Empty(a, report.Lost)
 		a.goOn(report)
 	})
 }

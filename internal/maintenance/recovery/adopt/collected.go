@@ -49,7 +49,7 @@ func (a *adoption) joinStays() error {
 // keptRange is LSNs of a log that collection has left.
 type keptRange struct {
 	fsm.Range
-	shared bool // a fork or the trash may be the reason
+	storedBy fragment.LogID // the log itself, or a source of this fork
 }
 
 // remains is what collection has left of a log.
@@ -59,6 +59,7 @@ type remains struct {
 	ranges   []keptRange
 	end      fragment.LSN // 0 if it is unknown
 	baseGone bool
+	first    fragment.LSN // the trim point that it gets, unless it has a base
 }
 
 func (a *adoption) remainsOf(l *fsm.Log) *remains {
@@ -72,16 +73,15 @@ func (a *adoption) remainsOf(l *fsm.Log) *remains {
 				within.To = min(within.To, s.End)
 			}
 		}
-		shared := len(a.state.Uses(x.Log, x.Attachment)) > 1
 		for _, k := range kept {
 			if k = (fsm.Range{From: max(k.From, within.From), To: min(k.To, within.To)}); k.From < k.To {
-				r.ranges = append(r.ranges, keptRange{k, shared})
+				r.ranges = append(r.ranges, keptRange{k, x.Log})
 			}
 		}
 	}
 	last, attached := l.Last()
 	if !attached || last.End != 0 && !a.in.Found.Collected.IsRetired(last.Epoch) {
-		r.ranges = append(r.ranges, keptRange{Range: fsm.Range{From: max(l.OwnFirst(), last.End), To: fsm.NoEnd}})
+		r.ranges = append(r.ranges, keptRange{Range: fsm.Range{From: max(l.OwnFirst(), last.End), To: fsm.NoEnd}, storedBy: l.ID})
 	}
 	return r
 }
@@ -104,17 +104,6 @@ func (r *remains) whole() fragment.LSN {
 		return gaps[len(gaps)-1].To
 	}
 	return r.log.First
-}
-
-// first returns the trim point that hides no entry, except those that another log keeps.
-func (r *remains) first() fragment.LSN {
-	whole := r.whole()
-	for _, k := range r.ranges {
-		if k.From < whole && !k.shared {
-			return k.From
-		}
-	}
-	return whole
 }
 
 // followCollection trims and deletes what collection has removed, and finds the bases of later cleanings.
@@ -149,6 +138,7 @@ func (a *adoption) followCollection(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	a.chooseTrimPoints(all, bases)
 	trimmed := make(map[fragment.LogID]bool)
 	for _, r := range all {
 		if trimmed[r.log.ID], err = a.trimCollected(r, bases[r.log.ID]); err != nil {
@@ -182,10 +172,7 @@ func (a *adoption) reportAgain() {
 func (a *adoption) purgeCollectedItems() error {
 	var purged []fragment.LogID
 	for item := range a.state.Trash() {
-		if slices.ContainsFunc(item.Logs, func(l fsm.TrashedLog) bool {
-			r := a.remainsOf(l.Log)
-			return len(r.ranges) == 0 || len(r.gaps()) > 0
-		}) {
+		if slices.ContainsFunc(item.Logs, func(l fsm.TrashedLog) bool { return a.lacksEntries(l.Log) }) {
 			purged = append(purged, item.ID)
 			for _, l := range item.Logs {
 				a.report.drop(foundLog{Log: *l.Log}, "is purged from the trash, because entries of its item are collected or lost")
@@ -196,6 +183,15 @@ func (a *adoption) purgeCollectedItems() error {
 		return nil
 	}
 	return a.do(fsm.NewPurgeTrash(purged))
+}
+
+// lacksEntries reports whether any entry of a log is gone, or any of its base.
+func (a *adoption) lacksEntries(l *fsm.Log) bool {
+	if r := a.remainsOf(l); len(r.ranges) == 0 || len(r.gaps()) > 0 {
+		return true
+	}
+	base, ok := a.state.Log(l.Base.ID())
+	return ok && a.lacksEntries(base.Unpacked())
 }
 
 // dropCollected deletes a log of which nothing is left.
@@ -216,7 +212,7 @@ func (a *adoption) trimCollected(r *remains, base *fragment.Base) (bool, error) 
 	}
 	l := current.Unpacked()
 	next := *l
-	next.First = r.first()
+	next.First = r.first
 	switch cleaned := l.Base != nil || l.Config.Compaction.Enabled; {
 	case base != nil:
 		next.Base = base.Trimmed(l.Start())

@@ -1,6 +1,7 @@
 package adopt
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
+	"github.com/wpd-io/wpd/segment"
 )
 
 // findBases returns, by log, the bases of the cleanings whose input is collected. Only the metadata and its name say
@@ -28,6 +30,7 @@ func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remai
 		return nil, nil
 	}
 	found := make(map[fragment.LogID]*fragment.Base)
+	proven := make(map[fragment.LogID]bool)
 	for _, r := range all {
 		l := r.log
 		mayBeBase := fsm.IsBase(l.Name) || l.Name == substituteName(l.ID)
@@ -45,52 +48,99 @@ func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remai
 		if !isBase {
 			continue
 		}
-		owner := a.ownerOf(l, &b.Base, all)
+		owner, err := a.ownerOf(ctx, logs, l, &b.Base, all)
+		if err != nil {
+			return nil, err
+		}
 		if owner == nil || !owner.baseGone && owner.whole() == owner.log.First {
 			continue
 		}
 		if other := found[owner.log.ID]; other == nil || other.Log < l.ID {
 			found[owner.log.ID] = &b.Base
+			proven[owner.log.ID] = owner.proven
+		}
+	}
+	for _, r := range all {
+		if b := found[r.log.ID]; b != nil && !proven[r.log.ID] {
+			a.report.conflict("log %s (%d) gets the cleaned part in log %d, which ends where it begins and fits no other log: check its entries before LSN %d",
+				r.log.Name, r.log.ID, b.Log, b.To)
 		}
 	}
 	return found, nil
 }
 
-// ownerOf returns the log that a base, which is stored in l, continues; nil if none or several fit. A log that is
-// known to be cleaned goes first, and then one whose last entry has the time of the base's.
-func (a *adoption) ownerOf(l *fsm.Log, b *fragment.Base, all []*remains) *remains {
+// baseOwner is a log that a base fits.
+type baseOwner struct {
+	*remains
+	proven bool // by the base's name, or by the time of its last entry
+}
+
+// ownerOf returns the log that a base, which is stored in l, continues; nil if none or several fit. It prefers none of
+// several, because a wrong choice would serve one log's entries as another's.
+func (a *adoption) ownerOf(ctx context.Context, logs *sealedLogs, l *fsm.Log, b *fragment.Base, all []*remains) (*baseOwner, error) {
 	named, hasName := dataOwner(l.Name)
-	var cleaned, sameTime, others []*remains
+	var owners []baseOwner
 	for _, r := range all {
 		fits := r.log.ID < l.ID && r.whole() <= b.To && b.To <= r.end && r.log.Start() < b.To && r.log.Config.Key.IsZero()
 		if !fits || hasName && r.log.ID != named {
 			continue
 		}
-		last, _ := r.log.Last()
-		appended, endsWithBase := a.in.Found.Collected.LastAppend(fragment.SharedExtent{Log: r.log.ID, Epoch: last.Epoch}, b.To)
-		switch {
-		case hasName:
-			return r
-		case endsWithBase && appended != b.Appended:
-		case r.log.Config.Compaction.Enabled || r.baseGone:
-			cleaned = append(cleaned, r)
-		case endsWithBase:
-			sameTime = append(sameTime, r)
-		case r.log.Name == substituteName(r.log.ID) && r.whole() == b.To:
-			others = append(others, r)
+		if hasName {
+			return &baseOwner{r, true}, nil
+		}
+		same, known, err := logs.appendedAt(ctx, r.log, b.To-1, b.Appended)
+		if err != nil {
+			return nil, fmt.Errorf("compare log %s with the cleaned entries in log %s: %w", r.log.Name, l.Name, err)
+		}
+		mayBeCleaned := r.log.Config.Compaction.Enabled || r.baseGone || r.log.Name == substituteName(r.log.ID)
+		if same || !known && mayBeCleaned {
+			owners = append(owners, baseOwner{r, same})
 		}
 	}
-	for _, best := range [][]*remains{cleaned, sameTime, others} {
-		if len(best) == 1 {
-			return best[0]
-		}
-		if len(best) > 1 {
-			a.report.conflict("log %s holds the cleaned entries before LSN %d of another log, but %d logs fit, among them %s and %s",
-				l.Name, b.To, len(best), best[0].log.Name, best[1].log.Name)
-			break
+	switch len(owners) {
+	case 0:
+		return nil, nil
+	case 1:
+		return &owners[0], nil
+	}
+	a.report.conflict("log %s holds the cleaned entries before LSN %d of another log, but %d logs fit, among them %s and %s",
+		l.Name, b.To, len(owners), owners[0].log.Name, owners[1].log.Name)
+	return nil, nil
+}
+
+// appendedAt reports whether a log's entry was appended at a time. That is not known if the entry is gone, unless it
+// was the log's last on its chain.
+func (s *sealedLogs) appendedAt(ctx context.Context, l *fsm.Log, lsn fragment.LSN, t fragment.Micros) (same, known bool, _ error) {
+	extents := storedExtents(l)
+	i := slices.IndexFunc(extents, func(x fragment.SharedExtent) bool { return x.First <= lsn && lsn < cmp.Or(x.End, fsm.NoEnd) })
+	if i < 0 {
+		return false, false, nil
+	}
+	x := extents[i]
+	if last, ends := s.adoption.in.Found.Collected.LastAppend(x, lsn+1); ends {
+		return last == t, true, nil
+	}
+	v, stored := s.viewOf(x.Epoch)
+	if !stored {
+		return false, false, nil
+	}
+	stay := segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}
+	rows, err := s.reader.Rows(ctx, v, stay, lsn, 1)
+	switch {
+	case err != nil && !errs.Damaged(err):
+		return false, false, err
+	case err != nil, len(rows) == 0, rows[0].Lost:
+		return false, false, nil
+	case t < rows[0].TimeMin || t > rows[0].TimeMax: // this saves most reads
+		return false, true, nil
+	}
+	batches, err := s.batchesOf(ctx, x.Epoch, stay, rows[0])
+	for _, b := range batches {
+		if b.From() <= lsn && lsn < b.To() {
+			return b.FirstTime() <= t && t <= b.Time(), true, nil
 		}
 	}
-	return nil
+	return false, false, err
 }
 
 // dataOwner returns the log that a base or the data of a snapshot is named after.
