@@ -417,6 +417,35 @@ func TestRecoveryGivesNoLogTheCleanedPartOfAnother(t *testing.T) {
 	})
 }
 
+// The chain that had the entries is retired. Only the times that the next chain has taken over tell the two logs apart.
+func TestRecoveryTellsCleanedPartsWithEqualEndsApart(t *testing.T) {
+	inAged(t, true, 1, func(a *aged) {
+		a.add(true)
+		a.add(true)
+		a.Stop(0)
+		a.oldBucket = a.mem.Clone()
+		for range 2 {
+			a.Start(0)
+			for _, l := range a.logs {
+				writer, err := a.openAt0(l.name).Writer(a.Context(), wpd.Exclusive()) // that attaches the log
+				require.NoError(a, err)
+				require.NoError(a, writer.Close())
+			}
+			a.gc()
+			a.Stop(0)
+		}
+		a.Start(0)
+		a.gc()
+		a.crash()
+		a.loseCheckpoints()
+		a.putBackOld("")
+		report := a.recoverAndStart(node.RecoverConfig{})
+		require.True(a, report.MetadataOutdated)
+		a.requireEntries()
+		require.Empty(a, report.Lost)
+	})
+}
+
 // The packs alone show that a chain was compacted.
 func TestRecoveryWithoutCheckpointsAndCompactedIndexes(t *testing.T) {
 	inAged(t, true, 1, func(a *aged) {

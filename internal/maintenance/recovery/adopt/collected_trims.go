@@ -14,7 +14,7 @@ func (a *adoption) chooseTrimPoints(all []*remains, bases map[fragment.LogID]*fr
 	served := make(servedEntries)
 	for item := range a.state.Trash() {
 		for _, l := range item.Logs {
-			served.add(a.remainsOf(l.Log), l.Log.First)
+			served.add(a.remainsOf(l.Log), fsm.Range{From: l.First, To: cmp.Or(l.Tail, fsm.NoEnd)})
 		}
 	}
 	for _, r := range all {
@@ -22,14 +22,14 @@ func (a *adoption) chooseTrimPoints(all []*remains, bases map[fragment.LogID]*fr
 		if b := bases[r.log.ID]; b != nil {
 			r.first = b.To
 		}
-		served.add(r, r.first)
+		served.add(r, fsm.Range{From: r.first, To: fsm.NoEnd})
 	}
 	// Forks go first, because a source can only serve their entries with a gap behind them.
 	newestFirst := slices.SortedFunc(slices.Values(all), func(x, y *remains) int { return cmp.Compare(y.log.ID, x.log.ID) })
 	for _, r := range newestFirst {
 		if first := served.firstMissing(r); first < r.first && bases[r.log.ID] == nil {
 			r.first = first
-			served.add(r, first)
+			served.add(r, fsm.Range{From: first, To: fsm.NoEnd})
 		}
 	}
 }
@@ -37,10 +37,12 @@ func (a *adoption) chooseTrimPoints(all []*remains, bases map[fragment.LogID]*fr
 // servedEntries has ranges by the log that stored them, in the order of their starts. They may overlap.
 type servedEntries map[fragment.LogID][]fsm.Range
 
-// add notes that a log serves what it has left from an LSN on.
-func (s servedEntries) add(r *remains, from fragment.LSN) {
+// add notes that a log serves what it has left within a range.
+func (s servedEntries) add(r *remains, within fsm.Range) {
 	for _, k := range r.ranges {
-		if k.From = max(k.From, from); k.From >= k.To {
+		k.From = max(k.From, within.From)
+		k.To = min(k.To, within.To)
+		if k.From >= k.To {
 			continue
 		}
 		i, _ := slices.BinarySearchFunc(s[k.storedBy], k.From, func(x fsm.Range, from fragment.LSN) int { return cmp.Compare(x.From, from) })

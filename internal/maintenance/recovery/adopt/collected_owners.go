@@ -1,0 +1,120 @@
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// baseOwner is a log that a base fits.
+type baseOwner struct {
+	*remains
+	proven bool // by the base's name, or by the time of its last entry
+}
+
+// ownerOf returns the incomplete log that a base, which is stored in l, continues; nil if none does, or if it also fits
+// another log. It prefers none of several, because a wrong choice would serve one log's entries as another's.
+func (a *adoption) ownerOf(ctx context.Context, logs *sealedLogs, l *fsm.Log, b *fragment.Base, incomplete, intact []*remains) (*baseOwner, error) {
+	owners, err := logs.appendOwners(ctx, nil, l, b, incomplete)
+	if err == nil && len(owners) == 1 {
+		owners, err = logs.appendOwners(ctx, owners, l, b, intact)
+	}
+	switch {
+	case err != nil || len(owners) == 0:
+		return nil, err
+	case len(owners) == 1:
+		return &owners[0], nil
+	}
+	a.report.conflict("log %s holds the cleaned entries before LSN %d of another log, but several logs fit, among them %s and %s",
+		l.Name, b.To, owners[0].log.Name, owners[1].log.Name)
+	return nil, nil
+}
+
+// appendOwners adds the candidates that a base fits, until there are two owners.
+func (s *sealedLogs) appendOwners(ctx context.Context, owners []baseOwner, l *fsm.Log, b *fragment.Base, candidates []*remains) ([]baseOwner, error) {
+	named, hasName := dataOwner(l.Name)
+	for _, r := range candidates {
+		fits := r.log.ID < l.ID && r.whole() <= b.To && b.To <= r.end && r.log.Start() < b.To && r.log.Config.Key.IsZero()
+		if !fits || hasName && r.log.ID != named {
+			continue
+		}
+		if hasName {
+			return append(owners, baseOwner{r, true}), nil
+		}
+		same, known, err := s.appendedAt(ctx, r.log, b.To-1, b.Appended) // a base ends with its last entry
+		if err != nil {
+			return nil, fmt.Errorf("compare log %s with the cleaned entries in log %s: %w", r.log.Name, l.Name, err)
+		}
+		mayBeCleaned := r.log.Config.Compaction.Enabled || r.baseGone || r.log.Name == substituteName(r.log.ID)
+		if same || !known && mayBeCleaned {
+			owners = append(owners, baseOwner{r, same})
+		}
+		if len(owners) == 2 {
+			break
+		}
+	}
+	return owners, nil
+}
+
+// appendedAt reports whether a log has had an entry with an LSN and a time. That is not known if the entry is gone, unless
+// the log ends with it on some chain.
+func (s *sealedLogs) appendedAt(ctx context.Context, l *fsm.Log, lsn fragment.LSN, t fragment.Micros) (same, known bool, _ error) {
+	collected := s.adoption.in.Found.Collected
+	var holder *fragment.SharedExtent
+	for _, x := range storedExtents(l) {
+		if x.First > lsn+1 || cmp.Or(x.End, fsm.NoEnd) <= lsn {
+			continue
+		}
+		if last, ends := collected.LastAppend(x, lsn+1); ends && last != 0 {
+			return last == t, true, nil
+		}
+		if x.First <= lsn && !collected.IsRetired(x.Epoch) {
+			holder = &x
+		}
+	}
+	if holder == nil {
+		return false, false, nil
+	}
+	same, known, err := s.storedAt(ctx, *holder, lsn, t)
+	if errs.Damaged(err) {
+		return false, false, nil
+	}
+	return same, known, err
+}
+
+// storedAt is appendedAt by the entries that are left of an extent.
+func (s *sealedLogs) storedAt(ctx context.Context, x fragment.SharedExtent, lsn fragment.LSN, t fragment.Micros) (same, known bool, _ error) {
+	v, stored := s.viewOf(x.Epoch)
+	if !stored {
+		return false, false, nil
+	}
+	stay := segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}
+	rows, err := s.reader.Rows(ctx, v, stay, lsn, 1)
+	if err != nil || len(rows) == 0 || rows[0].Lost {
+		return false, false, err
+	}
+	if t < rows[0].TimeMin || t > rows[0].TimeMax { // this saves most reads
+		return false, true, nil
+	}
+	batches, err := s.batchesOf(ctx, x.Epoch, stay, rows[0])
+	for _, b := range batches {
+		if lsn < b.From() || lsn >= b.To() {
+			continue
+		}
+		if !b.Sparse() {
+			return b.Time() == t, true, nil
+		}
+		err := base.Walk(ctx, b, func(at fragment.LSN, appended fragment.Micros, _ fragment.Entry) bool {
+			same = at == lsn && appended == t
+			return at < lsn
+		})
+		return same, true, err
+	}
+	return false, false, err
+}
