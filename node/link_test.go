@@ -1,6 +1,8 @@
 package node_test
 
 import (
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,10 +19,22 @@ func TestQuietLogBesideFullLink(t *testing.T) {
 		n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{})
 		defer n.close()
 		n.setRate(rate)
+		// A report has the rate of the last few transfers, and one of those may be the store's tail.
+		reports := make([]uint64, 9)
+		var reporting sync.WaitGroup
+		reporting.Go(func() {
+			time.Sleep(5 * time.Second)
+			for i := range reports {
+				time.Sleep(500 * time.Millisecond)
+				reports[i] = n.Stats().GetFullUplinkBytesPerSecond()
+			}
+		})
 		r := n.appendBeside(10*rate, 2, 64<<10)
+		reporting.Wait()
 		require.Greater(t, r.rate, 0.8*rate)
 		require.Less(t, r.percentile(50), 400*time.Millisecond)
-		require.InEpsilon(t, rate, n.Stats().GetFullUplinkBytesPerSecond(), 0.5)
+		slices.Sort(reports)
+		require.InEpsilon(t, rate, reports[len(reports)/2], 0.25)
 		require.Zero(t, n.Stats().GetFullDownlinkBytesPerSecond())
 		time.Sleep(time.Minute)
 		require.Zero(t, n.Stats().GetFullUplinkBytesPerSecond())
