@@ -49,6 +49,7 @@ func (c *call) countIfLasting(message any) error {
 	}
 	if follows {
 		if c.quota.calls.overdrawn(c.own.calls) {
+			c.conn.addDelay(c.s.pendingLimit.Reserve().Delay()) // as throttle does for a call that tap refuses
 			return c.quota.full
 		}
 		c.quota.followers.Add(1)
