@@ -19,6 +19,7 @@ type prober struct {
 	client  health.ProbeClient
 	limits  health.Limits
 	sensors *sensors
+	checker health.Checker
 	passes  health.Pace // of the checks of the bucket that this member has passed in a row
 
 	mu sync.Mutex

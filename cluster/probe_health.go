@@ -65,7 +65,7 @@ func (p *prober) suspicion(d health.Delays) health.Cause {
 
 // checkSelf makes a check that the leader has asked for.
 func (p *prober) checkSelf(ctx context.Context, bucketLimit time.Duration) health.Check {
-	c := health.Run(ctx, p.sensors, p.limits, bucketLimit)
+	c := p.checker.Run(ctx, p.sensors, p.limits, bucketLimit)
 	switch {
 	case c.Fault == health.Bucket:
 		p.passes.Reset()

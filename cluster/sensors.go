@@ -35,6 +35,8 @@ func (writeOnlySensors) Traffic() health.Traffic { return health.Traffic{} }
 
 func (writeOnlySensors) TryRead(context.Context) error { return nil }
 
+func (writeOnlySensors) PauseTraffic(context.Context) func() { return func() {} }
+
 // Delays implements health.Sensors.
 func (s *sensors) Delays() (d health.Delays) {
 	if node := s.node.Load(); node != nil {
@@ -68,6 +70,14 @@ func (s *sensors) TryRead(ctx context.Context) error {
 		return (*node).TryRead(ctx)
 	}
 	return nil
+}
+
+// PauseTraffic implements health.LinkSensors.
+func (s *sensors) PauseTraffic(ctx context.Context) (resume func()) {
+	if node := s.node.Load(); node != nil {
+		return (*node).PauseTraffic(ctx)
+	}
+	return func() {}
 }
 
 // stalledFor returns the age of the current write of the Raft log or of the current apply,

@@ -49,6 +49,8 @@ func (s *fakeSensors) Delays() health.Delays {
 
 func (s *fakeSensors) Traffic() health.Traffic { return health.Traffic{} }
 
+func (s *fakeSensors) PauseTraffic(context.Context) func() { return func() {} }
+
 func (s *fakeSensors) TryRead(context.Context) error { return nil }
 
 func (s *fakeSensors) TryBucket(ctx context.Context) error {

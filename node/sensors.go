@@ -7,6 +7,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/diskcache"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/storage/storesensor"
@@ -56,6 +57,11 @@ func (s *sensors) Delays() health.Delays {
 
 // Traffic implements health.LinkSensors.
 func (s *sensors) Traffic() health.Traffic { return s.bucket.Traffic() }
+
+// PauseTraffic implements health.LinkSensors.
+func (s *sensors) PauseTraffic(ctx context.Context) (resume func()) {
+	return link.Of(s.bucket).Pause(ctx)
+}
 
 // TryBucket implements health.Sensors.
 func (s *sensors) TryBucket(ctx context.Context) error { return s.trial.Write(ctx) }

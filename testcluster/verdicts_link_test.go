@@ -173,6 +173,51 @@ func TestLoadCausesNoVerdict(t *testing.T) {
 	}
 }
 
+// In both cases the node moves over 1 MB/s, each of its requests takes about 2 s, and so little is in flight that it
+// does not measure its link.
+func TestSlowRouteIsToldFromFullLink(t *testing.T) {
+	t.Parallel()
+	const span = 30 * time.Second
+	load := func(ctx context.Context, x *linked) *atomic.Int64 {
+		return x.appendUntil(ctx, x.logAt(follower, x.Client(), "large"), 32, 100_000, 250*time.Millisecond)
+	}
+	t.Run("slow route", func(t *testing.T) {
+		inLinked(t, 4, func(x *linked) {
+			ctx, cancel := context.WithCancel(x.Context())
+			defer cancel()
+			load(ctx, x)
+			time.Sleep(time.Second)
+			began := time.Now()
+			end := slowBucket(x.steady, follower)
+			time.Sleep(span)
+			verdict := x.verdicts(bystander)[x.Node(follower).Name]
+			require.Equal(x, health.Bucket, verdict.Cause)
+			x.Logf("the verdict came after %v", verdict.Since.Sub(began))
+			require.Zero(x, x.logsOf(follower, bystander))
+			cancel()
+			end()
+			x.Await("the verdict to end", func() bool { return len(x.verdicts(bystander)) == 0 })
+			x.checkLedger()
+		})
+	})
+	t.Run("full link", func(t *testing.T) {
+		inLinked(t, 4, func(x *linked) {
+			ctx, cancel := context.WithCancel(x.Context())
+			defer cancel()
+			const rate = 1_500_000
+			x.links[follower].SetShape(cloudmodel.LinkShape{Up: rate, Down: rate, Queue: 1200 * time.Millisecond})
+			defer x.links[follower].SetShape(cloudmodel.LinkShape{})
+			acked := load(ctx, x)
+			time.Sleep(span)
+			began := time.Now()
+			time.Sleep(span)
+			require.Zero(x, x.total(verdictsTotal))
+			require.Greater(x, x.longestPause(began), time.Second, "the queue has lasted")
+			require.Greater(x, float64(acked.Load()), 0.8*rate*2*span.Seconds(), "the checks have cost little of the link")
+		})
+	})
+}
+
 // The faults of a link that small requests, or most requests, do not notice.
 var (
 	wrongMTU     = cloudmodel.LinkShape{UploadBytesMax: 8000}

@@ -54,6 +54,8 @@ type LinkSensors interface {
 	Traffic() Traffic
 	// TryRead is like TryBucket, and reads a byte.
 	TryRead(ctx context.Context) error
+	// PauseTraffic holds back the node's own requests until resume is called. It returns when none is in flight, or ctx ends.
+	PauseTraffic(ctx context.Context) (resume func())
 }
 
 // Suspicion returns the cause for which the node should be checked, or 0.

@@ -58,6 +58,8 @@ func (s *fakeSensors) Traffic() Traffic {
 	return Traffic{Moved: s.rates.Moved * millis / 1000, Stored: s.rates.Stored * millis / 1000}
 }
 
+func (s *fakeSensors) PauseTraffic(context.Context) func() { return func() {} }
+
 func (s *fakeSensors) TryBucket(ctx context.Context) error {
 	if s.tries.Add(1) <= s.failures {
 		return cmp.Or(s.failure, errors.New("refused"))

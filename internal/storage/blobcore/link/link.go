@@ -67,6 +67,7 @@ type Limit struct {
 	movedAt   atomic.Int64 // since created; only transfers that are not small count
 
 	other *Limit // the opposite direction
+	pause *pause
 
 	mu       *sync.Mutex // shared with other
 	estimate estimate
@@ -75,9 +76,9 @@ type Limit struct {
 
 // New returns a link about which nothing is known.
 func New(up, down Metrics) Link {
-	mu := new(sync.Mutex)
+	mu, paused := new(sync.Mutex), new(pause)
 	newLimit := func(m Metrics) *Limit {
-		return &Limit{queue: fairqueue.New(0), metrics: m, created: time.Now(), mu: mu, estimate: newEstimate()}
+		return &Limit{queue: fairqueue.New(0), metrics: m, created: time.Now(), pause: paused, mu: mu, estimate: newEstimate()}
 	}
 	l := Link{Up: newLimit(up), Down: newLimit(down)}
 	l.Up.pair(l.Down)
@@ -220,6 +221,12 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 		if err := l.admit(ctx, r); err != nil {
 			return nil, err
 		}
+	}
+	if err := l.pause.wait(ctx); err != nil {
+		if !small {
+			l.queue.Release(bytes)
+		}
+		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
