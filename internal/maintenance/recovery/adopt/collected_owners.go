@@ -63,8 +63,11 @@ func (s *sealedLogs) appendOwners(ctx context.Context, owners []baseOwner, l *fs
 }
 
 // appendedAt reports whether a log has had an entry with an LSN and a time. That is not known if the entry is gone, unless
-// the log ends with it on some chain.
+// the log's base ends with it, or the log does on some chain.
 func (s *sealedLogs) appendedAt(ctx context.Context, l *fsm.Log, lsn fragment.LSN, t fragment.Micros) (same, known bool, _ error) {
+	if l.Base != nil && l.Base.To == lsn+1 {
+		return l.Base.Appended == t, true, nil
+	}
 	collected := s.adoption.in.Found.Collected
 	var holder *fragment.SharedExtent
 	for _, x := range storedExtents(l) {
