@@ -27,7 +27,7 @@ func (n *Node) admit() error {
 // reserveSpace returns the view of the bucket that keeps space for garbage collection.
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	b, n.reserve = reserve.Wrap(b, reserve.Config{
-		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, IsOpen: n.chainIsOpen,
+		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, IsOpen: func(e fragment.Epoch) bool { return chainIsOpen(n, e) },
 		DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Logger: n.cfg.Logger,
 		DataDirFull: func() error { return dataDirFull(n.member) }, // the member opens later
 	})
@@ -35,7 +35,7 @@ func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	return b
 }
 
-func (n *Node) chainIsOpen(e fragment.Epoch) (open bool) {
+func chainIsOpen(n *Node, e fragment.Epoch) (open bool) {
 	if n.router.Local() == nil {
 		return false
 	}
