@@ -102,7 +102,7 @@ func (n *Node) openJournals() (*journal.Cluster, error) {
 		return n.peers.client.Journals(identity, n.peers.find)
 	}
 	journals := &journal.Cluster{
-		Store: store, Copies: cmp.Or(c.JournalCopies, 3), Member: member, Running: n.answersRaft,
+		Store: store, Copies: cmp.Or(c.JournalCopies, 3), Member: member, Running: n.answersRaft, Headroom: n.reserve.LastHeadroom,
 		Verdicts: func() map[string]health.Verdict { return cluster.Verdicts(n.member) },
 	}
 	return journals, n.register(store.Collectors()...)

@@ -61,14 +61,19 @@ func (n *Node) holdsBase(e fragment.Epoch) (holds bool) {
 }
 
 // awaitedByCut reports whether a requested cut waits for a fragment. The last cut of an open
-// chain is compacted only once another follows it, and that one needs an object.
+// chain is compacted only once another follows it, and that one needs an object. The last cut of a
+// journal chain waits for all that its sealer stores.
 func (n *Node) awaitedByCut(e fragment.Epoch, object uint64) (awaited bool) {
 	if n.router.Local() == nil {
 		return false
 	}
 	n.member.View(func(m *fsm.State) {
 		c, ok := m.Chain(e)
-		awaited = ok && c.CutsDone < m.Collection().CutsRequested && len(c.Cuts) > 0 && c.Cuts[len(c.Cuts)-1].To == object
+		if !ok {
+			return
+		}
+		followsCut := c.CutsDone < m.Collection().CutsRequested && len(c.Cuts) > 0 && c.Cuts[len(c.Cuts)-1].To == object
+		awaited = followsCut || c.Kind == fsm.KindJournal && c.State == fsm.ChainSealing
 	})
 	return awaited
 }

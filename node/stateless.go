@@ -98,7 +98,7 @@ func (k statelessKind) openJournals() (*journal.Cluster, error) {
 	absent := func(string) journal.Member {
 		return journal.Absent(errors.New("a stateless node has no journals on disks"))
 	}
-	journals := &journal.Cluster{Store: store, Member: absent}
+	journals := &journal.Cluster{Store: store, Member: absent, Headroom: n.reserve.LastHeadroom}
 	n.journals.member = n.member
 	n.journals.store = store
 	if !n.cfg.hasJournalBuckets() {

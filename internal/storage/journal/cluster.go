@@ -28,6 +28,8 @@ type Cluster struct {
 	Buckets Buckets
 	// GrantInBuckets gets the epoch of a chain with some of Buckets as its members.
 	GrantInBuckets func(ctx context.Context, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) (fragment.Epoch, error)
+	// Headroom returns how many more bytes the bucket has space for. It does not block. nil: any number.
+	Headroom func() int64
 	// Newest is all that a read-only instance has of the journals. Other nodes lack it.
 	Newest Newest
 

@@ -39,6 +39,9 @@ func (s *Set) progress() uint64 {
 // Reserve waits for buffer space for a log's batch of n bytes on a chain, as long as the uploads make progress.
 // Tokens take turns, and so do the logs of a token. Errors: those of segment.Writer.Reserve; *api.BusyError.
 func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) error {
+	if err := s.checkHeadroom(c); err != nil {
+		return err
+	}
 	if c.Writer.TryReserve(n) {
 		return nil
 	}
@@ -63,6 +66,25 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) 
 			"the buffer is full of entries that are not durable yet, and the store has accepted nothing for %v; the node's log says why", stallMax)}
 	}
 	return err
+}
+
+// checkHeadroom refuses a journal chain's batch while the bucket may lack the space for what the journals have taken.
+// A seal must store all of that before any of the chain can be collected. It counts twice, because the journals may
+// grow on the bucket's disk. The last batch may not fit, so that the store's refusal tells that the disk is full.
+func (s *Set) checkHeadroom(c *Chain) error {
+	if !c.Journaled() || s.cfg.Journals.Headroom == nil {
+		return nil
+	}
+	room := s.cfg.Journals.Headroom() / 2
+	if room >= journalRoomMax {
+		return nil
+	}
+	pending := s.cfg.Journals.Store.Stats().PendingBytes
+	if pending <= room {
+		return nil
+	}
+	return &api.BusyError{RetryAfter: storeRetry, What: fmt.Sprintf(
+		"the bucket's disk is full or nearly so, and %d bytes in journals wait for their upload: delete or trim logs, or free space on it", pending)}
 }
 
 // StoreError returns the error for a call that failed because a read from the object store failed.

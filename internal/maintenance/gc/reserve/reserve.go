@@ -14,10 +14,12 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math"
 	"net/url"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
@@ -49,6 +51,8 @@ type Store struct {
 	ballast *ballast // nil: the bucket is no directory
 	backlog backlog
 
+	headroom atomic.Int64 // after the last create
+
 	mu      sync.Mutex
 	refused map[string]refusal // by key: the creates that are being repeated
 }
@@ -57,6 +61,7 @@ type Store struct {
 // case. The caller calls Release.
 func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
 	s := &Store{cfg: c, refused: make(map[string]refusal)}
+	s.headroom.Store(math.MaxInt64)
 	if u, err := url.Parse(b.URL()); err == nil && u.Scheme == "file" {
 		s.ballast = &ballast{dir: filepath.FromSlash(u.Path), log: c.Logger}
 	}
@@ -82,6 +87,7 @@ func (s *Store) Create(ctx context.Context, key string, parts [][]byte) (err err
 		err = create()
 	} else {
 		err = s.createOnDisk(c, objectOf(key, parts), create)
+		s.headroom.Store(s.Headroom())
 	}
 	if c != nil {
 		if noSpace(err) {

@@ -169,3 +169,6 @@ func (s *Store) Headroom() int64 {
 	}
 	return max(beyondMinFree, 0)
 }
+
+// LastHeadroom is Headroom as it was after the last create. It does not block.
+func (s *Store) LastHeadroom() int64 { return s.headroom.Load() }
