@@ -98,6 +98,12 @@ func (a *aged) write(name string, entries int) (last wpd.LSN) {
 	return last
 }
 
+func (a *aged) fork(l *agedLog) {
+	fork, err := a.openAt0(l.name).Fork(a.Context(), a.newName(), wpd.ForkOptions{})
+	require.NoError(a, err)
+	a.logs = append(a.logs, &agedLog{name: fork.Name(), id: fork.ID(), cleaned: l.cleaned, own: a.write(fork.Name(), 1)})
+}
+
 // step changes something at random.
 func (a *aged) step() {
 	i := a.rand.IntN(len(a.logs))
@@ -114,9 +120,7 @@ func (a *aged) step() {
 		}
 	case 3:
 		if !l.cleaned {
-			fork, err := a.openAt0(l.name).Fork(a.Context(), a.newName(), wpd.ForkOptions{})
-			require.NoError(a, err)
-			a.logs = append(a.logs, &agedLog{name: fork.Name(), id: fork.ID(), own: a.write(fork.Name(), 1)})
+			a.fork(l)
 		}
 	case 4:
 		a.Stop(0)
@@ -232,26 +236,33 @@ func (a *aged) recoverAndStart(c node.RecoverConfig) *cluster.RecoveryReport {
 }
 
 // requireEntries requires that each log serves what it did before the crash, under its name or a substitute.
-// A fork's source may serve the shared entries in its place. It returns the names.
+// A fork's source may serve the shared entries in its place, and a log of its own a cleaned part that fits several logs.
+// It returns the names.
 func (a *aged) requireEntries() (names []string) {
 	byID := make(map[wpd.LogID]string)
 	served := make(map[string]map[wpd.LSN]string)
 	anywhere := make(map[string]bool)
+	apart := make(map[wpd.LSN][]string)
 	for name, info := range a.infos() {
 		byID[info.ID] = name
 		served[name], _ = a.read(name)
-		for _, data := range served[name] {
+		for lsn, data := range served[name] {
 			anywhere[data] = true
+			if info.Fork.Source == "unknown" {
+				apart[lsn] = append(apart[lsn], data)
+			}
 			table := a.tables[info.ID]
 			require.True(a, table == nil || table[data], "%s serves %q, which another log had", name, data)
 		}
 	}
 	for _, l := range a.logs {
 		name := byID[l.id]
-		require.Contains(a, []string{l.name, fmt.Sprint("recovered-", l.id)}, name)
 		for lsn, data := range l.entries {
-			inSource := lsn < l.own && anywhere[data]
-			require.True(a, inSource || data == served[name][lsn], "LSN %d of %s (%d)", lsn, l.name, l.id)
+			elsewhere := lsn < l.own && anywhere[data] || l.cleaned && slices.Contains(apart[lsn], data)
+			require.True(a, elsewhere || data == served[name][lsn], "LSN %d of %s (%d)", lsn, l.name, l.id)
+		}
+		if name != "" || !l.cleaned { // otherwise it has only its cleaned part
+			require.Contains(a, []string{l.name, fmt.Sprint("recovered-", l.id)}, name)
 		}
 		names = append(names, name)
 	}
@@ -270,13 +281,13 @@ func (a *aged) acceptReported(report *cluster.RecoveryReport) {
 
 // goOn requires that the recovered node keeps its entries through appends, a collection and a restart.
 func (a *aged) goOn(report *cluster.RecoveryReport) {
-	if slices.ContainsFunc(report.Conflicts, func(text string) bool { return strings.Contains(text, "holds the cleaned entries") }) {
-		a.logs = slices.DeleteFunc(a.logs, func(l *agedLog) bool { return l.cleaned })
-	}
 	names := a.requireEntries()
 	a.acceptReported(report)
 	for i, name := range names {
 		l := a.logs[i]
+		if name == "" {
+			continue
+		}
 		require.Greater(a, a.write(name, 1), slices.Max(slices.Collect(maps.Keys(l.entries))))
 		if l.cleaned {
 			l.entries = nil

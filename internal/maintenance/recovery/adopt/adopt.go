@@ -298,12 +298,17 @@ func (a *adoption) begin() error {
 			level = max(level, fsm.LevelTerms64)
 		}
 	}
+	a.report.Incarnation = a.state.Cluster().Incarnation
+	return a.raiseLevel(level)
+}
+
+// raiseLevel sets a feature level that the bucket proves, unless the metadata have it.
+func (a *adoption) raiseLevel(level uint64) error {
 	if have := a.state.Cluster().Feature; have < level {
 		if err := a.do(fsm.NewSetFeature(have, level)); err != nil {
 			return fmt.Errorf("raise the feature level to %d: %w", level, err)
 		}
 	}
-	a.report.Incarnation = a.state.Cluster().Incarnation
 	return nil
 }
 

@@ -138,14 +138,18 @@ func (a *adoption) followCollection(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.chooseTrimPoints(all, bases)
+	matched, err := a.matchBases(ctx, logs, all, bases)
+	if err != nil {
+		return err
+	}
+	a.chooseTrimPoints(all, matched)
 	trimmed := make(map[fragment.LogID]bool)
 	for _, r := range all {
-		if trimmed[r.log.ID], err = a.trimCollected(r, bases[r.log.ID]); err != nil {
+		if trimmed[r.log.ID], err = a.trimCollected(r, matched[r.log.ID]); err != nil {
 			return fmt.Errorf("log %s: follow its trims: %w", r.log.Name, err)
 		}
 	}
-	if err := a.nameDataLogs(bases, trimmed); err != nil {
+	if err := a.keepDataLogs(bases, matched, trimmed); err != nil {
 		return err
 	}
 	a.reportAgain()

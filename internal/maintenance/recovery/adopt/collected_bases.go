@@ -1,6 +1,7 @@
 package adopt
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,28 +16,13 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 )
 
-// findBases returns, by log, the bases of the cleanings whose input is collected. Only the metadata and its name say
-// whose a base is. One without a name counts if it fits exactly one log. Encrypted ones cannot be read here.
-func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remains) (map[fragment.LogID]*fragment.Base, error) {
-	var incomplete, intact []*remains
-	for _, r := range all {
-		_, there := a.state.Log(r.log.Base.ID())
-		r.baseGone = r.log.Base != nil && !there
-		if r.baseGone || r.whole() > r.log.First {
-			incomplete = append(incomplete, r)
-		} else {
-			intact = append(intact, r)
-		}
-	}
-	if len(incomplete) == 0 {
-		return nil, nil
-	}
-	found := make(map[fragment.LogID]*fragment.Base)
-	proven := make(map[fragment.LogID]bool)
+// findBases returns the finished bases that no log is known to have made, the oldest first. A fork may have inherited
+// them. Encrypted ones cannot be read here.
+func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remains) (found []*fragment.Base, _ error) {
 	for _, r := range all {
 		l := r.log
 		mayBeBase := fsm.IsBase(l.Name) || l.Name == substituteName(l.ID)
-		if !mayBeBase || a.state.InUse(l.ID) || !l.Config.Key.IsZero() || r.whole() > 1 {
+		if !mayBeBase || a.usedByItsMaker(l.ID) || !l.Config.Key.IsZero() || r.whole() > 1 {
 			continue
 		}
 		b := &base.Base{Base: fragment.Base{Log: l.ID, Tail: r.end}}
@@ -47,28 +33,56 @@ func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remai
 		if err != nil && !errs.Damaged(err) {
 			return nil, fmt.Errorf("read log %s: %w", l.Name, err)
 		}
-		if !isBase {
-			continue
+		if isBase {
+			found = append(found, &b.Base)
 		}
-		owner, err := a.ownerOf(ctx, logs, l, &b.Base, incomplete, intact)
+	}
+	if len(found) == 0 {
+		return nil, nil
+	}
+	slices.SortFunc(found, func(x, y *fragment.Base) int { return cmp.Compare(x.Log, y.Log) })
+	return found, a.raiseLevel(fsm.LevelCleaning)
+}
+
+// usedByItsMaker reports whether a log that is older than a base has it. Younger ones are forks.
+func (a *adoption) usedByItsMaker(id fragment.LogID) bool {
+	oldest := a.state.BaseUser(id)
+	return oldest != nil && oldest.ID < id
+}
+
+// matchBases returns, by log, the bases of the cleanings whose input is collected. Only the metadata and its name say
+// whose a base is. One without a name counts if it fits exactly one log.
+func (a *adoption) matchBases(ctx context.Context, logs *sealedLogs, all []*remains, bases []*fragment.Base) (map[fragment.LogID]*fragment.Base, error) {
+	var incomplete, intact []*remains
+	for _, r := range all {
+		_, there := a.state.Log(r.log.Base.ID())
+		r.baseGone = r.log.Base != nil && !there
+		if r.baseGone || r.whole() > r.log.First {
+			incomplete = append(incomplete, r)
+		} else {
+			intact = append(intact, r)
+		}
+	}
+	matched := make(map[fragment.LogID]*fragment.Base)
+	proven := make(map[fragment.LogID]bool)
+	for _, b := range bases {
+		l, _ := a.state.Log(b.Log)
+		owner, err := a.ownerOf(ctx, logs, l, b, incomplete, intact)
 		if err != nil {
 			return nil, err
 		}
-		if owner == nil {
-			continue
-		}
-		if other := found[owner.log.ID]; other == nil || other.Log < l.ID {
-			found[owner.log.ID] = &b.Base
+		if owner != nil {
+			matched[owner.log.ID] = b
 			proven[owner.log.ID] = owner.proven
 		}
 	}
 	for _, r := range incomplete {
-		if b := found[r.log.ID]; b != nil && !proven[r.log.ID] {
+		if b := matched[r.log.ID]; b != nil && !proven[r.log.ID] {
 			a.report.conflict("log %s (%d) gets the cleaned part in log %d, which ends where it begins and fits no other log: check its entries before LSN %d",
 				r.log.Name, r.log.ID, b.Log, b.To)
 		}
 	}
-	return found, nil
+	return matched, nil
 }
 
 // dataOwner returns the log that a base or the data of a snapshot is named after.
@@ -82,27 +96,61 @@ func dataOwner(name string) (fragment.LogID, bool) {
 	return fragment.LogID(id), err == nil
 }
 
-// nameDataLogs gives the found bases the name of one. Later steps delete the bases and snapshots that no log uses, so
-// it makes ordinary logs of those that may stand for collected entries.
-func (a *adoption) nameDataLogs(bases map[fragment.LogID]*fragment.Base, trimmed map[fragment.LogID]bool) error {
-	for owner, b := range bases {
-		if l, _ := a.state.Log(b.Log); !fsm.IsBase(l.Name) {
-			if err := a.rename(l, fsm.BaseName(owner, uint64(l.ID))); err != nil {
+// keepDataLogs keeps the bases and snapshots that may stand for collected entries, because later steps delete those that
+// no log uses. What cannot be read here becomes an ordinary log.
+func (a *adoption) keepDataLogs(bases []*fragment.Base, matched map[fragment.LogID]*fragment.Base, trimmed map[fragment.LogID]bool) error {
+	needed := func(l *fsm.Log) bool {
+		owner, isData := dataOwner(l.Name)
+		replaced := fsm.IsBase(l.Name) && matched[owner] != nil
+		return isData && trimmed[owner] && !replaced
+	}
+	unknownSource := fragment.Ancestor{Log: a.state.HighestLog(), Name: "unknown"} // no log has this id
+	for _, b := range bases {
+		l, _ := a.state.Log(b.Log)
+		owner, named := dataOwner(l.Name)
+		leftNoTrace := owner > a.in.Base.HighestLog() && len(a.stays[owner]) == 0 // as a fork without entries of its own
+		if !a.state.InUse(l.ID) && (!named || leftNoTrace || needed(l)) {
+			if err := a.serveBase(b, unknownSource); err != nil {
+				return fmt.Errorf("serve the cleaned entries in log %s: %w", l.Name, err)
+			}
+		}
+		if user := a.state.BaseUser(l.ID); user != nil && !named {
+			if err := a.rename(l, fsm.BaseName(user.ID, uint64(l.ID))); err != nil {
 				return err
 			}
 		}
 	}
 	for _, l := range slices.Collect(a.state.Logs(fsm.InternalPrefix)) {
-		owner, isData := dataOwner(l.Name)
-		replaced := fsm.IsBase(l.Name) && bases[owner] != nil
-		if !isData || !trimmed[owner] || replaced || a.state.InUse(l.ID) {
+		if !needed(l) || a.state.InUse(l.ID) {
 			continue
 		}
+		owner, _ := dataOwner(l.Name)
 		a.report.conflict("log %s may hold a snapshot or the cleaned part of log %d, whose earlier entries are collected: it is called %s now", l.Name, owner, substituteName(l.ID))
 		if err := a.rename(l, substituteName(l.ID)); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// serveBase adds a log that has only the entries of a base. That is what a fork at the base's end is.
+func (a *adoption) serveBase(b *fragment.Base, source fragment.Ancestor) error {
+	l := fsm.Log{
+		ID: a.state.HighestLog() + 1, Config: fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault}, Created: b.Appended,
+		First: b.To, Base: b, Fork: &fragment.Fork{At: b.To, Time: b.Appended, Ancestors: []fragment.Ancestor{source}},
+	}
+	l.Name = substituteName(l.ID)
+	if err := a.do(fsm.NewCreateLog(l.Name, l.Config, l.Created)); err != nil { // only this gives out an id
+		return err
+	}
+	if err := a.remove(&l); err != nil {
+		return err
+	}
+	if err := a.put(l); err != nil {
+		return err
+	}
+	a.report.Logs = append(a.report.Logs, RecoveredLog{Name: l.Name, ID: l.ID, State: logAdopted, Tail: b.To})
+	a.report.conflict("log %s serves the cleaned part in log %d, because its owner is not known: that log may lack these entries before LSN %d", l.Name, b.Log, b.To)
 	return nil
 }
 

@@ -2,7 +2,6 @@ package adopt
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -25,10 +24,8 @@ func (a *adoption) completeFork(f *foundLog) error {
 	if !visibility.LacksExtents(f.Fork, f.First) {
 		return nil
 	}
-	if have := a.state.Cluster().Feature; have < fsm.LevelLongForks {
-		if err := a.do(fsm.NewSetFeature(have, fsm.LevelLongForks)); err != nil {
-			return fmt.Errorf("raise the feature level to %d: %w", fsm.LevelLongForks, err)
-		}
+	if err := a.raiseLevel(fsm.LevelLongForks); err != nil {
+		return err
 	}
 	if a.predecessors == nil {
 		a.predecessors = a.findPredecessors()
