@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// stallSpan bounds an append to a healthy log. It is the time of some dozen requests to the store.
+	// stallSpan bounds an append to a healthy log, and the refusal of a Writer's batches. It is the time of some dozen requests to the store.
 	stallSpan = 2 * time.Second
 
 	batchesRefused = "batches refused beside a healthy log" // keys of Result.Space
@@ -21,7 +21,7 @@ const (
 )
 
 // refusedBatches has Writers send batches that must be refused, while their client appends to a healthy log.
-// That log must not stall.
+// Neither that log nor the refusals must stall.
 var refusedBatches = workload{
 	name: "refused-batches", rounds: 4, shows: []string{batchesRefused, healthyAppends},
 	withSite: func(s *site) round { return (&refusals{site: s}).round },
@@ -127,6 +127,7 @@ func (r *refusals) round(ctx context.Context, rnd *rand.Rand) error {
 }
 
 func (r *refusals) sendRefused(ctx context.Context, out *wpd.Writer, reason refusal, batches int) {
+	began := time.Now()
 	var all []*wpd.Pending
 	for range batches {
 		all = append(all, out.AppendBatchAsync(ctx, []wpd.Entry{{Data: []byte("refused")}}, reason.options...))
@@ -137,5 +138,8 @@ func (r *refusals) sendRefused(ctx context.Context, out *wpd.Writer, reason refu
 			return
 		}
 		r.did(batchesRefused, 1)
+	}
+	if took := time.Since(began); took > stallSpan {
+		r.Errorf("it took %v to refuse %d batches of a Writer %s", took, batches, reason.name)
 	}
 }
