@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -79,10 +80,12 @@ func (s *Set) checkHeadroom(c *Chain) error {
 	if room >= journalRoomMax {
 		return nil
 	}
-	pending := s.cfg.Journals.Store.Stats().PendingBytes
+	reserved, waiting := s.journals.backlog.Usage() // these include batches that are on their way to the journals
+	pending := max(s.cfg.Journals.Store.Stats().PendingBytes, reserved+waiting)
 	if pending <= room {
 		return nil
 	}
+	c.Writer.Upload(math.MaxUint64) // that also measures the space again
 	return &api.BusyError{RetryAfter: storeRetry, What: fmt.Sprintf(
 		"the bucket's disk is full or nearly so, and %d bytes in journals wait for their upload: delete or trim logs, or free space on it", pending)}
 }

@@ -87,7 +87,7 @@ func (s *Store) Create(ctx context.Context, key string, parts [][]byte) (err err
 		err = create()
 	} else {
 		err = s.createOnDisk(c, objectOf(key, parts), create)
-		s.headroom.Store(s.Headroom())
+		s.noteHeadroom()
 	}
 	if c != nil {
 		if noSpace(err) {

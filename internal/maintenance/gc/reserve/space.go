@@ -38,6 +38,8 @@ const (
 	// A disk is nearly full once less than MinFree/marginShare can be written. That is more than a node
 	// needs beyond MinFree to take appends again.
 	marginShare = 4
+	// plentyBytes is more than a node's journals and their uploads can take between two creates.
+	plentyBytes = 1 << 30
 )
 
 // refusal is a create that is being repeated for lack of space.
@@ -170,5 +172,14 @@ func (s *Store) Headroom() int64 {
 	return max(beyondMinFree, 0)
 }
 
-// LastHeadroom is Headroom as it was after the last create. It does not block.
+// noteHeadroom leaves the data directory alone while space is plentiful, because its disk may hang.
+func (s *Store) noteHeadroom() {
+	bytes := int64(math.MaxInt64)
+	if s.ballast.lacks(s.cfg.MinFree + plentyBytes) {
+		bytes = s.Headroom()
+	}
+	s.headroom.Store(bytes)
+}
+
+// LastHeadroom is Headroom as it was after the last create; math.MaxInt64 if space was plentiful. It does not block.
 func (s *Store) LastHeadroom() int64 { return s.headroom.Load() }
