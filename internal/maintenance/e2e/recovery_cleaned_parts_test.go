@@ -29,7 +29,7 @@ func (a *aged) recoverWithoutMetadata() *cluster.RecoveryReport {
 	return report
 }
 
-// ageTables writes equal numbers of entries to some logs, forks one, cleans all, and leaves their chain.
+// ageTables writes equal numbers of entries to some logs, forks one and may delete it, cleans all, and leaves their chain.
 func (a *aged) ageTables() {
 	a.add(true)
 	for _, l := range a.logs {
@@ -40,7 +40,12 @@ func (a *aged) ageTables() {
 	if a.rand.IntN(2) == 0 {
 		a.gc()
 	}
-	a.fork(a.logs[a.rand.IntN(len(a.logs))])
+	source := a.rand.IntN(len(a.logs))
+	a.fork(a.logs[source])
+	if a.rand.IntN(3) == 0 {
+		require.NoError(a, a.Node(0).Client().Delete(a.Context(), a.logs[source].name))
+		a.logs = slices.Delete(a.logs, source, source+1)
+	}
 	a.gc()
 	a.Stop(0)
 	a.Start(0)

@@ -248,7 +248,7 @@ func (a *aged) requireEntries() (names []string) {
 		served[name], _ = a.read(name)
 		for lsn, data := range served[name] {
 			anywhere[data] = true
-			if info.Fork.Source == "unknown" {
+			if info.Fork.Source == "recovered-unknown" {
 				apart[lsn] = append(apart[lsn], data)
 			}
 			table := a.tables[info.ID]

@@ -71,7 +71,7 @@ func (a *adoption) matchBases(ctx context.Context, logs *sealedLogs, all []*rema
 		if err != nil {
 			return nil, err
 		}
-		if owner != nil {
+		if owner != nil && (owner.proven || !proven[owner.log.ID]) {
 			matched[owner.log.ID] = b
 			proven[owner.log.ID] = owner.proven
 		}
@@ -104,7 +104,7 @@ func (a *adoption) keepDataLogs(bases []*fragment.Base, matched map[fragment.Log
 		replaced := fsm.IsBase(l.Name) && matched[owner] != nil
 		return isData && trimmed[owner] && !replaced
 	}
-	unknownSource := fragment.Ancestor{Log: a.state.HighestLog(), Name: "unknown"} // no log has this id
+	unknownSource := fragment.Ancestor{Log: a.state.HighestLog(), Name: "recovered-unknown"} // no user's log has this id
 	for _, b := range bases {
 		l, _ := a.state.Log(b.Log)
 		owner, named := dataOwner(l.Name)

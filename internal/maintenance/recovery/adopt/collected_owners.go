@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -39,9 +40,10 @@ func (a *adoption) ownerOf(ctx context.Context, logs *sealedLogs, l *fsm.Log, b 
 // appendOwners adds the candidates that a base fits, until there are two owners.
 func (s *sealedLogs) appendOwners(ctx context.Context, owners []baseOwner, l *fsm.Log, b *fragment.Base, candidates []*remains) ([]baseOwner, error) {
 	named, hasName := dataOwner(l.Name)
+	heir := s.adoption.state.BaseUser(l.ID)
 	for _, r := range candidates {
 		fits := r.log.ID < l.ID && r.whole() <= b.To && b.To <= r.end && r.log.Start() < b.To && r.log.Config.Key.IsZero()
-		if !fits || hasName && r.log.ID != named {
+		if !fits || hasName && r.log.ID != named || heir != nil && !mayDescendFrom(heir, r.log.ID) {
 			continue
 		}
 		if hasName {
@@ -60,6 +62,16 @@ func (s *sealedLogs) appendOwners(ctx context.Context, owners []baseOwner, l *fs
 		}
 	}
 	return owners, nil
+}
+
+// mayDescendFrom allows for the oldest ancestors that a fork has forgotten.
+func mayDescendFrom(l *fsm.Log, source fragment.LogID) bool {
+	if l.Fork == nil {
+		return false
+	}
+	known := l.Fork.Ancestors
+	forgotten := len(known) == fsm.AncestorsMax && source < known[len(known)-1].Log
+	return forgotten || slices.ContainsFunc(known, func(a fragment.Ancestor) bool { return a.Log == source })
 }
 
 // appendedAt reports whether a log has had an entry with an LSN and a time. That is not known if the entry is gone, unless

@@ -110,7 +110,7 @@ func isSnapshotData(name string) bool {
 // forkAgain makes a fork that the base lacks begin where its nearest ancestor now does, with that log's snapshots.
 func (a *adoption) forkAgain(l *fsm.Log) error {
 	source, at := a.nearestAncestor(l)
-	if source == nil || source.First > l.First || at < l.First {
+	if source == nil || source.First > l.First || at < l.First || a.onlyForkHasBase(l, source) {
 		if l.Start() > 1 {
 			a.report.conflict("log %s (%d) is a fork that begins at LSN %d, and its snapshot is lost with its source", l.Name, l.ID, l.Start())
 		}
@@ -146,6 +146,13 @@ func (a *adoption) forkAgain(l *fsm.Log) error {
 		a.report.Logs[i].First = again.Start()
 	}
 	return nil
+}
+
+// onlyForkHasBase reports whether a fork's base has entries that its source can read neither from a base nor otherwise.
+func (a *adoption) onlyForkHasBase(fork, source *fsm.Log) bool {
+	_, forkHas := a.state.Log(fork.Base.ID())
+	_, sourceHas := a.state.Log(source.Base.ID())
+	return forkHas && !sourceHas && source.First > fork.Start()
 }
 
 // nearestAncestor returns a fork's nearest ancestor that exists, and the LSN up to which the two
