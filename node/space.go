@@ -62,11 +62,8 @@ func (n *Node) holdsBase(e fragment.Epoch) (holds bool) {
 
 // awaitedByCut reports whether a requested cut waits for a fragment. The last cut of an open
 // chain is compacted only once another follows it, and that one needs an object. The last cut of a
-// journal chain waits for all that its sealer stores.
+// journal chain waits for all that its sealer stores, also while the node starts. No fragment is made before the member is open.
 func (n *Node) awaitedByCut(e fragment.Epoch, object uint64) (awaited bool) {
-	if n.router.Local() == nil {
-		return false
-	}
 	n.member.View(func(m *fsm.State) {
 		c, ok := m.Chain(e)
 		if !ok {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/fairqueue"
+	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/segment"
@@ -23,6 +24,8 @@ const (
 	slowLinkBytes = 256 << 10
 	// storeRetry is the suggested retry delay after a failure of the object store. The store gives no better estimate.
 	storeRetry = time.Second
+	// headroomLook is how often a batch that waits for space on the bucket's disk asks again.
+	headroomLook = 20 * time.Millisecond
 )
 
 var errStalled = errors.New("nothing becomes durable")
@@ -40,10 +43,7 @@ func (s *Set) progress() uint64 {
 // Reserve waits for buffer space for a log's batch of n bytes on a chain, as long as the uploads make progress.
 // Tokens take turns, and so do the logs of a token. Errors: those of segment.Writer.Reserve; *api.BusyError.
 func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) error {
-	if err := s.checkHeadroom(c); err != nil {
-		return err
-	}
-	if c.Writer.TryReserve(n) {
+	if s.hasHeadroom(c) && c.Writer.TryReserve(n) {
 		return nil
 	}
 	s.followLink()
@@ -61,7 +61,10 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) 
 	})
 	look.Reset(stallMax)
 	defer look.Stop()
-	err := c.Writer.ReserveFor(waiting, fairqueue.Flow{Tenant: auth.From(ctx).Tenant(), ID: uint64(log)}, n)
+	err := s.awaitHeadroom(waiting, c)
+	if err == nil {
+		err = c.Writer.ReserveFor(waiting, fairqueue.Flow{Tenant: auth.From(ctx).Tenant(), ID: uint64(log)}, n)
+	}
 	if err != nil && ctx.Err() == nil && context.Cause(waiting) == errStalled {
 		return &api.BusyError{RetryAfter: storeRetry, What: fmt.Sprintf(
 			"the buffer is full of entries that are not durable yet, and the store has accepted nothing for %v; the node's log says why", stallMax)}
@@ -69,25 +72,34 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) 
 	return err
 }
 
-// checkHeadroom refuses a journal chain's batch while the bucket may lack the space for what the journals have taken.
+// hasHeadroom is false for a journal chain while the bucket may lack the space for what the journals have taken.
 // A seal must store all of that before any of the chain can be collected. It counts twice, because the journals may
 // grow on the bucket's disk. The last batch may not fit, so that the store's refusal tells that the disk is full.
-func (s *Set) checkHeadroom(c *Chain) error {
+func (s *Set) hasHeadroom(c *Chain) bool {
 	if !c.Journaled() || s.cfg.Journals.Headroom == nil {
-		return nil
+		return true
 	}
 	room := s.cfg.Journals.Headroom() / 2
 	if room >= journalRoomMax {
-		return nil
+		return true
 	}
 	reserved, waiting := s.journals.backlog.Usage() // these include batches that are on their way to the journals
-	pending := max(s.cfg.Journals.Store.Stats().PendingBytes, reserved+waiting)
-	if pending <= room {
-		return nil
+	return max(s.cfg.Journals.Store.Stats().PendingBytes, reserved+waiting) <= room
+}
+
+// awaitHeadroom hastens the uploads of all journal chains until c has headroom or ends. Each upload measures the space again.
+func (s *Set) awaitHeadroom(ctx context.Context, c *Chain) error {
+	for c.Alive() && !s.hasHeadroom(c) {
+		for _, other := range s.Live() {
+			if other.Journaled() {
+				other.Writer.Upload(math.MaxUint64)
+			}
+		}
+		if err := retry.Sleep(ctx, headroomLook); err != nil {
+			return err
+		}
 	}
-	c.Writer.Upload(math.MaxUint64) // that also measures the space again
-	return &api.BusyError{RetryAfter: storeRetry, What: fmt.Sprintf(
-		"the bucket's disk is full or nearly so, and %d bytes in journals wait for their upload: delete or trim logs, or free space on it", pending)}
+	return nil
 }
 
 // StoreError returns the error for a call that failed because a read from the object store failed.
