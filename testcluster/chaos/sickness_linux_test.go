@@ -15,6 +15,9 @@ import (
 const (
 	// slowBucket is how long each request of a node with a slow bucket waits.
 	slowBucket = 2 * time.Second
+	// slowCloud takes its place with -cloud. A witness's check then takes up to a second on busy cores, and a suspect gets
+	// three times as long.
+	slowCloud = 3 * time.Second
 	// A starved node is paused for starvedPause, and then runs for starvedRun.
 	starvedPause = 2 * time.Second
 	starvedRun   = 300 * time.Millisecond
@@ -60,9 +63,13 @@ func (cl *cluster) starve(i int) func() int {
 // cut is a sickness: the node's requests to the bucket get no answer.
 func (s *chaosStore) cut(i int) func() int { return s.failWay(i, tamper.Fault{Do: tamper.Hang}) }
 
-// slow is a sickness: the node's requests to the bucket take slowBucket longer.
+// slow is a sickness: the node's requests to the bucket take longer.
 func (s *chaosStore) slow(i int) func() int {
-	return s.failWay(i, tamper.Fault{Do: tamper.Late, Delay: slowBucket})
+	delay := slowBucket
+	if *cloudFlag {
+		delay = slowCloud
+	}
+	return s.failWay(i, tamper.Fault{Do: tamper.Late, Delay: delay})
 }
 
 func (s *chaosStore) failWay(i int, f tamper.Fault) func() int {
