@@ -66,3 +66,47 @@ func TestDiskThatJournalsShareWithTheBucket(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 2, lsn)
 }
+
+// The start must seal the journal chain, whose last entries found no space.
+func TestStartOnADiskThatAJournalHasFilled(t *testing.T) {
+	dir := smallDisk(t)
+	if dir == "" {
+		return
+	}
+	config := node.Config{
+		Bucket: "file://" + dir, DataDir: t.TempDir(), NoSync: true, MinFree: -1, JournalCopies: 1, CloseTimeout: time.Second,
+		GC: node.GCConfig{Interval: -1},
+	}
+	n, err := node.Open(t.Context(), config)
+	require.NoError(t, err)
+	big := writer(t, n, "big", wpd.DurabilityJournal)
+	filling, stop := context.WithCancel(t.Context())
+	var acknowledged wpd.LSN
+	var appends sync.WaitGroup
+	appends.Go(func() {
+		for data := random(256 << 10); ; {
+			lsn, err := big.Append(filling, data)
+			if err != nil {
+				return
+			}
+			acknowledged = lsn
+		}
+	})
+	awaitFull(t, n, true)
+	stop()
+	appends.Wait()
+	require.ErrorContains(t, n.Close(), "in journals only")
+
+	starting, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	config.CloseTimeout = 0
+	n, err = node.Open(starting, config)
+	require.NoError(t, err)
+	log, err := n.Client().Log(t.Context(), "big")
+	require.NoError(t, err)
+	info, err := log.Info(t.Context())
+	require.NoError(t, err)
+	require.Greater(t, info.Tail, acknowledged)
+	deleteAndCollect(t, n, diskBytes/2)
+	require.NoError(t, n.Close())
+}

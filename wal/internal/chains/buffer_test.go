@@ -45,6 +45,24 @@ func TestReserveWaitsWhileFragmentsBecomeDurable(t *testing.T) {
 	})
 }
 
+func TestJournalAppendsWaitForSpaceInTheBucket(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.headroom = func() int64 { return 0 }
+		n := w.startWithJournals("n1", "n2", "n3")[0]
+		x, outage := n.onlyInJournals()
+		require.ErrorAs(t, n.Reserve(t.Context(), x.Chain, x.log, 1), new(*api.BusyError))
+		outage.Remove()
+		require.NoError(t, n.Reserve(t.Context(), x.Chain, x.log, 1))
+		x.Writer.Unreserve(1)
+
+		x.append(1)
+		began := time.Now()
+		require.NoError(t, n.Reserve(t.Context(), x.Chain, x.log, 1), "a refusal could let a later batch overtake this one")
+		require.Less(t, time.Since(began), 100*time.Millisecond, "the upload does not wait for its interval")
+		require.Zero(t, w.journals["n1"].Stats().PendingBytes)
+	})
+}
+
 func TestStoreError(t *testing.T) {
 	silent := errors.New("timeout")
 	for _, cause := range []error{silent, segment.ErrStale, fragment.ErrCorrupt, storecall.ErrArchived} {

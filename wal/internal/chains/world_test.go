@@ -42,6 +42,7 @@ type world struct {
 	down     sync.Map                        // the identities of the nodes that count as dead
 	applied  atomic.Uint64
 	verdicts map[string]health.Verdict // fixed before the first node starts
+	headroom func() int64              // of the bucket; fixed likewise
 	hung     sync.Map                  // by identity, a channel that is closed when the journal disk answers again
 
 	mu      sync.Mutex
@@ -234,7 +235,7 @@ func (w *world) boot(name string) *node {
 	}
 	if store := w.journals[name]; store != nil {
 		config.Journals = &journal.Cluster{
-			Store: store, Copies: 3,
+			Store: store, Copies: 3, Headroom: w.headroom,
 			Member:   func(identity string) journal.Member { return w.journals[identity] },
 			Running:  func(identity string) (string, bool) { return identity + ":1", n.meta.Renews(identity) },
 			Verdicts: func() map[string]health.Verdict { return w.verdicts },
