@@ -78,7 +78,7 @@ func (a *adoption) matchBases(ctx context.Context, logs *sealedLogs, all []*rema
 	}
 	for _, r := range incomplete {
 		if b := matched[r.log.ID]; b != nil && !proven[r.log.ID] {
-			a.report.conflict("log %s (%d) gets the cleaned part %d, which ends where it begins and fits no other log: check its entries before LSN %d",
+			a.report.conflict("log %s (%d) gets a cleaned part (id %d), which ends where it begins and fits no other log: check its entries before LSN %d",
 				r.log.Name, r.log.ID, b.Log, b.To)
 		}
 	}
@@ -150,7 +150,7 @@ func (a *adoption) serveBase(b *fragment.Base, source fragment.Ancestor) error {
 		return err
 	}
 	a.report.Logs = append(a.report.Logs, RecoveredLog{Name: l.Name, ID: l.ID, State: logAdopted, Tail: b.To})
-	a.report.conflict("log %s serves the cleaned part %d, which ends before LSN %d: its owner is not known, and may lack these entries", l.Name, b.Log, b.To)
+	a.report.conflict("log %s serves the cleaned part (id %d) of an unknown or deleted log, before LSN %d: read it, and delete it unless another log lacks those entries", l.Name, b.Log, b.To)
 	return nil
 }
 

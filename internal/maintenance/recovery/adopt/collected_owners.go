@@ -32,7 +32,7 @@ func (a *adoption) ownerOf(ctx context.Context, logs *sealedLogs, l *fsm.Log, b 
 	case len(owners) == 1:
 		return &owners[0], nil
 	}
-	a.report.conflict("the cleaned part %d, which ends before LSN %d, fits several logs, among them %s and %s",
+	a.report.conflict("a cleaned part (id %d), which ends before LSN %d, fits several logs, among them %s and %s",
 		l.ID, b.To, owners[0].log.Name, owners[1].log.Name)
 	return nil, nil
 }
