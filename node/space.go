@@ -28,6 +28,7 @@ func (n *Node) admit() error {
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	b, n.reserve = reserve.Wrap(b, reserve.Config{
 		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, IsOpen: func(e fragment.Epoch) bool { return chainIsOpen(n, e) },
+		Yields:  func(e fragment.Epoch) int64 { return yieldsToJournals(n, e) },
 		DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Logger: n.cfg.Logger,
 		DataDirFull: func() error { return dataDirFull(n.member) }, // the member opens later
 	})
@@ -44,6 +45,19 @@ func chainIsOpen(n *Node, e fragment.Epoch) (open bool) {
 		open = ok && c.State == fsm.ChainOpen
 	})
 	return open
+}
+
+// yieldsToJournals returns the bytes that wait in journals for their upload, or 0 if the chain is a journal chain itself.
+func yieldsToJournals(n *Node, e fragment.Epoch) int64 {
+	var journaled bool
+	n.member.View(func(m *fsm.State) {
+		c, ok := m.Chain(e)
+		journaled = ok && c.Kind == fsm.KindJournal
+	})
+	if journaled {
+		return 0
+	}
+	return n.journals.store.Stats().PendingBytes
 }
 
 // holdsBase reports whether a chain is dedicated to the output of a cleaning.

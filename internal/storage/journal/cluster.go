@@ -28,7 +28,8 @@ type Cluster struct {
 	Buckets Buckets
 	// GrantInBuckets gets the epoch of a chain with some of Buckets as its members.
 	GrantInBuckets func(ctx context.Context, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) (fragment.Epoch, error)
-	// Headroom returns how many more bytes the bucket has space for. It does not block. nil: any number.
+	// Headroom returns how many more bytes the bucket has space for; math.MaxInt64 if it has plenty, and
+	// less than 0 if it has used its reserve. It may be nil.
 	Headroom func() int64
 	// Newest is all that a read-only instance has of the journals. Other nodes lack it.
 	Newest Newest

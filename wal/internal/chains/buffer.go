@@ -79,10 +79,15 @@ func (s *Set) hasHeadroom(c *Chain) bool {
 	if !c.Journaled() || s.cfg.Journals.Headroom == nil {
 		return true
 	}
-	room := s.cfg.Journals.Headroom() / 2
-	if room >= journalRoomMax {
+	headroom := s.cfg.Journals.Headroom()
+	if headroom == math.MaxInt64 {
 		return true
 	}
+	if headroom < 0 { // the reserve would not hold another last batch
+		return false
+	}
+	ofBucketLogs, _ := s.cfg.Backlog.Usage()
+	room := max(headroom-ofBucketLogs, 0) / 2
 	reserved, waiting := s.journals.backlog.Usage() // these include batches that are on their way to the journals
 	return max(s.cfg.Journals.Store.Stats().PendingBytes, reserved+waiting) <= room
 }

@@ -199,6 +199,14 @@ func (b *ballast) headroom() int64 {
 	return max(free+b.size-b.want, 0)
 }
 
+// deficit returns how much must be freed before the reserve can be whole again.
+func (b *ballast) deficit() int64 {
+	free, _ := b.free()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return max(b.want-b.size-free, 0)
+}
+
 func (b *ballast) close() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

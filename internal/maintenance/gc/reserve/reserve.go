@@ -36,6 +36,8 @@ type Config struct {
 	HoldsBase func(fragment.Epoch) bool
 	// IsOpen reports whether a chain has a writer, and so no sealer.
 	IsOpen func(fragment.Epoch) bool
+	// Yields returns how many bytes a chain's fragments must leave for acknowledged entries that are not uploaded yet.
+	Yields func(fragment.Epoch) int64
 	// The node takes no appends while DataDir has less than MinFree bytes free. It may be on the bucket's disk.
 	DataDir string
 	MinFree int64
@@ -131,6 +133,9 @@ func (s *Store) createOnDisk(c *call, o object, create func() error) error {
 	if err == nil && earlier > 0 && s.ballast.lacks(earlier+o.size) {
 		err = fmt.Errorf("earlier fragments of its chain need the space that is left: %w", syscall.ENOSPC)
 	}
+	if err == nil && o.entries && s.crowdsJournals(o.head.Epoch, earlier+o.size) {
+		err = fmt.Errorf("entries in journals need the space that is left: %w", syscall.ENOSPC)
+	}
 	if err == nil && o.entries && s.crowdsDataDir(o.head.Epoch, earlier+o.size) {
 		err = fmt.Errorf("half of min_free is kept for the data directory: %w", syscall.ENOSPC)
 	}
@@ -144,6 +149,15 @@ func (s *Store) createOnDisk(c *call, o object, create func() error) error {
 		s.backlog.stored(o.head)
 	}
 	return err
+}
+
+// crowdsJournals reports whether so many bytes of a chain would take the space that entries in journals were admitted for.
+func (s *Store) crowdsJournals(e fragment.Epoch, bytes int64) bool {
+	if s.LastHeadroom() == math.MaxInt64 {
+		return false
+	}
+	kept := s.cfg.Yields(e)
+	return kept > 0 && s.ballast.lacks(bytes+kept)
 }
 
 // crowdsDataDir reports whether so many bytes of a chain would leave the data directory less than half of MinFree. The

@@ -176,10 +176,16 @@ func (s *Store) Headroom() int64 {
 func (s *Store) noteHeadroom() {
 	bytes := int64(math.MaxInt64)
 	if s.ballast.lacks(s.cfg.MinFree + plentyBytes) {
-		bytes = s.Headroom()
+		bytes = s.Headroom() - s.ballast.deficit()
 	}
 	s.headroom.Store(bytes)
 }
 
-// LastHeadroom is Headroom as it was after the last create; math.MaxInt64 if space was plentiful. It does not block.
-func (s *Store) LastHeadroom() int64 { return s.headroom.Load() }
+// LastHeadroom is Headroom as it was after the last create; math.MaxInt64 if space was plentiful. It is negative while
+// a part of the reserve is spent. Only then does it ask the disk, because no create may follow.
+func (s *Store) LastHeadroom() int64 {
+	if s.headroom.Load() < 0 {
+		s.noteHeadroom()
+	}
+	return s.headroom.Load()
+}
