@@ -75,6 +75,16 @@ func (s *sum) add(r Result) {
 	}
 }
 
+// requireEffects fails if a kind of fault never took effect. With -seeds, a run may be too short to try each more than twice.
+func (s *sum) requireEffects(t *testing.T) {
+	t.Helper()
+	for kind, tries := range s.vain {
+		if *seedsFlag == 0 || tries > 2 {
+			require.Positive(t, s.faults[kind], "no %s took effect", kind)
+		}
+	}
+}
+
 func (s *sum) fail(seed uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,9 +124,7 @@ func TestSimulation(t *testing.T) {
 	}
 	t.Logf("faults that took effect: %v; that met nothing: %v; merges of cuts: %d; %v", all.faults, all.vain, all.merges, all.space)
 	if figures.ForTheRecord() {
-		for kind := range all.vain {
-			require.Positive(t, all.faults[kind], "no %s took effect", kind)
-		}
+		all.requireEffects(t)
 		require.Positive(t, all.merges, "no cuts were merged")
 		require.GreaterOrEqual(t, all.space[lateDuplicates], all.seeds/3, lateDuplicates)
 		require.GreaterOrEqual(t, all.space[upgraded], all.seeds/8, upgraded)

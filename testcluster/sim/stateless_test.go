@@ -32,9 +32,7 @@ func TestStateless(t *testing.T) {
 	})
 	t.Logf("faults that took effect: %v; that met nothing: %v; %v", all.faults, all.vain, all.space)
 	if figures.ForTheRecord() {
-		for kind := range all.vain {
-			require.Positive(t, all.faults[kind], "no %s took effect", kind)
-		}
+		all.requireEffects(t)
 		for _, what := range []string{tailsRefused, factsRefused, lateDuplicates, kafkaload.Commits, kafkaload.TxnCommitted, followedEntries} {
 			require.GreaterOrEqual(t, all.space[what], all.seeds/3, what)
 		}
