@@ -37,7 +37,9 @@ func runBuilt(_ context.Context, args []string, _ io.Reader, stdout, stderr io.W
 	return 0
 }
 
-// environ returns the environment for wpd. It lacks WPD_FIGURES, which wpd would take for a setting.
+// environ returns the environment for wpd. It lacks WPD_FIGURES and WPD_BINARY, which wpd would take for settings.
 func environ() []string {
-	return slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, figures.Env+"=") })
+	return slices.DeleteFunc(os.Environ(), func(kv string) bool {
+		return strings.HasPrefix(kv, figures.Env+"=") || strings.HasPrefix(kv, "WPD_BINARY=")
+	})
 }
