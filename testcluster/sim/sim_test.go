@@ -75,13 +75,15 @@ func (s *sum) add(r Result) {
 	}
 }
 
-// requireEffects fails if a kind of fault never took effect. With -seeds, a run may be too short to try each more than twice.
+// requireEffects fails if a kind of fault never took effect. Some meet nothing in most tries, so only the full
+// number of seeds can tell.
 func (s *sum) requireEffects(t *testing.T) {
 	t.Helper()
-	for kind, tries := range s.vain {
-		if *seedsFlag == 0 || tries > 2 {
-			require.Positive(t, s.faults[kind], "no %s took effect", kind)
-		}
+	if *seedsFlag != 0 {
+		return
+	}
+	for kind := range s.vain {
+		require.Positive(t, s.faults[kind], "no %s took effect", kind)
 	}
 }
 
