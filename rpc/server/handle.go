@@ -262,7 +262,7 @@ func (c *call) log(ctx context.Context, code codes.Code, err error) {
 	case code == codes.Internal:
 		level = slog.LevelError
 		skipped, ok = c.s.logErrors.Allow()
-	case c.refused != nil || code == codes.ResourceExhausted:
+	case c.refused != nil || code == codes.ResourceExhausted || c.quota != nil && errors.Is(err, c.quota.full):
 		level = slog.LevelInfo
 		skipped, ok = c.s.logRefused.Allow()
 	}

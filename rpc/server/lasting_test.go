@@ -44,12 +44,14 @@ func TestFollowerGetsThePlaceOfOneThatIsEnding(t *testing.T) {
 
 func TestRefusalNamesCallsMax(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		conn := serveFollowers(t, server.Limits{Calls: 16}, nil).conn()
+		s := serveFollowers(t, server.Limits{Calls: 16}, nil)
+		conn := s.conn()
 		follow := &logv1.ReadRequest{LogId: 1, Follow: true}
 		for range 16 + 8 { // with the connection's own
 			openRead(t, conn, follow).start()
 		}
 		_, err := openRead(t, conn, follow).next()
 		require.ErrorContains(t, err, "calls_max is 16")
+		require.NotEmpty(t, s.log.lines("level=INFO", "calls_max is 16"))
 	})
 }
