@@ -43,7 +43,8 @@ func (s *Set) progress() uint64 {
 // Reserve waits for buffer space for a log's batch of n bytes on a chain, as long as the uploads make progress.
 // Tokens take turns, and so do the logs of a token. Errors: those of segment.Writer.Reserve; *api.BusyError.
 func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) error {
-	if s.hasHeadroom(c) && c.Writer.TryReserve(n) {
+	reserved, hasHeadroom := s.tryReserve(c, n)
+	if reserved {
 		return nil
 	}
 	s.followLink()
@@ -61,8 +62,11 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) 
 	})
 	look.Reset(stallMax)
 	defer look.Stop()
-	err := s.awaitHeadroom(waiting, c)
-	if err == nil {
+	var err error
+	if !hasHeadroom {
+		reserved, err = s.awaitHeadroom(waiting, c, n)
+	}
+	if err == nil && !reserved {
 		err = c.Writer.ReserveFor(waiting, fairqueue.Flow{Tenant: auth.From(ctx).Tenant(), ID: uint64(log)}, n)
 	}
 	if err != nil && ctx.Err() == nil && context.Cause(waiting) == errStalled {
@@ -72,39 +76,49 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) 
 	return err
 }
 
-// hasHeadroom is false for a journal chain while the bucket may lack the space for what the journals have taken.
+// tryReserve takes buffer space if it is free, and the bucket has headroom for the batch.
+func (s *Set) tryReserve(c *Chain, n int) (reserved, hasHeadroom bool) {
+	if !c.Journaled() || s.cfg.Journals.Headroom == nil || s.cfg.Journals.Headroom() == math.MaxInt64 {
+		return c.Writer.TryReserve(n), true
+	}
+	s.journals.admitting.Lock()
+	defer s.journals.admitting.Unlock()
+	if !s.journalsFit() {
+		return false, false
+	}
+	return c.Writer.TryReserve(n), true
+}
+
+// journalsFit is false while the bucket may lack the space for what the journals have taken.
 // A seal must store all of that before any of the chain can be collected. It counts twice, because the journals may
 // grow on the bucket's disk. The last batch may not fit, so that the store's refusal tells that the disk is full.
-func (s *Set) hasHeadroom(c *Chain) bool {
-	if !c.Journaled() || s.cfg.Journals.Headroom == nil {
-		return true
-	}
+func (s *Set) journalsFit() bool {
+	reserved, waiting := s.journals.backlog.Usage() // these include batches that are on their way to the journals
+	pending := max(s.cfg.Journals.Store.Stats().PendingBytes, reserved+waiting)
+	ofBucketLogs, _ := s.cfg.Backlog.Usage()
 	headroom := s.cfg.Journals.Headroom()
-	if headroom == math.MaxInt64 {
-		return true
-	}
 	if headroom < 0 { // the reserve would not hold another last batch
 		return false
 	}
-	ofBucketLogs, _ := s.cfg.Backlog.Usage()
-	room := max(headroom-ofBucketLogs, 0) / 2
-	reserved, waiting := s.journals.backlog.Usage() // these include batches that are on their way to the journals
-	return max(s.cfg.Journals.Store.Stats().PendingBytes, reserved+waiting) <= room
+	return pending <= max(headroom-ofBucketLogs, 0)/2
 }
 
 // awaitHeadroom hastens the uploads of all journal chains until c has headroom or ends. Each upload measures the space again.
-func (s *Set) awaitHeadroom(ctx context.Context, c *Chain) error {
-	for c.Alive() && !s.hasHeadroom(c) {
+func (s *Set) awaitHeadroom(ctx context.Context, c *Chain, n int) (reserved bool, _ error) {
+	for c.Alive() {
 		for _, other := range s.Live() {
 			if other.Journaled() {
 				other.Writer.Upload(math.MaxUint64)
 			}
 		}
 		if err := retry.Sleep(ctx, headroomLook); err != nil {
-			return err
+			return false, err
+		}
+		if reserved, hasHeadroom := s.tryReserve(c, n); hasHeadroom {
+			return reserved, nil
 		}
 	}
-	return nil
+	return false, nil
 }
 
 // StoreError returns the error for a call that failed because a read from the object store failed.

@@ -56,6 +56,8 @@ type journals struct {
 	inUse    func()           // reports room to Config.OnJournalBuffer
 	failures members.Failures
 
+	admitting sync.Mutex // makes the check of the bucket's headroom and a reservation one step
+
 	mu       sync.Mutex
 	failed   error // why the last chain could not be opened
 	failedAt time.Time

@@ -204,6 +204,9 @@ func (b *ballast) deficit() int64 {
 	free, _ := b.free()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.off {
+		return 0
+	}
 	return max(b.want-b.size-free, 0)
 }
 

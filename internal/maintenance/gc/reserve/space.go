@@ -175,7 +175,7 @@ func (s *Store) Headroom() int64 {
 // noteHeadroom leaves the data directory alone while space is plentiful, because its disk may hang.
 func (s *Store) noteHeadroom() {
 	bytes := int64(math.MaxInt64)
-	if s.ballast.lacks(s.cfg.MinFree + plentyBytes) {
+	if free, known := s.ballast.free(); known && free < s.cfg.MinFree+plentyBytes {
 		bytes = s.Headroom() - s.ballast.deficit()
 	}
 	s.headroom.Store(bytes)
