@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
+	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
@@ -52,6 +53,8 @@ type RecoveryConfig struct {
 	Positions []positions.Lister
 	// Transactions lets the report list the transactions that the recovery aborts.
 	Transactions positions.TransactionLister
+	// Keys let the recovery read the cleaned parts of encrypted logs, if the metadata lack those. May be nil.
+	Keys keys.Store
 	// PauseRetention pauses retention and cleaning even if no entry has expired yet.
 	PauseRetention bool
 	// DryRun leaves Dir as it is, and does not create it. Begin must not be called then.

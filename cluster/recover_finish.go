@@ -266,7 +266,7 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*fsm.State
 		Bucket: r.config.Bucket, Cluster: r.me.cluster, Found: f, JournalBuckets: journalBuckets,
 		Base: r.base.State, BaseName: r.base.Name, BaseReason: r.base.Why, Fresh: r.Fresh(),
 		Local: r.local, RaftIndex: r.index, Level: level, PauseRetention: r.config.PauseRetention,
-		Incarnation: r.goal(f), Boots: boots, Positions: r.config.Positions, Transactions: r.config.Transactions, Preview: preview,
+		Incarnation: r.goal(f), Boots: boots, Positions: r.config.Positions, Transactions: r.config.Transactions, Keys: r.config.Keys, Preview: preview,
 		Node: fsm.Node{Identity: r.me.Identity, Name: r.me.Name, Boot: r.boot.Number, Nonce: r.boot.nonce, Feature: fsm.FeatureLevel},
 	})
 }

@@ -68,6 +68,9 @@ type (
 	//		// PauseRetention pauses retention and cleaning even if no entry has expired yet.
 	//		// See wpd.Client.ResumeRetention.
 	//		PauseRetention bool
+	//		// Keys let the recovery read the cleaned parts of encrypted logs, if the metadata lack those. Without them, the
+	//		// report lists the logs that may hold such a part. May be nil.
+	//		Keys keys.Store
 	//		// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	//		// the caller closes it.
 	//		Store *blobstore.Bucket

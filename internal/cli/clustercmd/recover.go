@@ -24,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -59,6 +60,9 @@ If journals are lost, the command lists the cursors and groups that may be ahead
 
 The command also repairs a bucket that has lost cluster.json, indexes or checkpoints. It
 rebuilds them, and lists the logs that lose their producers, their names or entries.
+
+Only a recovery from old metadata, or from none, needs --key-store and a master key. It then
+reads the cleaned parts of encrypted logs, to give them back to their logs.
 
 Cursors and holds that are beyond the end of their log are set back to it, and listed.
 
@@ -131,6 +135,7 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	addJournalBucketsFlag(cmd, &journalBuckets)
 	acceptLoss := f.Bool("accept-journal-loss", false, "go on with too few journals, and give up the entries that were not uploaded")
 	pauseRetention := f.Bool("pause-retention", false, "pause retention and cleaning until wpd gc resume --retention, even if no entry has expired yet")
+	connect.AddKeyFlags(cmd)
 	cmdline.AddYesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -176,6 +181,9 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (er
 		say.Say("looking: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
 	}
 	c.CopyProgress = copyProgress(say)
+	keyStore := &lateKeys{Store: keys.None, cmd: cmd}
+	defer func() { err = errors.Join(err, keyStore.close()) }()
+	c.Keys = keyStore
 	r, err := node.OpenRecovery(ctx, c)
 	if err != nil {
 		return recoverAdvice(err)

@@ -16,17 +16,21 @@ import (
 )
 
 // recoverWithoutMetadata also requires that no log shows the blocks of a cleaned part as its entries.
-func (a *aged) recoverWithoutMetadata() *cluster.RecoveryReport {
+func (a *aged) recoverWithoutMetadata(c node.RecoverConfig) *cluster.RecoveryReport {
 	a.crash()
 	a.loseCheckpoints()
-	report := a.recoverAndStart(node.RecoverConfig{})
+	report := a.recoverAndStart(c)
+	a.requireNoBlocks()
+	return report
+}
+
+func (a *aged) requireNoBlocks() {
 	for name := range a.infos() {
 		entries, _ := a.read(name)
 		for lsn, data := range entries {
 			require.True(a, strings.HasPrefix(data, "log"), "LSN %d of %s is %q", lsn, name, data)
 		}
 	}
-	return report
 }
 
 // ageTables writes equal numbers of entries to some logs, forks one and may delete it, cleans all, and leaves their chain.
@@ -51,24 +55,28 @@ func (a *aged) ageTables() {
 	a.Start(0)
 }
 
+func (a *aged) makeOldTables() {
+	a.add(true)
+	a.add(true)
+	for range 3 + a.rand.IntN(2) {
+		a.ageTables()
+	}
+	a.gc()
+	for _, l := range a.logs {
+		if a.rand.IntN(3) == 0 {
+			a.write(l.name, 1)
+		}
+	}
+}
+
 // Little tells the cleaned parts of tables of equal lengths apart, and a fork may have its source's.
 func TestRecoveryServesEveryCleanedPart(t *testing.T) {
 	for seed := range testlevel.Pick[uint64](6, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			inAged(t, seed%2 == 1, seed, func(a *aged) {
-				a.add(true)
-				a.add(true)
-				for range 3 + a.rand.IntN(2) {
-					a.ageTables()
-				}
-				a.gc()
-				for _, l := range a.logs {
-					if a.rand.IntN(3) == 0 {
-						a.write(l.name, 1)
-					}
-				}
-				a.goOn(a.recoverWithoutMetadata())
+				a.makeOldTables()
+				a.goOn(a.recoverWithoutMetadata(node.RecoverConfig{}))
 			})
 		})
 	}
@@ -87,7 +95,7 @@ func TestRecoveryServesCleanedForkWithoutOwnEntries(t *testing.T) {
 		want, _ := a.read("table")
 		require.Less(a, len(want), 4)
 
-		report := a.recoverWithoutMetadata()
+		report := a.recoverWithoutMetadata(node.RecoverConfig{})
 		names := slices.DeleteFunc(slices.Collect(maps.Keys(a.infos())), func(name string) bool { return a.infos()[name].ID == source.ID() })
 		require.Len(a, names, 1)
 		require.Contains(a, strings.Join(report.Conflicts, "\n"), "log "+names[0]+" serves the cleaned part")

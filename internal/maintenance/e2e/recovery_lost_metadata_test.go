@@ -47,8 +47,11 @@ type agedLog struct {
 	entries map[wpd.LSN]string
 }
 
-func inAged(t *testing.T, stateless bool, seed uint64, script func(a *aged)) {
+func inAged(t *testing.T, stateless bool, seed uint64, script func(a *aged), changes ...func(*node.Config)) {
 	config := func(c *node.Config) {
+		for _, change := range changes {
+			change(c)
+		}
 		c.Log.CutFragments = 4
 		c.Log.ScrubBytesPerSec = -1
 		c.GC.Interval = -1

@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/collected"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
+	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
@@ -82,6 +83,9 @@ type Config struct {
 	// PauseRetention pauses retention and cleaning even if no entry has expired yet.
 	// See wpd.Client.ResumeRetention.
 	PauseRetention bool
+	// Keys let the recovery read the cleaned parts of encrypted logs, if the metadata lack those. Without them, the
+	// report lists the logs that may hold such a part. May be nil.
+	Keys keys.Store
 	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	// the caller closes it.
 	Store *blobstore.Bucket
@@ -183,7 +187,7 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot, Backup: r.backupState,
 		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: txncoordinator.Stored,
 		PauseRetention: c.PauseRetention, Stateless: c.Stateless, Convert: convert, DryRun: c.DryRun,
-		JournalBuckets: c.hasJournalBuckets(),
+		JournalBuckets: c.hasJournalBuckets(), Keys: c.Keys,
 	})
 	if err != nil {
 		return nil, err

@@ -19,7 +19,7 @@ func Recover(ctx context.Context, b *Base, now fragment.Micros) (found bool, _ e
 	if b.Tail < 3 {
 		return false, nil
 	}
-	data, err := b.joinAt(ctx, 1)
+	data, end, err := b.joinAt(ctx, 1)
 	if data == nil {
 		return false, err
 	}
@@ -31,13 +31,13 @@ func Recover(ctx context.Context, b *Base, now fragment.Micros) (found bool, _ e
 	data = nil
 	for b.Directory = b.Tail; data == nil && b.Directory > 2 && b.Tail-b.Directory < piecesMax; {
 		b.Directory--
-		if data, err = b.joinAt(ctx, b.Directory); err != nil {
+		if data, end, err = b.joinAt(ctx, b.Directory); err != nil {
 			return false, err
 		}
 	}
 	b.To = endOfDirectory(data)
 	d, notDirectory := decodeDirectory(data, &b.Base)
-	if notDirectory != nil {
+	if notDirectory != nil || end != b.Tail {
 		return false, nil
 	}
 	b.Entries, b.Bytes = d.sums()
@@ -46,28 +46,28 @@ func Recover(ctx context.Context, b *Base, now fragment.Micros) (found bool, _ e
 	return b.Valid(), nil
 }
 
-// joinAt returns the block or directory that begins with a piece; nil if none does.
-func (b *Base) joinAt(ctx context.Context, at fragment.LSN) (whole []byte, err error) {
+// joinAt returns the block or directory that begins with a piece, and the LSN after it; nil if none does.
+func (b *Base) joinAt(ctx context.Context, at fragment.LSN) (whole []byte, end fragment.LSN, err error) {
 	pieces, err := b.Open(ctx, at, b.Tail)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer func() { err = errors.Join(err, pieces.Close()) }()
 	for next := at; next < at+piecesMax; next++ {
 		lsn, piece, err := pieces.Next(ctx)
 		if err != nil && err != io.EOF {
-			return nil, err
+			return nil, 0, err
 		}
 		isPiece := err == nil && lsn == next && len(piece) >= 2 && piece[0] <= pieceWhole
 		if !isPiece || (piece[0]&pieceFirst != 0) != (next == at) {
-			return nil, nil
+			return nil, 0, nil
 		}
 		whole = append(whole, piece[1:]...)
 		if piece[0]&pieceLast != 0 {
-			return whole, nil
+			return whole, next + 1, nil
 		}
 	}
-	return nil, nil
+	return nil, 0, nil
 }
 
 // endOfDirectory returns where the last block of an encoded directory ends. decodeDirectory checks the result.

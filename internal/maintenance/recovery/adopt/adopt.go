@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
+	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -97,6 +98,8 @@ type Input struct {
 	Positions []positions.Lister
 	// Transactions lets the report list the transactions that the recovery aborts.
 	Transactions positions.TransactionLister
+	// Keys let the recovery read encrypted bases that the metadata lack. May be nil.
+	Keys keys.Store
 	// PauseRetention pauses retention and cleaning even if no entry has expired yet.
 	PauseRetention bool
 	// Preview says that the chains are not sealed yet, and that nothing may be written.

@@ -60,6 +60,7 @@ type remains struct {
 	end      fragment.LSN // 0 if it is unknown
 	baseGone bool
 	first    fragment.LSN // the trim point that it gets, unless it has a base
+	keyErr   error        // why findBases could not tell whether it is a base
 }
 
 func (a *adoption) remainsOf(l *fsm.Log) *remains {
@@ -110,7 +111,7 @@ func (r *remains) whole() fragment.LSN {
 // All chains must be sealed.
 func (a *adoption) followCollection(ctx context.Context) error {
 	if !a.outdated() {
-		return nil
+		return a.serveLeftBases(ctx)
 	}
 	a.report.MetadataOutdated = true
 	if err := a.purgeCollectedItems(); err != nil {
@@ -149,7 +150,7 @@ func (a *adoption) followCollection(ctx context.Context) error {
 			return fmt.Errorf("log %s: follow its trims: %w", r.log.Name, err)
 		}
 	}
-	if err := a.keepDataLogs(bases, matched, trimmed); err != nil {
+	if err := a.keepDataLogs(all, bases, matched, trimmed); err != nil {
 		return err
 	}
 	a.reportAgain()
@@ -221,6 +222,7 @@ func (a *adoption) trimCollected(r *remains, base *fragment.Base) (bool, error) 
 	case base != nil:
 		next.Base = base.Trimmed(l.Start())
 		next.First = base.To
+		next.Config.Key = base.Key
 	case l.Base != nil && !r.baseGone:
 		next.First = l.First // a trim would hide the base
 	case cleaned && next.First > l.First:

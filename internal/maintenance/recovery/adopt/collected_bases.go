@@ -3,6 +3,7 @@ package adopt
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -14,26 +15,30 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
+	"github.com/wpd-io/wpd/internal/security/keys"
 )
 
 // findBases returns the finished bases that no log is known to have made, the oldest first. A fork may have inherited
-// them. Encrypted ones cannot be read here.
+// them. It sets the field keyErr of the logs that it cannot decrypt.
 func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remains) (found []*fragment.Base, _ error) {
 	for _, r := range all {
 		l := r.log
 		mayBeBase := fsm.IsBase(l.Name) || l.Name == substituteName(l.ID)
-		if !mayBeBase || a.usedByItsMaker(l.ID) || !l.Config.Key.IsZero() || r.whole() > 1 {
+		if !mayBeBase || a.usedByItsMaker(l.ID) || r.whole() > 1 {
 			continue
 		}
-		b := &base.Base{Base: fragment.Base{Log: l.ID, Tail: r.end}}
+		b := &base.Base{Base: fragment.Base{Log: l.ID, Key: l.Config.Key, Tail: r.end}}
 		b.Open = func(ctx context.Context, from, _ fragment.LSN) (base.Pieces, error) {
 			return base.Pull(logs.Read(ctx, l, from), func(e positions.Entry) (fragment.LSN, []byte) { return e.LSN, e.Data }), nil
 		}
 		isBase, err := base.Recover(ctx, b, fragment.Micros(time.Now().UnixMicro()))
-		if err != nil && !errs.Damaged(err) {
+		switch {
+		case errors.Is(err, keys.ErrErased):
+		case errs.Has[*keyError](err):
+			r.keyErr = err
+		case err != nil && !errs.Damaged(err):
 			return nil, fmt.Errorf("read log %s: %w", l.Name, err)
-		}
-		if isBase {
+		case isBase:
 			found = append(found, &b.Base)
 		}
 	}
@@ -42,6 +47,30 @@ func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remai
 	}
 	slices.SortFunc(found, func(x, y *fragment.Base) int { return cmp.Compare(x.Log, y.Log) })
 	return found, a.raiseLevel(fsm.LevelCleaning)
+}
+
+// serveLeftBases serves the bases that an earlier recovery could not read, and has left as logs of blocks.
+func (a *adoption) serveLeftBases(ctx context.Context) error {
+	logs := a.sealedLogs()
+	defer logs.reader.Close()
+	var all []*remains
+	for l := range a.state.Logs(substitutePrefix) {
+		limited := l.Config.RetentionAge != 0 || l.Config.RetentionBytes != 0 || l.Config.Compaction.Enabled
+		usedAsLog := limited || l.First > 1 || len(l.Holds)+len(l.Snapshots) > 0 || l.Fork != nil
+		if usedAsLog {
+			continue
+		}
+		end, err := logs.End(ctx, l)
+		if err != nil {
+			return err
+		}
+		all = append(all, &remains{log: l, end: end})
+	}
+	bases, err := a.findBases(ctx, logs, all)
+	if err != nil {
+		return err
+	}
+	return a.keepDataLogs(all, bases, nil, nil)
 }
 
 // usedByItsMaker reports whether a log that is older than a base has it. Younger ones are forks.
@@ -98,18 +127,22 @@ func dataOwner(name string) (fragment.LogID, bool) {
 
 // keepDataLogs keeps the bases and snapshots that may stand for collected entries, because later steps delete those that
 // no log uses. What cannot be read here becomes an ordinary log.
-func (a *adoption) keepDataLogs(bases []*fragment.Base, matched map[fragment.LogID]*fragment.Base, trimmed map[fragment.LogID]bool) error {
+func (a *adoption) keepDataLogs(all []*remains, bases []*fragment.Base, matched map[fragment.LogID]*fragment.Base, trimmed map[fragment.LogID]bool) error {
 	needed := func(l *fsm.Log) bool {
 		owner, isData := dataOwner(l.Name)
 		replaced := fsm.IsBase(l.Name) && matched[owner] != nil
 		return isData && trimmed[owner] && !replaced
 	}
+	unclaimed := func(l *fsm.Log) bool {
+		owner, named := dataOwner(l.Name)
+		leftNoTrace := owner > a.in.Base.HighestLog() && len(a.stays[owner]) == 0 // as a fork without entries of its own
+		return !a.state.InUse(l.ID) && (!named || leftNoTrace || needed(l))
+	}
 	unknownSource := fragment.Ancestor{Log: a.state.HighestLog(), Name: "recovered-unknown"} // no user's log has this id
 	for _, b := range bases {
 		l, _ := a.state.Log(b.Log)
-		owner, named := dataOwner(l.Name)
-		leftNoTrace := owner > a.in.Base.HighestLog() && len(a.stays[owner]) == 0 // as a fork without entries of its own
-		if !a.state.InUse(l.ID) && (!named || leftNoTrace || needed(l)) {
+		_, named := dataOwner(l.Name)
+		if unclaimed(l) {
 			if err := a.serveBase(b, unknownSource); err != nil {
 				return fmt.Errorf("serve the cleaned entries in log %s: %w", l.Name, err)
 			}
@@ -119,6 +152,15 @@ func (a *adoption) keepDataLogs(bases []*fragment.Base, matched map[fragment.Log
 				return err
 			}
 		}
+	}
+	var encrypted []*remains
+	for _, r := range all {
+		if l, ok := a.state.Log(r.log.ID); ok && r.keyErr != nil && unclaimed(l) {
+			encrypted = append(encrypted, r)
+		}
+	}
+	if err := a.keepEncrypted(encrypted); err != nil {
+		return err
 	}
 	for _, l := range slices.Collect(a.state.Logs(fsm.InternalPrefix)) {
 		if !needed(l) || a.state.InUse(l.ID) {
@@ -133,10 +175,27 @@ func (a *adoption) keepDataLogs(bases []*fragment.Base, matched map[fragment.Log
 	return nil
 }
 
+// keepEncrypted keeps logs that may be bases as ordinary ones, for a later recovery that has their keys.
+func (a *adoption) keepEncrypted(all []*remains) error {
+	if len(all) == 0 {
+		return nil
+	}
+	for _, r := range all {
+		if l, _ := a.state.Log(r.log.ID); fsm.IsBase(l.Name) {
+			if err := a.rename(l, substituteName(l.ID)); err != nil {
+				return err
+			}
+		}
+	}
+	a.report.conflict("encrypted logs that may hold the cleaned part of another log: %d, such as %s. Only a recovery with their keys can decode such a part, "+
+		"and only the first one can give it back to its log. This one lacks them: %v", len(all), substituteName(all[0].log.ID), all[0].keyErr)
+	return nil
+}
+
 // serveBase adds a log that has only the entries of a base. That is what a fork at the base's end is.
 func (a *adoption) serveBase(b *fragment.Base, source fragment.Ancestor) error {
 	l := fsm.Log{
-		ID: a.state.HighestLog() + 1, Config: fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault}, Created: b.Appended,
+		ID: a.state.HighestLog() + 1, Config: fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Key: b.Key}, Created: b.Appended,
 		First: b.To, Base: b, Fork: &fragment.Fork{At: b.To, Time: b.Appended, Ancestors: []fragment.Ancestor{source}},
 	}
 	l.Name = substituteName(l.ID)

@@ -42,7 +42,7 @@ func (s *sealedLogs) appendOwners(ctx context.Context, owners []baseOwner, l *fs
 	named, hasName := dataOwner(l.Name)
 	heir := s.adoption.state.BaseUser(l.ID)
 	for _, r := range candidates {
-		fits := r.log.ID < l.ID && r.whole() <= b.To && b.To <= r.end && r.log.Start() < b.To && r.log.Config.Key.IsZero()
+		fits := r.log.ID < l.ID && r.whole() <= b.To && b.To <= r.end && r.log.Start() < b.To && r.mayHaveKey(b.Key)
 		if !fits || hasName && r.log.ID != named || heir != nil && !mayDescendFrom(heir, r.log.ID) {
 			continue
 		}
@@ -62,6 +62,12 @@ func (s *sealedLogs) appendOwners(ctx context.Context, owners []baseOwner, l *fs
 		}
 	}
 	return owners, nil
+}
+
+// mayHaveKey allows for a log whose key is unknown, because its attach records and all its entries are collected.
+func (r *remains) mayHaveKey(key fragment.KeyID) bool {
+	unknown := r.log.Config.Key.IsZero() && r.log.Name == substituteName(r.log.ID) && r.whole() >= r.end
+	return r.log.Config.Key == key || unknown
 }
 
 // mayDescendFrom allows for the oldest ancestors that a fork has forgotten.
@@ -97,7 +103,7 @@ func (s *sealedLogs) appendedAt(ctx context.Context, l *fsm.Log, lsn fragment.LS
 		return false, false, nil
 	}
 	same, known, err := s.storedAt(ctx, *holder, lsn, t)
-	if errs.Damaged(err) {
+	if errs.Damaged(err) || errs.Has[*keyError](err) {
 		return false, false, nil
 	}
 	return same, known, err
@@ -125,7 +131,11 @@ func (s *sealedLogs) storedAt(ctx context.Context, x fragment.SharedExtent, lsn 
 		if !b.Sparse() {
 			return b.Time() == t, true, nil
 		}
-		err := base.Walk(ctx, b, func(at fragment.LSN, appended fragment.Micros, _ fragment.Entry) bool {
+		b, err := s.decrypt(ctx, b, x.Log)
+		if err != nil {
+			return false, false, err
+		}
+		err = base.Walk(ctx, b, func(at fragment.LSN, appended fragment.Micros, _ fragment.Entry) bool {
 			same = at == lsn && appended == t
 			return at < lsn
 		})

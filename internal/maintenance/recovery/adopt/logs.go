@@ -262,7 +262,9 @@ func (a *adoption) adoptLog(f foundLog, stays []offline.FoundStay) error {
 }
 
 // substituteName is the name of a log whose own is nowhere in the bucket.
-func substituteName(id fragment.LogID) string { return fmt.Sprintf("recovered-%d", id) }
+func substituteName(id fragment.LogID) string { return fmt.Sprintf("%s%d", substitutePrefix, id) }
+
+const substitutePrefix = "recovered-"
 
 func nameLost(id fragment.LogID) string {
 	return fmt.Sprintf("the name of log %d is lost: it is called %s now", id, substituteName(id))

@@ -124,6 +124,9 @@ func (s *sealedLogs) Read(ctx context.Context, l *fsm.Log, from fragment.LSN) it
 		for b, err := range s.batches(ctx, l, from) {
 			var entries []positions.Entry
 			if err == nil {
+				b.Batch, err = s.decrypt(ctx, b.Batch, b.storedBy)
+			}
+			if err == nil {
 				entries, err = b.entries()
 			}
 			if err != nil {
@@ -143,6 +146,7 @@ func (s *sealedLogs) Read(ctx context.Context, l *fsm.Log, from fragment.LSN) it
 type batchPart struct {
 	fragment.Batch
 	from, to fragment.LSN
+	storedBy fragment.LogID
 }
 
 // batches yields a log's batches from an LSN on, as far as they are neither trimmed nor lost.
@@ -165,7 +169,7 @@ func (s *sealedLogs) batches(ctx context.Context, l *fsm.Log, from fragment.LSN)
 					return
 				}
 				for _, b := range batches {
-					part := batchPart{b, max(b.From(), next), min(b.To(), cmp.Or(x.End, b.To()))}
+					part := batchPart{b, max(b.From(), next), min(b.To(), cmp.Or(x.End, b.To())), x.Log}
 					if part.from < part.to && !yield(part, nil) {
 						return
 					}

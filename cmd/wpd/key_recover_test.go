@@ -1,0 +1,43 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/connect"
+)
+
+func TestRecoveryWithoutMetadataTakesKeys(t *testing.T) {
+	withKeys(t, func(t *testing.T, w *keyWorld) {
+		w.server.OK("log", "create", "table", "--encrypt", "--compact")
+		for range 3 {
+			w.server.AppendNumbers("table", 1, 3)
+			w.server.OK("gc", "run", "--wait", "--yes")
+			require.NoError(t, w.node.Close())
+			require.NoError(t, w.start())
+		}
+		want := w.server.OK("read", "table")
+		require.NoError(t, w.node.Close())
+		checkpoints, err := filepath.Glob(w.path("objects/checkpoint*"))
+		require.NoError(t, err)
+		require.NotEmpty(t, checkpoints)
+		for _, dir := range checkpoints {
+			require.NoError(t, os.RemoveAll(dir))
+		}
+		w.config.DataDir = w.path("new-node")
+		recovery := w.At("--bucket", connect.FileURL(w.path("objects")), "--data-dir", w.config.DataDir, "--yes")
+		dryRun := []string{"cluster", "recover", "--dry-run"}
+
+		require.Contains(t, recovery.OK(dryRun...), "need --key-store")
+		require.Contains(t, w.with(recovery, "keys", "other.key").OK(dryRun...), "wrong master key")
+		require.NotContains(t, w.with(recovery, "keys", "old.key").OK("cluster", "recover"), "may hold the cleaned part")
+		require.NoError(t, w.start())
+		require.Equal(t, want, w.server.OK("read", "recovered-1"))
+
+		require.NoError(t, w.node.Close())
+		require.NotContains(t, w.with(recovery, "missing", "missing.key").OK(dryRun...), "may hold the cleaned part")
+	})
+}
