@@ -173,6 +173,9 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 		}
 		return fmt.Errorf("%w: a fork (log %d) needs the key of log %q: delete the fork first, or %s", api.ErrInvalid, fork.ID, m.Name, remedy)
 	}
+	if other := k.user(id, func(l *fsm.Log) bool { return !fsm.Internal(l.Name) && topicID(l) != topicID(m) }); other != nil { // after a recovery
+		return fmt.Errorf("%w: log %d has the same key as log %q: delete it first, without erasing it", api.ErrInvalid, other.ID, m.Name)
+	}
 	// A log whose key is gone already can be erased, for example after a recovery brought it back.
 	checking, cancel := context.WithTimeout(ctx, storeTimeout)
 	if _, err = k.Store.Key(checking, keys.ID(id)); err == nil || errors.Is(err, keys.ErrMissing) {
@@ -209,6 +212,9 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 	}
 	return err
 }
+
+// topicID is the same for all partitions of a topic. A single log is a topic of its own.
+func topicID(l *fsm.Log) fragment.LogID { return cmp.Or(l.Config.Topic.ID, l.ID) }
 
 // EraseKey implements keys.Eraser. Once no log and no item of the trash needs a key, none ever will: a fork
 // takes its keys from one of those.
