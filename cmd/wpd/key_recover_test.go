@@ -7,7 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 func TestRecoveryWithoutMetadataTakesKeys(t *testing.T) {
@@ -32,12 +34,18 @@ func TestRecoveryWithoutMetadataTakesKeys(t *testing.T) {
 		dryRun := []string{"cluster", "recover", "--dry-run"}
 
 		require.Contains(t, recovery.OK(dryRun...), "need --key-store")
-		require.Contains(t, w.with(recovery, "keys", "other.key").OK(dryRun...), "wrong master key")
+		require.Contains(t, w.with(recovery, "keys", "other.key").Fails(exit.Conflict, "cluster", "recover"), "wrong master key")
 		require.NotContains(t, w.with(recovery, "keys", "old.key").OK("cluster", "recover"), "may hold the cleaned part")
 		require.NoError(t, w.start())
 		require.Equal(t, want, w.server.OK("read", "recovered-1"))
-
-		require.NoError(t, w.node.Close())
-		require.NotContains(t, w.with(recovery, "missing", "missing.key").OK(dryRun...), "may hold the cleaned part")
 	})
+}
+
+func TestRecoveryOpensKeyStoreOfEnvironmentOnlyForNeed(t *testing.T) {
+	w := newKeyWorld(clitest.OnRealTime(t))
+	w.server.OK("log", "create", "orders", "--encrypt")
+	w.server.AppendNumbers("orders", 1, 3)
+	require.NoError(t, w.node.Close())
+	t.Setenv("WPD_KEY_STORE", w.path("missing"))
+	w.OK("cluster", "recover", "--bucket", w.config.Bucket, "--data-dir", w.config.DataDir, "--yes")
 }

@@ -183,6 +183,11 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (er
 	c.CopyProgress = copyProgress(say)
 	keyStore := &lateKeys{Store: keys.None, cmd: cmd}
 	defer func() { err = errors.Join(err, keyStore.close()) }()
+	if connect.HasKeyFlags(cmd) { // no later recovery can give a cleaned part back to its log
+		if err := keyStore.open(ctx); err != nil {
+			return err
+		}
+	}
 	c.Keys = keyStore
 	r, err := node.OpenRecovery(ctx, c)
 	if err != nil {

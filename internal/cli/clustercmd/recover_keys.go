@@ -21,15 +21,19 @@ type lateKeys struct {
 	err  error
 }
 
-// Key implements keys.Store.
-func (k *lateKeys) Key(ctx context.Context, id keys.ID) (*keys.Key, error) {
+func (k *lateKeys) open(ctx context.Context) error {
 	k.once.Do(func() {
 		var store keys.Store
 		store, k.done, k.err = connect.OfflineKeys(ctx, k.cmd)
 		k.Store = cmp.Or(store, k.Store)
 	})
-	if k.err != nil {
-		return nil, k.err
+	return k.err
+}
+
+// Key implements keys.Store.
+func (k *lateKeys) Key(ctx context.Context, id keys.ID) (*keys.Key, error) {
+	if err := k.open(ctx); err != nil {
+		return nil, err
 	}
 	return k.Store.Key(ctx, id)
 }

@@ -43,6 +43,16 @@ func addHiddenKeyFlags(cmd *cobra.Command) {
 	}
 }
 
+// HasKeyFlags reports whether the command line has a flag of AddKeyFlags.
+func HasKeyFlags(cmd *cobra.Command) bool {
+	for _, k := range keyFlags {
+		if cmd.Flags().Changed(k.name) {
+			return true
+		}
+	}
+	return false
+}
+
 // RefuseKeyFlags is for a command that leaves the keys to a server.
 func RefuseKeyFlags(cmd *cobra.Command) error {
 	for _, k := range keyFlags {

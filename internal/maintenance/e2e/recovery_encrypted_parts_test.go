@@ -84,6 +84,44 @@ func TestSecondRecoveryServesWhatTheFirstCouldNotDecrypt(t *testing.T) {
 	}
 }
 
+// The old metadata may know of an earlier cleaned part, which is collected.
+func TestRecoveryWithoutKeysFromOldMetadataDeletesNoCleanedPart(t *testing.T) {
+	for seed := range testlevel.Pick[uint64](3, 60) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			inEncrypted(t, seed, func(a *aged, withKeys func() node.RecoverConfig) {
+				a.live()
+				a.recoverAndStart(metadataLeft["an old checkpoint"](a))
+				a.Stop(0)
+				a.recoverAndStart(withKeys())
+				a.requireEntries()
+			})
+		})
+	}
+}
+
+func TestErasureIsRefusedWhileRecoveredLogHasSameKey(t *testing.T) {
+	inEncrypted(t, 1, func(a *aged, withKeys func() node.RecoverConfig) {
+		a.add(true)
+		a.write("log1", 9)
+		a.gc()
+		a.write("log1", 1)
+		a.crash()
+		a.loseCheckpoints()
+		a.recoverAndStart(node.RecoverConfig{})
+		a.Stop(0)
+		a.recoverAndStart(withKeys())
+		part := a.onlyOtherLog()
+		table := fmt.Sprint("recovered-", a.logs[0].id)
+		client := a.Node(0).Client()
+
+		require.ErrorContains(a, client.Erase(a.Context(), table), "has the same key")
+		require.Contains(a, a.infos(), table)
+		require.NoError(a, client.Delete(a.Context(), part))
+		require.NoError(a, client.Erase(a.Context(), table))
+	})
+}
+
 // recoverTableWithoutKeys leaves the only cleaned part, that of a fork without entries of its own, as a log of blocks.
 func (a *aged) recoverTableWithoutKeys() (blocks string, table map[wpd.LSN]string) {
 	a.add(false)

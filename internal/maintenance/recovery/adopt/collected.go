@@ -144,15 +144,18 @@ func (a *adoption) followCollection(ctx context.Context) error {
 		return err
 	}
 	a.chooseTrimPoints(all, matched)
-	trimmed := make(map[fragment.LogID]bool)
+	incomplete := make(map[fragment.LogID]bool)
 	for _, r := range all {
-		if trimmed[r.log.ID], err = a.trimCollected(r, matched[r.log.ID]); err != nil {
+		trimmed, err := a.trimCollected(r, matched[r.log.ID])
+		if err != nil {
 			return fmt.Errorf("log %s: follow its trims: %w", r.log.Name, err)
 		}
+		incomplete[r.log.ID] = trimmed || r.baseGone
 	}
-	if err := a.keepDataLogs(all, bases, matched, trimmed); err != nil {
+	if err := a.keepDataLogs(all, bases, matched, incomplete); err != nil {
 		return err
 	}
+	a.reportMissingKeys(all)
 	a.reportAgain()
 	return nil
 }

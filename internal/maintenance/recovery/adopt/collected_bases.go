@@ -67,10 +67,14 @@ func (a *adoption) serveLeftBases(ctx context.Context) error {
 		all = append(all, &remains{log: l, end: end})
 	}
 	bases, err := a.findBases(ctx, logs, all)
-	if err != nil {
+	if err != nil || len(bases) == 0 {
 		return err
 	}
-	return a.keepDataLogs(all, bases, nil, nil)
+	if err := a.keepDataLogs(all, bases, nil, nil); err != nil {
+		return err
+	}
+	a.reportAgain()
+	return nil
 }
 
 // usedByItsMaker reports whether a log that is older than a base has it. Younger ones are forks.
@@ -127,11 +131,11 @@ func dataOwner(name string) (fragment.LogID, bool) {
 
 // keepDataLogs keeps the bases and snapshots that may stand for collected entries, because later steps delete those that
 // no log uses. What cannot be read here becomes an ordinary log.
-func (a *adoption) keepDataLogs(all []*remains, bases []*fragment.Base, matched map[fragment.LogID]*fragment.Base, trimmed map[fragment.LogID]bool) error {
+func (a *adoption) keepDataLogs(all []*remains, bases []*fragment.Base, matched map[fragment.LogID]*fragment.Base, incomplete map[fragment.LogID]bool) error {
 	needed := func(l *fsm.Log) bool {
 		owner, isData := dataOwner(l.Name)
 		replaced := fsm.IsBase(l.Name) && matched[owner] != nil
-		return isData && trimmed[owner] && !replaced
+		return isData && incomplete[owner] && !replaced
 	}
 	unclaimed := func(l *fsm.Log) bool {
 		owner, named := dataOwner(l.Name)
@@ -153,17 +157,12 @@ func (a *adoption) keepDataLogs(all []*remains, bases []*fragment.Base, matched 
 			}
 		}
 	}
-	var encrypted []*remains
+	encrypted := make(map[fragment.LogID]bool)
 	for _, r := range all {
-		if l, ok := a.state.Log(r.log.ID); ok && r.keyErr != nil && unclaimed(l) {
-			encrypted = append(encrypted, r)
-		}
-	}
-	if err := a.keepEncrypted(encrypted); err != nil {
-		return err
+		encrypted[r.log.ID] = r.keyErr != nil
 	}
 	for _, l := range slices.Collect(a.state.Logs(fsm.InternalPrefix)) {
-		if !needed(l) || a.state.InUse(l.ID) {
+		if keep := needed(l) || encrypted[l.ID] && unclaimed(l); !keep || a.state.InUse(l.ID) {
 			continue
 		}
 		owner, _ := dataOwner(l.Name)
@@ -172,23 +171,6 @@ func (a *adoption) keepDataLogs(all []*remains, bases []*fragment.Base, matched 
 			return err
 		}
 	}
-	return nil
-}
-
-// keepEncrypted keeps logs that may be bases as ordinary ones, for a later recovery that has their keys.
-func (a *adoption) keepEncrypted(all []*remains) error {
-	if len(all) == 0 {
-		return nil
-	}
-	for _, r := range all {
-		if l, _ := a.state.Log(r.log.ID); fsm.IsBase(l.Name) {
-			if err := a.rename(l, substituteName(l.ID)); err != nil {
-				return err
-			}
-		}
-	}
-	a.report.conflict("encrypted logs that may hold the cleaned part of another log: %d, such as %s. Only a recovery with their keys can decode such a part, "+
-		"and only the first one can give it back to its log. This one lacks them: %v", len(all), substituteName(all[0].log.ID), all[0].keyErr)
 	return nil
 }
 
