@@ -5,6 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/wal"
@@ -15,7 +16,7 @@ import (
 type kind interface {
 	// checkStore checks the bucket, or begins to. The function that it returns waits for the result.
 	checkStore(context.Context, *blobstore.Bucket) (wait func() error)
-	// useStore sets Node.store and Node.reserve. It first waits for the check, if it must.
+	// useStore waits for the check, if it must. Node.store and Node.reserve are set when it returns.
 	useStore(*blobstore.Bucket) error
 	// prepareMember completes the configuration of the metadata.
 	prepareMember(*cluster.Config)
@@ -46,7 +47,13 @@ func chooseKind(n *Node) kind {
 type writerKind struct{ n *Node }
 
 func (k writerKind) checkStore(ctx context.Context, store *blobstore.Bucket) func() error {
-	return k.n.cfg.startStoreCheck(ctx, store)
+	n := k.n
+	n.store = n.reserveSpace(store)
+	// Only the reserve of an earlier process may have space for the check. That of a cloud needs the driver itself.
+	if n.cfg.Cluster.on() && bucketurl.Dir(store.URL()) != "" {
+		store = n.store
+	}
+	return n.cfg.startStoreCheck(ctx, store)
 }
 
 // prepareWrites is the common part of prepareLogs.
@@ -101,13 +108,7 @@ func (k writerKind) knownReady() error { return k.n.logs.Ready() }
 // raftKind is a node that keeps its metadata with Raft, alone or in a cluster.
 type raftKind struct{ writerKind }
 
-func (k raftKind) useStore(store *blobstore.Bucket) error {
-	if err := k.n.storeChecked(); err != nil {
-		return err
-	}
-	k.n.store = k.n.reserveSpace(store)
-	return nil
-}
+func (k raftKind) useStore(*blobstore.Bucket) error { return k.n.storeChecked() }
 
 // prepareMember has nothing to do, because Raft is the default.
 func (raftKind) prepareMember(*cluster.Config) {}

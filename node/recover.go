@@ -5,6 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 )
@@ -197,7 +198,14 @@ type recoveryBuckets struct{}
 
 func (recoveryBuckets) Open(ctx context.Context, c RecoverConfig) (*blobstore.Bucket, func() error, error) {
 	conf := Config{Bucket: c.Bucket, Store: c.Store, Logger: c.Logger, ReadOnly: c.DryRun}
-	return conf.openStore(ctx)
+	b, closeBucket, err := conf.openStore(ctx)
+	if err != nil || c.DryRun {
+		return b, closeBucket, err
+	}
+	if err := reserve.RemoveUnused(b.URL()); err != nil { // the disk may have no other space
+		c.Logger.Warn("cannot remove the reserve of a node that has stopped", "err", err)
+	}
+	return b, closeBucket, nil
 }
 
 func (recoveryBuckets) JournalPlaces(c RecoverConfig) ([]bucketjournal.Place, error) {

@@ -29,7 +29,7 @@ func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	b, n.reserve = reserve.Wrap(b, reserve.Config{
 		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, IsOpen: func(e fragment.Epoch) bool { return chainIsOpen(n, e) },
 		Yields:  func(e fragment.Epoch) int64 { return yieldsToJournals(n, e) },
-		DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Logger: n.cfg.Logger,
+		DataDir: n.cfg.DataDir, MinFree: n.cfg.minFree(), Shared: n.cfg.Cluster.on(), Logger: n.cfg.Logger,
 		DataDirFull: func() error { return dataDirFull(n.member) }, // the member opens later
 	})
 	n.closers = append(n.closers, func(context.Context) error { return n.reserve.Release() })

@@ -55,13 +55,10 @@ func (c *Config) asksForDiskJournals() bool {
 type statelessKind struct{ writerKind }
 
 // useStore lets the node read its metadata during the check. Only the key store's first step may write.
-func (k statelessKind) useStore(store *blobstore.Bucket) error {
+func (k statelessKind) useStore(*blobstore.Bucket) error {
 	if k.n.cfg.Encryption.on() {
-		if err := k.n.storeChecked(); err != nil {
-			return err
-		}
+		return k.n.storeChecked()
 	}
-	k.n.store = k.n.reserveSpace(store)
 	return nil
 }
 

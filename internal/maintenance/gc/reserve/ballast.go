@@ -30,14 +30,16 @@ const (
 	chunkBytes = 256 << 10
 )
 
-// ballast is the file that holds the reserve. It has no name, so its space returns when the
-// process ends, and copies of the bucket do not include it.
+// ballast is the file that holds the reserve. It usually has no name, so its space returns when the
+// process ends, and copies of the bucket do not include it. See keep for the exception.
 type ballast struct {
-	dir string
-	log *slog.Logger
+	dir    string
+	shared bool // see Config.Shared
+	log    *slog.Logger
 
 	mu         sync.Mutex
 	file       *os.File
+	named      bool
 	size, want int64
 	off        bool // closed, or it cannot be kept
 }
@@ -103,10 +105,13 @@ func (b *ballast) grow(free int64) error {
 			return err
 		}
 		b.want = int64(min(max(total/4, bytesEnough), total/2, bytesMax))
+		b.takeOver(free)
 	}
 	want := b.want
 	if free > lowBytes {
 		want = min(want, bytesMin)
+	} else {
+		b.keep(free)
 	}
 	if b.size >= want {
 		return nil
@@ -130,7 +135,7 @@ func (b *ballast) open() error {
 	if b.file != nil {
 		return nil
 	}
-	dir, err := os.MkdirTemp(b.dir, ".wpd-reserve-")
+	dir, err := os.MkdirTemp(b.dir, namePrefix)
 	if err != nil {
 		return err
 	}
@@ -218,5 +223,11 @@ func (b *ballast) close() error {
 	if file == nil {
 		return nil
 	}
-	return file.Close()
+	if !b.named {
+		return file.Close()
+	}
+	if free, _ := b.free(); free > lowBytes {
+		return remove(file)
+	}
+	return errors.Join(localdisk.Unlock(file), file.Close())
 }

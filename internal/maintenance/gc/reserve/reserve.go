@@ -1,7 +1,7 @@
 // Package reserve lets a bucket on a full disk free itself.
 //
 // Collection must write before it may delete: a cut, an index and two checkpoints. So each node
-// holds some of the disk in a file without a name, and gives parts of it up for those objects.
+// holds some of the disk in a file, and gives parts of it up for those objects.
 // Space that becomes free fills the reserve again before any entries are written.
 //
 // A store with a quota has no reserve. Its free space is not known, and a deletion may count late
@@ -15,8 +15,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"math"
-	"net/url"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,6 +36,8 @@ type Config struct {
 	IsOpen func(fragment.Epoch) bool
 	// Yields returns how many bytes a chain's fragments must leave for acknowledged entries that are not uploaded yet.
 	Yields func(fragment.Epoch) int64
+	// Shared says that other nodes write to the bucket too. While the disk is short of space, the reserve then outlasts the process.
+	Shared bool
 	// The node takes no appends while DataDir has less than MinFree bytes free. It may be on the bucket's disk.
 	DataDir string
 	MinFree int64
@@ -64,8 +64,8 @@ type Store struct {
 func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
 	s := &Store{cfg: c, refused: make(map[string]refusal)}
 	s.headroom.Store(math.MaxInt64)
-	if u, err := url.Parse(b.URL()); err == nil && u.Scheme == "file" {
-		s.ballast = &ballast{dir: filepath.FromSlash(u.Path), log: c.Logger}
+	if dir := dirOf(b.URL()); dir != "" {
+		s.ballast = &ballast{dir: dir, shared: c.Shared, log: c.Logger}
 	}
 	return b.Through(func(raw blobcore.Raw) blobcore.Raw {
 		s.Raw = raw
@@ -73,7 +73,7 @@ func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
 	}), s
 }
 
-// Release gives the reserve up for good.
+// Release gives the reserve up for good, or leaves it to the next start: see Config.Shared.
 func (s *Store) Release() error {
 	if s.ballast == nil {
 		return nil
