@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
@@ -273,7 +274,11 @@ func (c *Config) openStore(ctx context.Context) (b *blobstore.Bucket, closeStore
 	if c.GoCloudBucket != nil {
 		b = blobstore.FromGoCloud(c.GoCloudBucket, opts)
 	} else if b == nil {
-		if b, err = blobstore.Open(ctx, c.Bucket, opts); err != nil {
+		err = reserve.MakeRoom(c.Bucket, func() (err error) {
+			b, err = blobstore.Open(ctx, c.Bucket, opts)
+			return err
+		})
+		if err != nil {
 			return nil, nil, err
 		}
 		closeStore = b.Close

@@ -5,7 +5,6 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/wal"
@@ -49,8 +48,7 @@ type writerKind struct{ n *Node }
 func (k writerKind) checkStore(ctx context.Context, store *blobstore.Bucket) func() error {
 	n := k.n
 	n.store = n.reserveSpace(store)
-	// Only the reserve of an earlier process may have space for the check. That of a cloud needs the driver itself.
-	if n.cfg.Cluster.on() && bucketurl.Dir(store.URL()) != "" {
+	if n.reserve.Outlasts() { // that of an earlier process may be the only space for the check
 		store = n.store
 	}
 	return n.cfg.startStoreCheck(ctx, store)

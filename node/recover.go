@@ -5,7 +5,6 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 )
@@ -198,14 +197,7 @@ type recoveryBuckets struct{}
 
 func (recoveryBuckets) Open(ctx context.Context, c RecoverConfig) (*blobstore.Bucket, func() error, error) {
 	conf := Config{Bucket: c.Bucket, Store: c.Store, Logger: c.Logger, ReadOnly: c.DryRun}
-	b, closeBucket, err := conf.openStore(ctx)
-	if err != nil || c.DryRun {
-		return b, closeBucket, err
-	}
-	if err := reserve.RemoveUnused(b.URL()); err != nil { // the disk may have no other space
-		c.Logger.Warn("cannot remove the reserve of a node that has stopped", "err", err)
-	}
-	return b, closeBucket, nil
+	return conf.openStore(ctx)
 }
 
 func (recoveryBuckets) JournalPlaces(c RecoverConfig) ([]bucketjournal.Place, error) {

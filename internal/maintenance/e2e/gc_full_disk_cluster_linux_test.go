@@ -53,7 +53,8 @@ func TestClusterNodeStartsAgainOnAFullDisk(t *testing.T) {
 	})
 	awaitFull(t, first, true)
 	t.Log(second.Close()) // a stop may time out without space or a majority
-	require.ErrorIs(t, os.WriteFile(filepath.Join(dir, ".wpd-rest"), make([]byte, bytes), 0o600), syscall.ENOSPC) // as the appends would, in time
+	// The appends would take the rest, in time.
+	require.ErrorIs(t, os.WriteFile(filepath.Join(dir, ".wpd-rest"), make([]byte, bytes), 0o600), syscall.ENOSPC)
 	second, err = node.Open(t.Context(), config)
 	require.NoError(t, err)
 
@@ -61,4 +62,23 @@ func TestClusterNodeStartsAgainOnAFullDisk(t *testing.T) {
 	appends.Wait()
 	deleteAndCollect(t, first, bytes/8)
 	t.Log(second.Close(), first.Close())
+}
+
+// Until a recovery runs, the stopped nodes may need their reserves to start again.
+func TestOnlyARecoveryThatRunsRemovesReserves(t *testing.T) {
+	dir := t.TempDir()
+	n := openOnDisk(t, dir, -1)
+	require.NoError(t, n.Close())
+	kept := filepath.Join(dir, ".wpd-reserve-1")
+	require.NoError(t, os.WriteFile(kept, random(1), 0o600))
+
+	r, err := node.OpenRecovery(t.Context(), node.RecoverConfig{Bucket: "file://" + dir, DataDir: t.TempDir()})
+	require.NoError(t, err)
+	defer r.Close()
+	_, err = r.Look(t.Context())
+	require.NoError(t, err)
+	require.FileExists(t, kept)
+	_, err = r.Run(t.Context())
+	require.NoError(t, err)
+	require.NoFileExists(t, kept)
 }

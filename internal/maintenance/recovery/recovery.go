@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/collected"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
@@ -265,6 +266,10 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	}
 	if err := r.checkJournals(ctx); err != nil {
 		return nil, err
+	}
+	// The disk may have no other space. Until now, the stopped nodes could have needed it to start again.
+	if err := reserve.RemoveUnused(r.store.URL()); err != nil {
+		r.cfg.Logger.Warn("cannot remove the reserve of a node that has stopped", "err", err)
 	}
 	if err := r.takeBucket(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)

@@ -34,7 +34,7 @@ const (
 // process ends, and copies of the bucket do not include it. See keep for the exception.
 type ballast struct {
 	dir    string
-	shared bool // see Config.Shared
+	shared bool // see Store.Outlasts
 	log    *slog.Logger
 
 	mu         sync.Mutex

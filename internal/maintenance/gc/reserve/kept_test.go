@@ -3,8 +3,11 @@
 package reserve
 
 import (
+	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -47,6 +50,57 @@ func TestStartTakesOverOnlyAnUnusedReserve(t *testing.T) {
 	require.Equal(t, stopped.file.Name(), next.file.Name())
 	require.Equal(t, stopped.size, next.size)
 	requireFiles(t, dir, 2)
+}
+
+// stoppedWith leaves reserves of these sizes in a new directory.
+func stoppedWith(t *testing.T, sizes ...int) string {
+	dir := t.TempDir()
+	for i, size := range sizes {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(namePrefix, i)), make([]byte, size), 0o600))
+	}
+	return dir
+}
+
+func TestStartTakesOverTheLargestReserve(t *testing.T) {
+	dir := stoppedWith(t, 0, 3, 1)
+	for _, want := range []int64{3, 1, 0} {
+		b := &ballast{dir: dir, shared: true}
+		b.takeOver(0)
+		require.True(t, b.named)
+		require.Equal(t, want, b.size)
+		defer b.file.Close()
+	}
+}
+
+func TestRemovedReserveIsNotTaken(t *testing.T) {
+	file, err := os.CreateTemp(t.TempDir(), namePrefix)
+	require.NoError(t, err)
+	defer file.Close()
+	require.NoError(t, os.Remove(file.Name()))
+	locked, err := lock(file)
+	require.NoError(t, err)
+	require.False(t, locked)
+}
+
+func TestBucketOpensOnSpaceOfAStoppedNode(t *testing.T) {
+	dir := stoppedWith(t, 0, 3*slackBytes)
+	open := func() error {
+		info, err := os.Stat(filepath.Join(dir, namePrefix+"1"))
+		require.NoError(t, err)
+		if info.Size() != 2*slackBytes {
+			return syscall.ENOSPC
+		}
+		return nil
+	}
+	require.ErrorIs(t, MakeRoom("mem://", open), syscall.ENOSPC)
+	require.NoError(t, MakeRoom("file://"+dir, open))
+	require.NoError(t, MakeRoom("file://"+dir, open), "nothing more is freed")
+}
+
+func TestDataDirectoryNeedNotExistYet(t *testing.T) {
+	dir := t.TempDir()
+	require.True(t, onOneDisk(dir, filepath.Join(dir, "not", "yet")))
+	require.False(t, onOneDisk(dir, ""))
 }
 
 func TestUnusedReservesAreRemoved(t *testing.T) {

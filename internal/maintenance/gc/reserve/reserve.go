@@ -36,7 +36,7 @@ type Config struct {
 	IsOpen func(fragment.Epoch) bool
 	// Yields returns how many bytes a chain's fragments must leave for acknowledged entries that are not uploaded yet.
 	Yields func(fragment.Epoch) int64
-	// Shared says that other nodes write to the bucket too. While the disk is short of space, the reserve then outlasts the process.
+	// Shared says that other nodes write to the bucket too: see Store.Outlasts.
 	Shared bool
 	// The node takes no appends while DataDir has less than MinFree bytes free. It may be on the bucket's disk.
 	DataDir string
@@ -53,6 +53,7 @@ type Store struct {
 	ballast *ballast // nil: the bucket is no directory
 	backlog backlog
 
+	outlasts bool
 	headroom atomic.Int64 // after the last create
 
 	mu      sync.Mutex
@@ -65,7 +66,8 @@ func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
 	s := &Store{cfg: c, refused: make(map[string]refusal)}
 	s.headroom.Store(math.MaxInt64)
 	if dir := dirOf(b.URL()); dir != "" {
-		s.ballast = &ballast{dir: dir, shared: c.Shared, log: c.Logger}
+		s.outlasts = c.Shared && !onOneDisk(dir, c.DataDir)
+		s.ballast = &ballast{dir: dir, shared: s.outlasts, log: c.Logger}
 	}
 	return b.Through(func(raw blobcore.Raw) blobcore.Raw {
 		s.Raw = raw
@@ -73,7 +75,11 @@ func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
 	}), s
 }
 
-// Release gives the reserve up for good, or leaves it to the next start: see Config.Shared.
+// Outlasts reports whether the reserve outlasts the process while the disk is short of space. It does not beside the data
+// directory: a start needs the space for that, and the appends of all nodes leave half of MinFree.
+func (s *Store) Outlasts() bool { return s.outlasts }
+
+// Release gives the reserve up for good, or leaves it to the next start: see Outlasts.
 func (s *Store) Release() error {
 	if s.ballast == nil {
 		return nil
