@@ -166,7 +166,7 @@ func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeL
 		}
 		switch {
 		case x.draining:
-			faults = append(faults, n.Identity+" is being drained")
+			faults = append(faults, n.Identity+" is being drained, short of disk space or cut off")
 		case !x.eligible:
 			faults = append(faults, fmt.Sprintf("%s has a clock that is more than %v from the leader's", n.Identity, ClockSkewMax))
 		}

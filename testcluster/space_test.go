@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -148,5 +149,31 @@ func TestSpaceElsewhere(t *testing.T) {
 		x.have(2*leastFree, x.All()...)
 		x.stored(p)
 		x.put()
+	})
+}
+
+// A deletion is how an operator frees the disk, so it must not need a node that can take the log.
+func TestDeleteWhileNoNodeHasSpace(t *testing.T) {
+	t.Parallel()
+	inNarrow(t, 3, func(x *narrow) {
+		ctx := x.T.Context()
+		require.NoError(x, x.writer.Close())
+		_, err := x.Client().Create(ctx, "unwritten", wpd.LogConfig{})
+		require.NoError(x, err)
+		x.have(leastFree-1, x.All()...)
+		x.Stop(x.All()...)
+		x.Start(x.All()...)
+		x.Await("a refusal to take the log", func() bool {
+			short, cancel := context.WithTimeout(ctx, 5*time.Second)
+			defer cancel()
+			_, err := x.log.Writer(short, wpd.ProducerID("q"))
+			require.Error(x, err)
+			return strings.Count(err.Error(), "short of disk space") == 3
+		})
+		for _, name := range []string{"a", "unwritten"} {
+			require.NoError(x, x.Client().Delete(ctx, name))
+			_, err := x.Client().Log(ctx, name)
+			require.ErrorIs(x, err, wpd.ErrNotFound)
+		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/filter"
@@ -143,13 +144,20 @@ func (s *Router) Limits(log fragment.LogID) (fragment.Limits, error) {
 // deleteAtWriter has the writer delete a log, so that it acknowledges nothing to a log that is gone.
 func (s *Router) deleteAtWriter(ctx context.Context, r logservice.Delete) error {
 	var unknown error // of an earlier try, which may have deleted the log
-	err := s.atWriter(ctx, r.Log, true, func(ctx context.Context, l writer) error {
+	tried := false
+	try := func(ctx context.Context, l writer) error {
+		tried = true
 		err := trashCallsOf(l).DeleteLog(ctx, r)
 		if errors.Is(err, api.ErrUncertain) {
 			unknown = err
 		}
 		return err
-	})
+	}
+	err := s.atWriter(ctx, r.Log, true, try)
+	// No node takes logs while all disks are full, and a deletion is what frees them. Any node may delete a log without a writer.
+	if !tried && errors.Is(err, cluster.ErrRefused) {
+		err = s.Explain(try(ctx, s.Local()))
+	}
 	if err == nil || unknown == nil || s.single() {
 		return err
 	}
