@@ -104,5 +104,7 @@ func (m *Member) checkSpace() {
 		s.low.Store(nil)
 		m.metrics.short.Set(0)
 		m.logger.Warn("this node takes writes again: the disk of the data directory has free space", "dir", m.config.Dir, "free", free)
+	case wasLow:
+		s.low.Store(&SpaceError{Dir: m.config.Dir, Free: free, Min: least + least/spaceSlack})
 	}
 }

@@ -94,7 +94,7 @@ func TestSpaceLeader(t *testing.T) {
 			proposeAt(t, old, "by-"+next.name+time.Now().Format("150405")) // it is a member all the same
 
 			disks[old].set(w, 1100)
-			require.Error(t, old.m().Space(), "a little space would soon be gone")
+			require.ErrorContains(t, old.m().Space(), "1100 bytes are free, fewer than 1125", "a little space would soon be gone")
 			disks[old].set(w, 1125)
 			require.NoError(t, old.m().Space())
 			require.NoError(t, old.m().MayAttach())
