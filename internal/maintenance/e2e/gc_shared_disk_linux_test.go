@@ -111,3 +111,28 @@ func TestNewRetentionLimitOnASharedDisk(t *testing.T) {
 	appendBytes(t, w, 2*diskBytes)
 	require.Zero(t, trashItems(t, n))
 }
+
+// A node stops if it cannot write its Raft log, and then nothing can be deleted.
+func TestReserveLeavesSpaceForTheDataDirectory(t *testing.T) {
+	dir := smallDisk(t)
+	if dir == "" {
+		return
+	}
+	n := openShared(t, dir, manual)
+	appendBytes(t, writer(t, n, "big", wpd.DurabilityBucket), 12<<20)
+	require.NoError(t, n.Close())
+	leaveFree(t, dir, sharedMinFree/2)
+
+	n = openShared(t, dir, manual)
+	awaitFull(t, n, true)
+	free, err := localdisk.Free(dir)
+	require.NoError(t, err)
+	require.Greater(t, free, uint64(sharedMinFree/8))
+
+	require.NoError(t, n.Client().Delete(t.Context(), "big"))
+	_, err = n.Client().RunGC(t.Context())
+	require.ErrorContains(t, err, "nearly full", "the other program still has too much")
+	after, err := localdisk.Free(dir)
+	require.NoError(t, err)
+	require.Greater(t, after, free+4<<20)
+}

@@ -34,7 +34,8 @@ const (
 // process ends, and copies of the bucket do not include it. See keep for the exception.
 type ballast struct {
 	dir    string
-	shared bool // see Store.Outlasts
+	shared bool  // see Store.Outlasts
+	leaves int64 // the most that it leaves to a data directory on its disk
 	log    *slog.Logger
 
 	mu         sync.Mutex
@@ -120,7 +121,7 @@ func (b *ballast) grow(free int64) error {
 		return err
 	}
 	chunk := make([]byte, chunkBytes)
-	for b.size < want {
+	for b.size < want && !b.crowdsDataDir() {
 		rand.Read(chunk) // a file system that compresses would store zeros in no space
 		n, err := b.file.WriteAt(chunk, b.size)
 		if b.size += int64(n); err != nil {
@@ -128,6 +129,16 @@ func (b *ballast) grow(free int64) error {
 		}
 	}
 	return nil
+}
+
+// crowdsDataDir reports whether the reserve is as large as what it leaves to the data directory, and that is too little.
+// A node stops if it cannot write there. It asks the disk each time, because other nodes may grow their reserves too.
+func (b *ballast) crowdsDataDir() bool {
+	if b.leaves == 0 {
+		return false
+	}
+	free, known := b.free()
+	return known && free < min(b.size, b.leaves)
 }
 
 // open makes the file in a directory that listings skip, because NFS keeps a name for an open file.

@@ -66,8 +66,13 @@ func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
 	s := &Store{cfg: c, refused: make(map[string]refusal)}
 	s.headroom.Store(math.MaxInt64)
 	if dir := dirOf(b.URL()); dir != "" {
-		s.outlasts = c.Shared && !onOneDisk(dir, c.DataDir)
-		s.ballast = &ballast{dir: dir, shared: s.outlasts, log: c.Logger}
+		s.ballast = &ballast{dir: dir, log: c.Logger}
+		if onOneDisk(dir, c.DataDir) {
+			s.ballast.leaves = c.MinFree / 2
+		} else {
+			s.outlasts = c.Shared
+			s.ballast.shared = c.Shared
+		}
 	}
 	return b.Through(func(raw blobcore.Raw) blobcore.Raw {
 		s.Raw = raw
