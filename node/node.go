@@ -140,6 +140,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		Draining: n.draining, Closing: n.closing, LeaseTTL: c.Cluster.LeaseTTL, Zone: c.Cluster.Zone, Logger: c.Logger,
 		Superseded: func() error { return supersededBy(n.member) },
 		Verdicts:   func() map[string]health.Verdict { return cluster.Verdicts(n.member) },
+		ErrRefused: cluster.ErrRefused,
 	})
 	// Transfers need only logs, and must exist before the listeners and the other parts do.
 	n.transfers = transfers.New(n.router, wpd.NewClient(clientService{Router: n.router, collector: &n.collector}), n.cfg.MemoryLimit)

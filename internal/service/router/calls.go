@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/filter"
@@ -155,7 +154,7 @@ func (s *Router) deleteAtWriter(ctx context.Context, r logservice.Delete) error 
 	}
 	err := s.atWriter(ctx, r.Log, true, try)
 	// No node takes logs while all disks are full, and a deletion is what frees them. Any node may delete a log without a writer.
-	if !tried && errors.Is(err, cluster.ErrRefused) {
+	if !tried && errors.Is(err, s.cfg.ErrRefused) {
 		err = s.Explain(try(ctx, s.Local()))
 	}
 	if err == nil || unknown == nil || s.single() {

@@ -51,6 +51,8 @@ type Config struct {
 	Superseded func() error
 	// Verdicts returns the sick nodes by identity. It is called only after Start.
 	Verdicts func() map[string]health.Verdict
+	// ErrRefused is what the error of Meta.Place matches if no node can take the log.
+	ErrRefused error
 }
 
 // Router implements logservice.Router. Calls wait for Start. Safe for concurrent use.
