@@ -54,7 +54,11 @@ func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o trashops.Op
 	if err != nil {
 		return err
 	}
-	return s.deletedFrom(ctx, l, was)
+	err = s.deletedFrom(ctx, l, was)
+	if errors.Is(err, api.ErrUnavailable) { // alone, it would say that nothing was done
+		return fmt.Errorf("%w: %w", api.ErrUncertain, err)
+	}
+	return err
 }
 
 // proposeDelete deletes a log, and returns its last metadata.

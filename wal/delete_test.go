@@ -71,6 +71,29 @@ func TestDeleteOfNobodysLog(t *testing.T) {
 	}, "a", "b")
 }
 
+// A deletion that ends while it waits for the seal of the log's chain has had its effect, so it must not look like a
+// call that did nothing.
+func TestDeleteEndsBeforeSeal(t *testing.T) {
+	inGroup(t, func(g *group) {
+		a, b, c := g.node("a"), g.node("b"), g.node("c")
+		id := g.create("x", api.LogConfig{})
+		b.view.freeze()
+		a.producer(id, "p")
+		c.view.freeze()
+		g.takeOver("a", c)
+		ctx, cancel := context.WithTimeout(g.Context(), time.Second)
+		defer cancel()
+		done := make(chan error, 1)
+		go func() { done <- b.Delete(ctx, id) }()
+		synctest.Wait()
+		b.view.thaw()
+		err := <-done
+		c.view.thaw()
+		require.ErrorIs(g, err, api.ErrUncertain)
+		require.ErrorContains(g, err, "is deleted, but its chain is being sealed")
+	}, "a", "b", "c")
+}
+
 // TestDeleteUnderAZombie: a log is deleted after its writer was replaced, and
 // created again. The one that was replaced acknowledges nothing more to it.
 func TestDeleteUnderAZombie(t *testing.T) {
