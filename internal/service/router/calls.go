@@ -2,7 +2,6 @@ package router
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -138,33 +137,6 @@ func (s *Router) Limits(log fragment.LogID) (fragment.Limits, error) {
 		return logs.Limits(log)
 	}
 	return fragment.Limits{}, fmt.Errorf("%w: %s", api.ErrUnavailable, Starting)
-}
-
-// deleteAtWriter has the writer delete a log, so that it acknowledges nothing to a log that is gone.
-func (s *Router) deleteAtWriter(ctx context.Context, r logservice.Delete) error {
-	var unknown error // of an earlier try, which may have deleted the log
-	tried := false
-	try := func(ctx context.Context, l writer) error {
-		tried = true
-		err := trashCallsOf(l).DeleteLog(ctx, r)
-		if errors.Is(err, api.ErrUncertain) {
-			unknown = err
-		}
-		return err
-	}
-	err := s.atWriter(ctx, r.Log, true, try)
-	// No node takes logs while all disks are full, and a deletion is what frees them. Any node may delete a log without a writer.
-	if !tried && errors.Is(err, s.cfg.ErrRefused) {
-		err = s.Explain(try(ctx, s.Local()))
-	}
-	if err == nil || unknown == nil || s.single() {
-		return err
-	}
-	// If the log is gone, it does not matter which try removed it.
-	if s.meta.Confirm(ctx) == nil && !s.hasLog(r.Log) {
-		return nil
-	}
-	return unknown
 }
 
 // Erase implements api.Eraser.

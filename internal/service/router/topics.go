@@ -220,22 +220,7 @@ func (t *Topics) delete(ctx context.Context, name string) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(deletesAtOnce)
 	for log, writer := range writers {
-		g.Go(func() error {
-			if len(s.unsealedAt(writer.Addr)) == 0 {
-				return nil // it was taken over meanwhile
-			}
-			err := s.untilSealed(ctx, writer.Addr, func(ctx context.Context) error {
-				at, err := s.remotes.at(ctx, writer.Addr)
-				if err != nil {
-					return fmt.Errorf("%w: %v", api.ErrUncertain, err) // so that a take-over is waited for
-				}
-				return at.Delete(ctx, log)
-			})
-			if errors.Is(err, api.ErrNotFound) || errors.Is(err, api.ErrMoved) {
-				return nil
-			}
-			return fmt.Errorf("%w: topic %q is deleted, but node %s, which wrote to it, may not know that yet: %v", api.ErrUncertain, name, writer.Node, err)
-		})
+		g.Go(func() error { return s.announceDeletion(ctx, fmt.Sprintf("topic %q", name), log, writer) })
 	}
 	return g.Wait()
 }

@@ -1,0 +1,66 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// deleteAtWriter has the writer delete a log, so that it acknowledges nothing to a log that is gone.
+func (s *Router) deleteAtWriter(ctx context.Context, r logservice.Delete) error {
+	var unknown error            // of an earlier try, which may have deleted the log
+	var next *api.ElsewhereError // a node that took the log over before this node deleted it
+	tried := false
+	try := func(ctx context.Context, l writer) error {
+		tried = true
+		err := trashCallsOf(l).DeleteLog(ctx, r)
+		if errors.Is(err, api.ErrUncertain) {
+			unknown = err
+		}
+		// Another try would find no writer in the metadata, and report that the log was gone already.
+		if elsewhere, ok := errors.AsType[*api.ElsewhereError](err); ok && l == s.Local() && !s.hasLog(r.Log) {
+			next = elsewhere
+			return nil
+		}
+		return err
+	}
+	err := s.atWriter(ctx, r.Log, true, try)
+	// No node takes logs while all disks are full, and a deletion is what frees them. Any node may delete a log without a writer.
+	if !tried && errors.Is(err, s.cfg.ErrRefused) {
+		err = s.Explain(try(ctx, s.Local()))
+	}
+	if next != nil {
+		return s.announceDeletion(ctx, fmt.Sprint("log ", uint64(r.Log)), r.Log, next)
+	}
+	if err == nil || unknown == nil || s.single() {
+		return err
+	}
+	// If the log is gone, it does not matter which try removed it.
+	if s.meta.Confirm(ctx) == nil && !s.hasLog(r.Log) {
+		return nil
+	}
+	return unknown
+}
+
+// announceDeletion returns nil once the last writer of a deleted log knows of the deletion, or has lost its chains.
+// what names the log or its topic in the error.
+func (s *Router) announceDeletion(ctx context.Context, what string, log fragment.LogID, writer *api.ElsewhereError) error {
+	if len(s.unsealedAt(writer.Addr)) == 0 {
+		return nil // it was taken over meanwhile
+	}
+	err := s.untilSealed(ctx, writer.Addr, func(ctx context.Context) error {
+		at, err := s.remotes.at(ctx, writer.Addr)
+		if err != nil {
+			return fmt.Errorf("%w: %v", api.ErrUncertain, err) // so that a take-over is waited for
+		}
+		return at.Delete(ctx, log)
+	})
+	if err == nil || errors.Is(err, api.ErrNotFound) || errors.Is(err, api.ErrMoved) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s is deleted, but node %s, which wrote to it, may not know that yet: %v", api.ErrUncertain, what, writer.Node, err)
+}
