@@ -62,7 +62,15 @@ func (d *deletions) round(name string) {
 	through := d.rnd.IntN(3)
 	log, err := d.Node(through).Client().Create(ctx, name, wpd.LogConfig{})
 	require.NoError(d.t, err)
-	out, err := log.Writer(ctx)
+	var out *wpd.Writer
+	d.Await("a node that takes the log", func() bool { // earlier pauses may have left none
+		out, err = log.Writer(ctx)
+		if errors.Is(err, wpd.ErrUnavailable) {
+			d.t.Log(err)
+			return false
+		}
+		return true
+	})
 	require.NoError(d.t, err)
 	_, err = out.Append(ctx, []byte("entry"))
 	require.NoError(d.t, err)
