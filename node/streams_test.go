@@ -75,12 +75,18 @@ func (c *streamCluster) create(name string, d wpd.Durability) (writer, other int
 	c.want(201, 0, "PUT", name, "")
 	require.NoError(c.t, c.log(name).Configure(c.t.Context(), func(config *wpd.LogConfig) { config.Durability = d }))
 	c.want(204, 0, "POST", name, "0")
-	c.Await("the log has its durability", func() bool { // journals take a moment after a restart
+	c.awaitDurability(name)
+	writer = c.Writer(name)
+	return writer, (writer + 1) % 3
+}
+
+// awaitDurability waits until a log's writer acknowledges as configured. A node that has just started
+// uses the bucket until it has seen the others renew their leases.
+func (c *streamCluster) awaitDurability(name string) {
+	c.Await("the log has its durability", func() bool {
 		info, err := c.log(name).Info(c.t.Context())
 		return err == nil && info.Writer != "" && !info.Fallback
 	})
-	writer = c.Writer(name)
-	return writer, (writer + 1) % 3
 }
 
 func producerHeaders(epoch, seq int, more ...string) []string {
@@ -236,6 +242,7 @@ func TestStreamForwardedBacklogLocksNoLogOut(t *testing.T) {
 		_, err := c.Node(writer).Node().MoveLog(t.Context(), "quiet", c.Node(writer).Name)
 		require.NoError(t, err)
 		c.want(204, other, "POST", "quiet", "1")
+		c.awaitDurability("quiet")
 
 		var outages []*blobtest.Rule
 		for _, i := range c.All() {
