@@ -99,6 +99,23 @@ func (w *cursorWorld) raftIndex() (index uint64) {
 	return index
 }
 
+// raftCommands counts the commands that a node has applied. The Raft index also counts empty
+// entries, whose number depends on timing.
+func (w *cursorWorld) raftCommands(registry *prometheus.Registry) (n uint64) {
+	w.Helper()
+	families, err := registry.Gather()
+	require.NoError(w, err)
+	for _, f := range families {
+		if f.GetName() == "wpd_cluster_commits_total" {
+			for _, m := range f.GetMetric() {
+				n += uint64(m.GetCounter().GetValue())
+			}
+		}
+	}
+	require.Positive(w, n, "creating the log took a command")
+	return n
+}
+
 const shardLog = "$cursors/01"
 
 // moveShard has a node write the shard of the log.
@@ -310,7 +327,7 @@ func TestRaftCommitsDoNotRiseWithCursors(t *testing.T) {
 				all.Go(func() { readers[i] = w.open(log, fmt.Sprint("c", i)) })
 			}
 			all.Wait()
-			index, creates, began := w.raftIndex(), w.Node(0).Faults.Count(blobtest.Create), time.Now()
+			before, creates, began := w.raftCommands(registry), w.Node(0).Faults.Count(blobtest.Create), time.Now()
 			for i, r := range readers {
 				all.Go(func() {
 					for s := range seconds {
@@ -321,7 +338,7 @@ func TestRaftCommitsDoNotRiseWithCursors(t *testing.T) {
 			}
 			all.Wait()
 			require.Less(w, time.Since(began), time.Duration(seconds+1)*time.Second, "the commits keep up")
-			commits[n], creates = w.raftIndex()-index, w.Node(0).Faults.Count(blobtest.Create)-creates
+			commits[n], creates = w.raftCommands(registry)-before, w.Node(0).Faults.Count(blobtest.Create)-creates
 			w.Logf("%d cursors, %d s: %d Raft commits, %d creates", n, seconds, commits[n], creates)
 			require.Less(w, creates, 20*seconds+130)
 
