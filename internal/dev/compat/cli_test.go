@@ -28,6 +28,7 @@ var samples = map[string]string{
 	"ratio": "0.5", "LOG": "orders~1", "setting": "wpd", "TIME": "-5m", "OLD=NEW": "/old=/new", "ID": "10000000000000000000",
 	"BROKERS": "127.0.0.1:1,127.0.0.1:2", "NAME": "orders/new", "PATTERN": "orders*", "PERIOD": "30d", "claim": "groups=Data Analysts",
 	"listeners": "external=127.0.0.1:2", "names": "external", "subject": "Order Service", "text": "some text", "type": "at+jwt",
+	"URLs": "file:///some/zone-a,file:///some/zone-b",
 	"word": "journal", // of --durability; the other words are settings
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 var (
@@ -98,6 +99,8 @@ type Data struct {
 	SourceBackup string    // a file:// URL: a backup of that node, without a history
 	// Stateless says that Bucket is a stateless node's. Such data has no data directory, metadata snapshot, backup or export.
 	Stateless bool
+
+	JournalBuckets []string // file:// URLs; only of a stateless node, from feature level 8 on
 }
 
 // Trashed is an item of the trash, with what a restore must bring back.
@@ -130,6 +133,8 @@ type Log struct {
 	Values       map[wpd.LSN][]byte // the large values. Their chunks count as Skipped
 	ImportSource string
 	Origin       *Origin // nil unless a recovery has ended the log's earlier history
+
+	AcceptedLosses []api.LostRange // they count as Skipped
 }
 
 // Origin is what a program has stored with its state, before a recovery.
@@ -176,9 +181,28 @@ func (r Release) Data(t testing.TB) Data {
 // The release must know feature level 6.
 func (r Release) StatelessData(t testing.TB) Data {
 	t.Helper()
-	data := readData(t, r.unpack(t, "stateless.zip"), r.Level(t))
+	dir := r.unpack(t, "stateless.zip")
+	data := readData(t, dir, r.Level(t))
 	data.Stateless = true
+	if data.Level >= 8 {
+		for _, name := range []string{"zone-a", "zone-b", "zone-c"} {
+			setMainBucket(t, filepath.Join(dir, name), data.Bucket)
+			data.JournalBuckets = append(data.JournalBuckets, bucketURL(dir, name))
+		}
+	}
 	return data
+}
+
+// setMainBucket writes the main bucket's new URL into a journal bucket, as an operator must after a move.
+func setMainBucket(t testing.TB, dir, bucket string) {
+	t.Helper()
+	file := filepath.Join(dir, "member.json")
+	b, err := os.ReadFile(file)
+	require.NoError(t, err)
+	var member struct{ Bucket string }
+	require.NoError(t, json.Unmarshal(b, &member))
+	b = bytes.Replace(b, []byte(member.Bucket), []byte(bucket), 1)
+	require.NoError(t, os.WriteFile(file, b, 0o644))
 }
 
 // readData reads what the archives of a cluster and of a stateless node have in common.

@@ -58,6 +58,10 @@ func TestStoredObjects(t *testing.T) {
 			fields := append(fieldsOfLevel7(), "Head.backup_targets")
 			require.Subset(t, metadataFields(t, data.Snapshot), fields)
 		}
+		if data.Level >= 8 {
+			require.NotZero(t, report.AcceptedLost)
+			require.Subset(t, metadataFields(t, data.Snapshot), []string{"Record.lost_objects", "Record.lost_entries"})
+		}
 		require.Subset(t, slices.Collect(maps.Keys(formatParts(t, data))), want)
 	})
 }
@@ -71,6 +75,11 @@ func TestStoredStatelessObjects(t *testing.T) {
 			want = append(want, "level of a chain", "term above 32 bits", "batch of a deep pipeline")
 			fields = append(fields, fieldsOfLevel7()...)
 		}
+		if data.Level >= 8 {
+			want = append(want, "chain with journal buckets", "fragment from journals")
+			fields = append(fields, "Record.lost_objects", "Record.lost_entries")
+			requireJournalBuckets(t, data)
+		}
 		require.Subset(t, slices.Collect(maps.Keys(formatParts(t, data))), want)
 		require.NotEmpty(t, glob(t, data.Bucket, "takeovers/*"))
 		require.Len(t, glob(t, data.Bucket, "incarnations/*"), 3, "two conversions and a recovery")
@@ -78,9 +87,31 @@ func TestStoredStatelessObjects(t *testing.T) {
 		checkpoints := glob(t, data.Bucket, "checkpoint-parts/*")
 		newest := checkpoints[len(checkpoints)-1]
 		require.Subset(t, metadataFields(t, newest), fields)
+		if data.Level >= 8 {
+			requireEarlierBase(t, newest)
+		}
 		records := glob(t, data.Bucket, "metadata/*")
 		require.Greater(t, filepath.Base(records[len(records)-1]), filepath.Base(newest), "some changes are only in records")
 	})
+}
+
+// requireJournalBuckets requires journals of a sealed and of an open chain, and entries that only they hold.
+func requireJournalBuckets(t *testing.T, data compat.Data) {
+	t.Helper()
+	require.Len(t, data.JournalBuckets, 3)
+	for _, bucket := range data.JournalBuckets {
+		require.NotEmpty(t, glob(t, bucket, "slots/*/stop"))
+		require.NotEmpty(t, glob(t, bucket, "open/*"))
+	}
+	var fields []string // only an unsealed chain names its journal buckets
+	for _, checkpoint := range glob(t, data.Bucket, "checkpoint-parts/*") {
+		fields = append(fields, metadataFields(t, checkpoint)...)
+	}
+	require.Subset(t, fields, []string{"Chain.journal_buckets", "Chain.journal_nonce"})
+	uploaded := logEnds(t, data.Bucket)
+	for _, name := range []string{"journal", "secret-journal"} {
+		require.Less(t, uploaded[name], end(logNamed(data.Logs, name)), name)
+	}
 }
 
 // fieldsOfLevel6 are the fields of the metadata that recorder.addLevel6 uses at a feature level.
@@ -185,6 +216,7 @@ func formatParts(t *testing.T, data compat.Data) map[string]string {
 		}
 		has("level of a chain", d.Level > 0)
 		has("deep pipeline in a fragment", slices.ContainsFunc(d.States, hasDeepPipeline))
+		has("chain with journal buckets", len(d.JournalBuckets) > 0)
 		has("number of journals", d.Journals > 0)
 		has("index root", d.Root != nil && strings.Contains(path, "/index/"))
 		has("compacted index root", d.Root != nil && strings.Contains(path, "/packs/"))

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -88,7 +89,7 @@ func requireLog(t *testing.T, log *wpd.Log, want *compat.Log) {
 		want.Config.ContentType = want.Stream.Headers["Content-Type"]
 	}
 	got := &compat.Log{Producers: map[string]uint64{}, Stream: want.Stream, Term: want.Term, Skipped: want.Skipped, Atomic: want.Atomic} // going on checks those
-	got.Entries = readAll(t, log)
+	got.Entries = readAround(t, log, unreadable(want))
 	info, err := log.Info(t.Context())
 	require.NoError(t, err)
 	got.Name, got.ID, got.Config, got.First = info.Name, info.ID, info.Config, info.First
@@ -97,6 +98,7 @@ func requireLog(t *testing.T, log *wpd.Log, want *compat.Log) {
 	got.Snapshot = readSnapshot(t, log, info)
 	got.Values = readValues(t, log, got.Entries)
 	got.ImportSource = info.ImportSource
+	got.AcceptedLosses = append(got.AcceptedLosses, info.AcceptedLosses...)
 	if want.Origin != nil {
 		requireOrigin(t, log, *want.Origin)
 		got.Origin = want.Origin
@@ -120,12 +122,31 @@ func requireLog(t *testing.T, log *wpd.Log, want *compat.Log) {
 	}
 }
 
-func readAll(t *testing.T, log *wpd.Log) (entries []wpd.Entry) {
+func readAll(t *testing.T, log *wpd.Log) []wpd.Entry {
 	t.Helper()
-	for entry, err := range log.Read(t.Context(), wpd.Earliest, wpd.Linearizable(), wpd.LargeValues()) {
-		require.NoError(t, err, log.Name())
-		entries = append(entries, entry)
+	return readAround(t, log, nil)
+}
+
+// readAround reads a log that must report exactly these losses.
+func readAround(t *testing.T, log *wpd.Log, losses []api.LostRange) (entries []wpd.Entry) {
+	t.Helper()
+	from := wpd.Earliest
+	read := func() error {
+		for entry, err := range log.Read(t.Context(), from, wpd.Linearizable(), wpd.LargeValues()) {
+			if err != nil {
+				return err
+			}
+			entries = append(entries, entry)
+		}
+		return nil
 	}
+	for _, want := range losses {
+		var loss *wpd.DataLossError
+		require.ErrorAs(t, read(), &loss, log.Name())
+		require.Equal(t, want, api.LostRange{From: loss.From, To: loss.To}, log.Name())
+		from = wpd.From(loss.To)
+	}
+	require.NoError(t, read(), log.Name())
 	return entries
 }
 

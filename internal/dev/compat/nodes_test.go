@@ -82,8 +82,8 @@ func serveReadOnly(t *testing.T, data compat.Data) server {
 // serveArgs returns the arguments that all kinds of nodes share.
 func serveArgs(anyPort string, data compat.Data) []string {
 	// Background work is off because it would make the results depend on timing.
-	return append([]string{"serve", "--bucket", data.Bucket, "--min-free=1", "--scrub-rate=0", "--gc-interval=0",
-		"--listen", anyPort, "--http-listen", anyPort, "--http-api", "--log-format=json", "--end-with-stdin"}, keyFlags(data)...)
+	return slices.Concat([]string{"serve", "--bucket", data.Bucket, "--min-free=1", "--scrub-rate=0", "--gc-interval=0",
+		"--listen", anyPort, "--http-listen", anyPort, "--http-api", "--log-format=json", "--end-with-stdin"}, keyFlags(data), journalFlags(data))
 }
 
 func startSingle(t *testing.T, binary string, kill bool, args []string) server {
@@ -100,6 +100,13 @@ func keyFlags(data compat.Data) []string {
 		return nil
 	}
 	return []string{"--key-store", data.KeyStore, "--master-key-file", data.MasterKey}
+}
+
+func journalFlags(data compat.Data) []string {
+	if data.JournalBuckets == nil {
+		return nil
+	}
+	return []string{"--journal-buckets", strings.Join(data.JournalBuckets, ",")}
 }
 
 func dataDirs(data compat.Data) []string { return append([]string{data.DataDir}, data.Peers...) }

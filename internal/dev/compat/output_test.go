@@ -197,6 +197,10 @@ func (o *output) ofLevel6(data compat.Data) {
 	if data.Level >= 7 {
 		o.ofLevel7()
 	}
+	if data.Level >= 8 {
+		o.observe("log show", "damaged")
+		o.observe("verify", "--addr", s.grpc)
+	}
 
 	source := serveSource(o.t, data)
 	from := []string{"--from", source.kafka, "--topic=mirrored"}
@@ -213,7 +217,7 @@ func (o *output) ofLevel6(data compat.Data) {
 	o.observe("status")
 	reader.stop()
 	o.env = nil
-	o.observe("cluster convert", "--bucket", data.Bucket, "--to=data-dir", "--data-dir", filepath.Join(dir, "node"))
+	o.observe("cluster convert", append(journalFlags(data), "--bucket", data.Bucket, "--to=data-dir", "--data-dir", filepath.Join(dir, "node"))...)
 }
 
 // ofLevel7 runs the commands that show the metadata of snapshots, the state of mirrors, and the targets of backups.

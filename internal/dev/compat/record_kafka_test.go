@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"strings"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -54,10 +55,12 @@ func (r *recorder) createTopics() {
 	// A producer does not learn the append time, so this topic is noted as a log.
 	r.create("stamped", wpd.LogConfig{})
 	r.wpd(r.t, "topic", "set", "stamped", "--config=message.timestamp.type=LogAppendTime")
+	time.Sleep(time.Second) // nothing tells when the setting has reached the other nodes
 	require.NoError(r.t, client.ProduceSync(r.t.Context(), &kgo.Record{Topic: "stamped", Value: []byte("stamped")}).FirstErr())
 	stamped := r.note("stamped")
 	for e, err := range r.log("stamped").Read(r.t.Context(), wpd.Earliest, wpd.Linearizable()) {
 		require.NoError(r.t, err)
+		require.Empty(r.t, e.Headers, "the record has its producer's time")
 		stamped.Entries = append(stamped.Entries, wpd.Entry{LSN: 1, Time: e.Time.UTC(), Data: []byte("stamped")})
 	}
 

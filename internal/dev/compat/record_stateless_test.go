@@ -28,7 +28,7 @@ func TestRecordStateless(t *testing.T) {
 	run(t, current(t), nil, "key", "generate", "master.key")
 	r := recorder{t: t, logs: map[string]*compat.Log{}}
 	start := func() {
-		r.server = serveAt(t, host, data)
+		r.server = serveAt(t, host, data, "--upload-interval=10m")
 		r.client = r.dial(t)
 	}
 	convert := func(to string) {
@@ -63,11 +63,15 @@ func TestRecordStateless(t *testing.T) {
 	recovered.Origin = &compat.Origin{Text: origin, End: end(recovered)}
 	r.addLevel6()
 	r.addLevel7()
+	r.growTrashedTopic()
+	r.createToDamage("damaged", wpd.LogConfig{})
+	r.createToDamage("damaged-table", wpd.LogConfig{Compaction: eagerCleaning()})
 	r.addCrowd()
 	r.stop()
 	run(t, current(t), nil, "cluster", "recover", "--bucket", data.Bucket, "--stateless", "--yes")
 
 	// What was written so far is compacted, and known to checkpoints.
+	data.JournalBuckets = []string{"file://" + here + "zone-a", "file://" + here + "zone-b", "file://" + here + "zone-c"}
 	start()
 	for _, token := range r.tokens {
 		require.NoError(t, r.client.ResumeToken(t.Context(), token.Name))
@@ -75,8 +79,16 @@ func TestRecordStateless(t *testing.T) {
 	r.append("restarted", 1, "importer")
 	r.append("exclusive", 1, "", wpd.Exclusive())
 	r.append("recovered", 1, "")
+	r.create("journal", wpd.LogConfig{Durability: wpd.DurabilityJournal})
+	r.create("secret-journal", wpd.LogConfig{Encrypt: true, Durability: wpd.DurabilityJournal})
+	r.appendToJournals()
+	r.acceptLoss("damaged")
+	r.acceptLoss("damaged-table")
+	r.wpd(t, "gc", "run", "--wait", "--keep-trash")
+	r.append("damaged-table", 1, "") // its second base names the first
 	r.wpd(t, "gc", "run", "--wait", "--keep-trash")
 	r.append("crowd", 1, "")
+	r.appendToJournals() // the next start takes these from the journals
 	r.stop()
 
 	r.commitInParts(data)
@@ -88,10 +100,19 @@ func TestRecordStateless(t *testing.T) {
 	r.appendAtTerm("term64")
 	r.append("restarted", 1, "importer")
 	r.token("late", wpd.TokenConfig{Allow: []string{"read:late"}})
+	r.appendToJournals()
 	r.stop()
 
 	r.saveAcknowledged()
 	recordArchive(t, "stateless.zip")
+}
+
+// appendToJournals leaves the last entries of two logs only in the journals.
+func (r *recorder) appendToJournals() {
+	for _, producer := range []string{"commits", ""} { // opening a named producer uploads what came before
+		r.append("journal", 2, producer)
+		r.append("secret-journal", 2, producer)
+	}
 }
 
 // takeOverFromBusy starts instances beside one that changes its metadata, until a start has had to leave a stop request.
@@ -146,7 +167,7 @@ func (r *recorder) commitInParts(data compat.Data) {
 	defer func(bytes int) { shardlog.PartBytes = bytes }(shardlog.PartBytes)
 	shardlog.PartBytes = 16
 	withoutKeys := node.EncryptionConfig{AllowMissingKeys: true}
-	n, err := node.Open(r.t.Context(), node.Config{Bucket: data.Bucket, Stateless: true, MinFree: -1, Encryption: withoutKeys})
+	n, err := node.Open(r.t.Context(), node.Config{Bucket: data.Bucket, JournalBuckets: data.JournalBuckets, Stateless: true, MinFree: -1, Encryption: withoutKeys})
 	require.NoError(r.t, err)
 	r.client = n.Client()
 	r.commit("restarted", "stored-in-parts", 2)

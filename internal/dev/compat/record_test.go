@@ -99,6 +99,7 @@ func TestRecordData(t *testing.T) {
 	r.beginTransactions()
 	r.wpd(t, "topic", "export", "payments", "--to=topic-export")
 	r.wpd(t, "gc", "run", "--wait")
+	r.createToDamage("damaged", wpd.LogConfig{})
 	r.append("journal", 2, "commits") // the second start takes these from the journals
 	r.append("secret-journal", 2, "commits")
 	r.stop()
@@ -124,6 +125,8 @@ func TestRecordData(t *testing.T) {
 	r.joinIncremental()
 	r.addLevel6()
 	r.addLevel7()
+	r.growTrashedTopic()
+	r.acceptLoss("damaged")
 	r.finishTransactions()
 	r.hold("trimmed", "late", 8)
 	r.token("revoked", wpd.TokenConfig{Allow: []string{"admin"}})
@@ -139,8 +142,7 @@ func TestRecordData(t *testing.T) {
 	// Neither the backup nor the snapshot knows of these.
 	r.append("orders", 1, "importer")
 	r.commit("orders", "billing", 10)
-	r.append("journal", 2, "commits")
-	r.append("secret-journal", 2, "commits")
+	r.appendToJournals()
 	r.post("events")
 	require.Contains(t, r.wpd(t, "transaction", "list", "--open"), transactionalID)
 	r.stop()

@@ -2,6 +2,7 @@ package compat_test
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -30,7 +31,7 @@ func TestStoredStateless(t *testing.T) {
 	eachStatelessData(t, func(t *testing.T, _ compat.Release, data compat.Data) {
 		verify(t, data.Bucket)
 		reader := serveReadOnly(t, data).dial(t)
-		requireLogs(t, reader, data.Logs)
+		requireLogs(t, reader, withDurability(data.Logs, wpd.DurabilityBucket))
 		requireTrash(t, reader, data.Trash)
 		_, err := reader.Create(t.Context(), "new", wpd.LogConfig{})
 		require.ErrorIs(t, err, wpd.ErrReadOnly)
@@ -49,10 +50,16 @@ func TestStoredStateless(t *testing.T) {
 
 		s = serve(t, data)
 		useData(t, s, data)
+		requireLogs(t, reader, withDurability(data.Logs, wpd.DurabilityJournal))
 		s.stop()
-		requireLogs(t, reader, data.Logs)
+		requireLogs(t, reader, withDurability(data.Logs, wpd.DurabilityBucket))
 		verify(t, data.Bucket)
 	})
+}
+
+// withDurability selects logs. A read-only instance can read a journal log to its end only while a writer uploads it.
+func withDurability(logs []compat.Log, d wpd.Durability) []compat.Log {
+	return slices.DeleteFunc(slices.Clone(logs), func(l compat.Log) bool { return l.Config.Durability != d })
 }
 
 // requireLogs checks the logs side by side, so that their reads share the proofs that a read-only instance is current.

@@ -45,11 +45,15 @@ func replaceKey(t *testing.T, s server, l *compat.Log) {
 	appendKeyed(t, log, l, wpd.Keyed([]byte("pear"), []byte("replaced by the current code")))
 }
 
+// eagerCleaning has each collection clean a log that has new entries.
+func eagerCleaning() wpd.Compaction {
+	return wpd.Compaction{Enabled: true, TombstoneAge: century, MaxLag: time.Microsecond, DirtyRatio: 0.01}
+}
+
 // fillTables writes the compacted logs and the compacted topic, and notes what the next cleaning leaves.
 func (r *recorder) fillTables() {
-	compaction := wpd.Compaction{Enabled: true, TombstoneAge: century, MaxLag: time.Microsecond, DirtyRatio: 0.01}
 	for _, name := range []string{"table", "secret-table"} {
-		r.create(name, wpd.LogConfig{Compaction: compaction, Encrypt: name == "secret-table"})
+		r.create(name, wpd.LogConfig{Compaction: eagerCleaning(), Encrypt: name == "secret-table"})
 		appendKeyed(r.t, r.log(name), r.logs[name],
 			wpd.Keyed([]byte("apple"), []byte("3")),
 			wpd.Keyed([]byte("pear"), []byte("4"), wpd.Header{Key: "unit", Value: []byte("kg")}),

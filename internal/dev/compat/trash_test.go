@@ -119,9 +119,15 @@ func (r *recorder) fillTrash() {
 
 // trashLastTopic deletes the topic that was noted last, whose group was noted last too.
 func (r *recorder) trashLastTopic() {
+	topics := r.acknowledged.Topics
+	r.wpd(r.t, "topic", "delete", topics[len(topics)-1].Name, "--yes")
+	r.noteTrashedTopic()
+}
+
+// noteTrashedTopic notes that only the newest item has the last topic and the last group.
+func (r *recorder) noteTrashedTopic() {
 	k := &r.acknowledged
 	topic := k.Topics[len(k.Topics)-1]
-	r.wpd(r.t, "topic", "delete", topic.Name, "--yes")
 	r.noteTrash(compat.Trashed{Topic: &topic, Group: k.Groups[len(k.Groups)-1]})
 	k.Topics = k.Topics[:len(k.Topics)-1]
 	k.Groups = k.Groups[:len(k.Groups)-1]
@@ -144,6 +150,24 @@ func (r *recorder) commitInTrash() {
 	r.wpd(r.t, "topic", "delete", "committed-restored", "--yes")
 	require.NoError(r.t, producer.EndTransaction(r.t.Context(), kgo.TryCommit))
 	r.wpd(r.t, "trash", "restore", "committed-restored")
+}
+
+// growTrashedTopic adds a partition to a topic whose change of retention is in the trash. It then
+// removes the topic, so that only that item has the records.
+func (r *recorder) growTrashedTopic() {
+	const name = "grown-in-trash"
+	client := r.kafkaClient(r.t, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer client.Close()
+	topic := r.addReadTopic(client, name)
+	r.wpd(r.t, "topic", "set", name, "--retention-bytes=1GiB")
+	r.wpd(r.t, "topic", "set", name, "--partitions=3")
+	topic.Partitions = append(topic.Partitions, nil)
+	client.PurgeTopicsFromClient(name)
+	produce(r.t, client, topic, 2, compat.Record{Millis: 1e12, Value: []byte("in the added partition")})
+	r.wpd(r.t, "topic", "delete", name, "--yes")
+	items := listTrash(r.t, r.client)
+	r.wpd(r.t, "trash", "purge", name, "--id", fmt.Sprint(items[len(items)-1].ID), "--yes")
+	r.noteTrashedTopic()
 }
 
 // trashLog creates a log with a cursor, and notes the item that a change leaves.
