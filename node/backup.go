@@ -13,10 +13,12 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -175,7 +177,7 @@ type BackupConfig struct {
 // The report is not nil if the backup was committed, which is possible even if an error is returned. Errors:
 // *BackupDamageError; *BackupIncompleteError; offline.ErrBackupDamaged if the copy has lost earlier runs;
 // syscall.ENOSPC or syscall.EDQUOT if the target stays full after the run has deleted what may go;
-// api.ErrInvalid for a bucket that is refused, such as an empty one that the cluster remembers a backup to;
+// api.ErrInvalid for a bucket that is refused, such as an earlier target whose volume is not mounted;
 // *api.LevelError; *BucketError; those of the node.
 func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupReport, err error) {
 	defer func() {
@@ -218,9 +220,16 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	defer func() { err = errors.Join(err, closeTarget()) }()
 	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
 	run.URL = shownTarget(targetStore.URL())
+	run.SourceURL = sourceStore.URL()
 	run.CountIntact = copies.CountIntact
 	run.Keep = c.Keep
 	run.Approve = c.Approve
+	run.AdmitEmpty = func(ctx context.Context, s *fsm.State) (time.Duration, error) {
+		return emptytarget.Run{
+			URL: run.URL, Keep: c.Keep, Logger: c.Logger,
+			Cluster: s.Cluster().ID.String(), Incarnation: s.Cluster().Incarnation, Targets: fsm.BackupTargets(s),
+		}.Admit(ctx)
+	}
 	admin, lacks := adminservice.Adapt(from)
 	if !lacks.Pauses {
 		run.Pause = admin.PauseCommits

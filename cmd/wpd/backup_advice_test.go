@@ -66,7 +66,6 @@ func TestVerifyNoticesTheOtherDiskUnderABackupsPath(t *testing.T) {
 		require.NoError(w, os.Mkdir(w.copy+"none", 0o700))
 		w.server.OK("backup", "--to", w.copy)
 		mount("1", "2")
-		w.server.OK("backup", "forget", w.copy)
 		w.appendLine("orders", "the lost one")
 		w.appendLine("orders", "the last one")
 		w.server.OK("backup", "--to", w.copy)
@@ -74,9 +73,9 @@ func TestVerifyNoticesTheOtherDiskUnderABackupsPath(t *testing.T) {
 
 		mount("2", "none")
 		require.Contains(w, w.damaged(w.server).Backups[0].Error, "mounted")
-		require.Contains(w, w.server.Fails(exit.Usage, "backup", "--to", w.copy, "--dry-run"), "mounted")
+		require.Contains(w, w.server.Said("backup", "--to", w.copy, "--dry-run"), "the cluster was backed up to it")
 		if link := w.copy + "link"; os.Symlink(w.copy, link) == nil { // Windows needs a privilege
-			require.Contains(w, w.server.Fails(exit.Usage, "backup", "--to", link), "mounted")
+			require.Contains(w, w.server.Said("backup", "--to", link, "--dry-run"), "the cluster was backed up to it")
 		}
 
 		mount("none", "1")

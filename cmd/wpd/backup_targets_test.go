@@ -1,9 +1,12 @@
 package main
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -35,5 +38,43 @@ func TestEachBackupTargetHasItsAge(t *testing.T) {
 		w.Fails(exit.NotFound, "backup", "forget", dirB)
 		require.Contains(t, w.Said("backup", "forget", a.Target+"/"), "WpdBackupOld stays silent")
 		require.Contains(t, w.OK("status"), "none is recorded")
+	})
+}
+
+func TestScriptMovesOrDeletesItsCopy(t *testing.T) {
+	inRepairWorld(t, func(w *repairWorld) {
+		nights := 0
+		rotate := func() {
+			nights++
+			require.NoError(w, os.Rename(w.copy, fmt.Sprint(w.copy, ".", nights)))
+		}
+		backUp := func(warning, history string, flags ...string) {
+			w.Helper()
+			time.Sleep(time.Second)
+			args := append([]string{"backup", "--to", w.copy}, flags...)
+			for _, args := range [][]string{append(args, "--dry-run"), args} {
+				code, stdout, stderr := w.server.Run(args...)
+				require.Equal(w, exit.Done, code, stderr)
+				require.Contains(w, stderr, warning)
+				require.Contains(w, stdout, history)
+			}
+			w.server.At("--bucket", w.copy).RequireNumbers("orders", 5)
+		}
+		w.server.OK("backup", "--to", w.copy, "--keep", "30d")
+		rotate()
+		backUp("is now "+w.copy+".1", "30 days")
+		rotate()
+		backUp("is now "+w.copy+".2", "7 days", "--keep", "7d")
+		rotate()
+		require.NoError(w, os.Mkdir(w.copy, 0o700))
+		backUp("is now "+w.copy+".3", "7 days")
+		rotate()
+		backUp("is now "+w.copy+".4", "only the last run", "--keep", "off")
+
+		// Neither an older copy nor another target passes for the deleted one.
+		w.server.OK("backup", "--to", w.copy+"-weekly", "--keep", "90d")
+		require.NoError(w, os.Mkdir(w.copy+"-empty", 0o700))
+		require.NoError(w, os.RemoveAll(w.copy))
+		backUp("until you give --keep", "only the last run")
 	})
 }

@@ -65,7 +65,6 @@ func benchmarkRestore(b *testing.B, partitions int) {
 		ratios = append(ratios, backingUp/restoring)
 		rss = max(rss, peak)
 		require.NoError(b, os.RemoveAll(copied))
-		run(source, "backup", "forget", copied)
 		run(target, "topic", "delete", "t", "--yes")
 		run(target, "gc", "run", "--wait")
 	}

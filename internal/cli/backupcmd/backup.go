@@ -37,13 +37,15 @@ cannot take part, the command still makes the copy, and warns (one_moment with -
 The target must be empty, or hold an earlier backup of this cluster. Then only new
 objects are copied, and what the cluster has trimmed or deleted leaves the copy too. An
 interrupted run leaves the previous backup whole, and the next run resumes it. An empty
-target that the cluster was backed up to is refused, until wpd backup forget.
+target that the cluster was backed up to gets a new copy, with a warning. It is refused only
+if /etc/fstab lists its volume, and that is not mounted.
 
 With --keep, the copy keeps each run of that period instead, and the runs share what is
 unchanged. The copy remembers the period, so a run without the flag goes by it. wpd backup
 list shows the runs, and --at chooses one in the commands that open a copy. A shorter period,
 or --keep off, deletes old runs: a terminal asks first, and --dry-run says how many.
 
+If the cluster requires tokens, the command needs one that allows admin.
 This process does the copying, so it needs access to both buckets. It checks every object
 before it stores it, and reads it back afterwards. The exit code is 7 if the cluster has
 lost objects or entries; the backup then holds everything else, and deletes nothing until

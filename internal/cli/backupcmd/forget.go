@@ -23,7 +23,6 @@ func newForgetCommand() *cobra.Command {
 		Short: "Stop reporting the age of the backups to a target",
 		Long: `Remove a target that gets no more backups from wpd status and the metrics, so that its
 alert ends. The copy stays as it is, and another backup to it adds the target again.
-That backup may start a new copy, which is refused while the cluster remembers one there.
 Once the last target is forgotten, no alert says that backups are missing.
 
 Give the target as wpd status shows it, or as wpd backup got it. The exit code is 3 if the

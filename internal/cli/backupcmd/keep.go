@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/warn"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -133,8 +134,12 @@ func runDry(cmd *cobra.Command, c node.BackupConfig) error {
 		return err
 	}
 	if p.Runs == 0 && serverAnswers {
-		if err := checkNotRemembered(ctx, target, c.To); err != nil {
+		keep, err := admitEmpty(ctx, target, c)
+		if err != nil {
 			return err
+		}
+		if p.Keep == 0 && keep > 0 {
+			p.Keep = keep
 		}
 	} else if p.Runs == 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the target holds no backup; if it should, is its volume mounted? With --addr, the dry run asks the cluster")
@@ -149,30 +154,25 @@ func runDry(cmd *cobra.Command, c node.BackupConfig) error {
 	})
 }
 
-// checkNotRemembered refuses an empty target as a run would.
-func checkNotRemembered(ctx context.Context, server connect.Target, url string) error {
+// admitEmpty checks an empty target as a run would, and returns the Keep of that run.
+func admitEmpty(ctx context.Context, server connect.Target, c node.BackupConfig) (time.Duration, error) {
 	a, err := server.DialAdmin(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer a.Close() //nolint:errcheck // nothing is under way
 	status, err := a.Status(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	var all []fsm.LastBackup
 	for _, b := range status.GetBackupTargets() {
 		all = append(all, fsm.LastBackup{Time: fragment.Micros(b.GetTimeMicros()), Target: b.GetTarget(), Incarnation: b.GetIncarnation()})
 	}
-	known, ok := backup.Remembered(blobstore.Redact(url), all, status.GetIncarnation())
-	if !ok {
-		return nil
-	}
-	cluster, err := a.Cluster(ctx)
-	if err != nil {
-		return err
-	}
-	return backup.RefuseEmpty(known, cluster.GetFeatureLevel())
+	return emptytarget.Run{
+		URL: blobstore.Redact(c.To), Keep: c.Keep, Logger: c.Logger,
+		Cluster: status.GetClusterId(), Incarnation: status.GetIncarnation(), Targets: all,
+	}.Admit(ctx)
 }
 
 // historyText says what the copy holds after a run.

@@ -74,12 +74,16 @@ type Config struct {
 	Logger   *slog.Logger
 	// URL names the target as the cluster records it. It may be empty.
 	URL string
+	// SourceURL names the source, for advice. It may be empty.
+	SourceURL string
 	// Recheck reads all that the target's runs need, and replaces what is damaged or missing.
 	Recheck bool
 	// CountIntact returns how many of some entries are intact in any object of a bucket. It may be nil.
 	CountIntact func(ctx context.Context, store segment.Store, cluster fragment.ClusterID, lost []LostEntries) (uint64, error)
 	// Keep is for how long the copy keeps its runs from now on. 0 leaves the copy's rule as it is; see also KeepNone.
 	Keep time.Duration
+	// AdmitEmpty is called before an empty target is changed, and returns the Keep to use. It may be nil.
+	AdmitEmpty func(context.Context, *fsm.State) (keep time.Duration, _ error)
 	// Approve is called before anything is changed if Keep shortens or ends the rule. If it returns an error, the run
 	// stops. It may be nil.
 	Approve func(Plan) error
@@ -176,8 +180,11 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	if err := checkNoRollback(last, copied, state); err != nil {
 		return nil, err
 	}
-	if err := c.checkRemembered(last, copied, state); err != nil {
-		return nil, err
+	c.warnIfBehind(last, copied, state)
+	if last.n == 0 && c.AdmitEmpty != nil {
+		if c.Keep, err = c.AdmitEmpty(ctx, state); err != nil {
+			return nil, err
+		}
 	}
 	if c.previous, err = c.loadPrevious(ctx, last, copied); err != nil {
 		return nil, err

@@ -14,9 +14,6 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// levelForget is the feature level from which the cluster can forget a target.
-const levelForget = 7
-
 // remembered returns the cluster's record of its last good backup to the target.
 func (c *Config) remembered(s *fsm.State) (fsm.LastBackup, bool) {
 	return Remembered(c.URL, fsm.BackupTargets(s), s.Cluster().Incarnation)
@@ -39,46 +36,48 @@ func Remembered(url string, all []fsm.LastBackup, incarnation uint64) (fsm.LastB
 	return all[i], true
 }
 
-// RefuseEmpty returns the error for an empty target that a cluster at a feature level remembers.
-func RefuseEmpty(known fsm.LastBackup, level uint64) error {
-	return refuse("the target is empty, but the cluster was backed up to it at %s: is its volume mounted? To start a new copy there, first run %s",
-		runTime(known).Format(TimeLayout), forgetCommand(known, level))
-}
-
-func runTime(b fsm.LastBackup) time.Time {
+// RecordedTime returns the time of a backup that the cluster has recorded, with the precision of a run's.
+func RecordedTime(b fsm.LastBackup) time.Time {
 	return time.UnixMicro(int64(b.Time)).UTC().Truncate(time.Millisecond)
 }
 
-func forgetCommand(known fsm.LastBackup, level uint64) string {
-	if level < levelForget {
-		return "wpd cluster upgrade and wpd backup forget " + known.Target
-	}
-	return "wpd backup forget " + known.Target
-}
-
-// checkRemembered refuses a target that lacks the backup which the cluster has recorded for it. copied are the
+// warnIfBehind warns of a copy that lacks the backup which the cluster has recorded for it. copied are the
 // metadata of last, and may be nil.
-func (c *Config) checkRemembered(last *record, copied, now *fsm.State) error {
+func (c *Config) warnIfBehind(last *record, copied, now *fsm.State) {
 	known, ok := c.remembered(now)
 	if !ok {
-		return nil
+		return
 	}
-	if last.n == 0 {
-		return RefuseEmpty(known, now.Cluster().Feature)
-	}
-	at := runTime(known)
+	at := RecordedTime(known)
 	if last.lost != nil || copied == nil || last.Backup.Run == nil || !last.Backup.Run.Time.Before(at) {
-		return nil
+		return
 	}
 	if before, _ := c.remembered(copied); before == known { // the last run came later, by a clock that is behind
-		return nil
+		return
 	}
-	behind := fmt.Sprintf("the target's last run is of %s, but the cluster was backed up to it at %s", last.Backup.Run.Time.Format(TimeLayout), at.Format(TimeLayout))
+	warning := fmt.Sprintf("the target's last run is of %s, but the cluster was backed up to it at %s: the copy has gone back in time",
+		last.Backup.Run.Time.Format(TimeLayout), at.Format(TimeLayout))
 	if bucketurl.Dir(c.URL) != "" {
-		c.Logger.Warn(behind + ": the copy has gone back in time, unless another machine has its own copy under the same path")
-		return nil
+		warning += ", unless another machine has its own copy under the same path"
 	}
-	return refuse("%s: was the copy replaced with an older one? To go on with this one, first run %s", behind, forgetCommand(known, now.Cluster().Feature))
+	c.Logger.Warn(warning)
+}
+
+// LastRun says whose a copy is, and when it was last written.
+type LastRun struct {
+	Cluster     string
+	Incarnation uint64
+	Time        time.Time
+	Keep        time.Duration // the copy's period; 0: it keeps only this run
+}
+
+// ReadLastRun reads only the newest record of a copy. Errors: ErrNotCopy, ErrUnfinished, ErrDamaged; the store's.
+func ReadLastRun(ctx context.Context, store segment.Store) (LastRun, error) {
+	r, err := committedRecord(ctx, store)
+	if err != nil {
+		return LastRun{}, err
+	}
+	return LastRun{Cluster: r.Cluster, Incarnation: r.Incarnation, Time: r.info().Time, Keep: r.History.keep()}, nil
 }
 
 // OlderThan returns the time of a copy's last good run if the copy lacks the one that a cluster has recorded, for

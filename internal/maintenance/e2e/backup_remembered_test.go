@@ -3,8 +3,6 @@ package e2e
 import (
 	"bytes"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -12,44 +10,32 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
-func TestEmptyTargetThatTheClusterRemembersIsRefused(t *testing.T) {
+func TestEmptiedBucketGetsANewCopy(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newBackupWorld(t)
 		w.append("a", 1)
-		dir := filepath.Join(t.TempDir(), "copy")
-		url := "file://" + filepath.ToSlash(dir)
-		run := func(to string) (*node.BackupReport, error) {
+		run := func() (warnings string) {
 			time.Sleep(time.Second)
-			return node.Backup(t.Context(), w.proc.Node, node.BackupConfig{To: to})
+			var said bytes.Buffer
+			empty := blobcore.NewAt(blobtest.NewMem(), blobcore.Place{URL: "s3://copy?prefix=nightly/"}, blobcore.Options{})
+			_, err := node.Backup(t.Context(), w.proc.Node, node.BackupConfig{ToStore: empty, Logger: slog.New(slog.NewTextHandler(&said, nil))})
+			require.NoError(t, err)
+			return said.String()
 		}
-		first, err := run(url)
-		require.NoError(t, err)
-		require.NoError(t, os.RemoveAll(dir))
-		_, err = run(url + "/")
-		require.ErrorIs(t, err, api.ErrInvalid)
-		require.ErrorContains(t, err, "first run wpd backup forget "+url)
-		status, err := w.proc.Node.Status(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, first.Began.UnixMicro(), status.GetLastBackup().GetTimeMicros())
-
-		forget := &adminv1.RecordBackupRequest{ClusterId: first.Cluster, Backup: &adminv1.LastBackup{Target: url}, ForgetTarget: true}
-		require.NoError(t, w.proc.Node.RecordBackup(t.Context(), forget))
-		_, err = run(url)
-		require.NoError(t, err)
+		require.NotContains(t, run(), "new copy")
+		require.Contains(t, run(), "new copy")
 
 		// A recovered cluster needs a new copy.
 		require.NoError(t, w.proc.Stop())
 		recoverOn(t, w.home)
 		w.start()
-		require.NoError(t, os.RemoveAll(dir))
-		_, err = run(url)
-		require.NoError(t, err)
+		require.NotContains(t, run(), "new copy")
 	})
 }
 
@@ -79,13 +65,9 @@ func TestTargetThatWentBackInTime(t *testing.T) {
 				require.NoError(t, run(url, target, behind))
 			}
 			require.NotContains(t, warnings.String(), "back in time")
-			if err := run(url, old, 0); url == "s3://copy" {
-				require.ErrorIs(t, err, api.ErrInvalid)
-				require.ErrorContains(t, err, "wpd backup forget")
-			} else { // it may be another machine's
-				require.NoError(t, err)
-				require.Contains(t, warnings.String(), "back in time")
-			}
+			require.NoError(t, run(url, old, 0))
+			require.Contains(t, warnings.String(), "back in time")
+			warnings.Reset()
 		}
 	})
 }
