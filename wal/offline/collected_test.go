@@ -276,8 +276,29 @@ func TestMissingObjectWithOnlyTrimmedEntries(t *testing.T) {
 	w.checkpoint()
 	w.remove(a.where[3])
 	w.requireReads(a, "[5, 9)")
-	require.Equal(t, []string{"missing " + a.where[3]}, w.verify())
+	require.Empty(t, w.verify())
+	require.Contains(t, notes(w.report()), "unneeded "+a.where[3])
 	require.Zero(t, w.report().Lost)
+}
+
+func TestLostPackIsAProblemWhileAnyEntryIsNeeded(t *testing.T) {
+	w := newManaged(t)
+	a, b := w.log("a"), w.log("b")
+	w.cut(4, a, b)
+	w.end()
+	w.cycle()
+	pack := packOf(t, w.meta(1).Cuts[0])
+	w.remove(pack)
+	w.trim(a, 9)
+	w.trim(b, 8)
+	w.checkpoint()
+	require.Equal(t, []string{"missing " + pack + " log 2 [8, 9)"}, w.verify())
+	w.trim(b, 9)
+	w.checkpoint()
+	require.Empty(t, w.verify())
+	require.Contains(t, notes(w.report()), "unneeded "+pack)
+	w.accept(1)
+	require.Contains(t, notes(w.report()), "accepted "+pack)
 }
 
 // A cut with a lost index and a lost fragment cannot be compacted, so compacted cuts surround it.

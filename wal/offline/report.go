@@ -42,6 +42,7 @@ const (
 	NoteEncrypted Kind = "encrypted" // batches whose entries were not checked, for lack of their key
 	NoteErased    Kind = "erased"    // a log whose key was destroyed on purpose
 	NoteHistory   Kind = "history"   // a lost or damaged record of a boot, or of an earlier incarnation
+	NoteUnneeded  Kind = "unneeded"  // a lost or damaged object whose entries are all trimmed, deleted or replaced
 	NoteAccepted  Kind = "accepted"  // a loss that an operator has accepted
 )
 

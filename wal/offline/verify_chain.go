@@ -29,11 +29,13 @@ type chainCheck struct {
 	tail    error          // damage of the last object
 	beyond  Problem        // the note on objects after the end
 	seals   bool           // it was reported that an object after the seal proves the seal misplaced
+
+	unneeded map[uint64]bool // see findUnneeded
 }
 
 // chain verifies a chain.
 func (v *verifier) chain(ctx context.Context, c *chain) error {
-	cc := &chainCheck{verifier: v, c: c, next: 1}
+	cc := &chainCheck{verifier: v, c: c, next: 1, unneeded: make(map[uint64]bool)}
 	cc.g = newLedger(cc)
 	for _, l := range v.Bucket.logs {
 		for _, p := range l.places {
@@ -297,7 +299,7 @@ func (cc *chainCheck) finish(ctx context.Context) error {
 	}
 	for _, l := range cc.g.all {
 		if !l.named {
-			cc.problem(l.problem())
+			cc.objectLoss(l, cc.onlyUnneeded(l))
 		}
 	}
 	next := cc.successor(c)

@@ -153,7 +153,7 @@ func (cc *chainCheck) keptObject(ctx context.Context, x *segment.Scanned, rows [
 		return nil
 	}
 	if cc.r.findings() == before {
-		cc.problem((&loss{count: 1, key: x.Key, err: damage, settled: true}).problem())
+		cc.objectLoss(&loss{count: 1, key: x.Key, err: damage, settled: true}, cc.meta.allUnneeded(rows))
 	}
 	return cc.checkFresh(ctx)
 }

@@ -203,6 +203,7 @@ func (k *indexChecks) end(c *indexCheck) {
 		cc.g.advanceStates(c.x)
 		cc.g.settle(0)
 	}
+	cc.findUnneeded(c.x)
 	c.lastLostRows(cc)
 	for _, r := range c.rows {
 		if r.skipLost(cc, c.key.to); len(r.rows) > 0 {
@@ -262,6 +263,9 @@ func (k *indexChecks) finish(ctx context.Context) error {
 		return err
 	}
 	cc.atEnd, cc.at = true, fragment.ChainKey(c.epoch, c.end)
+	if final != nil {
+		cc.findUnneeded(final)
+	}
 	if final != nil && len(cc.g.losses) > 0 {
 		cc.g.advanceStates(final)
 		cc.g.settle(0)

@@ -108,12 +108,15 @@ func (w *lossWorld) recover(from *blobtest.Mem) *cluster.RecoveryReport {
 	return report
 }
 
-// requireNoEntryLost allows the objects of a deleted base, which an index names until its chain is compacted.
+// requireNoEntryLost checks that the lost objects of a deleted base are no damage, although an index still names them.
 func (w *lossWorld) requireNoEntryLost() {
 	w.Helper()
-	for _, p := range w.verify(nil).Problems {
-		require.Contains(w, p.Detail, "no entry is lost", "%v", p)
-	}
+	require.Empty(w, w.verify(nil).Problems)
+	target := blobtest.NewMem()
+	require.NoError(w, w.backUp(target))
+	r, err := offline.Verify(w.Context(), open(target), offline.VerifyOptions{})
+	require.NoError(w, err)
+	require.Empty(w, r.Problems, "of the copy")
 }
 
 // requireGoesOn checks that cleaning, verification and a backup work, and what the table then has.
