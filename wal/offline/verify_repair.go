@@ -48,6 +48,9 @@ type Step struct {
 	Copies []Copy   `json:"copies,omitempty"`
 	// Before has the Args of commands that save entries which the step gives up. They end no problem.
 	Before [][]string `json:"before,omitempty"`
+	// EarlierVersions are up to 1,000 lost objects, or prefixes of them, that the store may still have if the bucket has
+	// versioning or soft delete. Restore those first: the step may then be unnecessary.
+	EarlierVersions []Location `json:"earlier_versions,omitempty"`
 }
 
 // Backup is a backup of the cluster, which may have what the bucket has lost.
@@ -223,7 +226,7 @@ func (r *Report) recoverStep() *Step {
 	} else if r.awaitsSearch() {
 		step.Text += " A copy from a backup that was not searched could spare you that: wpd verify --backup URL searches it."
 	}
-	return step
+	return r.afterEarlierVersions(step, r.needing(RepairRecover))
 }
 
 // awaitsSearch reports whether a backup may have what is lost.
@@ -236,6 +239,11 @@ func (r *Report) acceptStep() *Step {
 	if len(problems) == 0 {
 		return nil
 	}
+	return r.afterEarlierVersions(r.stepToAcceptance(problems), problems)
+}
+
+// stepToAcceptance returns the acceptance of some problems, or the step that it waits for.
+func (r *Report) stepToAcceptance(problems []Problem) *Step {
 	if r.awaitsSearch() {
 		args := []string{"verify"}
 		for _, b := range r.Backups {

@@ -169,3 +169,24 @@ func TestFragmentBehindTheSealIsNoCopy(t *testing.T) {
 	require.Empty(t, r.Intact)
 	require.Equal(t, offline.RepairAccept, r.Next.Repair)
 }
+
+func TestEarlierVersionsComeBeforeAnAcceptanceOrARecovery(t *testing.T) {
+	healthy, _, _, _ := history(t)
+	healthy.cycle()
+	pack := packOf(t, healthy.meta(2).Cuts[0])
+	for lost, repair := range map[string]offline.Repair{pack: offline.RepairAccept, key(2, 0): offline.RepairRecover} {
+		w := healthy.clone()
+		w.remove(lost)
+		for url, hasVersions := range map[string]bool{"s3://b?prefix=p/": true, "gs://b": true, "azblob://b": true, "file:///b": false} {
+			r, err := offline.Verify(t.Context(), w.store, offline.VerifyOptions{URL: url})
+			require.NoError(t, err)
+			require.Equal(t, repair, r.Next.Repair)
+			require.Equal(t, hasVersions, strings.HasPrefix(r.Next.Text, "First look for the store's earlier versions"), r.Next.Text)
+			var want []offline.Location
+			if hasVersions {
+				want = []offline.Location{{Bucket: url, Key: lost}}
+			}
+			require.Equal(t, want, r.Next.EarlierVersions)
+		}
+	}
+}

@@ -12,16 +12,20 @@ import (
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/versions"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // CheckBackups comes before the loss of a chain is accepted. It fails if wpd verify would repair that loss from a
-// backup, and otherwise warns of the backups that the cluster has recorded.
+// backup, and otherwise warns of the backups that the cluster has recorded, and of the store's earlier versions.
 func CheckBackups(ctx context.Context, cmd *cobra.Command, a *client.Admin, chain uint64) error {
 	status, err := a.Status(ctx)
 	if err != nil {
 		return err
+	}
+	if versions.Possible(status.GetBucket()) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: before you accept a loss,", versions.Advice)
 	}
 	r := &offline.Report{}
 	for _, b := range status.GetBackupTargets() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/versions"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -56,6 +57,9 @@ func printBackups(w io.Writer, backups []offline.Backup) {
 // printNext prints the next step, with commands that can be pasted into a shell.
 func printNext(w io.Writer, ink output.Ink, step *offline.Step) {
 	fmt.Fprintf(w, "\n%s  %s\n", ink.Dim("next   "), step.Text)
+	for _, l := range step.EarlierVersions {
+		fmt.Fprintf(w, "  # first look for an earlier version of %s\n", objectURL(l))
+	}
 	printCommands(w, step.Before)
 	if len(step.Args) > 0 {
 		fmt.Fprintf(w, "  %s\n", command(step))
@@ -109,6 +113,13 @@ func objectURL(l offline.Location) string {
 
 // advice is the next step in one line, for the command's error.
 func advice(r *offline.Report) string {
+	if r.Next != nil && len(r.Next.EarlierVersions) > 0 {
+		return "first " + versions.Advice + "; if there are none: " + stepAdvice(r)
+	}
+	return stepAdvice(r)
+}
+
+func stepAdvice(r *offline.Report) string {
 	switch step := r.Next; {
 	case step == nil: // a server of an earlier release
 		return "wpd verify --bucket URL also names the next command"

@@ -58,7 +58,8 @@ The report says where intact copies are, and ends with the next step: a copy, a 
 a recovery or, if no copy is known, wpd cluster accept-loss. Take that step, and verify
 again. Copies are searched in the bucket itself and in each --backup. Without that flag, they
 are searched in the cluster's backups that are directories on this machine. This process
-searches the backups, also with --addr, and for that it reads the cluster's bucket too.`,
+searches the backups, also with --addr, and for that it reads the cluster's bucket too.
+It does not search a store's earlier versions of objects, but lists those to look for first.`,
 		Example: `  wpd verify --bucket file:///var/lib/wpd/objects
   wpd verify --addr 127.0.0.1:7070 --backup s3://wpd-backup
   wpd verify --bucket s3://wpd -o json | jq '.problems[].object'`,

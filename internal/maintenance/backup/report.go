@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/versions"
 )
 
 // damagedKept bounds the memory of a report.
@@ -113,7 +114,10 @@ func (p *pass) damageError(ctx context.Context) *DamageError {
 	if p.state.Require(fsm.LevelAcceptedLoss) != nil {
 		accept = "wpd cluster upgrade and then " + accept
 	}
-	e.advice = ". " + p.describeCopy(ctx) + ". Runs delete nothing from it, so it grows, until the loss is repaired, or accepted with " + accept
+	if versions.Possible(p.SourceURL) {
+		e.advice = ". First " + versions.Advice
+	}
+	e.advice += ". " + p.describeCopy(ctx) + ". Runs delete nothing from it, so it grows, until the loss is repaired, or accepted with " + accept
 	return e
 }
 
