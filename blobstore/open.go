@@ -51,7 +51,10 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	opts.Logger = cmp.Or(opts.Logger, storecall.LoggerOf(ctx), slog.New(slog.DiscardHandler))
 	raw, err := openRaw(ctx, u, opts)
 	if err != nil {
-		return nil, fmt.Errorf("open bucket %s: %w", shown, err)
+		return nil, fmt.Errorf("open bucket %s: %w", shown, withQueryAdvice(err, rawURL))
+	}
+	if advice := queryAdvice(rawURL); advice != "" {
+		opts.Logger.Warn(advice, "bucket", shown)
 	}
 	place := blobcore.Place{URL: shown, Prefix: prefix, Local: u.Scheme == "file" || u.Scheme == "mem", Unsorted: isDirectoryBucket(u)}
 	return blobcore.NewAt(storecall.Wrap(ctx, raw), place, opts), nil

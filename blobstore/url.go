@@ -30,14 +30,39 @@ func parseURL(rawURL string) (u *url.URL, prefix, shown string, err error) {
 		}
 		return nil, "", "", fmt.Errorf("open bucket: %w: %w", ErrURL, err)
 	}
+	if u.Scheme == "s3" && strings.Contains(u.Query().Get("region"), "?") { // the SDK would refuse every request
+		return nil, "", "", fmt.Errorf("open bucket: %w: %s", ErrURL, secondQuestionMark("region"))
+	}
 	shown = show(u)
 	if prefix, err = takePrefix(u); err == nil {
 		err = checkForm(u)
 	}
 	if err != nil {
-		return nil, "", "", fmt.Errorf("open bucket %s: %w: %w", shown, ErrURL, err)
+		return nil, "", "", fmt.Errorf("open bucket %s: %w: %w", shown, ErrURL, withQueryAdvice(err, rawURL))
 	}
 	return u, prefix, shown, nil
+}
+
+func secondQuestionMark(parameter string) string {
+	return fmt.Sprintf(`a second "?" makes what follows a part of the parameter %q: put "&" between parameters`, parameter)
+}
+
+// queryAdvice returns advice if a parameter's value has a plain "?", and otherwise "". Such a URL may work, so it is not refused.
+func queryAdvice(rawURL string) string {
+	_, query, _ := strings.Cut(rawURL, "?")
+	for parameter := range strings.SplitSeq(query, "&") {
+		if name, value, _ := strings.Cut(parameter, "="); strings.Contains(value, "?") {
+			return secondQuestionMark(name) + `, and write a "?" in a value as %3F`
+		}
+	}
+	return ""
+}
+
+func withQueryAdvice(err error, rawURL string) error {
+	if advice := queryAdvice(rawURL); advice != "" {
+		return fmt.Errorf("%w; %s", err, advice)
+	}
+	return err
 }
 
 // checkForm checks a URL whose prefix was taken out.

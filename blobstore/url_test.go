@@ -1,13 +1,40 @@
 package blobstore_test
 
 import (
+	"log/slog"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
 )
+
+func TestSecondQuestionMark(t *testing.T) {
+	const advice = "between parameters"
+	for _, url := range []string{
+		"s3://b?region=eu-central-1?prefix=second/",
+		"s3://b?region=eu-central-1?key=hunter",
+		"s3://b?prefix=a/?region=eu-central-1",
+	} {
+		err := blobstore.CheckURL(url)
+		require.ErrorIs(t, err, blobstore.ErrURL, url)
+		require.ErrorContains(t, err, advice, url)
+		require.NotContains(t, err.Error(), "hunter")
+	}
+	const local = "s3://b?endpoint=http://127.0.0.1:1&anonymous=true&region=any"
+	_, err := blobstore.Open(t.Context(), local+"&use_path_style=true?prefix=a/", blobstore.Options{})
+	require.ErrorContains(t, err, advice)
+
+	for url, warns := range map[string]bool{local + "&prefix=why?/": true, "mem://?prefix=why?/": true, "mem://?prefix=why%3F/": false} {
+		var said strings.Builder
+		b, err := blobstore.Open(t.Context(), url, blobstore.Options{Logger: slog.New(slog.NewTextHandler(&said, nil))})
+		require.NoError(t, err, url)
+		require.NoError(t, b.Close())
+		require.Equal(t, warns, strings.Contains(said.String(), advice), url)
+	}
+}
 
 func TestURLThatWouldBeCutShort(t *testing.T) {
 	dir := t.TempDir()
