@@ -204,7 +204,7 @@ func TestAppendAdvisesCreateOnlyWhereItWorks(t *testing.T) {
 		input := clitest.InputFile(t, "1\n")
 		w.OK("topic", "create", "t", "--partitions", "2")
 		require.Contains(t, w.Fails(exit.NotFound, "append", "new", input), "--create")
-		for name, advice := range map[string]string{"t": "such as t~0", "t~2": "wpd topic show t", "a b": "no log can have that name"} {
+		for name, advice := range map[string]string{"t": "wpd topic append for the whole topic, or name one of its partitions", "t~2": "wpd topic show t", "a b": "no log can have that name"} {
 			said := w.Fails(exit.NotFound, "append", name, input)
 			require.Contains(t, said, advice)
 			require.NotContains(t, said, "--create")

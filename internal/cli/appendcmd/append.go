@@ -258,8 +258,9 @@ func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client 
 	if topic, _ := fsm.SplitPartition(c.log); topic != c.log && !c.create {
 		return nil, lookup.AdviseMissing(ctx, client, err, c.log, "wpd topic show "+topic+" lists its partitions, and wpd topic create or set makes them")
 	}
-	if _, other := client.Log(ctx, fsm.PartitionName(c.log, 0)); other == nil && !c.create {
-		return nil, exit.Advise(err, "append to one of its partitions, such as "+fsm.PartitionName(c.log, 0))
+	isTopic := lookup.IsTopic(err)
+	if isTopic && !c.create {
+		return nil, err
 	}
 	if invalid := fsm.CheckName(c.log); invalid != nil && !c.create {
 		return nil, exit.Advise(err, "no log can have that name: "+invalid.Error())
@@ -270,6 +271,9 @@ func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client 
 	log, err = client.Create(ctx, c.log, wpd.LogConfig{})
 	if errors.Is(err, wpd.ErrExists) { // another client has made it meanwhile
 		return client.Log(ctx, c.log)
+	}
+	if isTopic && errors.Is(err, wpd.ErrInvalid) {
+		return nil, exit.Advise(err, exit.TryPartition)
 	}
 	if err == nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "created log %s\n", c.log)

@@ -25,6 +25,8 @@ func fitAdvice(cmd *cobra.Command, try string) string {
 	switch {
 	case try == tryUnknown && has("resume") && cmd.Flags().Changed("producer"):
 		try = "run it again with the same --producer and with --resume: nothing is stored twice"
+	case try == TryPartition && TopicCommand(cmd) != "":
+		try = TopicCommand(cmd) + " for the whole topic, or " + try
 	case try == tryTimeout && !cmd.Flags().Changed("timeout"):
 		try = "try again"
 	case try == tryLocked && has("addr"):

@@ -11,6 +11,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -18,13 +20,35 @@ import (
 // Log finds a log by its name.
 func Log(ctx context.Context, c *wpd.Client, name string) (*wpd.Log, error) {
 	log, err := c.Log(ctx, name)
-	if errors.Is(err, wpd.ErrNotFound) {
-		err = AdviseMissing(ctx, c, err, name, "wpd log list shows what is there")
+	if !errors.Is(err, wpd.ErrNotFound) {
+		return log, err
 	}
-	return log, err
+	if hasPartition(ctx, c, name, 0) {
+		return nil, exit.Advise(topicError{err}, exit.TryPartition)
+	}
+	return nil, AdviseMissing(ctx, c, err, name, "wpd log list shows what is there")
 }
 
-// partitionCheckWait bounds the search for a second partition. A node answers at once if it has
+// topicError marks the error for a log that was not found because its name is a topic's.
+type topicError struct{ error }
+
+func (e topicError) Unwrap() error { return e.error }
+
+// IsTopic reports whether Log or Partition failed because the name is a topic's.
+func IsTopic(err error) bool { return errs.Has[topicError](err) }
+
+// hasPartition reports whether name is a topic with that partition. Only advice depends on it, so a failure counts as no.
+func hasPartition(ctx context.Context, c *wpd.Client, name string, partition int) bool {
+	if fsm.CheckName(name) != nil { // such as clicks~0
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, partitionCheckWait)
+	defer cancel()
+	_, err := c.Log(ctx, fsm.PartitionName(name, partition))
+	return err == nil
+}
+
+// partitionCheckWait bounds the search for a partition. A node answers at once if it has
 // one. It asks the leader before it says that there is none, and a read must work without a leader.
 const partitionCheckWait = time.Second
 
@@ -41,10 +65,7 @@ func Partition(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name stri
 	if isImporting(ctx, c, name) {
 		warnOfImport(cmd, name)
 	}
-	if fsm.CheckName(name) != nil { // a name such as clicks~0 is clear
-		return log, nil
-	}
-	if _, err := c.Log(ctx, fsm.PartitionName(name, 1)); err == nil {
+	if hasPartition(ctx, c, name, 1) {
 		warnOfPartitions(cmd, name)
 	}
 	return log, nil
@@ -59,19 +80,31 @@ func PartitionInBucket(cmd *cobra.Command, b *offline.Bucket, ref string) (*offl
 	if err == nil && log.MayBeIncomplete {
 		notice.OnlyInJournals(cmd.ErrOrStderr(), "log "+ref)
 	}
-	if err != nil || fsm.CheckName(ref) != nil {
+	if fsm.CheckName(ref) != nil {
 		return log, err
 	}
-	if slices.ContainsFunc(b.Logs(), func(other *offline.Log) bool {
-		topic, _ := fsm.SplitPartition(other.Name)
-		return topic == ref && other.ID > log.ID // an older one is of a deleted topic
-	}) {
+	if errors.Is(err, wpd.ErrNotFound) && hasPartitionAfter(b, ref, 0) {
+		return nil, exit.Advise(err, exit.TryPartition)
+	}
+	if err == nil && hasPartitionAfter(b, ref, log.ID) { // an older one is of a deleted topic
 		warnOfPartitions(cmd, ref)
 	}
-	return log, nil
+	return log, err
+}
+
+// hasPartitionAfter reports whether the bucket has a partition of the topic with a higher id.
+func hasPartitionAfter(b *offline.Bucket, name string, id wpd.LogID) bool {
+	return slices.ContainsFunc(b.Logs(), func(l *offline.Log) bool {
+		topic, _ := fsm.SplitPartition(l.Name)
+		return topic == name && l.ID > id
+	})
 }
 
 func warnOfPartitions(cmd *cobra.Command, topic string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "warning: topic %s has several partitions, and this covers only partition 0; name one as %s, %s and so on\n",
-		topic, fsm.PartitionName(topic, 0), fsm.PartitionName(topic, 1))
+	var whole string
+	if command := exit.TopicCommand(cmd); command != "" {
+		whole = ", or use " + command
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "warning: topic %s has several partitions, and this covers only partition 0; name one as %s, %s and so on%s\n",
+		topic, fsm.PartitionName(topic, 0), fsm.PartitionName(topic, 1), whole)
 }
