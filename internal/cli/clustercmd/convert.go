@@ -63,6 +63,7 @@ metadata are complete. If it is interrupted, run it again; no node starts before
 	addJournalBucketsFlag(cmd, &c.JournalBuckets)
 	cmdline.CompleteValues(cmd, "to", toStateless, toDataDir)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		connect.WarnOfIgnoredVariables(cmd)
 		switch {
 		case c.Bucket == "":
 			return exit.Usagef(cmd, "no bucket: --bucket URL of the deployment's bucket")
@@ -91,7 +92,9 @@ func convert(cmd *cobra.Command, c node.ConvertConfig, to string) error {
 	c.Progress = func(p offline.Progress) {
 		say.Say("looking: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
 	}
-	report, err := node.Convert(cmd.Context(), c)
+	report, err := withJournalBuckets(cmd, c.Bucket, &c.JournalBuckets, func() (*cluster.RecoveryReport, error) {
+		return node.Convert(cmd.Context(), c)
+	})
 	say.Clear()
 	result := conversionJSON{To: to, Changed: err == nil, DataDir: c.DataDir, RecoveryReport: report}
 	switch {

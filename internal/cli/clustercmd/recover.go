@@ -18,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -138,6 +137,7 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	connect.AddKeyFlags(cmd)
 	cmdline.AddYesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		connect.WarnOfIgnoredVariables(cmd)
 		switch {
 		case *bucket == "":
 			return exit.Usagef(cmd, "no bucket: --bucket URL of the cluster's bucket")
@@ -154,10 +154,6 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 		return recoverCluster(cmd, c, args)
 	}
 	return cmd
-}
-
-func addJournalBucketsFlag(cmd *cobra.Command, urls *[]string) {
-	cmd.Flags().Var(config.JournalBucketsFlag(urls), "journal-buckets", "directories or URLs of the journal buckets, with commas between them, as in the node's settings")
 }
 
 func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (err error) {
@@ -189,7 +185,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (er
 		}
 	}
 	c.Keys = keyStore
-	r, err := node.OpenRecovery(ctx, c)
+	r, err := openRecovery(cmd, &c)
 	if err != nil {
 		return recoverAdvice(err)
 	}

@@ -19,6 +19,9 @@ const (
 	encryptNewLogsEnv  = "WPD_ENCRYPT_NEW_LOGS"
 )
 
+// JournalBucketsEnv is read by every command that has --journal-buckets.
+const JournalBucketsEnv = "WPD_JOURNAL_BUCKETS"
+
 // foreign are variables that others make: those of other commands, of wpd's own
 // tests, and those that Kubernetes gives every container for a service whose
 // name begins with wpd.
@@ -63,22 +66,39 @@ func boolVariable(cmd *cobra.Command, name string) (bool, error) {
 }
 
 // warnOfIgnoredSettings names the variables that wpd serve would read, and that an embedded node does not.
-// A variable that a flag overrides would not count there either.
 func (t Target) warnOfIgnoredSettings(cmd *cobra.Command) {
 	if t.lacksKeyStore {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: new logs are NOT encrypted, although %s is set; add --key-store URL and a master key\n", encryptNewLogsEnv)
 	}
+	if ignored := unreadSettings(cmd); len(ignored) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: an embedded node ignores %s; to use such settings, run wpd serve and give its --addr\n", strings.Join(ignored, ", "))
+	}
+}
+
+// WarnOfIgnoredVariables names each variable that stands for a missing flag of cmd in wpd serve, but not in cmd.
+// Such flags choose what the command works on, and the environment may be another deployment's.
+func WarnOfIgnoredVariables(cmd *cobra.Command) {
+	for _, name := range unreadSettings(cmd) {
+		if name != JournalBucketsEnv && cmd.Flags().Lookup(flagOf(name)) != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s ignores %s; give --%s if it applies\n", cmd.CommandPath(), name, flagOf(name))
+		}
+	}
+}
+
+func flagOf(variable string) string {
+	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(variable, "WPD_"), "_", "-"))
+}
+
+// unreadSettings returns the variables of wpd serve that are set, without commandsRead and those that a flag overrides.
+func unreadSettings(cmd *cobra.Command) []string {
 	var ignored []string
 	for _, v := range os.Environ() {
 		name, value, _ := strings.Cut(v, "=")
 		ofServer := IsSetting(name) || name == "WPD_CONFIG"
-		flag := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, "WPD_"), "_", "-"))
-		if ofServer && value != "" && !slices.Contains(commandsRead, name) && !cmd.Flags().Changed(flag) {
+		if ofServer && value != "" && !slices.Contains(commandsRead, name) && !cmd.Flags().Changed(flagOf(name)) {
 			ignored = append(ignored, name)
 		}
 	}
-	if len(ignored) > 0 {
-		slices.Sort(ignored)
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: an embedded node ignores %s; to use such settings, run wpd serve and give its --addr\n", strings.Join(ignored, ", "))
-	}
+	slices.Sort(ignored)
+	return ignored
 }
