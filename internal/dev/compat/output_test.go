@@ -199,6 +199,7 @@ func (o *output) ofLevel6(data compat.Data) {
 	}
 	if data.Level >= 8 {
 		o.observe("log show", "damaged")
+		o.observe("append", "journal", filepath.Join(dir, "state")) // verify then counts an incomplete log
 		o.observe("verify", "--addr", s.grpc)
 	}
 
