@@ -126,7 +126,8 @@ func (c *Client) Logs(ctx context.Context, prefix string) iter.Seq2[LogInfo, err
 }
 
 // Delete removes the log that currently has the name, with all its entries. Its handles return ErrDeleted from
-// then on. While the trash keeps it, RestoreTrash brings it back. Errors: ErrNotFound, *HeldError, ErrClosed.
+// then on. While the trash keeps it, RestoreTrash brings it back. Errors: ErrNotFound, *HeldError, ErrClosed;
+// ErrUncertain, after which the log may be gone while a node that does not know it yet acknowledges appends.
 func (c *Client) Delete(ctx context.Context, name string) error {
 	log, err := c.Log(ctx, name)
 	if err != nil {

@@ -16,6 +16,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -161,5 +163,132 @@ func TestDeleteWaitsForNextWriter(t *testing.T) {
 		require.NoError(t, <-deleted)
 		require.ErrorIs(t, appendOne(), wpd.ErrDeleted)
 		_ = out.Close() // it repeats the error
+	})
+}
+
+// writtenAt creates the log "a" at a node, and returns a writer that appends through another.
+func writtenAt(t *testing.T, c *Cluster, writer, through int) *wpd.Writer {
+	log, err := c.Node(through).Client().Create(t.Context(), "a", wpd.LogConfig{})
+	require.NoError(t, err)
+	_, err = c.Node(through).Node().MoveLog(t.Context(), "a", c.Node(writer).Name)
+	require.NoError(t, err)
+	out, err := log.Writer(t.Context())
+	require.NoError(t, err)
+	_, err = out.Append(t.Context(), []byte("entry"))
+	require.NoError(t, err)
+	return out
+}
+
+func awaitDeletionAt(t *testing.T, c *Cluster, i int) {
+	c.Await("the deletion", func() bool {
+		_, err := c.Node(i).Client().Log(t.Context(), "a")
+		return errors.Is(err, wpd.ErrNotFound)
+	})
+}
+
+// The former writer deletes the log, and fails before it has told the next one. The node that sent it the deletion
+// has missed the takeover.
+func TestDeleteWhoseNodeFails(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := New(t, 3, WithConfig(func(_ int, c *node.Config) { c.Cluster.Voters = 3 }))
+		old, next, sender := c.Add(), c.Add(), c.Add() // they do not vote, so all of them may lag
+		c.AwaitReady()
+		leader := c.Leader()
+		require.NoError(t, writtenAt(t, c, old, sender).Close())
+		log, err := c.Node(next).Client().Log(ctx, "a")
+		require.NoError(t, err)
+
+		replicate := func(to int, how Cutting) {
+			require.NoError(t, c.Net.CutPort(how, c.Node(leader).Name, c.Node(to).RaftAddr()))
+		}
+		replicate(sender, Broken)
+		replicate(old, Broken)
+		c.Net.Cut(Stalled, c.Node(old).Name, c.Node(leader).Name)
+		deleted := make(chan error, 1)
+		go func() { deleted <- c.Node(sender).Client().Delete(ctx, "a") }()
+		time.Sleep(10 * time.Millisecond) // the writer has proposed the deletion, which the cut holds back
+		c.Pause(old)
+		c.Await("the takeover", func() bool {
+			info, err := log.Info(ctx)
+			return err == nil && info.Writer == ""
+		})
+		_, err = c.Node(leader).Node().MoveLog(ctx, "a", c.Node(next).Name) // the leader might choose the sender
+		require.NoError(t, err)
+		out, err := log.Writer(ctx)
+		require.NoError(t, err)
+		_, err = out.Append(ctx, []byte("entry"))
+		require.NoError(t, err)
+
+		replicate(next, Broken)
+		c.Net.Mend(c.Node(old).Name, c.Node(leader).Name)
+		c.Resume(old)
+		awaitDeletionAt(t, c, leader)
+		c.Kill(old)
+		replicate(sender, Whole)
+		awaitDeletionAt(t, c, sender)
+		_, err = out.Append(ctx, []byte("entry"))
+		require.NoError(t, err, "the next writer does not know of the deletion yet")
+
+		time.Sleep(time.Second)
+		require.Empty(t, deleted, "the deletion has returned before the next writer knew of it")
+
+		replicate(next, Whole)
+		require.NoError(t, <-deleted)
+		_, err = out.Append(ctx, []byte("entry"))
+		require.ErrorIs(t, err, wpd.ErrDeleted)
+		_ = out.Close() // it repeats the error
+	})
+}
+
+// The writer deletes its log, and dies before it answers. The deletion succeeds as soon as that node is taken over.
+func TestDeleteWhoseAnswerIsLost(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := New(t, 3, WithLinks(Link{Delay: 20 * time.Millisecond}, Link{}))
+		leader := c.Leader()
+		writer := (leader + 1) % 3
+		require.NoError(t, writtenAt(t, c, writer, leader).Close())
+		deleted := make(chan error, 1)
+		go func() { deleted <- c.Node(leader).Client().Delete(t.Context(), "a") }()
+		time.Sleep(50 * time.Millisecond) // the writer's proposal has reached the leader
+		c.Kill(writer)
+		killed := time.Now()
+		awaitDeletionAt(t, c, leader)
+		require.Empty(t, deleted, "the answer was not lost")
+		require.NoError(t, <-deleted)
+		require.Less(t, time.Since(killed), leaseTTL)
+	})
+}
+
+// The deletion of a topic knows its last writers. It waits for the takeover of one that it cannot tell.
+func TestDeleteTopicOfDeadWriter(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := New(t, 3)
+		leader := c.Leader()
+		writer := (leader + 1) % 3
+		require.NoError(t, writtenAt(t, c, writer, leader).Close())
+		admin, err := client.DialAdmin(t.Context(), client.Config{Addrs: []string{c.Node(leader).Addr()}, Dialer: c.Net.Host(ClientHost).Dial})
+		require.NoError(t, err)
+		defer admin.Close()
+		c.Kill(writer)
+		time.Sleep(10 * time.Millisecond) // the connection to it is known to be broken
+		require.NoError(t, admin.DeleteTopic(t.Context(), "a", 0))
+	})
+}
+
+// Only a deletion whose answer is lost asks other nodes than the writer.
+func TestDeleteBesideSilentNode(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := New(t, 3)
+		leader := c.Leader()
+		require.NoError(t, writtenAt(t, c, (leader+1)%3, leader).Close())
+		c.Pause((leader + 2) % 3)
+		began := time.Now()
+		require.NoError(t, c.Node(leader).Client().Delete(t.Context(), "a"))
+		require.Less(t, time.Since(began), 200*time.Millisecond)
 	})
 }

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -39,11 +42,33 @@ func (s *Router) deleteAtWriter(ctx context.Context, r logservice.Delete) error 
 	if err == nil || unknown == nil || s.single() {
 		return err
 	}
-	// If the log is gone, it does not matter which try removed it.
+	// If the log is gone, it does not matter which try removed it. But only that try knew the log's last writer.
 	if s.meta.Confirm(ctx) == nil && !s.hasLog(r.Log) {
-		return nil
+		return s.announceDeletionToAll(ctx, r.Log)
 	}
 	return unknown
+}
+
+// announceDeletionToAll is announceDeletion for a log whose last writer is unknown. This node's metadata must have the
+// deletion. They then also have the log's last chain, so its node is among those that are told.
+func (s *Router) announceDeletionToAll(ctx context.Context, log fragment.LogID) error {
+	what := fmt.Sprint("log ", uint64(log))
+	// This node may be the last writer, and keeps its state of a log for a moment after the metadata have changed.
+	if err := s.Local().Delete(ctx, log); err != nil && !errors.Is(err, api.ErrNotFound) {
+		return errNotAnnounced(what, s.meta.Identity(), err)
+	}
+	addrs := make(map[string]string) // by identity
+	s.meta.View(func(m *fsm.State) {
+		for c := range m.Unsealed() {
+			addrs[c.Node] = addressIn(m, c.Node)
+		}
+	})
+	delete(addrs, s.meta.Identity())
+	g, ctx := errgroup.WithContext(ctx)
+	for node, addr := range addrs {
+		g.Go(func() error { return s.announceDeletion(ctx, what, log, &api.ElsewhereError{Node: node, Addr: addr}) })
+	}
+	return g.Wait()
 }
 
 // announceDeletion returns nil once the last writer of a deleted log knows of the deletion, or has lost its chains.
@@ -54,13 +79,20 @@ func (s *Router) announceDeletion(ctx context.Context, what string, log fragment
 	}
 	err := s.untilSealed(ctx, writer.Addr, func(ctx context.Context) error {
 		at, err := s.remotes.at(ctx, writer.Addr)
-		if err != nil {
-			return fmt.Errorf("%w: %v", api.ErrUncertain, err) // so that a take-over is waited for
+		if err == nil {
+			err = at.Delete(ctx, log)
 		}
-		return at.Delete(ctx, log)
+		if err == nil || errors.Is(err, api.ErrNotFound) {
+			return nil
+		}
+		return fmt.Errorf("%w: %v", api.ErrUncertain, err) // so that a take-over is waited for
 	})
-	if err == nil || errors.Is(err, api.ErrNotFound) || errors.Is(err, api.ErrMoved) {
+	if err == nil || errors.Is(err, api.ErrMoved) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s is deleted, but node %s, which wrote to it, may not know that yet: %v", api.ErrUncertain, what, writer.Node, err)
+	return errNotAnnounced(what, writer.Node, err)
+}
+
+func errNotAnnounced(what, node string, cause error) error {
+	return fmt.Errorf("%w: %s is deleted, but node %s may not know that yet, and may still acknowledge appends to it: %v", api.ErrUncertain, what, node, cause)
 }
