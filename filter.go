@@ -144,7 +144,7 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 		r.tail = page.Tail
 		r.age = page.Age
 	} else if errors.Is(err, io.EOF) {
-		err = r.finish(ctx, page.OpenTransaction)
+		err = r.finish(ctx, page.OpenTransaction, page.TailUnconfirmed)
 	}
 	r.noteLoss(err)
 	if len(page.Matches) == 0 {

@@ -106,8 +106,8 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 // log was trimmed past the reader); *BeyondTailError (the cluster was restored from a copy that
 // ends before the reader's position); ErrLogClosed (with Follow: no entry will come); ErrDeleted;
 // *LargeValueError (see LargeValues); ErrClosed; ErrUnavailable and ctx.Err(), after which the call
-// may be repeated. With Strict, also *OpenTransactionError. With Strict or Restore, also
-// *MissedDeletionsError and *ReplacedValuesError.
+// may be repeated. With Strict, also *OpenTransactionError and *UnconfirmedTailError. With Strict or
+// Restore, also *MissedDeletionsError and *ReplacedValuesError.
 //
 // If ctx ends during a call, the error may match both ctx.Err() and ErrUnavailable. The error of a call
 // whose ctx had ended before does not match ErrUnavailable, so a loop that retries on ErrUnavailable
@@ -312,7 +312,7 @@ func (r *Reader) fetch(ctx context.Context) error {
 			return r.lost(c.From, errMissing)
 		}
 	case errors.Is(err, io.EOF):
-		return r.finish(ctx, c.OpenTransaction)
+		return r.finish(ctx, c.OpenTransaction, c.TailUnconfirmed)
 	case r.restorer != nil && errs.Has[*TrimmedError](err):
 		return r.restore(ctx, stateGap{last: r.pos, cause: err})
 	case errs.Has[*DataLossError](err):
@@ -557,11 +557,11 @@ func (r *Reader) probeEnd(ctx context.Context) error {
 }
 
 // finish returns the error for a reader whose stream has ended. If checkEnd fails, the next call repeats it.
-func (r *Reader) finish(ctx context.Context, atTransaction bool) error {
+func (r *Reader) finish(ctx context.Context, atTransaction, tailUnconfirmed bool) error {
 	if !atTransaction { // no cleaning passes an open transaction
 		if err := r.checkEnd(ctx); err != nil {
 			return err
 		}
 	}
-	return r.endWith(r.warner.end(r.pos, atTransaction))
+	return r.endWith(r.warner.end(r.pos, atTransaction, tailUnconfirmed))
 }

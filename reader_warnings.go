@@ -22,6 +22,17 @@ func (e *OpenTransactionError) Error() string {
 	return fmt.Sprintf("the read ends at LSN %d, before an open transaction; a read that is linearizable or follows gets the later entries", e.LSN)
 }
 
+// UnconfirmedTailError says that a read has ended at the last uploaded entry of a journal log, because the log's
+// writer did not answer. Later entries may be acknowledged already. A read with Linearizable or MaxLag
+// fails instead, and one with Follow waits. It is a warning, unless the read is Strict.
+type UnconfirmedTailError struct {
+	LSN LSN // where the read has ended
+}
+
+func (e *UnconfirmedTailError) Error() string {
+	return fmt.Sprintf("the read ends at LSN %d, but journals may have later acknowledged entries: the log's writer does not answer; read on when it or its successor does", e.LSN)
+}
+
 // MissedDeletionsError says that compaction by key has removed tombstones before a reader got to
 // them. A table that was built from the earlier entries may keep deleted keys, and must be rebuilt
 // from Earliest. It is a warning, unless the read has Strict or Restore.
@@ -34,18 +45,18 @@ func (e *MissedDeletionsError) Error() string {
 	return fmt.Sprintf("the read may have missed deletions: it was at LSN %d, and tombstones up to LSN %d have expired; build the table anew from the earliest entry", e.LSN, e.Tombstone)
 }
 
-// Strict ends a read with an *OpenTransactionError, a *MissedDeletionsError or a *ReplacedValuesError
-// where it would otherwise only get a warning. The reader's position stays before the entries that it
-// lacks.
+// Strict ends a read with an *OpenTransactionError, an *UnconfirmedTailError, a *MissedDeletionsError or a
+// *ReplacedValuesError where it would otherwise only get a warning. The reader's position stays before the
+// entries that it lacks.
 func Strict() ReadOption { return func(o *readopts.Options) { o.Strict = true } }
 
 // OnWarning makes Next and NextBatch call f with each warning of a read that is not Strict. Without
 // it, warnings are in Reader.Warnings, and are logged: see WithLogger.
 func OnWarning(f func(error)) ReadOption { return func(o *readopts.Options) { o.OnWarning = &f } }
 
-// Warnings returns human-readable messages that say why the read may lack entries: an open transaction has
-// ended it, or compaction has removed them (see Strict). It also describes likely mistakes in the
-// expression of Where: a field that no entry has had so far, or a number that is compared with a string.
+// Warnings returns human-readable messages that say why the read may lack entries: an open transaction or an
+// unreachable writer has ended it, or compaction has removed them (see Strict). It also describes likely mistakes
+// in the expression of Where: a field that no entry has had so far, or a number that is compared with a string.
 // Check it before a commit.
 func (r *Reader) Warnings() []string {
 	var all []string
@@ -65,6 +76,7 @@ type warningKind int
 const (
 	missedDeletions warningKind = iota
 	openTransaction
+	unconfirmedTail
 	replacedValues
 	chunksCounted
 	warningKinds
@@ -106,7 +118,12 @@ func (w *warner) checkDeletions(at LSN, part api.CleanedPart) error {
 }
 
 // end returns the error for a read whose stream has ended at an LSN.
-func (w *warner) end(at LSN, atTransaction bool) error {
+func (w *warner) end(at LSN, atTransaction, tailUnconfirmed bool) error {
+	if tailUnconfirmed {
+		if err := w.warn(unconfirmedTail, &UnconfirmedTailError{LSN: at}); err != nil {
+			return err
+		}
+	}
 	// A linearizable read has waited for all transactions but those that began after it.
 	if !atTransaction || w.options.Request.Level.Linearizable {
 		return io.EOF

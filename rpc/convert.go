@@ -38,7 +38,7 @@ func LogTo(l api.LogInfo) *logv1.Log {
 		FirstLsn: uint64(l.First), TailLsn: uint64(l.Tail), Bytes: l.Bytes, TrimmedBytes: l.TrimmedBytes,
 		Writer: l.Writer, ChainEpoch: uint64(l.Epoch), ExpiredMicros: microsTo(l.Expired),
 		Released:    l.Generation != 0 && !l.Exclusive,
-		NotUploaded: l.NotUploaded, Fallback: l.Fallback, Partitions: uint32(l.Partitions), CleanupPolicy: l.CleanupPolicy,
+		NotUploaded: l.NotUploaded, TailUnconfirmed: l.TailUnconfirmed, Fallback: l.Fallback, Partitions: uint32(l.Partitions), CleanupPolicy: l.CleanupPolicy,
 		LastAppendMicros: microsTo(l.LastAppend), Closed: l.Closed, ExpiresAtMicros: microsTo(l.ExpiresAt), TtlMicros: durationTo(l.TTL),
 		Importing: l.Importing, ImportSource: l.ImportSource, MirrorStopped: l.MirrorStopped, MirrorOverrides: l.MirrorOverrides,
 	}
@@ -78,7 +78,8 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		First: fragment.LSN(m.GetFirstLsn()), Tail: fragment.LSN(m.GetTailLsn()), Bytes: m.GetBytes(), TrimmedBytes: m.GetTrimmedBytes(),
 		Writer: m.GetWriter(), Epoch: fragment.Epoch(m.GetChainEpoch()), Expired: microsFrom(m.GetExpiredMicros()),
 		Exclusive:   m.GetGeneration() != 0 && !m.GetReleased(),
-		NotUploaded: m.GetNotUploaded(), Fallback: m.GetFallback(), Partitions: int(m.GetPartitions()), CleanupPolicy: m.GetCleanupPolicy(),
+		NotUploaded: m.GetNotUploaded(), TailUnconfirmed: m.GetTailUnconfirmed(),
+		Fallback: m.GetFallback(), Partitions: int(m.GetPartitions()), CleanupPolicy: m.GetCleanupPolicy(),
 		LastAppend: microsFrom(m.GetLastAppendMicros()), Closed: m.GetClosed(), ExpiresAt: microsFrom(m.GetExpiresAtMicros()), TTL: DurationFrom(m.GetTtlMicros()),
 		Importing: m.GetImporting(), ImportSource: m.GetImportSource(), MirrorStopped: m.GetMirrorStopped(), MirrorOverrides: m.GetMirrorOverrides(),
 	}

@@ -231,7 +231,7 @@ func TestConvert(t *testing.T) {
 	log := api.LogInfo{
 		Name: "a", ID: 2, Config: api.LogConfig{EntryBytesMax: 3, Dedicated: true, Zone: "z", RetentionAge: time.Hour, RetentionBytes: 16, Durability: api.DurabilityJournal, ContentType: "text/plain", Encrypt: true}, ConfigVersion: 4, Generation: 5, Created: when, First: 6, Tail: 7,
 		Bytes: 8, TrimmedBytes: 9, Extents: []api.Extent{{Chain: 10, Attachment: 11, From: 12, To: 13}},
-		Writer: "n1", Epoch: 14, Holds: []api.Hold{{Name: "h", From: 15}}, Expired: when, Exclusive: true, NotUploaded: 1, Fallback: true,
+		Writer: "n1", Epoch: 14, Holds: []api.Hold{{Name: "h", From: 15}}, Expired: when, Exclusive: true, NotUploaded: 1, Fallback: true, TailUnconfirmed: true,
 		Fork:       api.ForkInfo{Source: "s", SourceID: 1, At: 17, SharedBytes: 18},
 		LastAppend: when, Closed: true, ExpiresAt: when, TTL: time.Minute, Partitions: 19, CleanupPolicy: "compact",
 		Keys: []fragment.KeyID{{20}, {21}}, Importing: true, ImportSource: "a backup", MirrorStopped: "they differ", MirrorOverrides: []string{"retention.ms=-1"},

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -147,7 +148,7 @@ func (f *feed) end() {
 // receive receives the next item.
 func (f *feed) receive() item {
 	if err := f.in.RecvMsg(&f.frame); err != nil {
-		return item{chunk: api.Chunk{OpenTransaction: endedAtTransaction(f.in, err)}, err: err, last: true}
+		return item{chunk: endOfRead(f.in, err), err: err, last: true}
 	}
 	f.node.silence.heard.Add(1)
 	switch kind := f.frame.Message.GetKind().(type) {
@@ -169,9 +170,16 @@ func (f *feed) receive() item {
 	return item{err: protocolErrorf("bytes that belong to no chunk"), last: true}
 }
 
-// endedAtTransaction reports whether a read whose call has ended with err was cut short by an open transaction.
-func endedAtTransaction(call grpc.ClientStream, err error) bool {
-	return errors.Is(err, io.EOF) && len(call.Trailer().Get(rpc.MetadataOpenTransaction)) > 0
+// endOfRead returns the empty chunk that says what has cut a read short, whose call has ended with err.
+func endOfRead(call grpc.ClientStream, err error) api.Chunk {
+	if !errors.Is(err, io.EOF) {
+		return api.Chunk{}
+	}
+	trailer := call.Trailer()
+	return api.Chunk{
+		OpenTransaction: len(trailer.Get(rpc.MetadataOpenTransaction)) > 0,
+		TailUnconfirmed: len(trailer.Get(logservice.TrailerTailUnconfirmed)) > 0,
+	}
 }
 
 // chunk receives the batches of a chunk, into one piece of memory, and checks

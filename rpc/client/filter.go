@@ -50,8 +50,8 @@ type filterCall struct {
 	before    api.FilterCounts // of the stream's earlier calls
 	warnings  []string         // likewise; this call has not seen the entries that caused them
 	responses chan *logv1.FilterEntriesResponse
-	err       error // why responses is closed
-	held      bool  // an open transaction has ended the call; set with err
+	err       error     // why responses is closed
+	end       api.Chunk // see endOfRead; set with err
 }
 
 // Filter implements api.Filters.
@@ -106,7 +106,7 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 			defer end()
 			defer close(call.responses)
 			call.err = call.receive(life, in)
-			call.held = endedAtTransaction(in, call.err)
+			call.end = endOfRead(in, call.err)
 		})
 	}
 	if err != nil {
@@ -181,7 +181,7 @@ func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
 			if ok {
 				return st.take(m)
 			}
-			end := api.FilterPage{OpenTransaction: st.call.held}
+			end := api.FilterPage{OpenTransaction: st.call.end.OpenTransaction, TailUnconfirmed: st.call.end.TailUnconfirmed}
 			if again, err := st.callEnded(); !again {
 				return end, err
 			}

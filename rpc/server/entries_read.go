@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -119,7 +120,10 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 				page, err = scan.Next(ctx)
 			}
 			if page.OpenTransaction {
-				reportOpenTransaction(stream)
+				reportEarlyEnd(stream, rpc.MetadataOpenTransaction)
+			}
+			if page.TailUnconfirmed {
+				reportEarlyEnd(stream, logservice.TrailerTailUnconfirmed)
 			}
 		}
 	}

@@ -187,14 +187,17 @@ func (x *reading) fetch() error {
 	x.buffer = c.Buffer
 	x.rest, x.r.Level = c, txn.Resumed(x.r.Level, c.Tail)
 	if c.OpenTransaction {
-		reportOpenTransaction(x.stream)
+		reportEarlyEnd(x.stream, rpc.MetadataOpenTransaction)
+	}
+	if c.TailUnconfirmed {
+		reportEarlyEnd(x.stream, logservice.TrailerTailUnconfirmed)
 	}
 	return err
 }
 
-// reportOpenTransaction uses a trailer, because clients of earlier releases refuse a message that they do not know.
-func reportOpenTransaction(stream grpc.ServerStream) {
-	stream.SetTrailer(metadata.Pairs(rpc.MetadataOpenTransaction, "1"))
+// reportEarlyEnd uses a trailer, because clients of earlier releases refuse a message that they do not know.
+func reportEarlyEnd(stream grpc.ServerStream, key string) {
+	stream.SetTrailer(metadata.Pairs(key, "1"))
 }
 
 // open opens the source at an LSN. left is the number of entries until the limit.

@@ -149,6 +149,7 @@ func (s *topicService) GetTopic(ctx context.Context, r *logv1.GetTopicRequest) (
 			info, err := s.logs.Info(ctx, p.Log)
 			m := &logv1.Partition{Log: p.Name, LogId: uint64(p.Log), FirstLsn: uint64(info.First), TailLsn: uint64(info.Tail), Bytes: info.Bytes, Writer: info.Writer}
 			m.Cleaning, m.ForkLsn = rpc.LogTo(info).GetCleaning(), uint64(info.Fork.At)
+			m.TailUnconfirmed = info.TailUnconfirmed
 			if len(info.Holds) > 0 {
 				m.LowestHold = rpc.HoldTo(slices.MinFunc(info.Holds, func(a, b api.Hold) int { return cmp.Compare(a.From, b.From) }))
 			}

@@ -48,6 +48,7 @@ type FilterPage struct {
 
 	Cleaned         CleanedPart // as in Chunk
 	OpenTransaction bool        // as in Chunk
+	TailUnconfirmed bool        // as in Chunk
 }
 
 // Match is an entry that a filter selected.

@@ -92,6 +92,9 @@ type Chunk struct {
 	Cleaned CleanedPart
 	// OpenTransaction comes only with io.EOF. It says that an open transaction has ended the stream early.
 	OpenTransaction bool
+	// TailUnconfirmed comes only with io.EOF. It says that the stream has ended at the last uploaded entry of a journal log,
+	// because the log's writer did not answer.
+	TailUnconfirmed bool
 	// Buffer is nil unless ReadRequest.Memory asks for it. If it is set, it holds Batches, and belongs to the caller.
 	Buffer *readmem.Buffer
 	// Private is false unless ReadRequest.Memory asks for it. It says that the caller may change the entries of Batches.

@@ -155,6 +155,9 @@ type LogInfo struct {
 	// AcceptedLosses are the first 100 ranges of entries whose loss an operator has accepted. A range before
 	// Cleaning.To may also have intact entries, and a key whose last entry was lost there has an earlier value or none.
 	AcceptedLosses []LostRange
+	// TailUnconfirmed says that journals may have acknowledged entries from Tail on, because the log's writer does not
+	// answer or its takeover has not ended.
+	TailUnconfirmed bool
 }
 
 // LostRange is the LSNs [From, To) of a log.

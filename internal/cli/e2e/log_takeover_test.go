@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -18,16 +19,21 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
+func newClusterWithLateUploads(t *testing.T) *testcluster.Cluster {
+	c := testcluster.New(t, 3, testcluster.WithConfig(func(_ int, c *node.Config) {
+		c.Log.UploadInterval = 10 * time.Minute
+		c.Jobs = jobs.Held(jobs.Balance)
+	}))
+	time.Sleep(time.Second) // each node has heard of the others' leases
+	return c
+}
+
 // The writer of a journal log dies with 100 entries that are not uploaded, and the seal is held up.
 func TestCommandsDuringTakeover(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		c := testcluster.New(t, 3, testcluster.WithConfig(func(_ int, c *node.Config) {
-			c.Log.UploadInterval = 10 * time.Minute
-			c.Jobs = jobs.Held(jobs.Balance)
-		}))
-		time.Sleep(time.Second) // each node has heard of the others' leases
+		c := newClusterWithLateUploads(t)
 		client := c.Node(1).Client()
 		cli := clitest.OnHost(t, c.Net.Host(testcluster.ClientHost)).At("--addr", c.Node(1).Addr())
 		fill := func(name string, d wpd.Durability) *wpd.Log {
@@ -65,6 +71,10 @@ func TestCommandsDuringTakeover(t *testing.T) {
 		require.Contains(t, stdout, `"first_lsn":1,"tail_lsn":1,`, "the node's tail is stale")
 		require.Contains(t, stderr, "log journal may have acknowledged entries beyond the tail shown")
 
+		code, _, stderr = cli.Run("log", "list")
+		require.Zero(t, code, stderr)
+		require.Contains(t, stderr, "no writer confirms it: journal, unread;")
+
 		code, stdout, stderr = cli.Run("cursor", "list")
 		require.Equal(t, exit.Unknown, code, stderr)
 		require.Regexp(t, `plain +c +1 +100 `, stdout)
@@ -96,6 +106,46 @@ func TestCommandsDuringTakeover(t *testing.T) {
 		info, err = log.Info(ctx)
 		require.NoError(t, err)
 		require.Equal(t, []wpd.LSN{50, 101}, []wpd.LSN{info.First, info.Tail})
+	})
+}
+
+// The writer has entries that are not uploaded. Without a quorum, no takeover begins when it fails.
+func TestCommandsWithoutJournalWriter(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := newClusterWithLateUploads(t)
+		cli := clitest.OnHost(t, c.Net.Host(testcluster.ClientHost)).At("--addr", c.Node(1).Addr())
+		log, err := c.Node(1).Client().Create(ctx, "a", wpd.LogConfig{Durability: wpd.DurabilityJournal})
+		require.NoError(t, err)
+		_, err = c.Node(0).Node().MoveLog(ctx, "a", c.Node(0).Name)
+		require.NoError(t, err)
+		w, err := log.Writer(ctx)
+		require.NoError(t, err)
+		require.NoError(t, errorOf(w.Append(ctx, []byte("uploaded"))))
+		require.NoError(t, log.WaitUploaded(ctx, 1))
+		require.NoError(t, errorOf(w.Append(ctx, []byte("journaled"))))
+		require.NoError(t, w.Close())
+
+		commands := []string{"read a", "read a --count", "topic read a", "log list", "log list -o json", "log show a", "topic show a"}
+		stderrOf := func(command string) string {
+			code, _, stderr := cli.Run(strings.Fields(command)...)
+			require.Zero(t, code, "%s: %s", command, stderr)
+			return stderr
+		}
+		for _, command := range commands {
+			require.NotContains(t, stderrOf(command), "warning", command)
+		}
+		require.Contains(t, cli.OK("topic", "read", "a", "--strict"), "journaled")
+
+		c.Kill(0, 2)
+		require.NotContains(t, cli.OK("read", "a"), "journaled")
+		for _, command := range commands {
+			require.Regexp(t, "warning: .* acknowledged", stderrOf(command), command)
+		}
+		require.Contains(t, cli.OK("log", "list", "-o", "json"), `"tail_unconfirmed":true`)
+		cli.Fails(exit.Conflict, "read", "a", "--strict")
+		cli.Fails(exit.Conflict, "topic", "read", "a", "--strict")
 	})
 }
 

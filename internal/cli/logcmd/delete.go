@@ -152,6 +152,7 @@ func currentInfo(ctx context.Context, log *wpd.Log) (wpd.LogInfo, error) {
 	}
 	info, err := log.Info(ctx)
 	info.Tail = max(info.Tail, tail)
+	info.TailUnconfirmed = false
 	return info, err
 }
 

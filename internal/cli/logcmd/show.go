@@ -65,9 +65,14 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 	table := newLogTable(cmd)
 	var rows [][]string
 	uncleaned := false
+	var unconfirmed []string
+	defer func() { warnOfUnconfirmedTails(cmd, unconfirmed) }()
 	for info, err := range c.Logs(ctx, prefix) {
 		if err != nil {
 			return err
+		}
+		if info.TailUnconfirmed {
+			unconfirmed = append(unconfirmed, info.Name)
 		}
 		if output.WantsObjects(cmd) {
 			if err := output.Object(cmd, jsonlines.LogOf(info)); err != nil {
@@ -85,6 +90,12 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 		}
 	}
 	return printLogRows(cmd, table, rows, uncleaned)
+}
+
+func warnOfUnconfirmedTails(cmd *cobra.Command, logs []string) {
+	if len(logs) > 0 {
+		cmd.PrintErrf("warning: these logs may have acknowledged entries beyond the tail shown, because no writer confirms it: %s; wpd status says why\n", firstFew(logs))
+	}
 }
 
 // hasUncleaned reports whether a log has LSNs beyond its cleaned part. Those count as entries, whatever they hold.
@@ -150,7 +161,8 @@ extent is a range of LSNs that one chain of objects holds.`,
 // know of. It does not wait for a take-over, because operators need the rest during one.
 func infoToShow(ctx context.Context, cmd *cobra.Command, log *wpd.Log) (wpd.LogInfo, error) {
 	info, err := log.Info(ctx)
-	if err != nil || info.Config.Durability != wpd.DurabilityJournal {
+	usesJournals := info.Config.Durability == wpd.DurabilityJournal || info.TailUnconfirmed
+	if err != nil || !usesJournals {
 		return info, err
 	}
 	asking, cancel := context.WithTimeout(ctx, patience.ForWriter)

@@ -15,6 +15,7 @@ import (
 
 var (
 	errCutShort        = exit.WithCode(exit.Conflict, errors.New("an open transaction has ended the read early"))
+	errUnconfirmedTail = exit.WithCode(exit.Conflict, errors.New("this read may lack acknowledged records"))
 	errReplacedValues  = exit.WithCode(exit.Conflict, errors.New("this read may lack keys"))
 	errMissedDeletions = exit.WithCode(exit.Conflict, errors.New("this read may have missed deletions"))
 )
@@ -30,6 +31,10 @@ func (o *readOutput) failIfStrict(err error) {
 func (o *readOutput) readerWarns(warning error) {
 	if missed, ok := errors.AsType[*wpd.MissedDeletionsError](warning); ok {
 		o.missedDeletions(missed.Tombstone)
+	}
+	if errs.Has[*wpd.UnconfirmedTailError](warning) {
+		o.progress.Clear()
+		fmt.Fprintln(o.streams.Err, "warning:", warning)
 	}
 	o.held = errs.Has[*wpd.OpenTransactionError](warning)
 }
@@ -54,6 +59,25 @@ func (o *readOutput) missedDeletions(tombstone wpd.LSN) {
 	fmt.Fprintf(o.streams.Err, "warning: %v: tombstones up to LSN %d have expired; to build a table, read from the earliest entry within the log's --tombstone-age\n",
 		errMissedDeletions, tombstone)
 	o.failIfStrict(errMissedDeletions)
+}
+
+// warnOfUnconfirmedTails warns if the read has ended at the last uploaded record of a partition.
+func (o *topicOutput) warnOfUnconfirmedTails() {
+	var partitions []int
+	for _, p := range o.reader.Progress() {
+		if p.TailUnconfirmed && p.Next >= p.End {
+			partitions = append(partitions, p.Partition)
+		}
+	}
+	if len(partitions) == 0 {
+		return
+	}
+	which := fmt.Sprint("partition ", partitions[0])
+	if len(partitions) > 1 {
+		which += fmt.Sprintf(" and %d more", len(partitions)-1)
+	}
+	fmt.Fprintf(o.streams.Err, "warning: %v that are only in journals: no writer answers for %s; wpd status says why\n", errUnconfirmedTail, which)
+	o.failIfStrict(errUnconfirmedTail)
 }
 
 // missedInPartition is for topicio.Query.MissedDeletions.

@@ -104,6 +104,7 @@ func (o *topicOutput) copy(ctx context.Context, resumes bool) error {
 	if !o.options.Linearizable {
 		o.noteTransactions()
 	}
+	o.warnOfUnconfirmedTails()
 	o.noteDeletions(ctx, began, resumes)
 	if !o.options.Follow {
 		return nil

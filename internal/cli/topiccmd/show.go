@@ -240,6 +240,11 @@ values and the offsets that an import has skipped.`,
 // first, because each takes its time.
 func warnOfUnknownEnds(ctx context.Context, cmd *cobra.Command, c *wpd.Client, partitions []*logv1.Partition) {
 	for _, p := range partitions {
+		if p.GetWriter() != "" && p.GetTailUnconfirmed() {
+			cmd.PrintErrf("warning: partitions may have acknowledged entries beyond the end shown, "+
+				"because node %s, which writes %s, does not answer; wpd status says why\n", p.GetWriter(), p.GetLog())
+			return
+		}
 		if p.GetWriter() != "" {
 			continue
 		}

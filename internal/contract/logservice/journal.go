@@ -35,3 +35,6 @@ func ReportJournalLog(ctx context.Context) {
 		reported.Store(true)
 	}
 }
+
+// TrailerTailUnconfirmed is in the gRPC trailer of a read that has ended as api.Chunk.TailUnconfirmed describes.
+const TrailerTailUnconfirmed = "wpd-tail-unconfirmed"

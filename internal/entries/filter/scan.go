@@ -101,7 +101,7 @@ func (s *Scan) Next(ctx context.Context) (api.FilterPage, error) {
 	if loss, ok := errors.AsType[*api.DataLossError](err); ok {
 		s.at, s.end = max(s.at, loss.To), 0
 	}
-	return api.FilterPage{OpenTransaction: s.chunk.OpenTransaction}, err
+	return api.FilterPage{OpenTransaction: s.chunk.OpenTransaction, TailUnconfirmed: s.chunk.TailUnconfirmed}, err
 }
 
 // fetch makes sure that the chunk has the next entry.

@@ -33,6 +33,8 @@ type Log struct {
 	Fallback    bool    `json:"fallback"`          // it has durability journal, and is acknowledged from the bucket for now
 	UploadedLSN wpd.LSN `json:"uploaded_tail_lsn"` // the entries from here on rest on journals alone
 
+	TailUnconfirmed bool `json:"tail_unconfirmed,omitzero"` // journals may have acknowledged entries from TailLSN on
+
 	RetentionAgeSeconds float64   `json:"retention_age_seconds"` // 0: no limit
 	RetentionBytes      uint64    `json:"retention_bytes"`       // 0: no limit
 	Holds               []Hold    `json:"holds"`
@@ -191,7 +193,7 @@ func LogOf(info wpd.LogInfo) Log {
 		Partitions: info.Partitions, CleanupPolicy: info.CleanupPolicy,
 		Encrypted: info.Config.Encrypt, Compaction: CompactionOf(info.Config.Compaction), Cleaning: CleaningOf(info),
 		ProducerExpirySeconds: info.Config.ProducerExpiry.Seconds(), Importing: info.Importing, ImportSource: info.ImportSource,
-		MirrorStopped: info.MirrorStopped, MirrorOverrides: info.MirrorOverrides,
+		MirrorStopped: info.MirrorStopped, MirrorOverrides: info.MirrorOverrides, TailUnconfirmed: info.TailUnconfirmed,
 	}
 	for _, k := range info.Keys {
 		j.Keys = append(j.Keys, k.String())

@@ -62,10 +62,12 @@ func askWriter[T any](ctx context.Context, s *Router, addr string, f func(contex
 // description. A writer may be too slow to describe the log, which reads indexes, and still
 // tell its tail at once. Sizes and extents stay those of the bucket.
 func (s *Router) addWritersTail(ctx context.Context, info *api.LogInfo) {
-	_, addr := s.journalWriter(info.ID)
-	tail, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
-		return writer.Tail(ctx, info.ID, api.Level{})
-	})
+	source, ok := s.tailSourceOf(ctx, info.ID)
+	if !ok {
+		return
+	}
+	tail, done, err := s.askTail(ctx, source.addr, info.ID)
+	info.TailUnconfirmed = !done
 	if !done || err != nil || tail <= info.Tail {
 		return // without the writer, the bucket's tail is the answer
 	}
@@ -85,6 +87,8 @@ type routedStream struct {
 	ended   bool
 
 	uploaded *uploadedPart // src, while that reads the uploaded part of another node's journal log
+
+	askedChain fragment.Epoch // the journal chain whose writer was last asked to serve the read; 0: none
 
 	// Of a source at another node.
 	addr  string
@@ -106,7 +110,8 @@ func (s *Router) read(ctx context.Context, logs *wal.Service, r api.ReadRequest)
 
 // open replaces the source with the best one there is.
 func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
-	_, addr := st.s.journalWriter(st.r.Log)
+	epoch, addr := st.s.journalWriter(st.r.Log)
+	st.askedChain = epoch
 	if tryBucket && addr != "" {
 		part, done, err := st.openUploaded(ctx, addr)
 		switch {
@@ -144,6 +149,7 @@ func (st *routedStream) openLocal(ctx context.Context) (err error) {
 func (st *routedStream) openRemote(ctx context.Context) (done bool, err error) {
 	s, log := st.s, st.r.Log
 	epoch, addr := s.journalWriter(log)
+	st.askedChain = epoch
 	src, done, err := askWriter(ctx, st.s, addr, func(ctx context.Context, writer *client.Service) (api.Stream, error) {
 		return writer.Read(ctx, st.r)
 	})
@@ -234,6 +240,9 @@ func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 		case errs.Has[*api.ElsewhereError](err):
 			st.mark()
 			_, _ = st.openRemote(ctx) // if that fails, the entries come here after their upload
+		case err == io.EOF && st.addr == "" && !c.OpenTransaction:
+			c.TailUnconfirmed = st.endsWithoutWriter(ctx)
+			return c, err
 		default:
 			return c, err
 		}

@@ -60,6 +60,8 @@ type Progress struct {
 	Stable wpd.LSN
 	// Tail is the log's tail when End was set, or Query.To if that is lower.
 	Tail wpd.LSN
+	// TailUnconfirmed says that End is only the bucket's, as wpd.UnconfirmedTailError describes.
+	TailUnconfirmed bool
 	// Cleaning is as of the moment when the read got to its end; zero if no record can be missing.
 	Cleaning wpd.CleaningInfo
 	// Deletions is as of the last page that was written.
@@ -191,6 +193,10 @@ func (r *Reader) findEnd(ctx context.Context, p *partition) (err error) {
 		return err
 	}
 	p.Tail = min(p.Tail, cmp.Or(r.q.To, p.Tail))
+	endsAtKnownTail := !r.q.Linearizable && !r.q.Follow && p.Tail != r.q.To
+	if endsAtKnownTail && r.topic.Info.Config.Durability == wpd.DurabilityJournal {
+		return r.findJournalEnd(ctx, p)
+	}
 	p.Stable, err = p.log.Stable(ctx, level...)
 	p.End = p.Tail
 	if !r.q.Linearizable { // only a linearizable read waits for open transactions

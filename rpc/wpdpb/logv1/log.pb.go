@@ -816,6 +816,9 @@ type Log struct {
 	NotUploaded uint64 `protobuf:"varint,20,opt,name=not_uploaded,json=notUploaded,proto3" json:"not_uploaded,omitempty"`
 	// The log has DURABILITY_JOURNAL, and is acknowledged from the bucket for now.
 	Fallback bool `protobuf:"varint,21,opt,name=fallback,proto3" json:"fallback,omitempty"`
+	// Journals may have acknowledged entries from tail_lsn on, because the log's writer does not answer
+	// or its takeover has not ended.
+	TailUnconfirmed bool `protobuf:"varint,22,opt,name=tail_unconfirmed,json=tailUnconfirmed,proto3" json:"tail_unconfirmed,omitempty"`
 	// The log takes only the batches of its importer; see ImportService.
 	Importing bool `protobuf:"varint,160,opt,name=importing,proto3" json:"importing,omitempty"`
 	// Where its entries are or were imported from; empty: no import created it.
@@ -1015,6 +1018,13 @@ func (x *Log) GetNotUploaded() uint64 {
 func (x *Log) GetFallback() bool {
 	if x != nil {
 		return x.Fallback
+	}
+	return false
+}
+
+func (x *Log) GetTailUnconfirmed() bool {
+	if x != nil {
+		return x.TailUnconfirmed
 	}
 	return false
 }
@@ -4040,7 +4050,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xda\t\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\x85\n" +
+	"\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -4066,7 +4077,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0eexpired_micros\x18\x10 \x01(\x03R\rexpiredMicros\x12\x1a\n" +
 	"\breleased\x185 \x01(\bR\breleased\x12!\n" +
 	"\fnot_uploaded\x18\x14 \x01(\x04R\vnotUploaded\x12\x1a\n" +
-	"\bfallback\x18\x15 \x01(\bR\bfallback\x12\x1d\n" +
+	"\bfallback\x18\x15 \x01(\bR\bfallback\x12)\n" +
+	"\x10tail_unconfirmed\x18\x16 \x01(\bR\x0ftailUnconfirmed\x12\x1d\n" +
 	"\timporting\x18\xa0\x01 \x01(\bR\timporting\x12$\n" +
 	"\rimport_source\x18\xa1\x01 \x01(\tR\fimportSource\x12&\n" +
 	"\x0emirror_stopped\x18\xa2\x01 \x01(\tR\rmirrorStopped\x12*\n" +

@@ -57,7 +57,8 @@ const (
 // other fields of the Error that are not 0, by name. The trailer "wpd-reason"
 // has that reason as text.
 // A read that an open transaction cuts short ends with the status OK and the
-// trailer "wpd-open-transaction".
+// trailer "wpd-open-transaction". A read that ends at the last uploaded entry of a journal log,
+// because its writer does not answer, has the trailer "wpd-tail-unconfirmed".
 // An error without one leaves open whether the call was done.
 //
 // Any node takes any call. What only the node that writes a log can do, the
@@ -319,7 +320,8 @@ type LogService_ReadClient = grpc.ServerStreamingClient[ReadResponse]
 // other fields of the Error that are not 0, by name. The trailer "wpd-reason"
 // has that reason as text.
 // A read that an open transaction cuts short ends with the status OK and the
-// trailer "wpd-open-transaction".
+// trailer "wpd-open-transaction". A read that ends at the last uploaded entry of a journal log,
+// because its writer does not answer, has the trailer "wpd-tail-unconfirmed".
 // An error without one leaves open whether the call was done.
 //
 // Any node takes any call. What only the node that writes a log can do, the

@@ -514,9 +514,11 @@ type Partition struct {
 	LowestHold *Hold     `protobuf:"bytes,7,opt,name=lowest_hold,json=lowestHold,proto3" json:"lowest_hold,omitempty"`
 	Cleaning   *Cleaning `protobuf:"bytes,8,opt,name=cleaning,proto3" json:"cleaning,omitempty"`
 	// Where the entries end that it shares with its source; 0 unless it is a fork.
-	ForkLsn       uint64 `protobuf:"varint,9,opt,name=fork_lsn,json=forkLsn,proto3" json:"fork_lsn,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ForkLsn uint64 `protobuf:"varint,9,opt,name=fork_lsn,json=forkLsn,proto3" json:"fork_lsn,omitempty"`
+	// As in Log.
+	TailUnconfirmed bool `protobuf:"varint,10,opt,name=tail_unconfirmed,json=tailUnconfirmed,proto3" json:"tail_unconfirmed,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Partition) Reset() {
@@ -610,6 +612,13 @@ func (x *Partition) GetForkLsn() uint64 {
 		return x.ForkLsn
 	}
 	return 0
+}
+
+func (x *Partition) GetTailUnconfirmed() bool {
+	if x != nil {
+		return x.TailUnconfirmed
+	}
+	return false
 }
 
 type ListTopicsRequest struct {
@@ -1075,7 +1084,7 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\v2\x11.wpd.log.v1.TopicR\x05topic\x125\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x15.wpd.log.v1.PartitionR\n" +
-	"partitions\"\x9a\x02\n" +
+	"partitions\"\xc5\x02\n" +
 	"\tPartition\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12\x1b\n" +
@@ -1086,7 +1095,9 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\vlowest_hold\x18\a \x01(\v2\x10.wpd.log.v1.HoldR\n" +
 	"lowestHold\x120\n" +
 	"\bcleaning\x18\b \x01(\v2\x14.wpd.log.v1.CleaningR\bcleaning\x12\x19\n" +
-	"\bfork_lsn\x18\t \x01(\x04R\aforkLsn\"A\n" +
+	"\bfork_lsn\x18\t \x01(\x04R\aforkLsn\x12)\n" +
+	"\x10tail_unconfirmed\x18\n" +
+	" \x01(\bR\x0ftailUnconfirmed\"A\n" +
 	"\x11ListTopicsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\"?\n" +

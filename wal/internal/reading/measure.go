@@ -38,6 +38,9 @@ func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, in
 		info.Writer, info.Epoch = st.Node.Name, st.Chain.Epoch
 		info.Fallback = m.Journaled() && st.Chain.Kind != fsm.KindJournal
 	}
+	if !s.meta.ReadOnly { // a read-only instance has compared the bucket with the journals
+		_, info.TailUnconfirmed = s.AwaitsSeal(l)
+	}
 	info.Tail = l.tailBy(m)
 	info.Closed, info.LastAppend = l.endsBy(info.Tail), l.recentTime()
 	uploaded, recentBytes := l.backlog()

@@ -47,6 +47,7 @@ export interface Log {
   writer: string;
   holds: Hold[];
   fallback: boolean;
+  tailUnconfirmed?: boolean;
   lastAppendMicros: string;
   closed: boolean;
   importing: boolean;

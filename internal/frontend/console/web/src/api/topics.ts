@@ -28,7 +28,7 @@ export interface Topic {
   forkOf?: { name: string; id: string; deleted: boolean };
 }
 
-export interface Partition extends Pick<Log, "firstLsn" | "tailLsn" | "bytes" | "writer" | "cleaning"> {
+export interface Partition extends Pick<Log, "firstLsn" | "tailLsn" | "bytes" | "writer" | "cleaning" | "tailUnconfirmed"> {
   log: string;
   lowestHold?: Hold;
 }

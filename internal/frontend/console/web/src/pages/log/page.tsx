@@ -126,6 +126,11 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
         current={tab}
         link={(id) => logHref(log.name, { ...params, tab: id === ids[0] ? "" : id })}
       />
+      {log.tailUnconfirmed && (
+        <Notice tone="warn">
+          This log may have acknowledged entries beyond those shown, because no writer confirms its tail. wpd status says why.
+        </Notice>
+      )}
       {log.fallback && (
         <Notice tone="warn">
           This log uses journals, but is acknowledged from the bucket for now. wpd status at its writer says why.

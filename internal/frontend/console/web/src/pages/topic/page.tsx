@@ -5,7 +5,7 @@ import { usesJournal } from "../../api/logs";
 import { getTopic } from "../../api/topics";
 import { DialogButton } from "../../components/dialog";
 import { PageHeader } from "../../components/layout";
-import { Empty, Loaded } from "../../components/states";
+import { Empty, Loaded, Notice } from "../../components/states";
 import { Tabs } from "../../components/tabs";
 import { useQuery } from "../../hooks/use-query";
 import { useReplacedNotice } from "../../hooks/use-replaced";
@@ -97,6 +97,11 @@ function OneTopic({ view, params }: { view: TopicView; params: Params }) {
         current={tab}
         link={(id) => href("topic", { ...params, tab: id === ids[0] ? "" : id })}
       />
+      {partitions.some((p) => p.tailUnconfirmed) && (
+        <Notice tone="warn">
+          A partition may have acknowledged records beyond those shown, because no writer confirms its end. wpd status says why.
+        </Notice>
+      )}
       {tab === "records" && <RecordsTab topic={topic} params={params} />}
       {tab === "partitions" && <PartitionsTab view={view} params={params} />}
       {tab === "groups" && <GroupsCard topic={topic.name} params={params} />}

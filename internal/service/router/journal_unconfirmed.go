@@ -1,0 +1,88 @@
+package router
+
+import (
+	"context"
+	"sync"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Without a journal log's writer, a node answers from the bucket, which may lack acknowledged entries for as long as the
+// fault lasts. The functions here find the answers that must say so.
+
+// tailSource is another node that knows the tails of journal logs.
+type tailSource struct {
+	addr string
+	// sealing says that the node seals the logs' chain itself. If it has restarted, it knows their tails only after the seal.
+	sealing bool
+}
+
+// tailSourceOf returns the node to ask for a log's tail. False: this node's own description is the best there is.
+func (s *Router) tailSourceOf(ctx context.Context, log fragment.LogID) (source tailSource, ok bool) {
+	if s.single() || rpc.Forwarded(ctx) {
+		return tailSource{}, false
+	}
+	s.meta.View(func(m *fsm.State) {
+		l, exists := m.Log(log)
+		if !exists {
+			return
+		}
+		_, c, attached := m.Attached(l)
+		if !attached || c.Kind != fsm.KindJournal || c.Node == s.meta.Identity() {
+			return
+		}
+		source = tailSource{addr: addressIn(m, c.Node), sealing: c.State != fsm.ChainOpen}
+		ok = !source.sealing || c.Sealer == c.Node
+	})
+	return source, ok
+}
+
+// askTail asks the node at addr for a log's tail. The results are those of askWriter.
+func (s *Router) askTail(ctx context.Context, addr string, log fragment.LogID) (tail fragment.LSN, done bool, err error) {
+	return askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
+		return writer.Tail(ctx, log, api.Level{})
+	})
+}
+
+// markUnconfirmedTails marks the logs of a listing whose writer does not answer. It asks each writer about one log only,
+// so the tails stay those of the bucket.
+func (s *Router) markUnconfirmedTails(ctx context.Context, page []api.LogInfo) {
+	logsAt := make(map[tailSource][]*api.LogInfo)
+	for i := range page {
+		if source, ok := s.tailSourceOf(ctx, page[i].ID); ok {
+			logsAt[source] = append(logsAt[source], &page[i])
+		}
+	}
+	var asking sync.WaitGroup
+	for source, logs := range logsAt {
+		asking.Go(func() {
+			_, answered, _ := s.askTail(ctx, source.addr, logs[0].ID) // an error about that one log is an answer too
+			for _, info := range logs {
+				info.TailUnconfirmed = !answered
+			}
+		})
+	}
+	asking.Wait()
+}
+
+// endsWithoutWriter reports whether a source at this node has ended where the log's writer might have gone on.
+func (st *routedStream) endsWithoutWriter(ctx context.Context) bool {
+	levelChecked := st.r.Level.Linearizable || st.r.Level.MaxLag != 0
+	complete := st.r.To != 0 && st.Position() >= st.r.To
+	if st.askedChain == 0 || levelChecked || complete {
+		return false
+	}
+	if epoch, _ := st.s.journalWriter(st.r.Log); epoch != st.askedChain {
+		return false // the source has read that chain to its end
+	}
+	if st.r.Until == 0 {
+		return true
+	}
+	uploaded, err := st.logs.Tail(ctx, st.r.Log, logcall.KnownTail())
+	return err != nil || st.Position() >= uploaded
+}
