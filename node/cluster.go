@@ -49,7 +49,7 @@ func (n *Node) setMember(m *cluster.Member) {
 	n.member = m
 	n.mover = &mover{member: m, router: n.router, peers: n.peers, logger: n.cfg.Logger}
 	n.router.SetMeta(m)
-	n.auth.Attach(tokenstore.New(m))
+	n.auth.Attach(tokenMetadata{tokenstore.New(m), confirmRevocations(&n.cfg, m, n.journals.buckets)})
 }
 
 // openCompany adds what a member needs that has company. The gRPC listener is

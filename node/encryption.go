@@ -277,7 +277,7 @@ func (n *Node) runKeys(locked bool, unlock func(context.Context) error) {
 		if !n.cfg.ReadOnly {
 			sweeper.Go(func() { cache.Sweep(ctx) })
 		}
-		cache.Run(ctx, keyMetadata{n.member})
+		cache.Run(ctx, keyMetadata{n.member, confirmRevocations(&n.cfg, n.member, n.journals.buckets)})
 	}()
 	n.closers = append(n.closers, func(context.Context) error {
 		cancel()
@@ -287,7 +287,12 @@ func (n *Node) runKeys(locked bool, unlock func(context.Context) error) {
 }
 
 // keyMetadata is the keystore.Metadata of a member.
-type keyMetadata struct{ *cluster.Member }
+type keyMetadata struct {
+	*cluster.Member
+	confirm confirmFunc
+}
+
+func (m keyMetadata) Confirm(ctx context.Context) error { return m.confirm(ctx) }
 
 func (m keyMetadata) Confirmed() time.Time { return m.Following().Confirmed }
 

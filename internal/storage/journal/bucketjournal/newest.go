@@ -3,7 +3,6 @@ package bucketjournal
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"slices"
 
@@ -27,50 +26,11 @@ func (s *Set) StartReading() {
 // A committed record is in a quorum of the members, so any fence quorum has one of those. That member
 // lists the record's slot or a later one, unless the slot was deleted after an upload or a seal.
 func (s *Set) Newest(ctx context.Context, epoch fragment.Epoch, nonce fragment.Nonce, members []fragment.JournalBucket) (uint64, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type answer struct {
-		newest uint64
-		err    error
-	}
-	answers := make(chan answer, len(members))
-	for _, m := range members {
-		go func() {
-			newest, err := s.newestIn(ctx, m, chainName{epoch, nonce})
-			answers <- answer{newest, err}
-		}()
-	}
-	need := journal.FenceQuorum(len(members))
-	var bounds []uint64
-	var problems []error
-	for len(bounds) < need && len(members)-len(problems) >= need {
-		if a := <-answers; a.err != nil {
-			problems = append(problems, a.err)
-		} else {
-			bounds = append(bounds, a.newest)
-		}
-	}
-	if len(bounds) < need {
-		return 0, fmt.Errorf("%d of its %d journal buckets must answer: %w", need, len(members), journal.JoinProblems(problems))
-	}
-	return slices.Max(bounds), nil
-}
-
-// newestIn asks one member.
-func (s *Set) newestIn(ctx context.Context, named fragment.JournalBucket, name chainName) (uint64, error) {
-	b, store, err := s.find(ctx, named)
+	bounds, err := askMembers(ctx, s, chainName{epoch, nonce}, members, journal.FenceQuorum(len(members)), chainSlots.newest)
 	if err != nil {
 		return 0, err
 	}
-	newest, err := chainSlots{store, name}.newest(ctx)
-	if err == nil {
-		// Last, so that a bucket which was emptied at any time before does not pass for a short journal.
-		err = checkIdentity(ctx, store, named.ID)
-	}
-	if err != nil {
-		return 0, fmt.Errorf("journal bucket %s: %w", b.URL, err)
-	}
-	return newest, nil
+	return slices.Max(bounds), nil
 }
 
 // newest returns the last fragment with content in the slots that exist throughout the call.
