@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -100,6 +101,9 @@ func (k statelessKind) openJournals() (*journal.Cluster, error) {
 	n.journals.store = store
 	if !n.cfg.hasJournalBuckets() {
 		return journals, nil
+	}
+	if dirs := bucketjournal.LostWithMachine(n.store.URL(), n.cfg.JournalBuckets); len(dirs) > 0 {
+		n.cfg.Logger.Warn(bucketjournal.LocalWarning, "directories", dirs)
 	}
 	return journals, n.register(store.Collectors()...)
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -42,6 +43,7 @@ type journalFinding struct {
 	MemberID     string               `json:"member_id,omitempty"`
 	Owner        *bucketjournal.Owner `json:"owner,omitempty"`
 	Problem      string               `json:"problem,omitempty"`
+	Warning      string               `json:"warning,omitempty"`
 	KeepsDeleted string               `json:"keeps_deleted,omitempty"` // how; empty: it does not, or does not tell
 	Report       *doctor.Report       `json:"report,omitempty"`        // nil: it was not tested
 
@@ -94,8 +96,12 @@ func (c *doctorConfig) examineJournals(cmd *cobra.Command, main *blobstore.Bucke
 	if err != nil {
 		return nil, err
 	}
+	local := bucketjournal.LostWithMachine(main.URL(), c.journalBuckets)
 	for _, url := range c.journalBuckets {
 		f := &journalFinding{URL: blobstore.Redact(url)}
+		if slices.Contains(local, url) {
+			f.Warning = bucketjournal.LocalWarning
+		}
 		if err := c.examineJournal(cmd, url, owner, o, all, f); err != nil {
 			f.State = journalUnreachable
 			f.Problem = err.Error()
@@ -211,6 +217,9 @@ func (f *journalFinding) fields(ink output.Ink) (fields [][2]string) {
 		add("state", fmt.Sprintf("member %s of this deployment, cluster %s", f.MemberID, f.Owner.Cluster))
 	default:
 		add("state", ink.Red(f.State+": "+f.Problem))
+	}
+	if f.Warning != "" {
+		add("warning", ink.Red(f.Warning))
 	}
 	if f.KeepsDeleted != "" {
 		add("warning", ink.Red(f.KeepsDeleted+", so every commit stays and is billed, also those of erased logs: turn that off"))
