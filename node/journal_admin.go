@@ -25,7 +25,7 @@ func (j *localJournals) status(logs *wal.Service, requests *requestHistory) *adm
 	m := &adminv1.Journals{
 		Buckets: buckets, Unsealable: j.buckets.unsealable(j.member),
 
-		Logs: uint64(st.Logs), FallbackLogs: uint64(st.Fallback), FallbackReason: st.Reason, Failing: st.Failing,
+		Logs: uint64(st.Logs), FallbackLogs: uint64(st.Fallback), FallbackReason: st.Reason, Failing: st.Failing, Slow: st.Slow,
 		Files: uint64(disk.Journals), FileBytes: uint64(disk.FileBytes), FsyncMicros: uint64(disk.Fsync.Microseconds()),
 		NotUploadedBytes: uint64(disk.PendingBytes), OldestMicros: uint64(disk.OldestAge.Microseconds()),
 	}

@@ -23,8 +23,9 @@ import (
 
 // zonalBucket is a journal bucket whose zone can be lost.
 type zonalBucket struct {
-	mem  *blobtest.Mem
-	lost atomic.Bool // its requests hang
+	mem   *blobtest.Mem
+	lost  atomic.Bool  // its requests hang
+	delay atomic.Int64 // added to each request, in nanoseconds
 }
 
 func newZonalBuckets(n int) (all []*zonalBucket) {
@@ -50,7 +51,7 @@ func (b *statelessBucket) connectZones(zones []*zonalBucket) *instance {
 	for _, z := range zones {
 		faults := blobtest.NewFaults(z.mem)
 		faults.Hook(func(ctx context.Context, _ blobtest.Op) error {
-			if err := retry.Sleep(ctx, 7*time.Millisecond); err != nil {
+			if err := retry.Sleep(ctx, 7*time.Millisecond+time.Duration(z.delay.Load())); err != nil {
 				return err
 			}
 			if in.dead.Load() {

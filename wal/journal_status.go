@@ -22,6 +22,8 @@ type JournalStatus struct {
 	Reason   string // why the logs fell back
 	// Failing names each member that takes no records of one of this node's chains, and why.
 	Failing []string
+	// Slow names each of this node's chains whose commits take much longer than uploads to the bucket, and why.
+	Slow []string
 	// Blocked says why this node cannot seal some chains.
 	Blocked map[fragment.Epoch]error
 }
@@ -32,6 +34,9 @@ func (s *Service) JournalStatus() (st JournalStatus) {
 		if c.Journaled() {
 			st.Logs += c.Attached()
 			st.Failing = append(st.Failing, c.FailingJournals()...)
+			if why := s.chains.SlowJournals(c); why != "" {
+				st.Slow = append(st.Slow, why)
+			}
 		}
 	}
 	if st.Fallback = s.logs.fallbacks(); st.Fallback > 0 {

@@ -75,6 +75,8 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 		func() float64 { return float64(s.logs.fallbacks()) })
 	m.GaugeFunc("journal_failing_members", "Journals of this node's chains that take no records. With one more, their logs fall back to the bucket. wpd status names them.",
 		func() float64 { return float64(len(s.JournalStatus().Failing)) })
+	m.GaugeFunc("journal_slow_chains", "Journal chains of this node whose commits take over three times as long as uploads to the bucket. wpd status says why.",
+		func() float64 { return float64(len(s.JournalStatus().Slow)) })
 	m.GaugeFunc("producers", "Producers in the tables of logs in use. A rise means more writers, or named producers that are no longer used; each takes memory.",
 		func() float64 { return float64(s.logs.countProducers()) })
 	m.GaugeFunc("followed_chains", "Chains of other nodes that this one follows for its readers.", func() float64 { return float64(s.reads.Followed()) })

@@ -359,6 +359,14 @@ groups:
           summary: A journal of a chain of {{ $labels.instance }} takes no records.
           runbook: docs/operations/monitor.md#wpdjournalmemberfailing
 
+      - alert: WpdJournalSlow
+        expr: wpd_wal_journal_slow_chains > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The journals of {{ $labels.instance }} are much slower than the bucket.
+          runbook: docs/operations/monitor.md#wpdjournalslow
+
       - alert: WpdJournalBucketDown
         expr: wpd_journal_bucket_up == 0
         for: 5m

@@ -902,6 +902,25 @@ tests:
       - {alertname: WpdJournalMemberFailing, eval_time: 10m, exp_alerts: []}
       - {alertname: WpdJournalMemberFailing, eval_time: 9m, exp_alerts: []}
 
+  - name: WpdJournalSlow fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_wal_journal_slow_chains{job="wpd", instance="n1"}', values: '0 1x20'}
+    alert_rule_test:
+      - alertname: WpdJournalSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, instance: n1}
+            exp_annotations:
+              summary: The journals of n1 are much slower than the bucket.
+              runbook: docs/operations/monitor.md#wpdjournalslow
+  - name: WpdJournalSlow ignores one burst
+    interval: 1m
+    input_series:
+      - {series: 'wpd_wal_journal_slow_chains{job="wpd", instance="n1"}', values: '0x7 1x11 0'}
+    alert_rule_test:
+      - {alertname: WpdJournalSlow, eval_time: 19m, exp_alerts: []}
+
   - name: WpdJournalBucketDown fires
     interval: 1m
     input_series:

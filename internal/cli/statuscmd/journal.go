@@ -20,6 +20,7 @@ type journalStatus struct {
 	NotUploadedBytes uint64             `json:"not_uploaded_bytes"`
 	OldestMicros     uint64             `json:"oldest_us"`
 	Failing          []string           `json:"failing,omitempty"`
+	Slow             []string           `json:"slow,omitempty"`
 	Sealing          []sealingChainJSON `json:"sealing,omitempty"`
 
 	Buckets    []journalBucketJSON   `json:"buckets,omitempty"`
@@ -57,6 +58,7 @@ func journalOf(m *adminv1.Journals) *journalStatus {
 	j := &journalStatus{
 		Logs: m.GetLogs(), FallbackLogs: m.GetFallbackLogs(), FallbackReason: m.GetFallbackReason(), Files: m.GetFiles(), FileBytes: m.GetFileBytes(),
 		FsyncMicros: m.GetFsyncMicros(), NotUploadedBytes: m.GetNotUploadedBytes(), OldestMicros: m.GetOldestMicros(), Failing: m.GetFailing(),
+		Slow: m.GetSlow(),
 	}
 	for _, c := range m.GetSealing() {
 		j.Sealing = append(j.Sealing, sealingChainJSON{c.GetChainEpoch(), c.GetMembers(), c.GetProblem(), c.GetInBuckets()})
@@ -98,6 +100,9 @@ func (j *journalStatus) lines(ink output.Ink) (lines []string) {
 	}
 	for _, text := range j.Failing {
 		lines = append(lines, ink.Red("takes no records: "+text))
+	}
+	for _, text := range j.Slow {
+		lines = append(lines, ink.Red("slower than the bucket: "+text))
 	}
 	for _, c := range j.Unsealable {
 		lines = append(lines, ink.Red(fmt.Sprintf("this node could not seal chain %d if %s failed, because it lacks the journal buckets %s; set journal_buckets alike at all nodes",

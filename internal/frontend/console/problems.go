@@ -120,6 +120,9 @@ func nodeProblems(m Member, waiting, uploadInterval time.Duration) (all []proble
 	for _, member := range j.GetFailing() {
 		add(warning, "has a journal member that takes no records: %s.", member)
 	}
+	for _, chain := range j.GetSlow() {
+		add(warning, "has journals that are slower than the bucket: %s.", chain)
+	}
 	for _, b := range j.GetBuckets() {
 		if b.GetProblem() != "" {
 			add(warning, "cannot use the journal bucket %s: %s.", b.GetUrl(), b.GetProblem())

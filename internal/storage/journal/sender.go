@@ -45,7 +45,8 @@ type Sender struct {
 	pending   []backlog // of each fragment in records
 	uploaded  uint64
 	committed uint64
-	reporting bool // a goroutine is calling Committed
+	commits   sampler // from Send to the commit
+	reporting bool    // a goroutine is calling Committed
 	closed    bool
 }
 
@@ -68,6 +69,7 @@ type replica struct {
 	held      uint64    // the last record that the member has acknowledged
 	since     time.Time // of its last progress, or when it was last connected and had all records
 	err       error     // why the last attempt ended, until the member makes progress
+	writes    sampler   // from Next to Ack
 }
 
 // NewSender starts to replicate a chain whose writer is this node. Close must follow.
@@ -102,6 +104,7 @@ func (s *Sender) Send(n uint64, head, body []byte) uint64 {
 	if p.since.IsZero() && s.records[len(s.records)-1].HasContent() {
 		p.since = now
 	}
+	s.commits.begin(seq, now)
 	p.records++
 	p.bytes += int64(len(head) + len(body))
 	for _, r := range s.replicas {
@@ -162,6 +165,17 @@ func (s *Sender) Status() []MemberStatus {
 		}
 	}
 	return all
+}
+
+// Timings returns how long some of the latest records took from Send to their commit, and how long each member
+// took to store some of its latest batches.
+func (s *Sender) Timings() (commits Timings, writes []Timings) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.replicas {
+		writes = append(writes, r.writes.timings)
+	}
+	return s.commits.timings, writes
 }
 
 // Close stops the replication. No callback runs after it has returned. It is idempotent.
@@ -249,6 +263,9 @@ func (r *replica) take() (b Batch, ok bool) {
 	for size := 0; n < len(records) && size < BatchBytes; n++ {
 		size += records[n].Size()
 	}
+	if n > 0 {
+		r.writes.begin(records[n-1].Seq, time.Now())
+	}
 	ok = n > 0 || r.told < s.uploaded
 	r.next, r.told = r.next+uint64(n), s.uploaded
 	return Batch{Uploaded: s.uploaded, First: s.first, Records: records[:n:n]}, ok
@@ -270,6 +287,7 @@ func (r *replica) Ack(seq uint64) error {
 	if seq > r.held || seq == s.lastLocked() {
 		r.held, r.since, r.err = seq, time.Now(), nil
 	}
+	r.writes.reached(seq)
 	if !r.connected {
 		r.connected, r.next, r.told = true, seq+1, 0
 	}
@@ -281,6 +299,7 @@ func (r *replica) Ack(seq uint64) error {
 	defer s.callbacks.Done()
 	for seq := s.quorumLocked(); seq > s.committed; seq = s.quorumLocked() {
 		s.committed = seq
+		s.commits.reached(seq)
 		s.mu.Unlock()
 		s.Committed(seq)
 		s.mu.Lock()

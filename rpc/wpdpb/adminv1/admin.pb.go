@@ -758,7 +758,9 @@ type Journals struct {
 	// The buckets of the setting journal_buckets, in its order.
 	Buckets []*JournalBucket `protobuf:"bytes,11,rep,name=buckets,proto3" json:"buckets,omitempty"`
 	// Open chains of other nodes that this node could not seal.
-	Unsealable    []*UnsealableChain `protobuf:"bytes,12,rep,name=unsealable,proto3" json:"unsealable,omitempty"`
+	Unsealable []*UnsealableChain `protobuf:"bytes,12,rep,name=unsealable,proto3" json:"unsealable,omitempty"`
+	// Its chains whose commits take much longer than uploads to the bucket, each with the reason.
+	Slow          []string `protobuf:"bytes,13,rep,name=slow,proto3" json:"slow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -873,6 +875,13 @@ func (x *Journals) GetBuckets() []*JournalBucket {
 func (x *Journals) GetUnsealable() []*UnsealableChain {
 	if x != nil {
 		return x.Unsealable
+	}
+	return nil
+}
+
+func (x *Journals) GetSlow() []string {
+	if x != nil {
+		return x.Slow
 	}
 	return nil
 }
@@ -2591,7 +2600,7 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\bLogAhead\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x1f\n" +
 	"\vtime_micros\x18\x02 \x01(\x03R\n" +
-	"timeMicros\"\xdd\x03\n" +
+	"timeMicros\"\xf1\x03\n" +
 	"\bJournals\x12\x12\n" +
 	"\x04logs\x18\x01 \x01(\x04R\x04logs\x12#\n" +
 	"\rfallback_logs\x18\x02 \x01(\x04R\ffallbackLogs\x12'\n" +
@@ -2608,7 +2617,8 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\abuckets\x18\v \x03(\v2\x1b.wpd.admin.v1.JournalBucketR\abuckets\x12=\n" +
 	"\n" +
 	"unsealable\x18\f \x03(\v2\x1d.wpd.admin.v1.UnsealableChainR\n" +
-	"unsealable\"e\n" +
+	"unsealable\x12\x12\n" +
+	"\x04slow\x18\r \x03(\tR\x04slow\"e\n" +
 	"\x0fUnsealableChain\x12\x1f\n" +
 	"\vchain_epoch\x18\x01 \x01(\x04R\n" +
 	"chainEpoch\x12\x17\n" +

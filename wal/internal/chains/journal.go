@@ -89,6 +89,11 @@ type replication struct {
 	*journal.Sender
 	members []members.Node
 	pool    journal.Buckets // nil unless the members are buckets
+
+	warnedSlow time.Time // only tendJournals uses it
+
+	mu      sync.Mutex
+	uploads journal.Timings
 }
 
 func (r *replication) Append(n uint64, head, body []byte) { r.Send(n, head, body) }
@@ -199,8 +204,15 @@ func (s *Set) withJournal(c *Chain, o segment.Options) segment.Options {
 			o.JournalCopies = len(c.journal.members)
 		}
 	})
+	publish := o.Durable
+	o.Durable = func(f *fragment.Frozen) {
+		c.journal.uploaded(time.UnixMicro(int64(f.Head.Time)))
+		publish(f)
+	}
 	o.JournalBuckets = c.journal.buckets()
+	opening := time.Now()
 	o.Journal = func(committed func(uint64)) segment.Journal {
+		c.journal.uploaded(opening) // the first fragment may be a whole upload_interval away
 		c.journal.Sender = s.cfg.Journals.Store.NewSender(journal.SenderConfig{Epoch: c.Epoch, Members: s.membersOf(c), Committed: committed})
 		return c.journal
 	}
@@ -261,7 +273,7 @@ func memberFailed(m journal.MemberStatus) bool {
 	return stalled || errors.Is(m.Err, journal.ErrDamaged) || errors.Is(m.Err, journal.ErrFailing)
 }
 
-// tendJournals ends a journal chain that cannot commit any more, or that could have better
+// tendJournals ends a journal chain that cannot commit any more, is too slow, or could have better
 // members. Its logs then attach to a new journal chain or, failing that, to a bucket chain.
 // It runs until the chain is sealed, because a chain that is being retired still needs commits.
 func (s *Set) tendJournals(c *Chain) {
@@ -281,9 +293,9 @@ func (s *Set) tendJournals(c *Chain) {
 			s.endJournalChain(c, fenced)
 			return
 		}
-		// Replacing a chain needs the bucket. During its outage, appends can continue only on this chain.
+		s.checkSpeed(c, status)
 		next, err := s.chooseMembers()
-		if err != nil || !members.Better(next, working) || s.cfg.Journals.Store.Stats().OldestAge > s.cfg.UploadInterval+journalStall {
+		if err != nil || !members.Better(next, working) || s.uploadsAreLate() {
 			best = time.Now()
 		} else if time.Since(best) >= journalReplace && c.Alive() {
 			s.cfg.Logger.Info("replace a journal chain to get better members", "chain", c.Epoch)
