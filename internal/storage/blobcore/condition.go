@@ -129,7 +129,7 @@ func (w *conditionWatch) testFor(hasVersion bool) (*conditionTest, error) {
 
 // beginLocked runs a test in the background.
 func (w *conditionWatch) beginLocked() {
-	p := &probe{Bucket: w.bucket}
+	p := &probe{Bucket: ForChecks(w.bucket)}
 	key := w.key
 	confirmed := w.withVersions
 	w.key = newConditionKey()

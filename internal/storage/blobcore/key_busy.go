@@ -2,7 +2,6 @@ package blobcore
 
 import (
 	"errors"
-	"net/http"
 	"sync/atomic"
 )
 
@@ -23,9 +22,8 @@ func (w *keyWrites) send(write func() error) error {
 	if !throttled(err) {
 		return err
 	}
-	others := w.unrefused.Add(-1)
-	if a, _ := AnswerOf(err); others > 0 && a.Status == http.StatusTooManyRequests {
-		return &keyBusyError{err}
+	if others := w.unrefused.Add(-1); others > 0 {
+		return markKeyBusy(err)
 	}
 	return err
 }

@@ -61,7 +61,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	s := metricset.Set{Prefix: "wpd_blobstore_", Shared: reg}
 	return &metrics{
 		attempts:   map[op]*atomic.Uint64{opCreate: {}, opRead: {}, opList: {}, opDelete: {}},
-		requests:   s.CounterVec("requests_total", "Attempts made at the object store, by operation and result. A rise of results other than ok, exists, not_found and key_busy means that the store is failing; each is retried. key_busy is a 429 for a hedge or a retry whose key is still being written.", "op", "result"),
+		requests:   s.CounterVec("requests_total", "Attempts made at the object store, by operation and result. A rise of results other than ok, exists, not_found and key_busy means that the store is failing; each is retried. key_busy is a 429 for a hedge or a retry whose key is still being written, or for a check of the store.", "op", "result"),
 		seconds:    s.HistogramVec("request_seconds", "Time of one attempt at the object store, failed ones included. A rise means a slower store or network.", prometheus.ExponentialBuckets(0.00025, 2, 18), "op"), // 250 µs to 33 s
 		retries:    s.CounterVec("retries_total", "Attempts that repeated a failed one. A rise means that callers wait for the store longer than one request.", "op"),
 		conflicts:  s.CounterVec("conflicts_total", "Creates that found an object. own: our own bytes, the reply had been lost; a rise means an unreliable network to the store. other: a seal or another writer.", "whose"),

@@ -45,7 +45,7 @@ func (b *Bucket) Probe(ctx context.Context) error {
 	if err := RequireSorted(b); err != nil {
 		return err
 	}
-	p := &probe{Bucket: b, prefix: probePrefix + rand.Text() + "-"}
+	p := &probe{Bucket: ForChecks(b), prefix: probePrefix + rand.Text() + "-"}
 	ctx, versions := watchVersionIDs(ctx)
 	if err := p.run(ctx); err != nil {
 		return fmt.Errorf("probe bucket %s: %w", b.url, explainVersioning(err, versions.seen()))
