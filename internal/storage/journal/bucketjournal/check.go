@@ -160,7 +160,7 @@ func (s *Set) probe(ctx context.Context, b *bucket, store *blobcore.Bucket) erro
 		}
 		s.update(func() { b.probed = true })
 	}
-	if err := store.Delete(ctx, absentKey); err != nil {
+	if err := blobcore.ForChecks(store).Delete(ctx, absentKey); err != nil {
 		return fmt.Errorf("%w: %w", errNoDeletes, err)
 	}
 	return nil
