@@ -1,6 +1,7 @@
 package blobcore
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -18,9 +19,9 @@ const (
 	// conditionCreates is how many creates of one key a test sends before it fails. Two would be too few, because
 	// anybody may delete the objects of a probe.
 	conditionCreates = 3
-	// unversionedFor is how long a create waits while tests pass without version ids, unlike its own answer.
-	// Answers are mixed for a while after versioning is enabled on S3.
-	unversionedFor = time.Minute
+	// inconclusiveMax is after how many inconclusive tests no create waits for another. The store has refused a
+	// thousand creates by then, and may never give version ids to the keys of a test.
+	inconclusiveMax = 16
 	// conditionGrace is how long Close waits for a test to remove its object.
 	conditionGrace = time.Second
 )
@@ -39,19 +40,19 @@ type conditionWatch struct {
 	cancel context.CancelFunc
 	tests  sync.WaitGroup
 
-	running       *conditionTest // nil: none
-	endedAt       time.Time      // of the last test, or of Probe
-	withVersions  bool           // a test has passed whose answers had version ids
-	unversionedAt time.Time      // when the first test that a create waited for passed without version ids
-	broken        error          // of the test that failed
-	key           string         // of the next test
+	testing      bool           // a periodic test is running
+	endedAt      time.Time      // of the last periodic test, or of Probe
+	awaited      *conditionTest // nil: none is running
+	withVersions bool           // a create with a version id needs no test
+	inconclusive int            // counts such awaited tests
+	broken       error          // of the test that failed
+	leftover     string         // the key of an object that a test could not remove
 }
 
-// conditionTest is one run of the test.
+// conditionTest is a test for which creates with a version id wait.
 type conditionTest struct {
-	done    chan struct{}
-	err     error // set before done is closed
-	awaited bool  // by a create whose answer had a version id; guarded by conditionWatch.mu
+	done chan struct{}
+	err  error // set before done is closed
 }
 
 // start begins to watch a bucket that has passed Probe.
@@ -65,7 +66,6 @@ func (w *conditionWatch) start(b *Bucket, withVersions bool) {
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	w.endedAt = time.Now()
 	w.withVersions = withVersions
-	w.key = newConditionKey()
 }
 
 func newConditionKey() string { return probePrefix + rand.Text() + "-condition" }
@@ -89,8 +89,8 @@ func (w *conditionWatch) failure() error {
 }
 
 // confirm returns nil if a create that the store has accepted may count as conditional. If its answer had a version id,
-// a test must have passed with such answers too: one without says nothing about that create. A [*ProbeError] is final;
-// after another error the caller may try again.
+// it waits for a test, unless an earlier one was conclusive. A [*ProbeError] is final; after another error the caller
+// may try again.
 func (w *conditionWatch) confirm(ctx context.Context, hasVersion bool) error {
 	test, err := w.testFor(hasVersion)
 	if test == nil {
@@ -112,74 +112,90 @@ func (w *conditionWatch) testFor(hasVersion bool) (*conditionTest, error) {
 	if w.broken != nil || w.ctx == nil {
 		return nil, w.broken
 	}
-	changed := hasVersion && !w.withVersions
-	due := time.Since(w.endedAt) >= conditionEvery
-	if w.running == nil && w.bucket != nil && (changed || due) {
-		w.beginLocked()
+	closed := w.bucket == nil
+	due := !w.testing && time.Since(w.endedAt) >= conditionEvery
+	if due && !closed {
+		w.testing = true
+		w.beginLocked(w.testPeriodically)
 	}
 	switch {
-	case !changed:
+	case !hasVersion || w.withVersions:
 		return nil, nil
-	case w.running == nil:
+	case closed:
 		return nil, errors.New("the bucket is closed")
+	case w.awaited == nil:
+		w.awaited = &conditionTest{done: make(chan struct{})}
+		w.beginLocked(w.testVersioning)
 	}
-	w.running.awaited = true
-	return w.running, nil
+	return w.awaited, nil
 }
 
-// beginLocked runs a test in the background.
-func (w *conditionWatch) beginLocked() {
+// beginLocked runs a test in the background, and then removes the keys that it took from newKey.
+// The first of those may exist already.
+func (w *conditionWatch) beginLocked(test func(p *probe, newKey func() string)) {
 	p := &probe{Bucket: ForChecks(w.bucket)}
-	key := w.key
-	confirmed := w.withVersions
-	w.key = newConditionKey()
-	test := &conditionTest{done: make(chan struct{})}
-	w.running = test
+	leftover := w.leftover
+	w.leftover = ""
 	w.tests.Go(func() {
-		ctx, versions := watchVersionIDs(w.ctx)
-		err := p.refuses(ctx, key)
-		withVersions := versions.seen()
-		if err == nil && withVersions && !confirmed {
-			withVersions, err = p.stillVersioned(w.ctx)
+		var keys []string
+		test(p, func() string {
+			key := cmp.Or(leftover, newConditionKey())
+			leftover = ""
+			keys = append(keys, key)
+			return key
+		})
+		for _, key := range keys {
+			w.tests.Go(func() { w.remove(p, key) })
 		}
-		w.end(test, explainVersioning(err, withVersions), withVersions)
-		if brokenPromise(test.err) {
-			p.opts.Logger.Error("UNSAFE BUCKET", "bucket", p.url, "err", test.err)
-		}
-		w.remove(p, key)
 	})
 }
 
-// end publishes the result of a test.
-func (w *conditionWatch) end(test *conditionTest, err error, withVersions bool) {
+func (w *conditionWatch) testPeriodically(p *probe, newKey func() string) {
+	ctx, versions := watchVersionIDs(w.ctx)
+	err := p.refuses(ctx, newKey())
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err == nil && test.awaited && !withVersions {
-		err = w.passedWithoutVersions()
-	}
-	switch {
-	case brokenPromise(err):
-		w.broken = fmt.Errorf("the bucket has become unsafe, so nothing more is written to it until a restart: %w", err)
-		test.err = w.broken
-	case err != nil:
-		test.err = fmt.Errorf("test whether creates are still conditional: %w", err)
-	case withVersions:
-		w.withVersions = true
+	if brokenPromise(err) {
+		w.failLocked(p, explainVersioning(err, versions.seen()))
+	} else if err != nil {
+		p.opts.Logger.Debug("a periodic check of the bucket has no result", "err", err)
 	}
 	w.endedAt = time.Now()
-	w.running = nil
-	close(test.done)
+	w.testing = false
 }
 
-// passedWithoutVersions returns the result of a test that cannot confirm the creates that wait for it.
-func (w *conditionWatch) passedWithoutVersions() error {
-	if w.unversionedAt.IsZero() {
-		w.unversionedAt = time.Now()
+// testVersioning runs the awaited test. An inconclusive one has found no fault, so it releases the creates that wait.
+// The next create with a version id begins another.
+func (w *conditionWatch) testVersioning(p *probe, newKey func() string) {
+	p.hedges = newHedges(p.opts.HedgePercent) // creates wait for the slowest of its requests
+	conclusive, err := p.refusesWithVersioning(w.ctx, newKey)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case brokenPromise(err):
+		w.failLocked(p, err)
+	case err != nil:
+		err = fmt.Errorf("test whether creates are still conditional: %w", err)
+	case conclusive:
+		w.withVersions = true
+	default:
+		w.inconclusive++
+		w.withVersions = w.inconclusive >= inconclusiveMax
+		p.opts.Logger.Info("only some answers of the store have version ids; a test found its creates still conditional", "bucket", p.url)
 	}
-	if time.Since(w.unversionedAt) < unversionedFor {
-		return errors.New("a create was answered with a version id, and the test was not")
+	w.awaited.err = cmp.Or(w.broken, err)
+	close(w.awaited.done)
+	w.awaited = nil
+}
+
+// failLocked records a broken promise.
+func (w *conditionWatch) failLocked(p *probe, err error) {
+	if w.broken == nil {
+		w.broken = fmt.Errorf("the bucket has become unsafe, so nothing more is written to it until a restart: %w", err)
+		p.opts.Logger.Error("UNSAFE BUCKET", "bucket", p.url, "err", w.broken)
 	}
-	return &ProbeError{promiseRefuses, "versioning was enabled too briefly to test that, and a create of that time may have replaced an object"}
 }
 
 // remove deletes the object of a test. If that fails, the next test uses the same key. So the objects do not pile up
@@ -191,22 +207,8 @@ func (w *conditionWatch) remove(p *probe, key string) {
 		p.opts.Logger.Debug("the object of a check of the bucket could not be removed", "key", key, "err", err)
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.key = key
+		w.leftover = key
 	}
-}
-
-// stillVersioned reports whether a new object gets a version id. A refusal has none, so only a create on each side of
-// it shows that versioning was enabled at its time.
-func (p *probe) stillVersioned(ctx context.Context) (bool, error) {
-	key := newConditionKey()
-	ctx, versions := watchVersionIDs(ctx)
-	if err := p.createBounded(ctx, key, []byte(key)); err != nil {
-		return false, err
-	}
-	if err := p.Delete(ctx, key); err != nil {
-		p.opts.Logger.Debug("the object of a check of the bucket could not be removed", "key", key, "err", err)
-	}
-	return versions.seen(), nil
 }
 
 // refuses creates a key until the store refuses that.

@@ -27,6 +27,9 @@ type changingStore struct {
 	suspendsAfter             atomic.Int64 // so many more creates
 	testsFail, refusesDeletes atomic.Bool
 	testCreates, otherCreates atomic.Int64
+	suspended                 atomic.Bool
+	ceph                      bool // it takes a delete marker for an object
+	deleteMarkers             sync.Map
 }
 
 func (s *changingStore) Create(ctx context.Context, key string, parts [][]byte) error {
@@ -35,6 +38,9 @@ func (s *changingStore) Create(ctx context.Context, key string, parts [][]byte) 
 		s.otherCreates.Add(1)
 	} else if s.testCreates.Add(1); s.testsFail.Load() {
 		return fs.ErrPermission
+	}
+	if _, marked := s.deleteMarkers.Load(key); marked && s.ceph {
+		return fs.ErrExist
 	}
 	if s.overwrites.Load() {
 		s.Put(key, slices.Concat(parts...))
@@ -45,6 +51,7 @@ func (s *changingStore) Create(ctx context.Context, key string, parts [][]byte) 
 		blobcore.ReportVersionID(ctx, new("1"))
 	}
 	if s.suspendsAfter.Add(-1) == 0 {
+		s.suspended.Store(true)
 		s.versioned.Store(false)
 		s.overwrites.Store(false)
 	}
@@ -54,6 +61,10 @@ func (s *changingStore) Create(ctx context.Context, key string, parts [][]byte) 
 func (s *changingStore) Delete(ctx context.Context, key string) error {
 	if s.refusesDeletes.Load() {
 		return fs.ErrPermission
+	}
+	if s.suspended.Load() {
+		s.deleteMarkers.Store(key, true)
+		blobcore.ReportDeleteMarker(ctx)
 	}
 	return s.Mem.Delete(ctx, key)
 }
@@ -112,13 +123,14 @@ func TestConditionIsTestedBeforeAVersionedCreateSucceeds(t *testing.T) {
 	})
 }
 
-func TestVersioningThatIsSuspendedMeanwhileConfirmsNothing(t *testing.T) {
+func TestCephIsCaughtIfVersioningIsSuspendedMeanwhile(t *testing.T) {
 	for name, creates := range map[string]int64{"before the test": 1, "during the test": 2} {
 		t.Run(name, func(t *testing.T) {
 			withProbedBucket(t, func(t *testing.T, b *blobcore.Bucket, s *changingStore) {
 				require.NoError(t, b.Create(t.Context(), "seal", []byte("seal")))
 				s.versioned.Store(true)
 				s.overwrites.Store(true)
+				s.ceph = true
 				s.suspendsAfter.Store(creates)
 				err := b.Create(t.Context(), "seal", []byte("fragment"))
 				stored, _ := s.Object("seal")
@@ -130,11 +142,23 @@ func TestVersioningThatIsSuspendedMeanwhileConfirmsNothing(t *testing.T) {
 	}
 }
 
+func TestSafeStorePassesIfVersioningIsSuspendedMeanwhile(t *testing.T) {
+	for _, refusesDeletes := range []bool{false, true} {
+		withProbedBucket(t, func(t *testing.T, b *blobcore.Bucket, s *changingStore) {
+			s.refusesDeletes.Store(refusesDeletes)
+			s.versioned.Store(true)
+			s.suspendsAfter.Store(1)
+			require.Less(t, timeCreate(t, b, "key"), time.Second)
+			require.Positive(t, s.testCreates.Load())
+		})
+	}
+}
+
 func TestConditionThatHoldsWithVersioningIsTestedOnce(t *testing.T) {
 	withProbedBucket(t, func(t *testing.T, b *blobcore.Bucket, s *changingStore) {
 		s.versioned.Store(true)
 		require.NoError(t, createEachSecond(t.Context(), b, 30*time.Second))
-		require.EqualValues(t, 3, s.testCreates.Load())
+		require.EqualValues(t, 1+32+1, s.testCreates.Load(), "one round")
 	})
 }
 

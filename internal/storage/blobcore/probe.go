@@ -132,8 +132,8 @@ func (p *probe) stays(ctx context.Context, key string, first, second []byte) err
 
 // createBounded is a create that is given up as a read is.
 func (p *probe) createBounded(ctx context.Context, key string, body []byte) error {
-	return p.bounded(ctx, opCreate, key, link.Request{}, func(ctx context.Context, _ *link.Transfer) (int64, error) {
-		return 0, p.raw.Create(ctx, key, [][]byte{body})
+	return p.bounded(ctx, opCreate, key, link.Request{}, func(ctx context.Context, t *link.Transfer) (int64, error) {
+		return 0, p.createOnce(ctx, t, new(keyWrites), key, [][]byte{body})
 	})
 }
 
