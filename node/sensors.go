@@ -17,6 +17,7 @@ import (
 type sensors struct {
 	bucket   *storesensor.Watched
 	trial    *storesensor.Trial
+	writes   *storesensor.SizeTrial
 	outages  *health.Outage // of the periodic reads, which are all that an idle node makes
 	journals *journal.Store
 	cache    *diskcache.Cache // nil: there is none
@@ -29,6 +30,7 @@ func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *health
 	s.bucket = storesensor.Watch(b)
 	s.trial = storesensor.NewTrial(b, m.Identity(), m.Boot(), logger)
 	s.trial.SweepLeftovers()
+	s.writes = storesensor.NewSizeTrial(s.trial, s.bucket)
 	s.outages = outages
 	s.journals = journals
 	cluster.SetSensors(m, s)
@@ -64,7 +66,7 @@ func (s *sensors) PauseTraffic(ctx context.Context) (resume func()) {
 }
 
 // TryBucket implements health.Sensors.
-func (s *sensors) TryBucket(ctx context.Context) error { return s.trial.Write(ctx) }
+func (s *sensors) TryBucket(ctx context.Context) error { return s.writes.Write(ctx) }
 
 // TryRead implements health.LinkSensors.
 func (s *sensors) TryRead(ctx context.Context) error { return s.trial.Read(ctx) }

@@ -34,6 +34,10 @@ const (
 // any node would get that answer, and the store may have given it before it read the body.
 var ErrDeclined = errors.New("the store declined the request")
 
+// ErrLargeUploads is the result of a write at a node that can store [TrialBytes], but not its larger objects.
+// It fails the check, however much else the node stores.
+var ErrLargeUploads = errors.New("large uploads fail")
+
 // Traffic counts the bytes of a node's own work, without those of checks.
 type Traffic struct {
 	// Moved is what has crossed the link in either direction, including unfinished and failed requests.
@@ -45,8 +49,9 @@ type Traffic struct {
 // trials counts the outcomes of a check's requests.
 type trials struct {
 	mu           sync.Mutex
-	stored       int // writes
-	failed       int // writes
+	stored       int  // writes
+	failed       int  // writes
+	largeFail    bool // a write has returned ErrLargeUploads
 	slowestWrite time.Duration
 	ended        int           // reads, in time
 	refused      int           // reads that failed in time
@@ -78,6 +83,8 @@ func (t *trials) write(ctx context.Context, s LinkSensors) {
 	switch {
 	case err == nil:
 		t.stored++
+	case errors.Is(err, ErrLargeUploads):
+		t.largeFail = true
 	case !errors.Is(err, ErrDeclined):
 		t.failed++
 	}
@@ -124,7 +131,8 @@ func checkBucket(ctx context.Context, s LinkSensors, l Limits, limit time.Durati
 	working := s.Traffic().Stored-before.Stored >= CheckBytes
 	hung := trialReads - t.ended
 	c := Check{Bucket: max(t.slowestWrite, t.slowestRead), Quick: t.quick()}
-	if t.failed == trialWrites && !working || hung >= hungFault || hung+t.refused == trialReads {
+	writesFail := t.largeFail || t.failed == trialWrites && !working
+	if writesFail || hung >= hungFault || hung+t.refused == trialReads {
 		c.Fault = Bucket
 	}
 	return c

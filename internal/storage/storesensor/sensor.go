@@ -35,7 +35,8 @@ type Watched struct {
 	creates, reads calls
 	stored, read   atomic.Int64 // the bytes of the calls that have succeeded
 
-	mu sync.Mutex // guards creates and reads, except for their trackers
+	mu    sync.Mutex // guards large, creates and reads, except for their trackers
+	large map[*largeCreate]struct{}
 }
 
 // calls are the creates, or the reads.
@@ -73,15 +74,21 @@ type call struct {
 }
 
 // Watch returns a view of b.
-func Watch(b *blobcore.Bucket) *Watched { return &Watched{Bucket: b} }
+func Watch(b *blobcore.Bucket) *Watched {
+	return &Watched{Bucket: b, large: make(map[*largeCreate]struct{})}
+}
 
 // Create is [blobcore.Bucket.Create].
 func (w *Watched) Create(ctx context.Context, key string, parts ...[]byte) error {
+	bytes := blobcore.Size(parts)
+	if bytes > health.TrialBytes {
+		defer w.trackLarge(bytes)()
+	}
 	op := w.creates.running.Begin()
 	err := w.Bucket.Create(ctx, key, parts...)
 	w.end(&w.creates, op, err)
 	if err == nil {
-		w.stored.Add(blobcore.Size(parts))
+		w.stored.Add(bytes)
 	}
 	return err
 }

@@ -91,12 +91,16 @@ func (t *Trial) Read(ctx context.Context) error {
 
 // Write stores an object, which it deletes in the background. It may return [health.ErrDeclined].
 func (t *Trial) Write(ctx context.Context) error {
+	return t.write(ctx, func(key string) error { return t.raw.Create(ctx, key, [][]byte{payload()}) })
+}
+
+func (t *Trial) write(ctx context.Context, create func(key string) error) error {
 	if err := t.beginWrite(); err != nil {
 		return err
 	}
 	key := t.prefix + rand.Text()
 	err := t.run(ctx, func(answer chan<- error) {
-		err := t.raw.Create(ctx, key, [][]byte{payload()})
+		err := create(key)
 		answer <- err
 		if err == nil {
 			t.deleteSoon(key)

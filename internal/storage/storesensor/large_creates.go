@@ -1,0 +1,51 @@
+package storesensor
+
+import (
+	"context"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/membership/health"
+)
+
+// stuckAfter is the age at which a create counts as stuck although no attempt has failed. The bytes of its hedges can
+// keep an attempt from timing out.
+const stuckAfter = 30 * time.Second
+
+// largeCreate is a running create that is larger than the writes of a check.
+type largeCreate struct {
+	bytes   int64
+	began   time.Time
+	running context.Context // ends when the call returns
+}
+
+// trackLarge remembers a create until end is called.
+func (w *Watched) trackLarge(bytes int64) (end func()) {
+	running, cancel := context.WithCancel(context.Background())
+	c := &largeCreate{bytes: bytes, began: time.Now(), running: running}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.large[c] = struct{}{}
+	return func() {
+		cancel()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.large, c)
+	}
+}
+
+// stuckCreate returns the largest of the large creates that are stuck, or nil.
+func (w *Watched) stuckCreate() (largest *largeCreate) {
+	age := stuckAfter
+	if w.CreateFailure() != nil {
+		age = health.OutageAfter
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for c := range w.large {
+		larger := largest == nil || c.bytes > largest.bytes
+		if larger && time.Since(c.began) >= age {
+			largest = c
+		}
+	}
+	return largest
+}
