@@ -122,7 +122,12 @@ func (p *hedgePolicy) record(took time.Duration) {
 	defer p.mu.Unlock()
 	p.took[p.recorded%hedgeWindow] = took
 	p.recorded++
-	if p.recorded < hedgeKnown || p.recorded%4 != 0 {
+	if p.recorded < hedgeKnown {
+		// On a slow link or store, each of the first requests would otherwise count as stuck, and be sent twice.
+		p.median = slices.Min(p.took[:p.recorded])
+		return
+	}
+	if p.recorded%4 != 0 {
 		return
 	}
 	ring := p.took
