@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -53,6 +54,17 @@ func (n *linkedNode) close() {
 
 func (n *linkedNode) setRate(bytesPerSecond int64) {
 	n.link.SetShape(cloudmodel.LinkShape{Up: bytesPerSecond, Down: bytesPerSecond, Queue: 1200 * time.Millisecond})
+}
+
+// awaitLimit fills the link until the node has found its bottleneck.
+func (n *linkedNode) awaitLimit() {
+	w, closeWriter := n.newWriter("warm-up")
+	defer closeWriter()
+	entry := wpd.Entry{Data: make([]byte, 64<<10)}
+	for start := time.Now(); !link.Of(n.config.Store).Up.Divides(256 << 20); {
+		require.Less(n, time.Since(start), 2*time.Minute)
+		w.AppendAsync(n.Context(), entry)
+	}
 }
 
 // newWriter creates a log, and writes it through the node's client.
@@ -148,6 +160,7 @@ func (n *linkedNode) replayBeside(bytes, rate int64) besideBulk {
 	n.close()
 	n.open()
 	n.setRate(rate)
+	n.awaitLimit()
 	every := time.Duration(bytes*int64(time.Second)/rate) / smallLogs
 	r := runBeside(bytes, func() { n.readAll("bulk", bytes/entryBytes) }, every, func(i int) {
 		if i < smallLogs {
@@ -171,7 +184,7 @@ func (n *linkedNode) readAll(name string, entries int64) {
 	require.NoError(n, r.Close())
 }
 
-// BenchmarkLinkFakeTime fills a link for 30 s, from the node's start on. Each operation has another seed, and the
+// BenchmarkLinkFakeTime fills a link for 30 s, after the node has found the bottleneck. Each operation has another seed, and the
 // percentiles are those of all.
 func BenchmarkLinkFakeTime(b *testing.B) {
 	for _, megabytes := range []int64{5, 20, 100} {
@@ -201,6 +214,7 @@ func BenchmarkLinkFakeTime(b *testing.B) {
 		for _, writers := range []int{1, 4} {
 			measure(fmt.Sprintf("append-%d", writers), func(n *linkedNode) besideBulk {
 				n.setRate(rate)
+				n.awaitLimit()
 				return n.appendBeside(bytes, writers, 64<<10)
 			})
 		}

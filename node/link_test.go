@@ -19,6 +19,7 @@ func TestQuietLogBesideFullLink(t *testing.T) {
 		n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{})
 		defer n.close()
 		n.setRate(rate)
+		n.awaitLimit()
 		// A report has the rate of the last few transfers, and one of those may be the store's tail.
 		reports := make([]uint64, 9)
 		var reporting sync.WaitGroup
@@ -52,6 +53,19 @@ func TestSmallReadBesideReplayOnFullLink(t *testing.T) {
 	})
 }
 
+// The commands give up after a minute without an acknowledgement, and the link needs longer for a whole buffer.
+func TestFirstBurstOnVerySlowLink(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const rate = 1.25e6
+		n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{})
+		defer n.close()
+		n.setRate(rate)
+		r := n.appendBeside(96<<20, 1, 64<<10)
+		require.InEpsilon(t, rate, r.rate, 0.2)
+		require.Less(t, r.percentile(100), 45*time.Second)
+	})
+}
+
 // Without a budget the link would have twenty fragments a second.
 func TestRequestBudgetRulesOnFullLink(t *testing.T) {
 	for _, c := range []struct {
@@ -63,10 +77,12 @@ func TestRequestBudgetRulesOnFullLink(t *testing.T) {
 			n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{RequestBudget: c.dollars})
 			defer n.close()
 			n.setRate(rate)
+			n.awaitLimit()
+			before := n.Stats().GetCreates()
 			r := n.appendBeside(seconds*rate, 1, 64<<10)
 			require.Greater(t, r.rate, 0.75*rate)
 			require.Less(t, r.percentile(50), c.quiet)
-			require.Less(t, n.Stats().GetCreates(), uint64(c.createsPerSecond*(seconds+4)), "with what an idle node has saved")
+			require.Less(t, n.Stats().GetCreates()-before, uint64(c.createsPerSecond*(seconds+4)), "with what an idle node has saved")
 			require.Less(t, r.rate, 1.05*rate, "the link is the limit")
 		})
 	}

@@ -24,8 +24,8 @@ var (
 )
 
 const (
-	// linkWarmUp is how long bulk writers run before the measurement, so that all queues are full.
-	linkWarmUp = 5 * time.Second
+	// linkWarmUp is how long bulk writers run before the measurement, so that the node has found the bottleneck.
+	linkWarmUp = 25 * time.Second
 	bulkEntry  = 64 << 10
 )
 

@@ -80,6 +80,31 @@ func (l *linked) read(bytes int64) int64 {
 	return int64(len(data))
 }
 
+// limited reports whether the node has found a bottleneck. Until then, no transfer is too large.
+func limited(l *link.Limit) bool { return l.PieceBytes() < 512<<20 }
+
+// awaitLimit repeats a transfer in so many goroutines until the node has found the bottleneck.
+func (l *linked) awaitLimit(goroutines int, transfer func() int64) {
+	var wg sync.WaitGroup
+	start := time.Now()
+	for range goroutines {
+		wg.Go(func() {
+			for !limited(link.Of(l).Up) && time.Since(start) < 2*time.Minute {
+				transfer()
+			}
+		})
+	}
+	wg.Wait()
+	require.True(l.t, limited(link.Of(l).Up))
+}
+
+// limitOnce gives the link a bottleneck for just as long as the node needs to find it.
+func (l *linked) limitOnce() {
+	l.setRate(5 * mb)
+	l.awaitLimit(3, l.upload)
+	l.setRate(0)
+}
+
 // keepBusy repeats a transfer in so many goroutines for a while, and returns the bytes a second.
 func keepBusy(goroutines int, d time.Duration, transfer func() int64) float64 {
 	var bytes atomic.Int64
@@ -131,6 +156,7 @@ func TestFullLinkKeepsItsQueueShort(t *testing.T) {
 				bubble.Test(t, func(t *testing.T) {
 					l := newLinked(t, sink{}, steadyS3(), rate, 1)
 					c.bulk(l) // a reader begins with one slice
+					l.awaitLimit(c.goroutines, func() int64 { return c.bulk(l) })
 					var got float64
 					load := func() { got = keepBusy(c.goroutines, 20*time.Second, func() int64 { return c.bulk(l) }) }
 					small := beside(load, func() { c.small(l) })
@@ -175,7 +201,8 @@ func TestSecondDirectionIsMeasuredSoon(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			l := newLinked(t, sink{}, steadyS3(), int64(5*mb+seed*mb/8), seed)
 			directions := link.Of(l)
-			initial := directions.Down.Bytes()
+			l.awaitLimit(24, func() int64 { return l.create(l.Bucket, mb) })
+			const initial = 8 << 20
 			upload := func() int64 { return l.create(l.Bucket, max(256<<10, directions.Up.PieceBytes())) }
 			keepBusy(12, 5*time.Second, upload)
 			var reads atomic.Int64
@@ -210,7 +237,7 @@ func TestLinkIsMeasuredWhenTransfersShrink(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			l := newLinked(t, sink{}, steadyS3(), 5*mb, 1)
 			down := link.Of(l).Down
-			initial := down.Bytes()
+			const initial = 8 << 20
 			var probed atomic.Bool
 			var wg sync.WaitGroup
 			start := time.Now()
@@ -283,6 +310,7 @@ func TestBackgroundYieldsAndKeepsAFloor(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const rate = 20 * mb
 		l := newLinked(t, sink{}, steadyS3(), rate, 1)
+		l.awaitLimit(12, l.upload)
 		var background float64
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -307,6 +335,7 @@ func TestReadsInPiecesGetTheSameBytes(t *testing.T) {
 		profile := steadyS3()
 		profile.Failed = 0.02
 		l := newLinked(t, mem, profile, 2*mb, 1)
+		l.awaitLimit(3, l.download)
 		keepBusy(3, 10*time.Second, l.download)
 
 		const reads = 40
@@ -425,6 +454,7 @@ func TestForgottenConnections(t *testing.T) {
 func TestHungTransferDoesNotKeepTheLink(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := newLinked(t, sink{}, steadyS3(), 0, 1)
+		l.limitOnce()
 		l.link.SetShape(cloudmodel.LinkShape{UploadBytesMax: 6 << 20})
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
@@ -449,7 +479,7 @@ func TestSlowMomentOfTheStoreIsNoFullLink(t *testing.T) {
 		keepBusy(4, time.Second, steady)
 		store.pause.Store(0)
 		keepBusy(4, 10*time.Second, steady)
-		require.Less(t, link.Of(l).Up.Bytes(), int64(24*mb), "the slow moment has caused a probe")
+		require.False(t, limited(link.Of(l).Up))
 
 		var seconds, full int
 		for ; seconds < 100; seconds++ {
@@ -458,7 +488,7 @@ func TestSlowMomentOfTheStoreIsNoFullLink(t *testing.T) {
 				full++
 			}
 		}
-		require.Less(t, full, seconds/10)
+		require.Zero(t, full)
 		keepBusy(12, 3*time.Second, l.upload)
 		require.Greater(t, keepBusy(12, 3*time.Second, l.upload), 500.0*mb)
 	})
@@ -468,13 +498,15 @@ func TestStragglersDoNotLowerTheLimit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &pausing{}
 		l := newLinked(t, store, cloudmodel.Profile{}, 0, 1)
+		l.limitOnce()
 		burst := func(creates int, takes time.Duration) {
 			store.pause.Store(int64(takes))
 			keepBusy(creates, time.Nanosecond, l.upload)
 		}
-		for range 5 {
+		for range 2 {
 			burst(12, 100*time.Millisecond)
 		}
+		require.True(t, limited(link.Of(l).Up))
 		before := link.Of(l).Up.Bytes()
 		burst(2, 500*time.Millisecond)
 		burst(1, 100*time.Millisecond)
@@ -501,6 +533,7 @@ func TestReadsOfSmallObjectsDoNotFillTheLimit(t *testing.T) {
 		require.NoError(t, mem.Create(t.Context(), "key", [][]byte{filler[:100]}))
 		second := cloudmodel.Latency{P50: time.Second, P95: time.Second, P99: time.Second, P999: time.Second}
 		l := newLinked(t, mem, cloudmodel.Profile{Read: second}, 0, 1)
+		l.limitOnce()
 		read := func() int64 { return l.read(1 << 20) }
 		keepBusy(8, time.Nanosecond, read)
 		start := time.Now()

@@ -30,9 +30,9 @@ const (
 
 var errStalled = errors.New("nothing becomes durable")
 
-// followLink admits as many bytes to the bucket chains as the link may have in flight.
-func (s *Set) followLink() {
-	s.cfg.Backlog.SetLimit(min(s.uploads.Bytes(), max(s.cfg.BufferBytes, BufferBytesMin)))
+// limitBacklog admits as many bytes to the bucket chains as the link may have in flight.
+func (s *Set) limitBacklog(linkBytes int64) {
+	s.cfg.Backlog.SetLimit(min(linkBytes, max(s.cfg.BufferBytes, BufferBytesMin)))
 }
 
 // progress changes whenever a fragment becomes durable, and while one is on its way over a slow link.
@@ -47,7 +47,6 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) 
 	if reserved {
 		return nil
 	}
-	s.followLink()
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var look *time.Timer

@@ -88,10 +88,9 @@ func New(meta *metadata.Client, cfg Config) *Set {
 	s.cfg.Room = semaphore.NewWeighted(max(cfg.BufferBytes, BufferBytesMin))
 	s.cfg.Backlog = fairqueue.New(0)
 	s.uploads = link.Of(meta.Store).Up
-	s.followLink()
+	s.uploads.Follow(s.tasks.Context(), s.limitBacklog)
 	s.cfg.Durable = func(f *fragment.Frozen) {
 		s.fragments.Add(1)
-		s.followLink()
 		cfg.Durable(f)
 	}
 	s.journals.init(&cfg)

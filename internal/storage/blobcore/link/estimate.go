@@ -1,12 +1,9 @@
 package link
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 const (
-	// limitInitial takes 0.4 s on a link of 20 MB/s, and grows to a node's whole buffer in two rounds on a fast one.
+	// limitInitial is the limit when a bottleneck has just been found. It takes 0.4 s on a link of 20 MB/s.
 	limitInitial = 8 << 20
 	limitMin     = 384 << 10
 	limitMax     = 4 << 30
@@ -15,8 +12,7 @@ const (
 	pieces   = 6
 	pieceMin = limitMin / pieces
 
-	// targetInitial holds until a probe has measured the unloaded latency. A link that is not full stays well below
-	// it with transfers of any size, and is never probed.
+	// targetInitial holds until a probe has measured the unloaded latency.
 	targetInitial = 300 * time.Millisecond
 	// boostMax bounds how much faster the limit grows until then, and so the queue of a link that proves full.
 	boostMax = 3
@@ -27,7 +23,10 @@ const (
 	roundSamplesMax = 256
 )
 
-// estimate sets the limit to the delivered rate times a target latency, as TCP's BBR does. On a full link the rate is
+// estimate decides how many bytes one direction may have in flight. There is no limit until its [detector] finds a
+// bottleneck.
+//
+// The limit is then the delivered rate times a target latency, as in TCP's BBR. On a full link the rate is
 // the link's, so transfers take the target. On any other they take less, and the limit grows.
 //
 // Slow transfers alone do not show a full link, because the store may be slow. So before the limit falls far, a probe
@@ -36,23 +35,39 @@ const (
 //
 // It is not safe for concurrent use.
 type estimate struct {
-	limit     int64
-	target    time.Duration
-	rate      float64 // bytes a second, in the last round
-	size      int64   // the mean of that round's transfers
-	slow      bool    // that round was loaded, and its transfers took long
-	backedUp  bool    // and that was no chance
-	inFlight  int64
-	transfers int       // in flight
-	changed   time.Time // when inFlight last changed
+	rate        float64 // bytes a second, in the last round
+	size        int64   // the mean of that round's transfers
+	inFlight    int64
+	transfers   int       // in flight
+	changed     time.Time // when inFlight last changed
+	byteSeconds float64   // the integral of inFlight, since it was last 0
 
 	other *estimate // of the opposite direction
 
-	round round
-	last  round  // the one before; zero after a probe
-	probe *probe // nil unless one runs
+	round    round
+	last     round         // the one before; zero after a probe
+	fullTime time.Duration // the sum of busySinceFull while the link stayed full
+
+	detector    detector
+	loadAtTrial int64 // inFlight at the start of the other direction's trial
+	sent        sendRate
+
+	control
+}
+
+// control is the part of an estimate that is forgotten when the bottleneck is gone.
+type control struct {
+	capacity   float64 // the most bytes a second that the bottleneck has carried; 0: there is none
+	fastRounds int     // how many rounds in a row have exceeded that
+
+	limit    int64
+	target   time.Duration
+	slow     bool   // the last round was loaded, and its transfers took long
+	backedUp bool   // and that was no chance
+	probe    *probe // nil unless one runs
 
 	unloaded    time.Duration // as the last probe found it; 0: none has ended
+	storeTime   time.Duration // the part of unloaded that the link's rate does not explain
 	confirmed   bool          // the probe before it gave about the same target
 	probedSize  int64         // the size of transfer that unloaded holds for
 	abandonedAt time.Time     // when a probe was last given up
@@ -62,7 +77,6 @@ type estimate struct {
 	pressure      float64       // a moving average of backedUp
 	fullAt        time.Time     // the end of the last round in which the link was full
 	busySinceFull time.Duration // with anything in flight, since fullAt
-	fullTime      time.Duration // the sum of busySinceFull while the link stayed full
 }
 
 // round is the time in which the link delivers most of the bytes that it had in flight. The rest may be the store's tail.
@@ -83,9 +97,12 @@ type sample struct {
 	expected int64
 	carried  time.Time // when a link that is backed up will have carried it; zero: not known
 	probe    *probe    // set if it has the link to itself
+	trial    *trial    // set if it counts for one
+
+	byteSeconds float64 // the estimate's, when it began
 }
 
-func newEstimate() estimate { return estimate{limit: limitInitial, target: targetInitial} }
+func newControl() control { return control{limit: limitMax, target: targetInitial} }
 
 func (e *estimate) piece() int64 {
 	if e.probe != nil {
@@ -94,8 +111,11 @@ func (e *estimate) piece() int64 {
 	return e.limit / pieces
 }
 
-// allowed returns the bytes that may be in flight now.
+// allowed returns the bytes that callers should have ready or in flight.
 func (e *estimate) allowed() int64 {
+	if !e.limited() {
+		return e.sent.bound()
+	}
 	if e.probe != nil || e.other.probe != nil {
 		return e.piece()
 	}
@@ -104,7 +124,10 @@ func (e *estimate) allowed() int64 {
 
 func (e *estimate) begin(now time.Time, expected int64) sample {
 	e.advance(now)
-	s := sample{began: now, expected: expected}
+	s := sample{began: now, expected: expected, byteSeconds: e.byteSeconds}
+	if t := e.detector.trial; t != nil && t.begin(now, expected, e.inFlight) {
+		s.trial = t
+	}
 	if e.probe != nil && e.inFlight <= e.probe.size/2+SmallBytes && e.other.drained() {
 		s.probe = e.probe
 	}
@@ -117,13 +140,17 @@ func (e *estimate) begin(now time.Time, expected int64) sample {
 	return s
 }
 
-func (e *estimate) end(now time.Time, s sample, delivered int64) {
+// end takes a transfer that has ended. moving is how much of its time the link has spent moving bytes.
+func (e *estimate) end(now time.Time, s sample, delivered int64, moving time.Duration) {
 	took := now.Sub(s.began)
 	e.extendProbes(now, s, delivered)
 	e.advance(now)
 	e.inFlight -= s.expected
 	e.transfers--
 	switch {
+	case !e.limited():
+		e.detect(now, s, delivered, moving)
+		e.addToRound(now, took, delivered)
 	case e.probe != nil && delivered < e.probe.size/2:
 		e.probe.noteSmaller(now, s, delivered)
 	case e.probe != nil:
@@ -167,6 +194,9 @@ func (e *estimate) advance(now time.Time) {
 	if e.transfers > 0 {
 		e.round.busy += now.Sub(e.changed)
 		e.busySinceFull += now.Sub(e.changed)
+		e.byteSeconds += float64(e.inFlight) * now.Sub(e.changed).Seconds()
+	} else {
+		e.byteSeconds = 0
 	}
 	e.changed = now
 	e.endOverdueProbe(now)
@@ -179,8 +209,7 @@ func (e *estimate) beginRound() {
 
 func (e *estimate) endRound(now time.Time) {
 	r := e.round
-	slices.Sort(r.latencies)
-	latency := r.latencies[(len(r.latencies)-1)/2]
+	latency := medianOf(r.latencies)
 	size := r.bytes / r.count
 	// Transfers may end in a bunch. By Little's law, the rate is at most the bytes in flight divided by their latency.
 	r.busy = max(r.busy, time.Duration(float64(latency)*min(float64(r.delivered)/float64(r.peak), 1)))
@@ -191,6 +220,9 @@ func (e *estimate) endRound(now time.Time) {
 	e.last = round{busy: r.busy, delivered: r.delivered}
 	e.size = size
 	e.beginRound()
+	if !e.limited() {
+		return
+	}
 
 	// The bytes in flight are only expected ones, so the round must have delivered some of them too.
 	used := min(r.peak, 2*r.delivered)
@@ -216,6 +248,7 @@ func (e *estimate) endRound(now time.Time) {
 		e.beginProbe(now, latency)
 	}
 	e.notePressure(now, r.busy)
+	e.reviewLimit(now)
 }
 
 func rateOf(bytes int64, d time.Duration) float64 {
@@ -236,7 +269,11 @@ func (e *estimate) setTarget(now time.Time) {
 	e.target = e.unloaded + queueing
 }
 
-func (e *estimate) queueing() time.Duration { return max(e.unloaded, targetMin-e.unloaded) }
+// queueing also covers the spread of the store's own time. A chain holds its bytes until all before them are stored,
+// and with a target below that time, the limit and the rate would lower each other.
+func (e *estimate) queueing() time.Duration {
+	return max(e.unloaded, 2*e.storeTime, targetMin-e.unloaded)
+}
 
 // queued reports whether transfers of that latency have spent much of it behind others.
 func (e *estimate) queued(latency time.Duration) bool { return latency > e.target*3/4 }

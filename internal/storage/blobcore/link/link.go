@@ -1,5 +1,6 @@
 // Package link keeps the bytes that a node has in flight to or from its bucket near what the link carries. More would
 // only wait in the network's queues, where a small request cannot pass them. They wait here instead, in a fair queue.
+// A link that has shown no bottleneck is left alone, however slow the store is.
 //
 // [Limit] admits the transfers of one direction, and [estimate] decides how many bytes that is.
 package link
@@ -24,6 +25,8 @@ const (
 	// overdueMin is the least time after which a transfer that is not queued no longer counts against the limit. It
 	// may hang, and must not keep others from the link.
 	overdueMin = 2 * time.Second
+	// movingGapMax is for how long after the last progress a link counts as moving bytes.
+	movingGapMax = 100 * time.Millisecond
 )
 
 // Link has the limits of both directions. They are nil for a store that is on this machine.
@@ -57,30 +60,39 @@ type Limit struct {
 	metrics Metrics
 	created time.Time
 	flows   atomic.Uint64
+	uploads bool
 
-	bytes     atomic.Int64 // a copy of the queue's limit
+	bytes     atomic.Int64 // what the estimate allows
 	perSecond atomic.Int64 // the rate that the limit allows
 	piece     atomic.Int64
-	measured  atomic.Bool // a probe has begun
+	measured  atomic.Bool // a probe has begun, and the limit still applies
 	moved     atomic.Int64
 	advanced  atomic.Int64
 	movedAt   atomic.Int64 // since created; only transfers that are not small count
+	movingFor atomic.Int64 // the total time in which those have moved bytes
 
 	other *Limit // the opposite direction
 	pause *pause
 
-	mu       *sync.Mutex // shared with other
-	estimate estimate
-	ended    int64 // the expected bytes of all transfers that have ended
+	mu         *sync.Mutex // shared with other
+	estimate   estimate
+	ended      int64       // the expected bytes of all transfers that have ended
+	admitted   int64       // a copy of the queue's limit
+	trialTimer *time.Timer // nil unless a trial runs
+	followers  map[*func(int64)]bool
 }
 
 // New returns a link about which nothing is known.
 func New(up, down Metrics) Link {
 	mu, paused := new(sync.Mutex), new(pause)
 	newLimit := func(m Metrics) *Limit {
-		return &Limit{queue: fairqueue.New(0), metrics: m, created: time.Now(), pause: paused, mu: mu, estimate: newEstimate()}
+		return &Limit{
+			queue: fairqueue.New(0), metrics: m, created: time.Now(), pause: paused, mu: mu,
+			estimate: estimate{control: newControl()}, followers: make(map[*func(int64)]bool),
+		}
 	}
 	l := Link{Up: newLimit(up), Down: newLimit(down)}
+	l.Up.uploads = true
 	l.Up.pair(l.Down)
 	l.Down.pair(l.Up)
 	l.Up.publishLocked()
@@ -98,6 +110,23 @@ func (l *Limit) Bytes() int64 {
 		return limitMax
 	}
 	return l.bytes.Load()
+}
+
+// Follow calls set with [Limit.Bytes], at once and after each change, until ctx ends. set must not block or call l.
+func (l *Limit) Follow(ctx context.Context, set func(bytes int64)) {
+	if l == nil {
+		set(limitMax)
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	set(l.Bytes())
+	l.followers[&set] = true
+	context.AfterFunc(ctx, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.followers, &set)
+	})
 }
 
 // PieceBytes returns the size that suits one transfer. A larger one is admitted too, but delays the others for longer.
@@ -180,13 +209,14 @@ func (l *Limit) flowOf(ctx context.Context, background bool) fairqueue.Flow {
 
 // Transfer is one attempt of a create or a read. A nil Transfer belongs to a nil Limit.
 type Transfer struct {
-	l           *Limit
-	sample      sample
-	repeat      bool
-	ahead       int64 // Limit.ended once the transfers that were in flight before this one have ended
-	moved       atomic.Int64
-	movedBefore int64         // Limit.moved at its start
-	patience    time.Duration // after which it is overdue
+	l            *Limit
+	sample       sample
+	repeat       bool
+	ahead        int64 // Limit.ended once the transfers that were in flight before this one have ended
+	moved        atomic.Int64
+	movedBefore  int64         // Limit.moved at its start
+	movingBefore int64         // Limit.movingFor at its start
+	patience     time.Duration // after which it is overdue
 
 	// Guarded by Limit.mu:
 	held    int64       // its bytes that count against the limit
@@ -233,6 +263,7 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 	t := &Transfer{l: l, repeat: r.Repeat, sample: l.estimate.begin(time.Now(), bytes)}
 	t.ahead = l.ended + l.estimate.inFlight - bytes
 	t.movedBefore = l.moved.Load()
+	t.movingBefore = l.movingFor.Load()
 	t.patience = max(overdueMin, 4*l.estimate.target)
 	if !small {
 		t.held = bytes
@@ -269,9 +300,24 @@ func (t *Transfer) Moved(bytes int) {
 	if !t.repeat && moved <= t.sample.expected { // bytes beyond that are a hedge's
 		t.l.advanced.Add(int64(bytes))
 	}
+	if t.l.uploads {
+		t.l.noteSent(bytes)
+	}
 }
 
-func (l *Limit) noteMovement() { l.movedAt.Store(int64(time.Since(l.created))) }
+func (l *Limit) noteSent(bytes int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.estimate.sent.add(time.Now(), int64(bytes)) {
+		l.publishOwnLocked()
+	}
+}
+
+func (l *Limit) noteMovement() {
+	now := int64(time.Since(l.created))
+	gap := now - l.movedAt.Swap(now)
+	l.movingFor.Add(min(gap, int64(movingGapMax)))
+}
 
 // Queued reports whether the link explains why the transfer has not ended, so that a second request would only add
 // to the queue. Either the link's rate is known to need longer, or the link has moved bytes within the given time
@@ -309,6 +355,8 @@ func (t *Transfer) Sent() {
 		t.l.mu.Lock()
 		defer t.l.mu.Unlock()
 		t.sample.began = time.Now()
+		t.l.estimate.advance(t.sample.began)
+		t.sample.byteSeconds = t.l.estimate.byteSeconds
 	}
 }
 
@@ -344,7 +392,8 @@ func (t *Transfer) End(delivered int64) {
 	defer l.mu.Unlock()
 	l.ended += t.sample.expected
 	fullBefore := l.estimate.fullTime
-	l.estimate.end(time.Now(), t.sample, delivered)
+	moving := time.Duration(l.movingFor.Load() - t.movingBefore)
+	l.estimate.end(time.Now(), t.sample, delivered, moving)
 	if full := l.estimate.fullTime - fullBefore; full > 0 {
 		l.metrics.FullSeconds.Add(full.Seconds())
 	}
@@ -352,7 +401,7 @@ func (t *Transfer) End(delivered int64) {
 	t.releaseLocked()
 }
 
-// publishLocked updates both directions, because a probe of one holds back the other.
+// publishLocked updates both directions, because a probe or trial of one holds back the other.
 func (l *Limit) publishLocked() {
 	l.publishOwnLocked()
 	l.other.publishOwnLocked()
@@ -362,13 +411,39 @@ func (l *Limit) publishOwnLocked() {
 	e := &l.estimate
 	l.piece.Store(e.piece())
 	l.perSecond.Store(int64(float64(e.limit) / e.target.Seconds()))
-	if e.probe != nil {
-		l.measured.Store(true)
+	if e.probe != nil || !e.limited() {
+		l.measured.Store(e.limited())
 	}
 	l.metrics.Rate.Set(e.rate)
-	allowed := e.allowed()
-	if l.bytes.Swap(allowed) != allowed {
-		l.queue.SetLimit(allowed)
-	}
 	l.metrics.Limit.Set(float64(e.limit))
+	if allowed := e.allowed(); l.bytes.Swap(allowed) != allowed {
+		for set := range l.followers {
+			(*set)(allowed)
+		}
+	}
+	if admitted := e.admitted(); admitted != l.admitted {
+		l.admitted = admitted
+		l.queue.SetLimit(admitted)
+	}
+	l.scheduleTrialEndLocked()
+}
+
+// scheduleTrialEndLocked ends a trial at its deadline, so that nothing waits for its slow transfers.
+func (l *Limit) scheduleTrialEndLocked() {
+	if l.trialTimer != nil {
+		l.trialTimer.Stop()
+		l.trialTimer = nil
+	}
+	d := &l.estimate.detector
+	if d.trial == nil {
+		return
+	}
+	l.trialTimer = time.AfterFunc(time.Until(d.trial.deadline), func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if now := time.Now(); d.trial != nil && !now.Before(d.trial.deadline) {
+			d.endTrial(now, false)
+			l.publishLocked()
+		}
+	})
 }

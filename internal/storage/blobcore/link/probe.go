@@ -5,7 +5,7 @@ import "time"
 const (
 	// A full link is probed again after probeEvery, or after probeEveryTargets times the target if that is longer.
 	probeEvery        = 10 * time.Second
-	probeEveryTargets = 8
+	probeEveryTargets = 40
 	// probePatience is the least time that a probe waits for a transfer of its size.
 	probePatience = time.Second
 )
@@ -99,6 +99,10 @@ func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
 	before := e.target
 	first := e.unloaded == 0
 	e.unloaded = took
+	e.storeTime = 0
+	if now.Sub(e.other.loadedAt) > probeEvery { // otherwise it may have waited for the other direction
+		e.storeTime = took - time.Duration(float64(size)/e.rate*float64(time.Second))
+	}
 	e.probedSize = max(size, p.size)
 	e.probedAt = now
 	e.size = size

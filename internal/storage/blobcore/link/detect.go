@@ -1,0 +1,190 @@
+package link
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// recentMax is how many transfers describe the load. It is a chain's default window.
+	recentMax = 12
+	// evidenceMin is how many transfers must agree, because any one may be the store's tail.
+	evidenceMin = 3
+	// loadMin and slowLatency are the bytes in flight and the latency below which a limit would gain little.
+	loadMin     = limitInitial / 2
+	slowLatency = targetInitial * 3 / 4
+	// overloadLatency is too long to wait for trials, and far more than a store needs for the largest transfer.
+	overloadLatency = 2500 * time.Millisecond
+
+	// A trial costs a free link about half a latency of its throughput. The first waits for so many latencies of load.
+	trialAfterLatencies = 8
+	// The time under load after a trial that found no queue doubles between these bounds.
+	trialPauseMin, trialPauseMax = 15 * time.Second, 2 * time.Minute
+	// trialShare is the divisor of the bytes in flight during a trial.
+	trialShare = 4
+)
+
+// detector decides whether a direction that has no limit needs one. It is not safe for concurrent use.
+//
+// Latency cannot tell a queue from a slow store, so the detector changes the load. A trial admits a quarter of the
+// bytes in flight, in transfers of the same size. A queue shrinks with the load, and a store takes as long as before.
+// Two trials in a row must find a queue, because the store may have become faster during one.
+type detector struct {
+	recent  []observation // of transfers that began after since
+	since   time.Time
+	slowFor time.Duration // the time under a slow load, since the last trial
+	pause   time.Duration // the least slowFor of the next trial
+	trial   *trial        // nil unless one runs
+	passed  bool          // the last trial found a queue
+	stalled bool          // the last transfers took very long, and few bytes moved meanwhile
+}
+
+// observation describes one transfer, or a typical one.
+type observation struct {
+	size    int64
+	load    int64 // the bytes in flight meanwhile, with its own
+	latency time.Duration
+	moving  time.Duration // the part of latency in which the link moved bytes
+}
+
+// rate returns the bytes a second of the whole load, by Little's law.
+func (o observation) rate() float64 { return rateOf(o.load, o.latency) }
+
+// resembles reports whether a transfer is too large to be much quicker than o for its size alone.
+func (o observation) resembles(size int64) bool { return size >= o.size*2/3 }
+
+type trial struct {
+	before      observation
+	deadline    time.Time
+	started     bool // a transfer has begun under the lower load
+	quick, slow int  // how many of those have ended
+}
+
+// quickLatency is the latency up to which a transfer of the trial shows a queue.
+func (t *trial) quickLatency() time.Duration { return t.before.latency / 2 }
+
+// begin reports whether a transfer counts for the trial. inFlight is without it.
+func (t *trial) begin(now time.Time, size, inFlight int64) bool {
+	if !t.before.resembles(size) || inFlight > t.before.load/trialShare {
+		return false
+	}
+	if !t.started {
+		t.started = true
+		t.deadline = now.Add(t.quickLatency())
+	}
+	return true
+}
+
+// observe takes a transfer that has ended. It returns the link's rate once that is known to be the bottleneck, or 0.
+func (d *detector) observe(now time.Time, s sample, o observation) (capacity float64) {
+	if d.trial != nil && s.trial == d.trial {
+		return d.observeTrial(now, o)
+	}
+	if d.trial != nil || s.began.Before(d.since) {
+		return 0
+	}
+	d.recent = append(d.recent[max(len(d.recent)-recentMax+1, 0):], o)
+	typical, count := d.typical()
+	if count < evidenceMin {
+		return 0
+	}
+	loaded := typical.load >= loadMin
+	if loaded && typical.latency > overloadLatency {
+		return d.observeOverload(now, typical)
+	}
+	d.stalled = false
+	if !loaded || typical.latency < slowLatency {
+		return 0
+	}
+	d.slowFor += time.Duration(float64(o.latency) * float64(o.size) / float64(o.load))
+	wait := max(d.pause, trialAfterLatencies*typical.latency)
+	if d.passed {
+		wait = typical.latency // until the queue is back
+	}
+	divisible := typical.load > 2*typical.size
+	if d.slowFor > wait && divisible && len(d.recent) == recentMax {
+		d.trial = &trial{before: typical, deadline: now.Add(2 * typical.latency)} // the time to drain
+	}
+	return 0
+}
+
+// observeOverload tells a very slow link from a stall of the store, in which no bytes move. A driver or a proxy may hide
+// the progress, so it is also the link if the transfers after a stall take as long.
+func (d *detector) observeOverload(now time.Time, typical observation) (capacity float64) {
+	if d.stalled || typical.moving > typical.latency/2 {
+		return typical.rate()
+	}
+	d.stalled = true
+	d.restart(now)
+	return 0
+}
+
+// typical returns the median of the recent transfers that have most of the bytes, and how many those are.
+func (d *detector) typical() (median observation, count int) {
+	var bytes, squares float64
+	for _, o := range d.recent {
+		bytes += float64(o.size)
+		squares += float64(o.size) * float64(o.size)
+	}
+	median.size = int64(squares / bytes)
+	var loads []int64
+	var latencies, moving []time.Duration
+	for _, o := range d.recent {
+		if median.resembles(o.size) {
+			loads = append(loads, o.load)
+			latencies = append(latencies, o.latency)
+			moving = append(moving, o.moving)
+		}
+	}
+	median.load = medianOf(loads)
+	median.latency = medianOf(latencies)
+	median.moving = medianOf(moving)
+	return median, len(loads)
+}
+
+// medianOf sorts the values, of which there must be some.
+func medianOf[T ~int64](values []T) T {
+	slices.Sort(values)
+	return values[(len(values)-1)/2]
+}
+
+func (d *detector) observeTrial(now time.Time, o observation) (capacity float64) {
+	t := d.trial
+	if !t.before.resembles(o.size) { // it was smaller than expected
+		return 0
+	}
+	if o.latency <= t.quickLatency() {
+		t.quick++
+		t.deadline = now.Add(t.quickLatency())
+	} else {
+		t.slow++
+	}
+	// The quickest transfers end first, so the trial needs more than fit into it at once.
+	atOnce := int(t.before.load / trialShare / t.before.size)
+	switch {
+	case t.slow > t.quick/evidenceMin:
+		d.endTrial(now, false)
+	case t.quick < max(evidenceMin, atOnce+1):
+	case d.passed:
+		return t.before.rate()
+	default:
+		d.endTrial(now, true)
+	}
+	return 0
+}
+
+// restart forgets the transfers that have begun so far.
+func (d *detector) restart(now time.Time) {
+	d.recent = nil
+	d.since = now
+	d.slowFor = 0
+}
+
+func (d *detector) endTrial(now time.Time, passed bool) {
+	d.trial = nil
+	d.passed = passed
+	d.restart(now)
+	if !passed {
+		d.pause = min(max(2*d.pause, trialPauseMin), trialPauseMax)
+	}
+}
