@@ -208,6 +208,8 @@ func TestSlowRouteIsToldFromFullLink(t *testing.T) {
 			x.links[follower].SetShape(cloudmodel.LinkShape{Up: rate, Down: rate, Queue: 1200 * time.Millisecond})
 			defer x.links[follower].SetShape(cloudmodel.LinkShape{})
 			acked := load(ctx, x)
+			time.Sleep(5 * time.Second) // the first upload is hedged
+			acked.Store(0)
 			time.Sleep(span)
 			began := time.Now()
 			time.Sleep(span)

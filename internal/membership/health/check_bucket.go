@@ -42,6 +42,8 @@ var ErrLargeUploads = errors.New("large uploads fail")
 type Traffic struct {
 	// Moved is what has crossed the link in either direction, including unfinished and failed requests.
 	Moved int64
+	// JustSent is the part of Moved that was sent in the last second. It may still be in the link's queue.
+	JustSent int64
 	// Stored is the size of the creates that have succeeded.
 	Stored int64
 }
@@ -143,7 +145,8 @@ func checkBucket(ctx context.Context, s LinkSensors, l Limits, limit time.Durati
 // A check that is quick waits for its last reads only for Limits.Bucket.
 func (t *trials) await(ctx context.Context, s LinkSensors, l Limits, limit time.Duration) {
 	began := time.Now()
-	before := s.Traffic().Moved
+	before := s.Traffic()
+	ahead := min(before.JustSent, 2*CheckBytes) // bounded, so that a link which hangs after a burst is still found soon
 	step := l.Bucket / slowerBy
 	for pause := min(limit, l.Bucket); retry.Sleep(ctx, pause) == nil && !t.quick(); {
 		elapsed := time.Since(began)
@@ -152,7 +155,8 @@ func (t *trials) await(ctx context.Context, s LinkSensors, l Limits, limit time.
 			continue
 		}
 		needed := int64(CheckBytes * elapsed.Seconds() / l.Bucket.Seconds())
-		if s.Traffic().Moved-before < needed || t.lost(elapsed-limit) || elapsed >= l.BucketLimitMax() {
+		busy := max(s.Traffic().Moved-before.Moved, ahead) >= needed
+		if !busy || t.lost(elapsed-limit) || elapsed >= l.BucketLimitMax() {
 			return
 		}
 		pause = step

@@ -51,6 +51,18 @@ func TestFullLinkStaysAnExcuse(t *testing.T) {
 	})
 }
 
+// A whole upload can be in the link's queue, and nothing moves while the check waits behind it.
+func TestBytesJustSentExcuseAShortWait(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		fault := func(justSent int64, takes time.Duration) Cause {
+			return Run(t.Context(), &fakeSensors{takes: takes, rates: Traffic{JustSent: justSent}}, defaults, time.Second).Fault
+		}
+		require.Equal(t, Bucket, fault(0, 1500*time.Millisecond))
+		require.Zero(t, fault(2e6, 1500*time.Millisecond))
+		require.Equal(t, Bucket, fault(100e6, 3*time.Second))
+	})
+}
+
 func TestSlowRouteLosesItsExcuse(t *testing.T) {
 	for name, end := range map[string]func(k *Checker, s *loadedSensors){
 		"a fast check": func(k *Checker, s *loadedSensors) {

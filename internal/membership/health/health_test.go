@@ -55,7 +55,7 @@ func (s *fakeSensors) Delays() Delays { return s.delays }
 
 func (s *fakeSensors) Traffic() Traffic {
 	millis := time.Now().UnixMilli() % 1e6
-	return Traffic{Moved: s.rates.Moved * millis / 1000, Stored: s.rates.Stored * millis / 1000}
+	return Traffic{Moved: s.rates.Moved * millis / 1000, JustSent: s.rates.JustSent, Stored: s.rates.Stored * millis / 1000}
 }
 
 func (s *fakeSensors) PauseTraffic(context.Context) func() { return func() {} }

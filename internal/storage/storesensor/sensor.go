@@ -177,7 +177,8 @@ func (w *Watched) Stalled() time.Duration {
 // compaction. If the driver reports no progress, it has only the calls of this view that have ended.
 func (w *Watched) Traffic() health.Traffic {
 	directions := link.Of(w.Bucket)
-	reported := directions.Up.State().Moved + directions.Down.State().Moved
+	up := directions.Up.State()
+	reported := up.Moved + directions.Down.State().Moved
 	stored := w.stored.Load()
-	return health.Traffic{Moved: cmp.Or(reported, stored+w.read.Load()), Stored: stored}
+	return health.Traffic{Moved: cmp.Or(reported, stored+w.read.Load()), JustSent: up.JustSent, Stored: stored}
 }

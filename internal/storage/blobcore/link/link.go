@@ -150,6 +150,7 @@ type State struct {
 	InFlight, Waiting int64   // bytes
 	Moved             int64   // bytes so far, as drivers have reported them: see storecall.WithProgress
 	Advanced          int64   // the part of Moved that was not sent before
+	JustSent          int64   // the part of Moved that uploads have sent in the last second
 	Rate              float64 // bytes a second that were delivered in the last round of transfers; 0: there was none
 	Full              bool    // more bytes in flight would only take longer
 }
@@ -173,7 +174,7 @@ func (l *Limit) State() State {
 	e := &l.estimate
 	return State{
 		InFlight: e.inFlight, Waiting: waiting, Moved: l.moved.Load(), Advanced: l.advanced.Load(), Rate: e.rate,
-		Full: e.full(time.Now()),
+		Full: e.full(time.Now()), JustSent: e.sent.lastSecond(time.Now()),
 	}
 }
 

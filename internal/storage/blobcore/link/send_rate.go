@@ -1,6 +1,9 @@
 package link
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 const (
 	// sendBase is two full fragments, so that a chain always has one to send.
@@ -16,23 +19,40 @@ const (
 // It counts bytes as the connections take them, so it does not depend on when the store answers. The bound never
 // falls, and passes any buffer early in the first burst on a fast link. It is not safe for concurrent use.
 type sendRate struct {
-	began time.Time // the current interval
-	bytes int64     // in that
-	best  int64     // in any interval
+	recent []sentBytes // the intervals of the last second that have any, the oldest first
+	best   int64       // the most bytes in any interval
+}
+
+type sentBytes struct {
+	began time.Time
+	bytes int64
 }
 
 // add reports whether the bound has risen.
 func (r *sendRate) add(now time.Time, bytes int64) bool {
-	if now.Sub(r.began) > sendInterval {
-		r.began = now
-		r.bytes = 0
+	if len(r.recent) == 0 || now.Sub(r.recent[len(r.recent)-1].began) > sendInterval {
+		r.expire(now)
+		r.recent = append(r.recent, sentBytes{began: now})
 	}
-	r.bytes += bytes
-	if r.bytes <= r.best {
+	current := &r.recent[len(r.recent)-1]
+	current.bytes += bytes
+	if current.bytes <= r.best {
 		return false
 	}
-	r.best = r.bytes
+	r.best = current.bytes
 	return true
+}
+
+func (r *sendRate) expire(now time.Time) {
+	r.recent = slices.DeleteFunc(r.recent, func(s sentBytes) bool { return now.Sub(s.began) > time.Second })
+}
+
+func (r *sendRate) lastSecond(now time.Time) (bytes int64) {
+	r.expire(now)
+	for _, s := range r.recent {
+		bytes += s.bytes
+	}
+	return bytes
 }
 
 func (r *sendRate) bound() int64 {
