@@ -73,7 +73,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		waits:      s.CounterVec("limit_waits_total", "Requests that waited for the concurrency limit, by kind. A rise means that the load exceeds what the store accepts.", "kind"),
 		waited:     s.CounterVec("limit_wait_seconds_total", "Time that requests waited for the concurrency limit, by kind.", "kind"),
 
-		linkBytes:  s.GaugeVec("link_limit_bytes", "Adaptive limit on the bytes in flight to (up) or from (down) the store. It follows the delivered rate, and changes only while there are large requests.", "direction"),
+		linkBytes:  s.GaugeVec("link_limit_bytes", "Adaptive limit on the bytes in flight to (up) or from (down) the store. It is 4 GiB until the link has shown a bottleneck, and then follows the delivered rate.", "direction"),
 		linkRate:   s.GaugeVec("link_bytes_per_second", "Rate that the link to the store delivered the last time it had large requests, by direction. While the link is full, this is its capacity.", "direction"),
 		linkFull:   s.CounterVec("link_full_seconds_total", "Time during which the link to the store was the limit, by direction: more bytes in flight would only have taken longer. A rate near 1 means that the node needs a faster link, or fewer bulk clients.", "direction"),
 		linkWaited: s.CounterVec("link_wait_seconds_total", "Time that requests waited for the limit on bytes in flight, by direction.", "direction"),
