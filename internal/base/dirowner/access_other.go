@@ -1,0 +1,5 @@
+//go:build !linux
+
+package dirowner
+
+func keepsAccess() bool { return true }

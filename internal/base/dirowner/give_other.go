@@ -1,0 +1,5 @@
+//go:build !unix
+
+package dirowner
+
+func give(string) error { return nil }
