@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 const (
@@ -11,7 +13,7 @@ const (
 	spaceInterval = time.Second
 	// A node accepts writes again only when MinFree/spaceSlack more than MinFree is free, so
 	// that it does not flap.
-	spaceSlack = 8
+	spaceSlack = localdisk.ResumeShare
 )
 
 // SpaceError means that the data directory's disk is nearly full. A full disk would stop the
@@ -22,7 +24,8 @@ type SpaceError struct {
 }
 
 func (e *SpaceError) Error() string {
-	return fmt.Sprintf("the disk of the data directory %s is nearly full: %d bytes are free, fewer than %d: free space on it", e.Dir, e.Free, e.Min)
+	return fmt.Sprintf("the disk of the data directory %s is nearly full: %d bytes are free, fewer than %d: free space on it; "+
+		"if the bucket is on it too, deleted logs keep their space in the trash until wpd gc run purges it", e.Dir, e.Free, e.Min)
 }
 
 // space is the result of the last check of the data directory's disk.

@@ -101,7 +101,7 @@ func (c *Config) spare(path string, reserve int64) int64 {
 		return math.MaxInt64 // the write itself reports a disk that fails
 	}
 	spare := int64(min(free, math.MaxInt64))
-	if slices.ContainsFunc([]string{c.DataDir, c.bucketDir()}, func(dir string) bool { return localdisk.SameDevice(path, dir) }) {
+	if slices.ContainsFunc([]string{c.DataDir, c.bucketDir()}, func(dir string) bool { return localdisk.SameSpace(path, dir) }) {
 		spare -= reserve
 	}
 	return spare

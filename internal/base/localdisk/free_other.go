@@ -7,8 +7,8 @@ import "errors"
 // Free is not supported on this system.
 func Free(string) (uint64, error) { return 0, errors.ErrUnsupported }
 
-// SameDevice is always false on this system.
-func SameDevice(_, _ string) bool { return false }
+// SameSpace is always false on this system.
+func SameSpace(_, _ string) bool { return false }
 
 // Size is not supported on this system.
 func Size(string) (uint64, error) { return 0, errors.ErrUnsupported }

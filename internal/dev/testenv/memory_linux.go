@@ -15,5 +15,5 @@ func isUsable(dir string) bool {
 		return false
 	}
 	runsPrograms := stat.Flags&unix.ST_NOEXEC == 0
-	return runsPrograms && stat.Bavail*uint64(stat.Bsize) >= freeBytesMin
+	return runsPrograms && stat.Bavail*uint64(stat.Frsize) >= freeBytesMin
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
@@ -27,7 +28,7 @@ func onOneDisk(dir, dataDir string) bool {
 		}
 		dataDir = filepath.Dir(dataDir)
 	}
-	return localdisk.SameDevice(dir, dataDir)
+	return localdisk.SameSpace(dir, dataDir)
 }
 
 // keep moves the reserve to a named file, if there is space to write it again. After a failure the next call tries again.
@@ -35,7 +36,7 @@ func (b *ballast) keep(free int64) {
 	if !b.shared || b.named || free <= b.size {
 		return
 	}
-	file, err := os.CreateTemp(b.dir, namePrefix)
+	file, err := dirowner.File(os.CreateTemp(b.dir, namePrefix))
 	if err != nil {
 		b.log.Debug("cannot create a file for the reserve", "err", err)
 		return

@@ -114,7 +114,7 @@ func (s *Store) Stalled() error {
 
 // sharesDisk reports whether the bucket is on the disk of the data directory.
 func (s *Store) sharesDisk() bool {
-	return s.ballast != nil && localdisk.SameDevice(s.ballast.dir, s.cfg.DataDir)
+	return s.ballast != nil && localdisk.SameSpace(s.ballast.dir, s.cfg.DataDir)
 }
 
 func (s *Store) dataDirFull() error {
@@ -170,6 +170,25 @@ func (s *Store) Headroom() int64 {
 		beyondMinFree = min(beyondMinFree, bytes-s.cfg.MinFree)
 	}
 	return max(beyondMinFree, 0)
+}
+
+// Shortfall returns how many bytes must at least be freed before appends resume; 0 if they go on, or if that is not known.
+func (s *Store) Shortfall() int64 {
+	if s.ballast == nil {
+		return 0
+	}
+	free, known := s.ballast.free()
+	if !known {
+		return 0
+	}
+	var needed int64
+	switch {
+	case s.dataDirFull() != nil:
+		needed = s.cfg.MinFree + s.cfg.MinFree/localdisk.ResumeShare
+	case s.sharesDisk():
+		needed = s.cfg.MinFree
+	}
+	return max(needed-free, s.ballast.deficit())
 }
 
 // noteHeadroom leaves the data directory alone while space is plentiful, because its disk may hang.
