@@ -2,8 +2,10 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -135,4 +137,54 @@ func TestReserveLeavesSpaceForTheDataDirectory(t *testing.T) {
 	after, err := localdisk.Free(dir)
 	require.NoError(t, err)
 	require.Greater(t, after, free+4<<20)
+}
+
+func TestSmallItemOutlastsAnotherProgramsFiles(t *testing.T) {
+	dir := smallDisk(t)
+	if dir == "" {
+		return
+	}
+	n := openShared(t, dir, time.Hour)
+	_, err := writer(t, n, "small", wpd.DurabilityBucket).Append(t.Context(), random(8000))
+	require.NoError(t, err)
+	appendBytes(t, writer(t, n, "big", wpd.DurabilityBucket), 8<<20)
+	require.NoError(t, n.Client().Delete(t.Context(), "small"))
+	require.NoError(t, n.Client().Delete(t.Context(), "big"))
+
+	leaveFree(t, dir, sharedMinFree+4<<20)
+	require.Eventually(t, func() bool {
+		free, err := localdisk.Free(dir)
+		return err == nil && free > sharedMinFree+8<<20
+	}, 50*time.Second, 10*time.Millisecond)
+	require.EqualValues(t, 1, trashItems(t, n))
+}
+
+// A container's own files are on an overlay, and its volumes on the disk below that.
+func TestAppendsResumeOnADiskWithTwoDeviceNumbers(t *testing.T) {
+	dir := smallDisk(t)
+	if dir == "" {
+		return
+	}
+	for _, name := range []string{"lower", "upper", "work", "data"} {
+		require.NoError(t, os.Mkdir(filepath.Join(dir, name), 0o700))
+	}
+	data := filepath.Join(dir, "data")
+	if err := syscall.Mount("none", data, "overlay", 0, fmt.Sprintf("lowerdir=%[1]s/lower,upperdir=%[1]s/upper,workdir=%[1]s/work", dir)); err != nil {
+		t.Log(err)
+		os.Exit(noMount)
+	}
+	t.Cleanup(func() { require.NoError(t, syscall.Unmount(data, 0)) })
+	var disk, overlay syscall.Stat_t
+	require.NoError(t, syscall.Stat(dir, &disk))
+	require.NoError(t, syscall.Stat(data, &overlay))
+	require.NotEqual(t, disk.Dev, overlay.Dev)
+
+	n := openShared(t, dir, time.Hour)
+	w := writer(t, n, "kept", wpd.DurabilityBucket)
+	appendBytes(t, writer(t, n, "big", wpd.DurabilityBucket), 12<<20)
+	leaveFree(t, dir, sharedMinFree-1<<20)
+	awaitFull(t, n, true)
+	require.NoError(t, n.Client().Delete(t.Context(), "big"))
+	appendBytes(t, w, 1<<20)
+	require.Zero(t, trashItems(t, n))
 }

@@ -24,6 +24,7 @@ type Space interface {
 	Stalled() error
 	Spare() int64
 	Headroom() int64
+	Shortfall() int64
 }
 
 const (
@@ -67,7 +68,15 @@ func (s *Service) headroom() int64 {
 	return s.cfg.Space.Headroom()
 }
 
-// TrashYields reports whether a cycle purges the trash if it finds no other space.
+// shortfall returns how many bytes must at least be freed before appends resume.
+func (s *Service) shortfall() int64 {
+	if s.cfg.Space == nil {
+		return 0
+	}
+	return s.cfg.Space.Shortfall()
+}
+
+// TrashYields reports whether a cycle may purge the trash if it finds no other space.
 //
 // It does not at a quota. The store may count a deletion minutes later, or keep the object as an old version.
 // A cycle could not tell whether it has purged enough, and would lose all items.
@@ -82,10 +91,11 @@ func (s *Service) nearlyFull() bool { return s.cfg.Space != nil && s.cfg.Space.N
 
 // shortage is what an attempt to make room has left.
 type shortage struct {
-	changed  uint64 // Collection.Changed before its last round began; 0: it has spared the trash
-	headroom int64
-	full     bool
-	starved  bool // the collector itself could not write
+	changed   uint64 // Collection.Changed before its last round began; 0: it has spared the trash
+	headroom  int64
+	shortfall int64
+	full      bool
+	starved   bool // the collector itself could not write
 }
 
 // needsRoom reports whether a cycle must begin with makeRoom. A collector that could not write must, even if
@@ -133,9 +143,10 @@ func (s *Service) roomDue(rested time.Duration) bool {
 	case full != last.full: // appends have stopped, or an operator has added space that they would take
 		return true
 	case full:
-		return rested >= fullPause && s.collection().Changed > last.changed
+		trashMaySuffice := s.shortfall() < last.shortfall/2
+		return rested >= fullPause && (s.collection().Changed > last.changed || trashMaySuffice)
 	}
-	return s.headroom() < last.headroom/2 // retention may free what was appended since
+	return s.headroom() < last.headroom/2 // retention may free what was appended since, and smaller items of the trash count
 }
 
 // withRoom returns a cycle that makes room first if space is short, or as soon as it turns out to be.
@@ -170,8 +181,8 @@ func (s *Service) makeRoomInTurn(ctx context.Context, r *Report, cycle logservic
 // may be dead too, so it goes on as long as it deletes fragments. It fails only if the bucket stays full,
 // for appends or for the collector: the cycle that follows meets and reports other problems.
 //
-// When nothing else is left to delete, it purges the trash from its oldest item on. It takes twice as many
-// items each time, so that it loses few more than it must, and needs few rounds.
+// When nothing else is left to delete, it purges the items of the trash that relieve the shortage, oldest first. It takes
+// twice as many items each time, so that it loses few more than it must, and needs few rounds.
 func (s *Service) makeRoom(ctx context.Context, r *Report, cycle logservice.Cycle) error {
 	atOnce := 1
 	for {
@@ -205,7 +216,7 @@ func (s *Service) makeRoom(ctx context.Context, r *Report, cycle logservice.Cycl
 			}
 			err = errors.Join(err, failed)
 		}
-		left := &shortage{changed: changed, headroom: s.headroom(), full: full != nil, starved: errors.Is(err, reserve.ErrFull)}
+		left := &shortage{changed: changed, headroom: s.headroom(), shortfall: s.shortfall(), full: full != nil, starved: errors.Is(err, reserve.ErrFull)}
 		if cycle.KeepTrash {
 			left.changed = 0
 		}

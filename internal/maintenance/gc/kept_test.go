@@ -144,6 +144,7 @@ func TestLostCheckpointIsNoSuccessor(t *testing.T) {
 func TestKeptGarbageHoldsBackOnlyItsOwnTrash(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w, s, logs := withTrash(t, 2, Config{})
+		s.cfg.Space = &diskOfFragments{w: w}
 		deleteToTrash(w, logs...)
 		purge := func(kept ...fragment.Epoch) int {
 			purged, err := s.purgeForRoom(t.Context(), &Report{}, logservice.Cycle{}, 1, kept)

@@ -78,12 +78,16 @@ func expiredTrash(m *fsm.State, paused *fsm.Selection) (expired []*fsm.TrashItem
 	return expired
 }
 
-// purgeForRoom removes the oldest items because the disk is short, at most so many. It returns their number.
+// purgeForRoom removes the oldest items that relieve a short disk, at most so many. It returns their number.
 // The items of unfinished restores go last. Those that lie only on chains whose garbage is kept would free nothing, and stay.
 func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle logservice.Cycle, most int, kept []fragment.Epoch) (int, error) {
 	items := slices.DeleteFunc(s.trashItems(), func(item *fsm.TrashItem) bool { return liesOnlyOn(item, kept) })
 	if len(items) == 0 || cycle.KeepTrash || s.unlessPaused() != nil {
 		return 0, nil
+	}
+	items, err := s.relieving(ctx, items)
+	if len(items) == 0 {
+		return 0, err
 	}
 	candidates := slices.DeleteFunc(slices.Clone(items), beingRestored)
 	if len(candidates) == 0 {
@@ -92,7 +96,7 @@ func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle logservice.
 	}
 	oldest := candidates[:min(most, len(candidates))]
 	s.cfg.Logger.Warn("the bucket's disk is short of space, so the trash loses its oldest items early",
-		"items", len(oldest), "left", len(items)-len(oldest), "oldest", oldest[0].Name())
+		"items", len(oldest), "left", len(s.trashItems())-len(oldest), "oldest", oldest[0].Name())
 	n, err := s.purgeTrash(ctx, oldest, "the bucket's disk is short of space")
 	s.metrics.purgedEarly.Add(float64(n))
 	r.PurgedItems += n

@@ -3,6 +3,7 @@ package gc
 import (
 	"errors"
 	"math"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -107,8 +108,9 @@ func TestOnlyEmptyTrashPurgesEarly(t *testing.T) {
 
 // diskOfFragments is full while the chain has more than so many fragments.
 type diskOfFragments struct {
-	w    *chaintest.World
-	most int
+	w         *chaintest.World
+	most      int
+	shortfall atomic.Int64
 }
 
 var errDiskFull = errors.New("the disk is full")
@@ -124,6 +126,8 @@ func (*diskOfFragments) NearlyFull() bool { return false }
 func (*diskOfFragments) Stalled() error   { return nil }
 func (*diskOfFragments) Spare() int64     { return math.MaxInt32 }
 func (*diskOfFragments) Headroom() int64  { return math.MaxInt32 }
+
+func (d *diskOfFragments) Shortfall() int64 { return d.shortfall.Load() }
 
 func TestFullDiskPurgesTheOldestItems(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

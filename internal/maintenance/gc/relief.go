@@ -1,0 +1,89 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Items that together keep less than 1/minorShare of the trash's bytes go only after the larger ones.
+const minorShare = 100
+
+// relieving returns the items whose purge would relieve the shortage of space, in their order.
+func (s *Service) relieving(ctx context.Context, items []*fsm.TrashItem) ([]*fsm.TrashItem, error) {
+	sizes, err := s.trashSizes(ctx)
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	if !s.TrashYields() { // the shortage has ended meanwhile
+		return nil, nil
+	}
+	if err != nil {
+		s.cfg.Logger.Warn("cannot tell how much space each item of the trash keeps", "err", err)
+		if s.Full() != nil { // any item may be the one that stops appends
+			return items, nil
+		}
+	}
+	return withoutSmallest(items, sizes, s.leastRelief()), nil
+}
+
+// leastRelief returns how many bytes a purge must free to be worth its loss. While appends go on, that is half of the space
+// that they have left, so a small item goes late or never. Then it is what they lack, halved because sizes are estimates.
+func (s *Service) leastRelief() uint64 {
+	bytes := s.shortfall()
+	if s.Full() == nil {
+		bytes = max(bytes, s.headroom())
+	}
+	return uint64(bytes / 2)
+}
+
+// withoutSmallest leaves out the smallest items, as long as they keep less than least bytes together.
+func withoutSmallest(items []*fsm.TrashItem, sizes map[fragment.LogID]uint64, least uint64) []*fsm.TrashItem {
+	var total uint64
+	for _, item := range items {
+		if !beingRestored(item) {
+			total += sizes[item.ID]
+		}
+	}
+	least = max(least, total/minorShare)
+	bySize := slices.SortedFunc(slices.Values(items), func(a, b *fsm.TrashItem) int {
+		return cmp.Or(cmp.Compare(sizes[a.ID], sizes[b.ID]), cmp.Compare(b.ID, a.ID))
+	})
+	spared := make(map[fragment.LogID]bool)
+	var sum uint64
+	for _, item := range bySize {
+		sum += sizes[item.ID]
+		spared[item.ID] = sum < least
+	}
+	return slices.DeleteFunc(slices.Clone(items), func(item *fsm.TrashItem) bool { return spared[item.ID] })
+}
+
+// trashSizes estimates the bytes that only each item keeps. Entries that several items keep count for the
+// newest, so a purge changes the sizes of the others. With an error, sizes may be missing or too small.
+func (s *Service) trashSizes(ctx context.Context) (map[fragment.LogID]uint64, error) {
+	noTrims := func(context.Context) ([]fsm.Expiry, error) { return nil, nil }
+	src, err := s.Forecast(ctx, noTrims, nil)
+	if err != nil {
+		return nil, err
+	}
+	usage, err := survey.Usage(ctx, src, "", api.RequestRates{}, time.Hour)
+	if err != nil {
+		return nil, fmt.Errorf("survey the bucket: %w", err)
+	}
+	sizes := make(map[fragment.LogID]uint64)
+	for _, item := range usage.Trash {
+		sizes[fragment.LogID(item.ID)] = item.Bytes
+	}
+	if len(usage.Skipped) > 0 {
+		return sizes, errors.New(usage.Skipped[0])
+	}
+	return sizes, nil
+}
