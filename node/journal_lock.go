@@ -7,13 +7,14 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
 // lockJournals marks a node's journals as in use until it is closed, so that no recovery counts them.
 func (n *Node) lockJournals(dir string) error {
-	f, err := os.OpenFile(filepath.Join(dir, journal.LockName), os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := dirowner.File(os.OpenFile(filepath.Join(dir, journal.LockName), os.O_RDWR|os.O_CREATE, 0o600))
 	if err != nil {
 		return err
 	}

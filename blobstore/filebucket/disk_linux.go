@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
@@ -53,7 +54,7 @@ func relative(h *localdisk.Handle, path string) string {
 	return cmp.Or(strings.TrimPrefix(below, "/"), ".")
 }
 
-func (d *disk) OpenDir(path string) (Dir, error) {
+func (d *disk) openDir(path string) (Dir, error) {
 	fd, err := d.openAt(path, unix.O_DIRECTORY)
 	if err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func (d *disk) OpenDir(path string) (Dir, error) {
 	return &diskDir{disk: d, fd: fd}, nil
 }
 
-func (d *disk) Mkdir(path string) error {
+func (d *disk) mkdir(path string) error {
 	h := d.root.Held()
 	if err := at(h, func(dir int) error { return unix.Mkdirat(dir, relative(h, path), dirMode) }); err != nil {
 		return &fs.PathError{Op: "mkdir", Path: path, Err: err}
@@ -103,6 +104,7 @@ func (d *diskDir) CreateTemp() (Temp, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("open O_TMPFILE", err)
 	}
+	dirowner.GiveUnnamed(d.fd, fd, d.disk.root.Held().Root.Name())
 	return &diskTemp{fd: fd}, nil
 }
 

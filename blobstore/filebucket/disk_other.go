@@ -19,7 +19,7 @@ type diskDir struct {
 	path string
 }
 
-func (d *disk) OpenDir(path string) (Dir, error) {
+func (d *disk) openDir(path string) (Dir, error) {
 	f, err := os.OpenFile(filepath.Join(path, "."), os.O_RDONLY, 0)
 	if err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func (d *disk) OpenDir(path string) (Dir, error) {
 	return &diskDir{disk: d, f: f, path: path}, nil
 }
 
-func (d *disk) Mkdir(path string) error { return os.Mkdir(path, dirMode) }
+func (d *disk) mkdir(path string) error { return os.Mkdir(path, dirMode) }
 
 func (d *disk) openListing(path string) (*os.File, error) { return os.Open(path) }
 

@@ -14,6 +14,8 @@ type disk struct {
 	root *localdisk.Dir
 	// named makes temporary files where O_TMPFILE cannot; nil where it can.
 	named *namedTemps
+	// making keeps a new directory from being opened before it has the owner that its files will get.
+	making sync.RWMutex
 
 	remounting sync.Mutex
 	mount      atomic.Pointer[localdisk.Handle] // what the open directories and named belong to

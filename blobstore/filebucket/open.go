@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 )
 
 const (
@@ -143,6 +145,7 @@ func makeDurable(dir string) error {
 		if err := os.Mkdir(dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
+		dirowner.Give(dir)
 	}
 	if err := syncDir(up); err != nil && (missing || !harmless(err)) {
 		return fmt.Errorf("fsync %s: %w", up, err)
@@ -164,6 +167,23 @@ func syncDir(path string) error {
 		return err
 	}
 	return errors.Join(f.Sync(), f.Close())
+}
+
+// Mkdir also passes on a directory that exists, because the process that made it may not have done so yet.
+func (d *disk) Mkdir(path string) error {
+	d.making.Lock()
+	defer d.making.Unlock()
+	err := d.mkdir(path)
+	if err == nil || errors.Is(err, fs.ErrExist) {
+		dirowner.Give(path)
+	}
+	return err
+}
+
+func (d *disk) OpenDir(path string) (Dir, error) {
+	d.making.RLock()
+	defer d.making.RUnlock()
+	return d.openDir(path)
 }
 
 func (d *disk) ReadDir(path string, each func(name string, isDir bool) bool) error {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 )
 
 // makeBolt atomically creates an empty raft.db if there is none. bbolt writes a new file's
@@ -22,6 +24,7 @@ func makeBolt(dir string, syncDir func(string) error) error {
 	}
 	db, err := bbolt.Open(name+".tmp", 0o600, &bbolt.Options{Timeout: boltLockTimeout}) // it syncs what it writes
 	if err == nil {
+		dirowner.Give(name + ".tmp")
 		err = db.Close()
 	}
 	if err == nil {

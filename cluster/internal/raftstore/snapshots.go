@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 )
 
 // snapshotStore adds two things to Raft's file snapshot store. The first is a sync of each
@@ -27,7 +29,9 @@ func (s snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, 
 		return nil, err
 	}
 	// Both files already exist, though empty, and the directory still has its temporary name.
-	if err := noteFailure(s.writeFailed, s.syncDir(filepath.Join(s.dir, sink.ID()+".tmp"))); err != nil {
+	temporary := filepath.Join(s.dir, sink.ID()+".tmp")
+	dirowner.GiveAll(temporary)
+	if err := noteFailure(s.writeFailed, s.syncDir(temporary)); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
 	return snapshotSink{sink, filepath.Join(s.dir, sink.ID()), s.writeFailed, s.syncDir}, nil

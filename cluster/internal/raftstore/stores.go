@@ -13,6 +13,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 )
 
 // snapshotsKept is how many snapshots stay on disk. If the newest is damaged, Open fails,
@@ -136,6 +138,7 @@ func (s *Stores) open() error {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
 	synced := snapshotStore{snaps, filepath.Join(s.dir, "snapshots"), s.writeFailed, s.options.SyncDir}
+	dirowner.Give(synced.dir)
 	s.Snapshots = inDirStore{synced, s.options.CheckDir}
 	return nil
 }

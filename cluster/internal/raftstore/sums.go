@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 )
 
 // SumsName is the name of a checksum file. It has a line for each other file in or below its
@@ -33,7 +35,10 @@ func writeSums(dir string, noSync bool, syncDir func(string) error) error {
 	name := filepath.Join(dir, SumsName)
 	write := WriteSynced
 	if noSync {
-		write = func(name string, b []byte) error { return os.WriteFile(name, b, 0o600) }
+		write = func(name string, b []byte) error {
+			defer dirowner.Give(name)
+			return os.WriteFile(name, b, 0o600)
+		}
 	}
 	if err := write(name+".tmp", []byte(lines)); err != nil {
 		return errors.Join(err, os.Remove(name+".tmp"))
@@ -106,7 +111,7 @@ func describe(dir string) (string, error) {
 
 // WriteSynced writes a file and syncs it, but not its directory.
 func WriteSynced(name string, b []byte) error {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := dirowner.File(os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600))
 	if err != nil {
 		return err
 	}

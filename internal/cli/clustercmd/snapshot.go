@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -72,7 +73,7 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target // a link stays a link
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-")
+	f, err := dirowner.File(os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-"))
 	if err != nil {
 		return 0, nil, err
 	}

@@ -16,6 +16,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 )
 
 // clockSkew is how long before its issue a certificate is valid already.
@@ -176,10 +178,10 @@ func WriteSecret(path string, content []byte) error {
 
 // create writes a new file, and its directory if that is missing.
 func create(path string, content []byte, mode fs.FileMode) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	if err := dirowner.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	f, err := dirowner.File(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode))
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 )
 
 // A file is named <id in hex>.wpdcache. It holds the id, the CRC-32C of the data (little
@@ -111,10 +112,10 @@ type disk struct {
 }
 
 var osDisk = disk{
-	mkdir:  os.MkdirAll,
+	mkdir:  dirowner.MkdirAll,
 	remove: (*os.Root).Remove,
 	create: func(dir *os.Root, name string) (io.WriteCloser, error) {
-		return dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		return dirowner.File(dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600))
 	},
 }
 

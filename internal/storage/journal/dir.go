@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
@@ -72,7 +73,8 @@ func (d *directory) handle() (*localdisk.Handle, error) {
 func (d *directory) make(syncDir func(path string) error) (*localdisk.Handle, error) {
 	h, err := d.handle()
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := d.base.Held().Root.MkdirAll(d.below, 0o700); err != nil {
+		create := func() error { return d.base.Held().Root.MkdirAll(d.below, 0o700) }
+		if err := dirowner.Dirs(d.path, create); err != nil {
 			return nil, fmt.Errorf("create %s: %w", d.path, err)
 		}
 		h, err = d.handle()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
@@ -40,7 +41,7 @@ func (s *Store) openExisting(epoch fragment.Epoch) (*disk, error) {
 }
 
 func (s *Store) openDisk(dir *localdisk.Handle, epoch fragment.Epoch, flag int) (*disk, error) {
-	f, err := dir.Root.OpenFile(fileName(epoch), os.O_RDWR|flag, 0o600)
+	f, err := dirowner.File(dir.Root.OpenFile(fileName(epoch), os.O_RDWR|flag, 0o600))
 	if err != nil {
 		return nil, fmt.Errorf("in %s: %w", s.opts.Dir, err)
 	}

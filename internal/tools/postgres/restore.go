@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 )
 
 // PrefetchDir is where the restore_command of a restored server reads ahead, relative to its data directory.
@@ -116,6 +117,9 @@ func Restore(ctx context.Context, source Source, cfg RestoreConfig) (_ *Restored
 			if damaged[b.ID] != nil {
 				plan.Damaged = append(plan.Damaged, b.ID)
 			}
+		}
+		for _, root := range d.roots {
+			dirowner.GiveAll(root.Name())
 		}
 		cfg.warnAbout(chain)
 		cfg.warnAboutKept(plan.Kept)

@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/internal/base/dirowner"
 )
 
 const (
@@ -43,7 +45,7 @@ func makeDirectory(dir string, spaces []Tablespace) (_ *directory, err error) {
 		paths[space.archive()] = space.Path
 	}
 	for archive, dir := range paths {
-		if err = os.MkdirAll(dir, 0o700); err == nil {
+		if err = dirowner.MkdirAll(dir, 0o700); err == nil {
 			err = os.Chmod(dir, 0o700) // PostgreSQL insists
 		}
 		if err == nil {
