@@ -271,8 +271,9 @@ func (s *Service) freeSparingly(ctx context.Context, r *Report) error {
 }
 
 // spare returns how many bytes makeRoom may write. While appends go on, it must not stop them.
+// With a shortfall they stop anyway, at the node's next check of its disk.
 func (s *Service) spare() int64 {
-	if s.Full() != nil {
+	if s.Full() != nil || s.shortfall() > 0 {
 		return s.cfg.Space.Spare()
 	}
 	return min(s.cfg.Space.Spare(), s.headroom())

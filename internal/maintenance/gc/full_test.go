@@ -106,3 +106,13 @@ func TestCyclesOnANearlyFullDiskFollowItsHeadroom(t *testing.T) {
 		require.EqualValues(t, 2, testutil.ToFloat64(s.metrics.cycles))
 	})
 }
+
+func TestCollectorMayCopyBeforeTheNodeNoticesAFullDisk(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		disk := &nearlyFullDisk{}
+		_, s, _ := withTrash(t, 1, Config{Space: disk})
+		require.Zero(t, s.spare())
+		disk.shortfall.Store(1)
+		require.Equal(t, disk.Spare(), s.spare())
+	})
+}
