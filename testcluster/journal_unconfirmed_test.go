@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
 )
 
 // strictEnd returns the error that ends a strict read, if any.
@@ -76,6 +78,66 @@ func TestJournalWarnsWhileJournalsAreLost(t *testing.T) {
 		x.put(1, wpd.DurabilityJournal)
 		x.assertUnconfirmed(1, false)
 	})
+}
+
+// A listing describes the journal log, and then waits for another log's index until the takeover has ended.
+func TestJournalListingOutlastsTakeover(t *testing.T) {
+	t.Parallel()
+	for name, hasSuccessor := range map[string]bool{"no new writer": false, "a new writer answers": true} {
+		t.Run(name, func(t *testing.T) {
+			inJournaled(t, 3, nil, func(x *journaled) {
+				sealed := x.sealedLog("b", 1)
+				slowIndex := x.Node(1).Faults.Add(blobtest.Fault{Prefix: fragment.IndexPrefix(sealed), Hang: true})
+				x.moveTo(0)
+				x.put(3, wpd.DurabilityJournal)
+				require.NoError(x, x.writer.Close())
+				epoch := x.chain().Epoch
+				var page []wpd.LogInfo
+				var listing sync.WaitGroup
+				listing.Go(func() {
+					for info, err := range x.Node(1).Client().Logs(x.soon(), "") {
+						assert.NoError(x, err)
+						page = append(page, info)
+					}
+				})
+				time.Sleep(2 * time.Second)
+				require.NotZero(x, slowIndex.Hits())
+
+				x.Kill(0)
+				x.awaitSeal(epoch)
+				if hasSuccessor {
+					x.moveTo(2)
+				}
+				slowIndex.Remove()
+				slowIndex.Release()
+				listing.Wait()
+				require.Len(x, page, 2)
+				require.EqualValues(x, 1, page[0].Tail)
+				require.True(x, page[0].TailUnconfirmed)
+			})
+		})
+	}
+}
+
+// sealedLog writes a bucket log at a node, and returns its chain. That node restarts, so it has nothing of the chain in its cache.
+func (x *journaled) sealedLog(name string, node int) fragment.Epoch {
+	log, err := x.Node(node).Client().Create(x.soon(), name, wpd.LogConfig{})
+	require.NoError(x, err)
+	_, err = x.Node(node).Node().MoveLog(x.soon(), name, x.Node(node).Name)
+	require.NoError(x, err)
+	w, err := log.Writer(x.soon())
+	require.NoError(x, err)
+	_, err = w.Append(x.soon(), []byte("1"))
+	require.NoError(x, err)
+	require.NoError(x, w.Close())
+	info, err := log.Info(x.soon())
+	require.NoError(x, err)
+	x.Kill(node)
+	x.awaitSeal(info.Epoch)
+	x.Start(node)
+	x.AwaitReady()
+	time.Sleep(time.Second) // each node has heard of the others' leases
+	return info.Epoch
 }
 
 func TestJournalMovesWithoutWarnings(t *testing.T) {

@@ -62,7 +62,7 @@ func askWriter[T any](ctx context.Context, s *Router, addr string, f func(contex
 // description. A writer may be too slow to describe the log, which reads indexes, and still
 // tell its tail at once. Sizes and extents stay those of the bucket.
 func (s *Router) addWritersTail(ctx context.Context, info *api.LogInfo) {
-	source, ok := s.tailSourceOf(ctx, info.ID)
+	source, ok := s.tailSourceOf(ctx, info)
 	if !ok {
 		return
 	}

@@ -18,28 +18,38 @@ import (
 // tailSource is another node that knows the tails of journal logs.
 type tailSource struct {
 	addr string
-	// sealing says that the node seals the logs' chain itself. If it has restarted, it knows their tails only after the seal.
+	// sealing says that the logs' chain is no longer open. If the node has restarted, it knows their tails only after the seal.
 	sealing bool
 }
 
-// tailSourceOf returns the node to ask for a log's tail. False: this node's own description is the best there is.
-func (s *Router) tailSourceOf(ctx context.Context, log fragment.LogID) (source tailSource, ok bool) {
+// tailSourceOf returns the node to ask for the tail of a described log. False: the description is the best there is.
+func (s *Router) tailSourceOf(ctx context.Context, info *api.LogInfo) (source tailSource, ok bool) {
 	if s.single() || rpc.Forwarded(ctx) {
 		return tailSource{}, false
 	}
 	s.meta.View(func(m *fsm.State) {
-		l, exists := m.Log(log)
-		if !exists {
-			return
+		c, found := describedChain(m, info)
+		ok = found && c.Kind == fsm.KindJournal && c.Node != s.meta.Identity()
+		if ok {
+			source = tailSource{addr: addressIn(m, c.Node), sealing: c.State != fsm.ChainOpen}
 		}
-		_, c, attached := m.Attached(l)
-		if !attached || c.Kind != fsm.KindJournal || c.Node == s.meta.Identity() {
-			return
-		}
-		source = tailSource{addr: addressIn(m, c.Node), sealing: c.State != fsm.ChainOpen}
-		ok = !source.sealing || c.Sealer == c.Node
 	})
 	return source, ok
+}
+
+// describedChain returns the chain whose writer can confirm a description. A takeover may have begun or ended since the
+// log was described, and then the log's current chain says nothing about the described tail.
+func describedChain(m *fsm.State, info *api.LogInfo) (*fsm.Chain, bool) {
+	if info.Epoch != 0 {
+		return m.Chain(info.Epoch)
+	}
+	l, exists := m.Log(info.ID)
+	if !exists || !info.TailUnconfirmed {
+		return nil, false
+	}
+	_, c, attached := m.Attached(l)
+	sealedByWriter := attached && c.State != fsm.ChainOpen && c.Sealer == c.Node
+	return c, sealedByWriter
 }
 
 // askTail asks the node at addr for a log's tail. The results are those of askWriter.
@@ -54,7 +64,7 @@ func (s *Router) askTail(ctx context.Context, addr string, log fragment.LogID) (
 func (s *Router) markUnconfirmedTails(ctx context.Context, page []api.LogInfo) {
 	logsAt := make(map[tailSource][]*api.LogInfo)
 	for i := range page {
-		if source, ok := s.tailSourceOf(ctx, page[i].ID); ok {
+		if source, ok := s.tailSourceOf(ctx, &page[i]); ok {
 			logsAt[source] = append(logsAt[source], &page[i])
 		}
 	}

@@ -28,6 +28,11 @@ func (s *Service) Describe(ctx context.Context, l *Log, called time.Time, infoOf
 	if err != nil {
 		return api.LogInfo{}, err
 	}
+	if l.following() != nil { // st may show a seal that came after the first Load
+		if err := s.Load(ctx, l); err != nil {
+			return api.LogInfo{}, err
+		}
+	}
 	return s.describeAt(ctx, l, st, infoOf)
 }
 
@@ -39,7 +44,7 @@ func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, in
 		info.Fallback = m.Journaled() && st.Chain.Kind != fsm.KindJournal
 	}
 	if !s.meta.ReadOnly { // a read-only instance has compared the bucket with the journals
-		_, info.TailUnconfirmed = s.AwaitsSeal(l)
+		info.TailUnconfirmed = l.home() == nil && s.lacksJournalWriter(st)
 	}
 	info.Tail = l.tailBy(m)
 	info.Closed, info.LastAppend = l.endsBy(info.Tail), l.recentTime()

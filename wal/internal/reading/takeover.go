@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
@@ -21,11 +22,16 @@ func (s *Service) AwaitsSeal(l *Log) (fragment.Epoch, bool) {
 		return 0, false
 	}
 	st, err := s.chains.Locate(l.id)
-	if err != nil || st.Chain == nil || st.Chain.Kind != fsm.KindJournal {
+	if err != nil || !s.lacksJournalWriter(st) {
 		return 0, false
 	}
+	return st.Chain.Epoch, true
+}
+
+// lacksJournalWriter reports whether a log is on a journal chain that no node writes.
+func (s *Service) lacksJournalWriter(st chains.Location) bool {
 	hasWriter := st.Mine != nil || s.chains.Elsewhere(st) != nil
-	return st.Chain.Epoch, !hasWriter
+	return st.Chain != nil && st.Chain.Kind == fsm.KindJournal && !hasWriter
 }
 
 // awaitTakeover returns when the tail of a loaded log includes what a former writer has left in journals.
