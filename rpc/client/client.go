@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -47,6 +48,9 @@ func dial(ctx context.Context, c Config, follows bool) (*pool, error) {
 			p.keepInZone(ctx)
 			return p, nil
 		case !reached, !errors.Is(err, api.ErrUnavailable), try == callTries, !pause.wait(ctx, err):
+			if reached || try > 1 { // only a try that has reached a node is repeated
+				err = &logservice.ReachedError{Err: err}
+			}
 			return nil, errors.Join(err, p.close())
 		}
 	}

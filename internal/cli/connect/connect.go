@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/node"
@@ -264,6 +265,9 @@ func (t Target) unreachable(err error) error {
 	}
 	if errors.Is(err, errs.ErrSilentNode) {
 		return exit.Advise(err, "if the node waits for its peers, start them, and run wpd cluster wait; the node's log says what it waits for")
+	}
+	if errs.Has[*logservice.ReachedError](err) {
+		return exit.Advise(err, "the server runs, but cannot serve this call now: try again, and look at its log")
 	}
 	return exit.Advise(err, "start a server: wpd dev; or say where one is: --addr HOST:PORT, or "+AddrEnv)
 }

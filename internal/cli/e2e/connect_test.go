@@ -5,11 +5,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // A node that waits for its first peers has bound its address, and does not serve it yet.
@@ -21,6 +25,24 @@ func TestSilentServer(t *testing.T) {
 		require.Equal(t, exit.Unavailable, code, said)
 		require.Contains(t, said, l.Addr().String()+": takes the connection, but does not answer (a node is silent while it waits for its first peers")
 		require.Contains(t, said, "try: if the node waits for its peers")
+	})
+}
+
+func TestServerThatCannotServeIsNotTakenForMissing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.WithSecurity())
+		_, secret, err := c.Client().CreateToken(t.Context(), "app", wpd.TokenConfig{Allow: []string{"read:a"}})
+		require.NoError(t, err)
+		cli := clitest.OnHost(t, c.Net.Host(testcluster.ClientHost)).At(
+			"--addr", c.Node(1).Addr(), "--tls-ca", c.Credential("ca.crt"), "--token-file", clitest.InputFile(t, secret))
+		c.Kill(0, 2)
+		time.Sleep(10 * time.Second)
+		for _, args := range []string{"read a", "read a --timeout 3s", "status"} {
+			code, _, said := cli.Run(strings.Fields(args)...)
+			require.Equal(t, exit.Unavailable, code, said)
+			require.Contains(t, said, "cannot tell whether the token is valid", args)
+			require.Contains(t, said, "try: the server runs", args)
+		}
 	})
 }
 
