@@ -111,6 +111,19 @@ func TestSecuredNodeBridgesOutageOfMainBucket(t *testing.T) {
 	}
 }
 
+func TestOnlyPlainReadsGoOnWithoutMainBucket(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSecuredSite(t)
+		s.in.put(t, "fast", "1")
+		log := openLog(t, s.in.Client(), "fast")
+		defer s.in.pause()()
+		require.NoError(t, errOf(log.Tail(t.Context())))
+		_, err := log.Tail(t.Context(), wpd.Linearizable())
+		require.ErrorIs(t, err, wpd.ErrUnavailable)
+		require.ErrorContains(t, err, "main bucket")
+	})
+}
+
 func TestCutOffInstanceRefusesTokenThatItsSuccessorRevoked(t *testing.T) {
 	for name, reached := range map[string]int{"all journals are fenced": 3, "one journal has no fence": 2} {
 		t.Run(name, func(t *testing.T) {

@@ -74,10 +74,14 @@ func (s *Client) AttachedTo(e fragment.Epoch) (attachments []segment.Stay) {
 func (s *Client) Confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	if err := s.Source.Confirm(ctx); err != nil {
-		return fmt.Errorf("%w: ask the metadata who writes the log: %w", api.ErrUnavailable, err)
+	err := s.Source.Confirm(ctx)
+	switch {
+	case err == nil:
+		return nil
+	case s.SoleProposer && !s.ReadOnly:
+		return fmt.Errorf("%w: this call needs the main bucket, to confirm that no newer instance serves: %w", api.ErrUnavailable, err)
 	}
-	return nil
+	return fmt.Errorf("%w: ask the metadata who writes the log: %w", api.ErrUnavailable, err)
 }
 
 // ConfirmArrival makes View show all that was committed before a request arrived. One
