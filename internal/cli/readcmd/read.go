@@ -261,4 +261,4 @@ func readBucket(cmd *cobra.Command, url string, s *readrun.Options) error {
 	})
 }
 
-const strictUsage = "fail with exit code 4, instead of warning, if an open transaction or an unreachable writer ends the read early, tombstones have expired ahead of it, or it ends in the cleaned part"
+const strictUsage = "fail with exit code 4, instead of warning, if an open transaction or an unreachable writer ends the read early, tombstones have expired ahead of it, or it ends in the cleaned part; a direct read from the bucket only warns of entries that may be in journals"
