@@ -68,11 +68,19 @@ func TestScriptMovesOrDeletesItsCopy(t *testing.T) {
 		rotate()
 		require.NoError(w, os.Mkdir(w.copy, 0o700))
 		backUp("is now "+w.copy+".3", "7 days")
+		for _, name := range []string{"2027-01-03", "yesterday"} {
+			renamed := filepath.Join(filepath.Dir(w.copy), name)
+			require.NoError(w, os.Rename(w.copy, renamed))
+			backUp("is now "+renamed, "7 days")
+		}
 		rotate()
 		backUp("is now "+w.copy+".4", "only the last run", "--keep", "off")
 
-		// Neither an older copy nor another target passes for the deleted one.
+		// Neither an older copy nor one of another target passes for the deleted one.
+		time.Sleep(time.Second)
 		w.server.OK("backup", "--to", w.copy+"-weekly", "--keep", "90d")
+		require.NoError(w, os.Rename(w.copy+"-weekly", w.copy+"-weekly.1"))
+		w.server.OK("backup", "--to", w.copy+"-weekly")
 		require.NoError(w, os.Mkdir(w.copy+"-empty", 0o700))
 		require.NoError(w, os.RemoveAll(w.copy))
 		backUp("until you give --keep", "only the last run")

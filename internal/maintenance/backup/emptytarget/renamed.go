@@ -3,15 +3,24 @@ package emptytarget
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+)
+
+// A directory beside the target may be an unrelated volume that hangs. It must hold up neither the backup nor the
+// search of the others.
+const (
+	searchTimeout  = 5 * time.Second
+	siblingsAtOnce = 16
 )
 
 // renamedCopy is a copy beside the target.
@@ -26,46 +35,83 @@ func (r Run) findRenamed(ctx context.Context, dir string, recorded time.Time) (b
 	if dir == "" {
 		return best, false
 	}
-	siblings, err := similarSiblings(dir)
-	if err != nil {
-		r.Logger.Warn("the search for the earlier copy beside the target has failed", "err", err)
+	siblings, errList := siblingsOf(dir)
+	copies, errRead := readCopies(ctx, siblings, r.readSibling)
+	if err := errors.Join(errList, errRead); err != nil {
+		r.Logger.Warn("the search for the earlier copy beside the target is incomplete", "err", err)
 	}
-	for _, sibling := range siblings {
-		bucket := fileURL(sibling)
-		if _, isTarget := backup.Remembered(bucket, r.Targets, r.Incarnation); isTarget {
-			continue
-		}
-		last, err := r.readLastRun(ctx, bucket)
-		if err != nil {
-			r.Logger.Info("a directory beside the target is not taken for its earlier copy", "dir", sibling, "err", err)
-			continue
-		}
-		ofCluster := last.Cluster == r.Cluster && last.Incarnation == r.Incarnation
-		hasRun := !last.Time.Before(recorded) // later runs may have found damage, and are not recorded then
-		isClosest := !found || last.Time.Before(best.Time)
+	// A run that finds damage is not recorded, so the copy's last run may be a later one. But so may that of another
+	// target's renamed copy.
+	otherTargetIsLater := slices.ContainsFunc(r.Targets, func(b fsm.LastBackup) bool { return backup.RecordedTime(b).After(recorded) })
+	for _, c := range copies {
+		ofCluster := c.Cluster == r.Cluster && c.Incarnation == r.Incarnation
+		hasRun := c.Time.Equal(recorded) || c.Time.After(recorded) && !otherTargetIsLater
+		isClosest := !found || c.Time.Before(best.Time)
 		if ofCluster && hasRun && isClosest {
-			best = renamedCopy{sibling, last}
+			best = c
 			found = true
 		}
 	}
 	return best, found
 }
 
-// similarSiblings returns the directories beside dir whose names contain its own, apart from a number at its end. For
-// example, copy.1 is similar to copy and to copy.0. The others may be unrelated volumes, which a backup must not wait for.
-func similarSiblings(dir string) (dirs []string, _ error) {
+// siblingsOf returns the directories beside dir.
+func siblingsOf(dir string) (dirs []string, _ error) {
 	parent, name := filepath.Split(dir)
 	entries, err := os.ReadDir(parent)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	stem := strings.TrimRight(name, "0123456789")
 	for _, e := range entries {
-		if e.IsDir() && e.Name() != name && strings.Contains(e.Name(), stem) {
+		if e.IsDir() && e.Name() != name {
 			dirs = append(dirs, filepath.Join(parent, e.Name()))
 		}
 	}
 	return dirs, nil
+}
+
+// readCopies returns the copies that read finds within searchTimeout, also with an error. It does not wait for the
+// remaining calls, because a system call cannot be cancelled.
+func readCopies(ctx context.Context, dirs []string, read func(context.Context, string) *renamedCopy) (copies []renamedCopy, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+	defer cancel()
+	results := make(chan *renamedCopy, siblingsAtOnce)
+	started := 0
+	for done := range len(dirs) {
+		for ; started < min(done+siblingsAtOnce, len(dirs)); started++ {
+			dir := dirs[started]
+			go func() { results <- read(ctx, dir) }()
+		}
+		select {
+		case c := <-results:
+			if c != nil {
+				copies = append(copies, *c)
+			}
+		case <-ctx.Done():
+			return copies, fmt.Errorf("%d of %d directories were not read within %v: %w", len(dirs)-done, len(dirs), searchTimeout, ctx.Err())
+		}
+	}
+	return copies, nil
+}
+
+// readSibling returns nil unless a directory is a readable copy, and no target itself.
+func (r Run) readSibling(ctx context.Context, dir string) *renamedCopy {
+	_, err := os.Stat(filepath.Join(dir, backup.Prefix))
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // for example, lost+found
+		return nil
+	}
+	bucket := fileURL(dir)
+	if _, isTarget := backup.Remembered(bucket, r.Targets, r.Incarnation); isTarget {
+		return nil
+	}
+	last, err := r.readLastRun(ctx, bucket)
+	if err == nil {
+		return &renamedCopy{dir, last}
+	}
+	if ctx.Err() == nil { // otherwise readCopies reports it
+		r.Logger.Info("a directory beside the target is not taken for its earlier copy", "dir", dir, "err", err)
+	}
+	return nil
 }
 
 func (r Run) readLastRun(ctx context.Context, bucket string) (backup.LastRun, error) {
