@@ -60,6 +60,9 @@ func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report,
 		unaccepted: make(map[fragment.LogID]bool), boots: make(map[string]string), identity: b.clusterErr == nil,
 		r: &Report{Bucket: o.URL, Chains: uint64(len(b.chains)), Logs: uint64(len(b.logs)), keep: o.Keep, Problems: []Problem{}, Notes: []Problem{}},
 	}
+	if view, isCopy := store.(*backup.View); isCopy {
+		v.copyView = view
+	}
 	if undescribed != nil {
 		v.r.problem(Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: undescribed.Error() + "; no chain was checked"})
 		b.chains, b.logs = nil, nil
@@ -88,6 +91,9 @@ type verifier struct {
 	boots    map[string]string // nonces by key; empty for a record that is missing or damaged
 	identity bool              // the bucket has cluster.json or boot objects
 	progress Progress
+
+	copyView  *backup.View // the store without read-ahead; nil unless the bucket is a backup copy
+	keptNeeds backup.KeptNeeds
 
 	lastIncarnation string // the key of its object; empty if there was no recovery
 	hasBackupKeys   bool

@@ -30,12 +30,12 @@ type chainCheck struct {
 	beyond  Problem        // the note on objects after the end
 	seals   bool           // it was reported that an object after the seal proves the seal misplaced
 
-	unneeded map[uint64]bool // see findUnneeded
+	damagedRows map[uint64][]logRow // see noteDamagedRows
 }
 
 // chain verifies a chain.
 func (v *verifier) chain(ctx context.Context, c *chain) error {
-	cc := &chainCheck{verifier: v, c: c, next: 1, unneeded: make(map[uint64]bool)}
+	cc := &chainCheck{verifier: v, c: c, next: 1, damagedRows: make(map[uint64][]logRow)}
 	cc.g = newLedger(cc)
 	for _, l := range v.Bucket.logs {
 		for _, p := range l.places {
@@ -298,8 +298,11 @@ func (cc *chainCheck) finish(ctx context.Context) error {
 		}
 	}
 	for _, l := range cc.g.all {
-		if !l.named {
-			cc.objectLoss(l, cc.onlyUnneeded(l))
+		if l.named {
+			continue
+		}
+		if err := cc.objectLoss(ctx, l, cc.fragmentsOf(l)); err != nil {
+			return err
 		}
 	}
 	next := cc.successor(c)

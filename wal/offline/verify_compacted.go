@@ -153,7 +153,10 @@ func (cc *chainCheck) keptObject(ctx context.Context, x *segment.Scanned, rows [
 		return nil
 	}
 	if cc.r.findings() == before {
-		cc.objectLoss(&loss{count: 1, key: x.Key, err: damage, settled: true}, cc.meta.allUnneeded(rows))
+		l := &loss{count: 1, key: x.Key, err: damage, settled: true}
+		if err := cc.objectLoss(ctx, l, []indexedObject{compactedObject(x.Key, rows)}); err != nil {
+			return err
+		}
 	}
 	return cc.checkFresh(ctx)
 }

@@ -203,7 +203,7 @@ func (k *indexChecks) end(c *indexCheck) {
 		cc.g.advanceStates(c.x)
 		cc.g.settle(0)
 	}
-	cc.findUnneeded(c.x)
+	cc.noteDamagedRows(c.x)
 	c.lastLostRows(cc)
 	for _, r := range c.rows {
 		if r.skipLost(cc, c.key.to); len(r.rows) > 0 {
@@ -264,7 +264,7 @@ func (k *indexChecks) finish(ctx context.Context) error {
 	}
 	cc.atEnd, cc.at = true, fragment.ChainKey(c.epoch, c.end)
 	if final != nil {
-		cc.findUnneeded(final)
+		cc.noteDamagedRows(final)
 	}
 	if final != nil && len(cc.g.losses) > 0 {
 		cc.g.advanceStates(final)

@@ -59,17 +59,6 @@ func keptRanges(s *fsm.State, e fragment.Epoch, rows ...row) (kept []Range, acce
 	return kept, accepted
 }
 
-// allUnneeded reports whether an index has rows for an object, and no log, fork or item of the trash needs any of them.
-// As for verification, the loss of such an object is no damage.
-func allUnneeded(s *fsm.State, rows []row) bool {
-	for _, r := range rows {
-		if r.Lost || fsm.Union(s.Uses(r.log, r.attachment)).Count(r.First, r.End()) > 0 {
-			return false
-		}
-	}
-	return len(rows) > 0
-}
-
 // lostRowsOf returns the rows of a cut that stand for lost entries. x is its index.
 func lostRowsOf(cut segment.Cut, x *fragment.Index) (lost []row) {
 	for _, l := range x.Logs {

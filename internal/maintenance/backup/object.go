@@ -219,7 +219,13 @@ func (p *pass) keep(ctx context.Context, l loaded) error {
 	}
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return l.checkRow(r) == nil })
 	affected, someAccepted := keptRanges(p.state, l.epoch, rows...)
-	if someAccepted && len(affected) == 0 || allUnneeded(p.state, l.rows) {
+	if someAccepted && len(affected) == 0 {
+		return p.keepRemains(ctx, l.key(), l.bytes)
+	}
+	switch unneeded, err := p.isUnneeded(ctx, l.object); {
+	case err != nil:
+		return err
+	case unneeded:
 		return p.keepRemains(ctx, l.key(), l.bytes)
 	}
 	p.noteLost(l.epoch, rows...)

@@ -46,6 +46,8 @@ type pass struct {
 	memory  *semaphore.Weighted
 	suspect map[string]bool // the objects that an earlier pass has marked; read-only
 
+	keptNeeds KeptNeeds // of the target
+
 	// These belong to the goroutine that walks.
 	tails     map[uint64]uint64                    // see contents.Tails
 	tailEnds  map[fragment.Attachment]fragment.LSN // see end
