@@ -60,7 +60,7 @@ certificates; keep it away from the nodes, because its holder can become one.`,
 		if err != nil {
 			return madeFiles{}, err
 		}
-		return writePair(ca.Pair, dir, "ca")
+		return filesOf(ca.Pair, dir, "ca"), ca.Write(dir, "ca")
 	})
 }
 
@@ -123,17 +123,18 @@ func issueCommand(cmd *cobra.Command, issue func(*certs.Authority, string, time.
 		if err != nil {
 			return madeFiles{}, err
 		}
-		return writePair(pair, dir, name)
+		return filesOf(pair, dir, name), pair.Write(dir, name)
 	})
 }
 
-func writePair(p certs.Pair, dir, name string) (madeFiles, error) {
+func filesOf(p certs.Pair, dir, name string) madeFiles {
 	path := filepath.Join(dir, name)
-	return madeFiles{[]string{path + ".crt", path + ".key"}, p.Expires}, p.Write(dir, name)
+	return madeFiles{[]string{path + ".crt", path + ".key"}, p.Expires}
 }
 
 // certCommand makes cmd write files into --dir, and name them.
 func certCommand(cmd *cobra.Command, write func(dir string) (madeFiles, error)) *cobra.Command {
+	cmd.Long += "\n\nRun as root, wpd cert gives new files to the directory's owner, but ca.key stays root's."
 	dir := cmd.Flags().String("dir", "", "directory of the authority and the new files (required)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *dir == "" {

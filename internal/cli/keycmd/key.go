@@ -48,7 +48,10 @@ func newKeyGenerateCommand() *cobra.Command {
 		Use:   "generate FILE",
 		Short: "Write a new master key to a file",
 		Long: `Write 32 random bytes in base64, for --master-key-file. The file gets the mode 0600, and
-is never overwritten. Keep a copy in a safe place, apart from the key store.`,
+is never overwritten. Keep a copy in a safe place, apart from the key store.
+
+Run as root, the command gives the file to the directory's owner. If that is root, as in
+/etc/wpd, give it to the service yourself: chown wpd FILE.`,
 		Example: `  wpd key generate /etc/wpd/master.key`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -153,12 +153,18 @@ func issue(c *x509.Certificate, lifetime time.Duration, by *Authority) (Pair, er
 
 // Write creates NAME.crt and NAME.key in dir, both or neither. It overwrites
 // nothing: if one exists, the error matches fs.ErrExist.
-func (p Pair) Write(dir, name string) error {
+func (p Pair) Write(dir, name string) error { return p.write(dir, name, create) }
+
+// Write is Pair.Write, except that root keeps the key in another user's directory. No service needs it,
+// and its holder can issue any certificate.
+func (a *Authority) Write(dir, name string) error { return a.write(dir, name, createOwn) }
+
+func (p Pair) write(dir, name string, createKey func(string, []byte, fs.FileMode) error) error {
 	path := filepath.Join(dir, name)
 	if err := create(path+".crt", p.Cert, 0o644); err != nil {
 		return err
 	}
-	if err := create(path+".key", p.Key, 0o600); err != nil {
+	if err := createKey(path+".key", p.Key, 0o600); err != nil {
 		return errors.Join(err, os.Remove(path+".crt"))
 	}
 	return nil
@@ -176,12 +182,21 @@ func WriteSecret(path string, content []byte) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// create writes a new file, and its directory if that is missing.
+// create is createOwn, but root gives the file to the owner of its directory.
 func create(path string, content []byte, mode fs.FileMode) error {
+	if err := createOwn(path, content, mode); err != nil {
+		return err
+	}
+	dirowner.Give(path)
+	return nil
+}
+
+// createOwn writes a new file, and its directory if that is missing.
+func createOwn(path string, content []byte, mode fs.FileMode) error {
 	if err := dirowner.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	f, err := dirowner.File(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode))
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
