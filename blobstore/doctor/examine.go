@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
@@ -130,12 +133,28 @@ func Examine(ctx context.Context, bucket *blobstore.Bucket, opts Options) (*Repo
 		}
 	}
 	x.report.Left = x.remove(ctx)
+	if x.report.Left == "" {
+		x.report.Left = x.removeDirs()
+	}
 	x.report.Result = x.report.Verdict()
 	x.report.Seconds = time.Since(start).Seconds()
 	if err != nil {
 		return nil, fmt.Errorf("bucket %s can't be used: %w", bucket.URL(), err)
 	}
 	return x.report, nil
+}
+
+// removeDirs removes the directories that deletes leave in a file:// bucket, and says what is left.
+// No other program uses the examination's prefix.
+func (x *exam) removeDirs() string {
+	dir := bucketurl.Dir(x.bucket.URL())
+	if dir == "" {
+		return ""
+	}
+	if err := os.RemoveAll(filepath.Join(dir, x.prefix)); err != nil {
+		return fmt.Sprintf("empty directories under %s: %v", x.prefix, err)
+	}
+	return ""
 }
 
 // promises tests all promises, the most important one first.

@@ -57,3 +57,49 @@ func TestRootLeavesAllFilesToTheDirectorysOwner(t *testing.T) {
 
 	run("cluster recover --yes --from DIR/copy --bucket DIR/recovered --data-dir DIR/nodes/2")
 }
+
+func TestRootKeepsTheAuthoritysKey(t *testing.T) {
+	t.Parallel()
+	const user = 65534
+	dir := t.TempDir()
+	if err := os.Chown(dir, user, user-1); err != nil {
+		t.Skipf("it needs root: %v", err)
+	}
+	w := clitest.OnRealTime(t)
+	for _, line := range []string{"cert ca", "cert node n1", "cert client c", "cert gossip"} {
+		w.OK(append(strings.Fields(line), "--dir", dir)...)
+	}
+	for name, owner := range map[string]uint32{"ca.key": 0, "ca.crt": user, "n1.key": user, "c.key": user, "gossip.key": user} {
+		var st syscall.Stat_t
+		require.NoError(t, syscall.Stat(filepath.Join(dir, name), &st))
+		require.Equal(t, owner, st.Uid, name)
+	}
+}
+
+func TestRootsDoctorLeavesNothingInAGroupsDirectory(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.Chown(dir, 0, 65533); err != nil {
+		t.Skipf("it needs root: %v", err)
+	}
+	w := clitest.OnRealTime(t)
+	doctor := func(line string) {
+		w.OK(strings.Fields("doctor --quick --speed=false --rounds 1 --processes 1 " + strings.ReplaceAll(line, "DIR", dir))...)
+	}
+	requireEmpty := func(dir string) {
+		entries, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		require.Empty(t, entries)
+	}
+	require.NoError(t, os.Chmod(dir, 0o770))
+	doctor("--bucket DIR/new/b --key-store DIR/keys --journal-buckets DIR/new/j1,DIR/j2")
+	requireEmpty(dir)
+
+	require.NoError(t, os.Chmod(dir, 0o770|os.ModeSetgid))
+	doctor("--bucket DIR")
+	requireEmpty(dir)
+
+	require.NoError(t, os.Chmod(dir, 0o750))
+	doctor("--bucket DIR/stays")
+	requireEmpty(dir + "/stays/scratch")
+}

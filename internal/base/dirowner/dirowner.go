@@ -64,18 +64,36 @@ func Dirs(path string, create func() error) error {
 	if !active() {
 		return create()
 	}
-	var missing []string
+	missing := missingDirs(path)
+	err := create()
+	for _, dir := range slices.Backward(missing) {
+		Give(dir)
+	}
+	return err
+}
+
+// ClosedToGroup returns the missing directories of path if this process is root's, and they would lie in a directory
+// of root's to which its group may write. They would stay root's, and that group could not write to them.
+func ClosedToGroup(path string) []string {
+	missing := missingDirs(path)
+	if os.Geteuid() != 0 || len(missing) == 0 {
+		return nil
+	}
+	if !sharedByGroup(filepath.Dir(missing[len(missing)-1])) {
+		return nil
+	}
+	return missing
+}
+
+// missingDirs returns path and its parents, up to the first that exists.
+func missingDirs(path string) (missing []string) {
 	for dir := filepath.Clean(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
 		missing = append(missing, dir)
 	}
-	err := create()
-	for _, dir := range slices.Backward(missing) {
-		Give(dir)
-	}
-	return err
+	return missing
 }
 
 var active = sync.OnceValue(func() bool { return os.Geteuid() == 0 && keepsAccess() })

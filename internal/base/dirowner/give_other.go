@@ -3,3 +3,5 @@
 package dirowner
 
 func give(string) error { return nil }
+
+func sharedByGroup(string) bool { return false }

@@ -51,6 +51,13 @@ func give(path string) error {
 // takesFiles reports whether a directory is another user's. A sticky one, like /tmp, is for all users.
 func takesFiles(dir *unix.Stat_t) bool { return dir.Uid != 0 && dir.Mode&unix.S_ISVTX == 0 }
 
+// sharedByGroup reports whether a directory is known to be root's and writable by its group, and is not sticky.
+func sharedByGroup(path string) bool {
+	var dir unix.Stat_t
+	err := call("stat", func() error { return unix.Stat(path, &dir) })
+	return err == nil && dir.Uid == 0 && dir.Mode&(unix.S_IWGRP|unix.S_ISVTX) == unix.S_IWGRP
+}
+
 func mayBeGiven(entry *unix.Stat_t) bool {
 	kind := entry.Mode & unix.S_IFMT
 	onlyHere := kind == unix.S_IFDIR || kind == unix.S_IFREG && entry.Nlink <= 1

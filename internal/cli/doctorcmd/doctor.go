@@ -141,6 +141,7 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	if err := c.readJournalBuckets(cmd); err != nil {
 		return err
 	}
+	defer removeDirs(cmd, temporaryDirs(append([]string{c.bucket}, c.journalBuckets...)...))
 	if cmd.Flags().Changed("prove") {
 		return c.runProof(cmd)
 	}

@@ -43,6 +43,7 @@ func (c *doctorConfig) examineKeyStore(cmd *cobra.Command) (_ *keyStoreFinding, 
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, time.Minute))
 	defer cancel()
+	defer removeDirs(cmd, temporaryDirs(url))
 	place, err := blobstore.Open(ctx, url, blobstore.Options{})
 	if err != nil {
 		return nil, fmt.Errorf("key store: %w", err)
