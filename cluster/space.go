@@ -24,8 +24,7 @@ type SpaceError struct {
 }
 
 func (e *SpaceError) Error() string {
-	return fmt.Sprintf("the disk of the data directory %s is nearly full: %d bytes are free, fewer than %d: free space on it; "+
-		"if the bucket is on it too, deleted logs keep their space in the trash until wpd gc run purges it", e.Dir, e.Free, e.Min)
+	return fmt.Sprintf("the disk of the data directory %s is nearly full: %d bytes are free, fewer than %d: free space on it", e.Dir, e.Free, e.Min)
 }
 
 // space is the result of the last check of the data directory's disk.

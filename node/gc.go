@@ -62,6 +62,7 @@ func (n *Node) openGC() error {
 		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: repack.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace},
 	})
+	n.gcOpen.Store(true)
 	n.closers = append(n.closers, n.collector.close)
 	if n.cfg.ReadOnly { // it only reports on the writer's collection
 		return nil

@@ -63,6 +63,7 @@ type Node struct {
 	history    positions.History
 	logs       *wal.Service
 	gc         *gc.Service
+	gcOpen     atomic.Bool // gc is set; Status may run earlier
 	saver      *save.Saver
 	retention  *retention.Service
 	cursors    *cursors.Service

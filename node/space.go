@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -18,11 +19,31 @@ const spaceRetry = time.Second
 
 // admit refuses batches while the disk of the data directory is nearly full.
 func (n *Node) admit() error {
-	if err := n.member.Space(); err != nil {
+	if err := spaceRefusal(n); err != nil {
 		return &api.BusyError{What: "node " + n.member.Name() + " takes no writes: " + err.Error(), RetryAfter: spaceRetry}
 	}
 	return nil
 }
+
+// spaceRefusal is Member.Space, with advice on a trash that the node will not purge by itself.
+func spaceRefusal(n *Node) error {
+	err := n.member.Space()
+	if err == nil || !errs.Has[*cluster.SpaceError](err) || !n.gcOpen.Load() {
+		return err
+	}
+	items, _ := n.gc.Trash()
+	switch {
+	case items == 0:
+		return err
+	case n.reserve.SeemsApart():
+		return fmt.Errorf("%w; if the bucket is on it too, %s", err, trashAdvice)
+	case n.cfg.GC.Interval < 0 && n.reserve.NearlyFull():
+		return fmt.Errorf("%w; %s", err, trashAdvice)
+	}
+	return n.gc.AdviseTrash(err)
+}
+
+const trashAdvice = "deleted logs keep their space in the trash until wpd gc run purges it"
 
 // reserveSpace returns the view of the bucket that keeps space for garbage collection.
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {

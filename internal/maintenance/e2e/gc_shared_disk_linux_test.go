@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -187,4 +188,53 @@ func TestAppendsResumeOnADiskWithTwoDeviceNumbers(t *testing.T) {
 	require.NoError(t, n.Client().Delete(t.Context(), "big"))
 	appendBytes(t, w, 1<<20)
 	require.Zero(t, trashItems(t, n))
+}
+
+// awaitUnready waits until readiness fails with a text, and returns the whole error.
+func awaitUnready(t *testing.T, n *node.Node, text string) (said string) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		said = fmt.Sprint(n.Ready(t.Context()))
+		return strings.Contains(said, text)
+	}, time.Minute, 10*time.Millisecond)
+	return said
+}
+
+func TestSharedDiskNamesOnlyATrashThatMatters(t *testing.T) {
+	dir := smallDisk(t)
+	if dir == "" {
+		return
+	}
+	n := openShared(t, dir, time.Second)
+	_, err := writer(t, n, "small", wpd.DurabilityBucket).Append(t.Context(), random(8000))
+	require.NoError(t, err)
+	appendBytes(t, writer(t, n, "big", wpd.DurabilityBucket), 6<<20)
+	require.NoError(t, n.Client().Delete(t.Context(), "small"))
+	leaveFree(t, dir, sharedMinFree-6<<20)
+	require.NotContains(t, awaitUnready(t, n, "nearly full"), "wpd gc run")
+
+	require.NoError(t, n.Client().Delete(t.Context(), "big"))
+	require.Contains(t, awaitUnready(t, n, "wpd gc run"), "the trash keeps only about 6.0 MiB")
+	require.EqualValues(t, 2, trashItems(t, n))
+}
+
+func TestRefusalNamesATrashThatNeverYields(t *testing.T) {
+	dir := smallDisk(t)
+	if dir == "" {
+		return
+	}
+	for bucket, interval := range map[string]time.Duration{t.TempDir(): time.Hour, filepath.Join(dir, "bucket"): manual} {
+		n := openOnDisk(t, bucket, interval, func(c *node.Config) {
+			c.DataDir = filepath.Join(dir, interval.String())
+			c.MinFree = sharedMinFree
+		})
+		require.NoError(t, n.Client().SetTrashWindow(t.Context(), time.Hour))
+		appendBytes(t, writer(t, n, "a", wpd.DurabilityBucket), 1<<20)
+		leaveFree(t, dir, sharedMinFree-1<<20)
+		require.NotContains(t, awaitUnready(t, n, "nearly full"), "wpd gc run")
+		require.NoError(t, n.Client().Delete(t.Context(), "a"))
+		awaitUnready(t, n, "in the trash until wpd gc run")
+		require.NoError(t, n.Close())
+		require.NoError(t, os.Remove(filepath.Join(dir, "other")))
+	}
 }

@@ -143,7 +143,7 @@ func (s *Service) roomDue(rested time.Duration) bool {
 	case full != last.full: // appends have stopped, or an operator has added space that they would take
 		return true
 	case full:
-		trashMaySuffice := s.shortfall() < last.shortfall/2
+		trashMaySuffice := s.shortfall() < max(last.shortfall/2, s.sparedBytes.Load())
 		return rested >= fullPause && (s.collection().Changed > last.changed || trashMaySuffice)
 	}
 	return s.headroom() < last.headroom/2 // retention may free what was appended since, and smaller items of the trash count
@@ -207,6 +207,7 @@ func (s *Service) makeRoom(ctx context.Context, r *Report, cycle logservice.Cycl
 		if k, ok := errors.AsType[*collect.KeptError](err); ok {
 			kept = k.Chains
 		}
+		s.sparedBytes.Store(0)
 		// Without a new checkpoint, a purge would free nothing.
 		if s.recorded != recorded && s.TrashYields() {
 			purged, failed := s.purgeForRoom(ctx, r, cycle, atOnce, kept)
@@ -223,7 +224,7 @@ func (s *Service) makeRoom(ctx context.Context, r *Report, cycle logservice.Cycl
 		s.shortage.Store(left)
 		switch {
 		case full != nil:
-			return errors.Join(adviseDisk(full, kept), err, expired)
+			return errors.Join(s.AdviseTrash(adviseDisk(full, kept)), err, expired)
 		case starved:
 			return errors.Join(adviseDisk(err, kept), expired)
 		}

@@ -32,11 +32,32 @@ func (s *Service) relieving(ctx context.Context, items []*fsm.TrashItem) ([]*fsm
 			return items, nil
 		}
 	}
+	var total int64
+	for _, item := range items {
+		total += int64(sizes[item.ID])
+	}
+	if total < s.shortfall() { // appends would wait even without the trash
+		s.sparedBytes.Store(total)
+		return nil, nil
+	}
 	return withoutSmallest(items, sizes, s.leastRelief()), nil
 }
 
-// leastRelief returns how many bytes a purge must free to be worth its loss. While appends go on, that is half of the space
-// that they have left, so a small item goes late or never. Then it is what they lack, halved because sizes are estimates.
+// AdviseTrash adds to the error of a full disk why the trash stays, and how to purge it. Its size is an estimate,
+// so the operator may know better. A trash that is negligible beside the shortfall is not mentioned.
+func (s *Service) AdviseTrash(full error) error {
+	spared := s.sparedBytes.Load()
+	lacking := s.shortfall()
+	matters := lacking/minorShare < spared && spared < lacking
+	if !matters || !s.staysFull() || len(s.trashItems()) == 0 {
+		return full
+	}
+	return fmt.Errorf("%w; appends lack %.1f MiB, and the trash keeps only about %.1f MiB, so it stays until that is enough; wpd gc run purges it anyway",
+		full, float64(lacking)/(1<<20), float64(spared)/(1<<20))
+}
+
+// leastRelief returns how many bytes the smallest items must free to be worth their loss. While appends go on, that is half of the space
+// that they have left, so a small item goes late or never. Then it is half of what they lack, so larger items go first.
 func (s *Service) leastRelief() uint64 {
 	bytes := s.shortfall()
 	if s.Full() == nil {

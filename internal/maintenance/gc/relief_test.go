@@ -33,7 +33,7 @@ func TestTrashYieldsOnlyOnceItMattersToAppends(t *testing.T) {
 func TestFullDiskKeepsATrashThatCannotRelieveIt(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		disk := &diskOfFragments{most: 1}
-		disk.shortfall.Store(100 << 20)
+		disk.shortfall.Store(200 << 20)
 		w, s, logs := withTrash(t, 2, Config{Space: disk})
 		disk.w = w
 		deleteToTrash(w, logs[0])
@@ -41,12 +41,40 @@ func TestFullDiskKeepsATrashThatCannotRelieveIt(t *testing.T) {
 		time.Sleep(2 * firstCycle)
 		_, err := s.Status()
 		require.ErrorIs(t, err, errDiskFull)
+		require.NotContains(t, err.Error(), "trash")
 		require.Equal(t, logs[:1], logsInTrash(s))
 
 		disk.shortfall.Store(1 << 20) // another program has freed most of it
 		time.Sleep(2 * fullPause)
 		require.NoError(t, disk.Full())
 	})
+}
+
+func TestTrashStaysUntilItCanEndTheShortage(t *testing.T) {
+	for _, remedy := range []string{"free space", "delete more"} {
+		t.Run(remedy, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				disk := &diskOfFragments{most: 2}
+				disk.shortfall.Store(1300 << 10)
+				w, s, logs := withTrash(t, 3, Config{Space: disk})
+				disk.w = w
+				deleteToTrash(w, logs[0])
+				runInBackground(t, s)
+				time.Sleep(2 * firstCycle)
+				require.Equal(t, logs[:1], logsInTrash(s))
+				_, err := s.Status()
+				require.ErrorContains(t, err, "appends lack 1.3 MiB, and the trash keeps only about 1.0 MiB")
+
+				if remedy == "free space" {
+					disk.shortfall.Store(1000 << 10)
+				} else {
+					deleteToTrash(w, logs[1])
+				}
+				time.Sleep(2 * fullPause)
+				require.NoError(t, disk.Full())
+			})
+		})
+	}
 }
 
 func TestTrimmedAndDeletedLogYields(t *testing.T) {

@@ -119,6 +119,8 @@ type Service struct {
 
 	// shortage is what the last attempt to make room has left, if space is short ever since; otherwise nil.
 	shortage atomic.Pointer[shortage]
+	// sparedBytes is the size of the trash if that attempt has spared it as too small for the shortfall; otherwise 0.
+	sparedBytes atomic.Int64
 
 	mu      sync.Mutex
 	lastErr error

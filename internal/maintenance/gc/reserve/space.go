@@ -117,6 +117,10 @@ func (s *Store) sharesDisk() bool {
 	return s.ballast != nil && localdisk.SameSpace(s.ballast.dir, s.cfg.DataDir)
 }
 
+// SeemsApart reports whether the bucket is a directory that is not known to be on the disk of the data directory.
+// The two may share their space even so, as ZFS datasets do.
+func (s *Store) SeemsApart() bool { return s.ballast != nil && !s.sharesDisk() }
+
 func (s *Store) dataDirFull() error {
 	if !s.sharesDisk() {
 		return nil
@@ -182,11 +186,9 @@ func (s *Store) Shortfall() int64 {
 		return 0
 	}
 	var needed int64
-	switch {
-	case s.dataDirFull() != nil:
+	aboutToStop := free < s.cfg.MinFree && s.sharesDisk() // at the node's next check
+	if aboutToStop || s.dataDirFull() != nil {
 		needed = s.cfg.MinFree + s.cfg.MinFree/localdisk.ResumeShare
-	case s.sharesDisk():
-		needed = s.cfg.MinFree
 	}
 	return max(needed-free, s.ballast.deficit())
 }
