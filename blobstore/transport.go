@@ -40,7 +40,7 @@ func newTransport() *transport {
 	only1.SetHTTP1(true)
 	return &transport{http: &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
-		DialContext:           (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,
+		DialContext:           (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second, Control: limitUnsent}).DialContext,
 		TLSHandshakeTimeout:   2 * dialTimeout,
 		ExpectContinueTimeout: time.Second,
 		MaxIdleConnsPerHost:   idleConnsMax,

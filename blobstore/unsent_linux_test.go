@@ -1,0 +1,35 @@
+package blobstore
+
+import (
+	"net"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+)
+
+func TestSocketTakesLittleMoreThanItSends(t *testing.T) {
+	store, err := net.Listen("tcp", "127.0.0.1:0") // it reads nothing
+	require.NoError(t, err)
+	defer store.Close()
+	conn, err := newTransport().http.DialContext(t.Context(), "tcp", store.Addr().String())
+	require.NoError(t, err)
+	defer conn.Close()
+
+	body := make([]byte, 32<<20)
+	for taken := 0; taken == 0; {
+		require.NoError(t, conn.SetWriteDeadline(time.Now().Add(50*time.Millisecond)))
+		taken, err = conn.Write(body)
+		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+	}
+	socket, err := conn.(*net.TCPConn).SyscallConn()
+	require.NoError(t, err)
+	var unsent int
+	require.NoError(t, socket.Control(func(fd uintptr) { unsent, err = unix.IoctlGetInt(int(fd), unix.SIOCOUTQNSD) }))
+	if err != nil {
+		t.Skipf("this kernel does not report unsent bytes: %v", err)
+	}
+	require.LessOrEqual(t, unsent, 2*unsentBytesMax)
+}
