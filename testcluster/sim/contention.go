@@ -20,7 +20,7 @@ import (
 const (
 	// A run has its neighbours alone for loadSpan, and then its trouble as well for troubleSpan. Each is longer than
 	// a request's timeout. Within settleSpan after that, all slots must be free again.
-	loadSpan    = 20 * time.Second
+	loadSpan    = 30 * time.Second
 	troubleSpan = 25 * time.Second
 	settleSpan  = 2 * time.Minute
 	// strictSpan is the least time for which a trouble outlasts its grace.
@@ -28,8 +28,8 @@ const (
 
 	// burstGrace is how long after the neighbours' start probes may be late. A node learns the rate of its link from
 	// the first burst, which it sends as if the link were fast. It takes a few more rounds to settle on a limit,
-	// up to 10 s if large fragments were cut before. A probe that is under way by then still gets its usual time.
-	burstGrace = 10*time.Second + quietBound
+	// up to 20 s with the backlog of that burst. A probe that is under way by then still gets its usual time.
+	burstGrace = 20*time.Second + quietBound
 
 	// slotsMax bounds a log's anonymous producers and a node's Kafka connections, so that a few clients can reach it.
 	slotsMax = 64

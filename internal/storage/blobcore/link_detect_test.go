@@ -104,3 +104,14 @@ func TestSlowLinkIsFoundWithoutProgress(t *testing.T) {
 		require.Zero(t, link.Of(l).Up.State().Moved)
 	})
 }
+
+func TestVerySlowLinkIsFoundBeforeAnUploadEnds(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := newLinked(t, sink{}, steadyS3(), 1*mb, 1)
+		var limit atomic.Int64
+		time.AfterFunc(4*time.Second, func() { limit.Store(link.Of(l).Up.Bytes()) })
+		keepBusy(3, time.Nanosecond, l.upload)
+		require.Positive(t, limit.Load())
+		require.Less(t, limit.Load(), int64(mb))
+	})
+}

@@ -11,8 +11,7 @@ const (
 // limited reports whether the direction is known to have a bottleneck. Only then does its limit apply.
 func (e *estimate) limited() bool { return e.capacity > 0 }
 
-// detect passes a transfer of a direction without a limit to the detector. A bottleneck limits both directions: a
-// request and its response cross both, so neither can be measured while the other's queue is long.
+// detect passes a transfer of a direction without a limit to the detector.
 func (e *estimate) detect(now time.Time, s sample, delivered int64, moving time.Duration) {
 	if delivered <= SmallBytes || e.other.detector.trial != nil {
 		return
@@ -23,18 +22,26 @@ func (e *estimate) detect(now time.Time, s sample, delivered int64, moving time.
 		e.other.loadAtTrial = e.other.inFlight
 	}
 	if capacity := e.detector.observe(now, s, o); capacity > 0 {
-		e.applyLimit(capacity)
-		e.other.applyLimit(capacity)
+		e.foundBottleneck(now, capacity)
 	}
 }
 
-func (e *estimate) applyLimit(capacity float64) {
+// foundBottleneck limits both directions. A request and its response cross both, so neither can be measured while the
+// other's queue is long.
+func (e *estimate) foundBottleneck(now time.Time, capacity float64) {
+	fitting := max(int64(capacity*targetInitial.Seconds()), limitMin)
+	e.applyLimit(now, capacity, min(fitting, limitInitial))
+	e.other.applyLimit(now, capacity, limitInitial)
+}
+
+func (e *estimate) applyLimit(now time.Time, capacity float64, limit int64) {
 	if e.limited() {
 		return
 	}
 	e.detector = detector{}
 	e.capacity = capacity
-	e.limit = limitInitial
+	e.limit = limit
+	e.limitedAt = now
 }
 
 // reviewLimit removes the limit at the end of a round, if the bottleneck is gone. A pause or a light load says nothing

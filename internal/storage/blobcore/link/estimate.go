@@ -3,7 +3,7 @@ package link
 import "time"
 
 const (
-	// limitInitial is the limit when a bottleneck has just been found. It takes 0.4 s on a link of 20 MB/s.
+	// limitInitial is the highest limit when a bottleneck has just been found. It takes 0.4 s on a link of 20 MB/s.
 	limitInitial = 8 << 20
 	limitMin     = 384 << 10
 	limitMax     = 4 << 30
@@ -57,8 +57,9 @@ type estimate struct {
 
 // control is the part of an estimate that is forgotten when the bottleneck is gone.
 type control struct {
-	capacity   float64 // the most bytes a second that the bottleneck has carried; 0: there is none
-	fastRounds int     // how many rounds in a row have exceeded that
+	capacity   float64   // the most bytes a second that the bottleneck has carried; 0: there is none
+	limitedAt  time.Time // when it was found
+	fastRounds int       // how many rounds in a row have exceeded its capacity
 
 	limit    int64
 	target   time.Duration
@@ -151,6 +152,8 @@ func (e *estimate) end(now time.Time, s sample, delivered int64, moving time.Dur
 	case !e.limited():
 		e.detect(now, s, delivered, moving)
 		e.addToRound(now, took, delivered)
+	case s.began.Before(e.limitedAt):
+		e.beginRound() // its size and its latency are those of the load without a limit
 	case e.probe != nil && delivered < e.probe.size/2:
 		e.probe.noteSmaller(now, s, delivered)
 	case e.probe != nil:

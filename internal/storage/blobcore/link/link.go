@@ -7,7 +7,6 @@ package link
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,12 +73,13 @@ type Limit struct {
 	other *Limit // the opposite direction
 	pause *pause
 
-	mu         *sync.Mutex // shared with other
-	estimate   estimate
-	ended      int64       // the expected bytes of all transfers that have ended
-	admitted   int64       // a copy of the queue's limit
-	trialTimer *time.Timer // nil unless a trial runs
-	followers  map[*func(int64)]bool
+	mu              *sync.Mutex // shared with other
+	estimate        estimate
+	ended           int64       // the expected bytes of all transfers that have ended
+	overloadedBytes int64       // the expected bytes of the overloaded transfers in flight
+	admitted        int64       // a copy of the queue's limit
+	trialTimer      *time.Timer // nil unless a trial runs
+	followers       map[*func(int64)]bool
 }
 
 // New returns a link about which nothing is known.
@@ -206,200 +206,6 @@ func (l *Limit) flowOf(ctx context.Context, background bool) fairqueue.Flow {
 		return fairqueue.Flow{Tenant: "background", ID: id, Yield: backgroundYield}
 	}
 	return fairqueue.Flow{ID: id}
-}
-
-// Transfer is one attempt of a create or a read. A nil Transfer belongs to a nil Limit.
-type Transfer struct {
-	l            *Limit
-	sample       sample
-	repeat       bool
-	ahead        int64 // Limit.ended once the transfers that were in flight before this one have ended
-	moved        atomic.Int64
-	movedBefore  int64         // Limit.moved at its start
-	movingBefore int64         // Limit.movingFor at its start
-	patience     time.Duration // after which it is overdue
-
-	// Guarded by Limit.mu:
-	held    int64       // its bytes that count against the limit
-	overdue *time.Timer // nil for a small transfer
-}
-
-// Request describes a transfer that is to begin.
-type Request struct {
-	Bytes      int64 // about so many
-	Background bool  // no client waits for it
-	Repeat     bool  // an earlier attempt has failed
-	Divisible  bool  // its caller can make smaller transfers instead
-}
-
-// ErrDivide is returned for a divisible transfer if the link has turned out to be too slow for it while it waited.
-var ErrDivide = errors.New("the transfer is too large for the link")
-
-// Divides reports whether so many bytes should go in several transfers. One would fill a slow link's queue, and a
-// small transfer would wait for all of it.
-func (l *Limit) Divides(bytes int64) bool {
-	return l != nil && l.measured.Load() && bytes > 2*l.piece.Load()
-}
-
-// Begin waits until a transfer may start. End must follow, unless it returns ctx's cause or [ErrDivide].
-func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
-	if l == nil {
-		return nil, nil
-	}
-	bytes := r.Bytes
-	small := bytes <= SmallBytes
-	if !small {
-		if err := l.admit(ctx, r); err != nil {
-			return nil, err
-		}
-	}
-	if err := l.pause.wait(ctx); err != nil {
-		if !small {
-			l.queue.Release(bytes)
-		}
-		return nil, err
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	t := &Transfer{l: l, repeat: r.Repeat, sample: l.estimate.begin(time.Now(), bytes)}
-	t.ahead = l.ended + l.estimate.inFlight - bytes
-	t.movedBefore = l.moved.Load()
-	t.movingBefore = l.movingFor.Load()
-	t.patience = max(overdueMin, 4*l.estimate.target)
-	if !small {
-		t.held = bytes
-		t.overdue = time.AfterFunc(t.patience, t.releaseUnlessQueued)
-	}
-	l.publishLocked()
-	return t, nil
-}
-
-func (l *Limit) admit(ctx context.Context, r Request) error {
-	if l.queue.TryAcquire(r.Bytes) {
-		return nil
-	}
-	start := time.Now()
-	err := l.queue.Acquire(ctx, l.flowOf(ctx, r.Background), r.Bytes)
-	l.metrics.WaitSeconds.Add(time.Since(start).Seconds())
-	if err == nil && r.Divisible && l.Divides(r.Bytes) {
-		l.queue.Release(r.Bytes)
-		return ErrDivide
-	}
-	return err
-}
-
-// Moved records progress. It may be called concurrently.
-func (t *Transfer) Moved(bytes int) {
-	if t == nil {
-		return
-	}
-	t.l.moved.Add(int64(bytes))
-	moved := t.moved.Add(int64(bytes))
-	if moved > SmallBytes {
-		t.l.noteMovement()
-	}
-	if !t.repeat && moved <= t.sample.expected { // bytes beyond that are a hedge's
-		t.l.advanced.Add(int64(bytes))
-	}
-	if t.l.uploads {
-		t.l.noteSent(bytes)
-	}
-}
-
-func (l *Limit) noteSent(bytes int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.estimate.sent.add(time.Now(), int64(bytes)) {
-		l.publishOwnLocked()
-	}
-}
-
-func (l *Limit) noteMovement() {
-	now := int64(time.Since(l.created))
-	gap := now - l.movedAt.Swap(now)
-	l.movingFor.Add(min(gap, int64(movingGapMax)))
-}
-
-// Queued reports whether the link explains why the transfer has not ended, so that a second request would only add
-// to the queue. Either the link's rate is known to need longer, or the link has moved bytes within the given time
-// and has not yet carried this transfer's share of them.
-func (t *Transfer) Queued(within time.Duration) bool {
-	if t == nil {
-		return false
-	}
-	if time.Now().Before(t.sample.carried) {
-		return true
-	}
-	l := t.l
-	movedAt := time.Duration(l.movedAt.Load())
-	if movedAt == 0 || time.Since(l.created)-movedAt > within {
-		return false
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.ended < t.ahead+max(t.sample.expected, t.moved.Load())
-}
-
-// Crawls reports whether the transfer has had the link almost to itself, and has taken far longer than the limit
-// expects. Either the link has become slow or its connection is bad, and only another request can tell.
-func (t *Transfer) Crawls() bool {
-	if t == nil || time.Since(t.sample.began) < t.patience {
-		return false
-	}
-	all := t.l.moved.Load() - t.movedBefore
-	return t.moved.Load() >= all*3/4
-}
-
-// Sent records that the transfer's request is sent only now, after a wait for something else.
-func (t *Transfer) Sent() {
-	if t != nil {
-		t.l.mu.Lock()
-		defer t.l.mu.Unlock()
-		t.sample.began = time.Now()
-		t.l.estimate.advance(t.sample.began)
-		t.sample.byteSeconds = t.l.estimate.byteSeconds
-	}
-}
-
-func (t *Transfer) releaseUnlessQueued() {
-	queued := t.Queued(overdueMin)
-	t.l.mu.Lock()
-	defer t.l.mu.Unlock()
-	if queued && !t.Crawls() && t.held > 0 {
-		t.overdue.Reset(overdueMin)
-		return
-	}
-	t.releaseLocked()
-}
-
-func (t *Transfer) releaseLocked() {
-	if t.held > 0 {
-		t.overdue.Stop()
-		t.l.queue.Release(t.held)
-		t.held = 0
-	}
-}
-
-// End ends a transfer that has delivered so many bytes; 0 if it failed.
-func (t *Transfer) End(delivered int64) {
-	if t == nil {
-		return
-	}
-	l := t.l
-	if delivered > SmallBytes {
-		l.noteMovement()
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.ended += t.sample.expected
-	fullBefore := l.estimate.fullTime
-	moving := time.Duration(l.movingFor.Load() - t.movingBefore)
-	l.estimate.end(time.Now(), t.sample, delivered, moving)
-	if full := l.estimate.fullTime - fullBefore; full > 0 {
-		l.metrics.FullSeconds.Add(full.Seconds())
-	}
-	l.publishLocked()
-	t.releaseLocked()
 }
 
 // publishLocked updates both directions, because a probe or trial of one holds back the other.
