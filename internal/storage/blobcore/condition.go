@@ -152,7 +152,7 @@ func (w *conditionWatch) beginLocked(test func(p *probe, newKey func() string)) 
 
 func (w *conditionWatch) testPeriodically(p *probe, newKey func() string) {
 	ctx, versions := watchVersionIDs(w.ctx)
-	err := p.refuses(ctx, newKey())
+	_, err := p.refuses(ctx, newKey())
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -168,6 +168,7 @@ func (w *conditionWatch) testPeriodically(p *probe, newKey func() string) {
 // testVersioning runs the awaited test. An inconclusive one has found no fault, so it releases the creates that wait.
 // The next create with a version id begins another.
 func (w *conditionWatch) testVersioning(p *probe, newKey func() string) {
+	p.Bucket = p.Through(func(raw Raw) Raw { return pacedWrites{raw} })
 	p.hedges = newHedges(p.opts.HedgePercent) // creates wait for the slowest of its requests
 	conclusive, err := p.refusesWithVersioning(w.ctx, newKey)
 
@@ -198,8 +199,8 @@ func (w *conditionWatch) failLocked(p *probe, err error) {
 	}
 }
 
-// remove deletes the object of a test. If that fails, the next test uses the same key. So the objects do not pile up
-// in a bucket that refuses deletes.
+// remove deletes the object of a test. If that fails, the next test uses the same key. So the objects of periodic
+// tests do not pile up in a bucket that refuses deletes.
 func (w *conditionWatch) remove(p *probe, key string) {
 	ctx, stop := retry.Outlast(w.ctx, conditionGrace)
 	defer stop()
@@ -211,16 +212,16 @@ func (w *conditionWatch) remove(p *probe, key string) {
 	}
 }
 
-// refuses creates a key until the store refuses that.
-func (p *probe) refuses(ctx context.Context, key string) error {
-	for range conditionCreates {
+// refuses creates a key until the store refuses that, and returns how many creates it has accepted.
+func (p *probe) refuses(ctx context.Context, key string) (accepted int, err error) {
+	for ; accepted < conditionCreates; accepted++ {
 		err := p.createBounded(ctx, key, []byte(key))
 		if errors.Is(err, fs.ErrExist) {
-			return nil
+			return accepted, nil
 		}
 		if err != nil {
-			return err
+			return accepted, err
 		}
 	}
-	return errSecondCreate()
+	return accepted, errSecondCreate()
 }

@@ -158,7 +158,7 @@ func TestConditionThatHoldsWithVersioningIsTestedOnce(t *testing.T) {
 	withProbedBucket(t, func(t *testing.T, b *blobcore.Bucket, s *changingStore) {
 		s.versioned.Store(true)
 		require.NoError(t, createEachSecond(t.Context(), b, 30*time.Second))
-		require.EqualValues(t, 1+32+1, s.testCreates.Load(), "one round")
+		require.EqualValues(t, 1+2*64+1, s.testCreates.Load(), "one test")
 	})
 }
 

@@ -30,6 +30,21 @@ type mixedStore struct {
 	mu    sync.Mutex
 	rnd   *rand.Rand
 	share float64 // of the servers that know
+
+	tooSoon   error // if not nil, the answer to a write within a second of its key's last one, even a refused one
+	written   map[string]time.Time
+	throttled atomic.Int64
+}
+
+func (s *mixedStore) throttles(key string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.tooSoon != nil && time.Since(s.written[key]) < time.Second {
+		s.throttled.Add(1)
+		return true
+	}
+	s.written[key] = time.Now()
+	return false
 }
 
 // knows draws the server of a request. Keys under "versioned/" always reach one that knows.
@@ -51,6 +66,9 @@ func (s *mixedStore) Create(ctx context.Context, key string, parts [][]byte) err
 		s.testCreates.Add(1)
 	}
 	versioned := s.knows(key)
+	if s.throttles(key) {
+		return s.tooSoon
+	}
 	if versioned && s.unsafe {
 		s.Put(key, slices.Concat(parts...))
 	} else if err := s.Mem.Create(ctx, key, parts); err != nil {
@@ -63,7 +81,11 @@ func (s *mixedStore) Create(ctx context.Context, key string, parts [][]byte) err
 }
 
 func (s *mixedStore) Delete(ctx context.Context, key string) error {
-	if s.knows(key) {
+	versioned := s.knows(key)
+	if s.throttles(key) {
+		return s.tooSoon
+	}
+	if versioned {
 		blobcore.ReportDeleteMarker(ctx)
 	}
 	return s.Mem.Delete(ctx, key)
@@ -71,7 +93,7 @@ func (s *mixedStore) Delete(ctx context.Context, key string) error {
 
 func withMixedStore(t *testing.T, seed uint64, test func(t *testing.T, b *blobcore.Bucket, s *mixedStore)) {
 	bubble.Test(t, func(t *testing.T) {
-		s := &mixedStore{Mem: blobtest.NewMem(), rnd: rand.New(rand.NewPCG(seed, 0))}
+		s := &mixedStore{Mem: blobtest.NewMem(), rnd: rand.New(rand.NewPCG(seed, 0)), written: map[string]time.Time{}}
 		s.faults = blobtest.NewFaults(s)
 		b := blobcore.New(s.faults, blobcore.Options{})
 		defer b.Close()
@@ -102,18 +124,44 @@ func TestVersioningReachesASafeStoreServerByServer(t *testing.T) {
 				time.Sleep(500 * time.Millisecond)
 			}
 			require.Greater(t, longest, mixedLatency, "a create has waited for a test")
-			require.LessOrEqual(t, longest, 8*mixedLatency, "seed %d", seed)
+			require.LessOrEqual(t, longest, 7*mixedLatency, "seed %d", seed)
 		})
 	}
+}
+
+func TestVersioningOnAStoreWithOneWriteASecond(t *testing.T) {
+	for share, within := range map[float64]time.Duration{1: 1500 * time.Millisecond, 0.3: 3 * time.Second} {
+		for seed := range uint64(8) {
+			withMixedStore(t, seed, func(t *testing.T, b *blobcore.Bucket, s *mixedStore) {
+				s.tooSoon = errTooMany(t)
+				s.setShare(share)
+				require.Less(t, timeCreate(t, b, "versioned/key"), within, "share %v, seed %d", share, seed)
+				time.Sleep(2 * time.Second) // for the deletes
+				require.Positive(t, s.throttled.Load())
+				require.LessOrEqual(t, s.throttled.Load(), int64(2*66), "at most once for each repeat and each delete")
+			})
+		}
+	}
+}
+
+func TestUnsafeStoreWithOneWriteASecondIsCaught(t *testing.T) {
+	withMixedStore(t, 1, func(t *testing.T, b *blobcore.Bucket, s *mixedStore) {
+		s.tooSoon = errTooMany(t)
+		s.unsafe = true
+		s.setShare(0.3)
+		requireUnsafe(t, b.Create(t.Context(), "versioned/seal", []byte("x")))
+		require.Positive(t, s.throttled.Load())
+		time.Sleep(2 * time.Second) // for the deletes
+	})
 }
 
 func TestInconclusiveTestsAreBounded(t *testing.T) {
 	withMixedStore(t, 1, func(t *testing.T, b *blobcore.Bucket, s *mixedStore) {
 		for i := range 100 {
-			require.LessOrEqual(t, timeCreate(t, b, fmt.Sprint("versioned/", i)), 8*mixedLatency)
+			require.LessOrEqual(t, timeCreate(t, b, fmt.Sprint("versioned/", i)), 7*mixedLatency)
 		}
 		require.Equal(t, mixedLatency, timeCreate(t, b, "versioned/last"))
-		require.Less(t, s.testCreates.Load(), int64(1100))
+		require.EqualValues(t, 16*(1+2*64+1), s.testCreates.Load())
 	})
 }
 
@@ -138,8 +186,8 @@ func TestOneFaultDoesNotFailTheVersioningTest(t *testing.T) {
 		"throttled":   {Before: errSlowDown},
 	} {
 		t.Run(name, func(t *testing.T) {
-			// The first create, a repeat, and each round's create of a new key.
-			for _, fault.Skip = range []int{0, 5, 33, 66} {
+			// The first create, a key's first and second, and the last create.
+			for _, fault.Skip = range []int{0, 5, 80, 129} {
 				withMixedStore(t, 1, func(t *testing.T, b *blobcore.Bucket, s *mixedStore) {
 					fault.Kind = blobtest.Create
 					fault.Prefix = "probe/"
@@ -153,15 +201,17 @@ func TestOneFaultDoesNotFailTheVersioningTest(t *testing.T) {
 	}
 }
 
-func TestVersioningTestSurvivesTheDeletionOfItsObject(t *testing.T) {
+func TestVersioningTestSurvivesTheDeletionOfItsObjects(t *testing.T) {
 	withMixedStore(t, 1, func(t *testing.T, b *blobcore.Bucket, s *mixedStore) {
 		s.setShare(1)
 		created := make(chan error, 1)
 		go func() { created <- b.Create(t.Context(), "key", []byte("x")) }()
-		time.Sleep(mixedLatency * 5 / 2)
+		time.Sleep(mixedLatency * 7 / 2)
 		keys := s.Keys("probe/")
-		require.Len(t, keys, 1)
-		require.NoError(t, s.Mem.Delete(t.Context(), keys[0]))
+		require.Len(t, keys, 1+64)
+		for _, key := range keys {
+			require.NoError(t, s.Mem.Delete(t.Context(), key))
+		}
 		require.NoError(t, <-created)
 	})
 }
