@@ -44,8 +44,8 @@ func TestLogsLeaveNodeWhoseLargeUploadsFail(t *testing.T) {
 		"refused":        {refuseLargeUploads, nil, 30 * time.Second},
 		"refused, move":  {refuseLargeUploads, move, 30 * time.Second},
 		"refused, drain": {refuseLargeUploads, drain, 30 * time.Second},
-		"hang":           {hangLargeUploads, nil, 80 * time.Second},
-		"hang, drain":    {hangLargeUploads, drain, 80 * time.Second},
+		"hang":           {hangLargeUploads, nil, 55 * time.Second},
+		"hang, drain":    {hangLargeUploads, drain, 55 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "refused, move" {

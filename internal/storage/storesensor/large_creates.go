@@ -7,8 +7,8 @@ import (
 	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
-// stuckAfter is the age at which a create counts as stuck although no attempt has failed. The bytes of its hedges can
-// keep an attempt from timing out.
+// stuckAfter is the age at which a create counts as stuck although no attempt has failed, and other large creates
+// succeed. It is long, because the link may merely be full, and a trial would add to its load.
 const stuckAfter = 30 * time.Second
 
 // largeCreate is a running create that is larger than the writes of a check.
@@ -19,28 +19,33 @@ type largeCreate struct {
 }
 
 // trackLarge remembers a create until end is called.
-func (w *Watched) trackLarge(bytes int64) (end func()) {
+func (w *Watched) trackLarge(bytes int64) (end func(stored bool)) {
 	running, cancel := context.WithCancel(context.Background())
 	c := &largeCreate{bytes: bytes, began: time.Now(), running: running}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.large[c] = struct{}{}
-	return func() {
+	return func(stored bool) {
 		cancel()
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		delete(w.large, c)
+		if stored {
+			w.largeStored = time.Now()
+		}
 	}
 }
 
 // stuckCreate returns the largest of the large creates that are stuck, or nil.
 func (w *Watched) stuckCreate() (largest *largeCreate) {
-	age := stuckAfter
-	if w.CreateFailure() != nil {
-		age = health.OutageAfter
-	}
+	failing := w.CreateFailure() != nil
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	age := stuckAfter
+	// A create that hangs need not fail: the bytes of its hedges can keep an attempt from timing out.
+	if failing || time.Since(w.largeStored) >= health.OutageAfter {
+		age = health.OutageAfter
+	}
 	for c := range w.large {
 		larger := largest == nil || c.bytes > largest.bytes
 		if larger && time.Since(c.began) >= age {

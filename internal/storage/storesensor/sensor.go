@@ -35,8 +35,9 @@ type Watched struct {
 	creates, reads calls
 	stored, read   atomic.Int64 // the bytes of the calls that have succeeded
 
-	mu    sync.Mutex // guards large, creates and reads, except for their trackers
-	large map[*largeCreate]struct{}
+	mu          sync.Mutex // guards large, largeStored, creates and reads, except for their trackers
+	large       map[*largeCreate]struct{}
+	largeStored time.Time // when a large create last succeeded
 }
 
 // calls are the creates, or the reads.
@@ -79,13 +80,14 @@ func Watch(b *blobcore.Bucket) *Watched {
 }
 
 // Create is [blobcore.Bucket.Create].
-func (w *Watched) Create(ctx context.Context, key string, parts ...[]byte) error {
+func (w *Watched) Create(ctx context.Context, key string, parts ...[]byte) (err error) {
 	bytes := blobcore.Size(parts)
 	if bytes > health.TrialBytes {
-		defer w.trackLarge(bytes)()
+		end := w.trackLarge(bytes)
+		defer func() { end(err == nil) }()
 	}
 	op := w.creates.running.Begin()
-	err := w.Bucket.Create(ctx, key, parts...)
+	err = w.Bucket.Create(ctx, key, parts...)
 	w.end(&w.creates, op, err)
 	if err == nil {
 		w.stored.Add(bytes)

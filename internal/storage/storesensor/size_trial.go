@@ -14,6 +14,8 @@ import (
 const (
 	// sizeFailures is how many large writes in a row must fail, unless one hangs.
 	sizeFailures = 3
+	// slowMargin is how many times longer than expected a write must take to count as hung. The load of a link varies.
+	slowMargin = 2
 	// sizePause is the least time between two large writes.
 	sizePause = time.Second
 	// sizeRetestAfter separates the tests for a create that is stuck for another reason than its size.
@@ -74,16 +76,30 @@ func (s *SizeTrial) run(stuck *largeCreate) {
 // sizeFault returns the last error of the large writes, if each has failed between two small ones that succeeded.
 // Any other outcome says nothing against the size.
 func (s *SizeTrial) sizeFault(ctx context.Context, bytes int64) error {
+	before, err := s.timedWrite(ctx, health.TrialBytes)
+	if err != nil {
+		return nil
+	}
 	for failures := 1; ; failures++ {
-		err := s.write(ctx, bytes)
+		took, err := s.timedWrite(ctx, bytes)
 		// A full disk takes small objects for longer than large ones, from any node.
 		if err == nil || errors.Is(err, health.ErrDeclined) || blobcore.DiskFull(err) {
 			return nil
 		}
-		if retry.Sleep(ctx, sizePause) != nil || s.write(ctx, health.TrialBytes) != nil {
+		if retry.Sleep(ctx, sizePause) != nil {
 			return nil
 		}
-		if failures == sizeFailures || errors.Is(err, context.DeadlineExceeded) {
+		after, smallErr := s.timedWrite(ctx, health.TrialBytes)
+		if smallErr != nil {
+			return nil
+		}
+		// Bytes in socket buffers show no progress, so only the rate of the small writes tells a slow link from a hang.
+		silent := errors.Is(err, context.DeadlineExceeded)
+		expected := max(before, after) / health.TrialBytes * time.Duration(bytes)
+		if silent && took < slowMargin*expected {
+			return nil
+		}
+		if silent || failures == sizeFailures {
 			return err
 		}
 	}
@@ -103,6 +119,12 @@ func (s *SizeTrial) awaitRepair(bytes int64) {
 		}
 		pace.Checked(time.Now())
 	}
+}
+
+func (s *SizeTrial) timedWrite(ctx context.Context, bytes int64) (time.Duration, error) {
+	began := time.Now()
+	err := s.write(ctx, bytes)
+	return time.Since(began), err
 }
 
 // write repeats the payload, so that it needs no memory for the object.

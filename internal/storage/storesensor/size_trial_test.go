@@ -54,7 +54,7 @@ func TestLargeUploadsFailTheChecksUntilOneSucceeds(t *testing.T) {
 		within time.Duration
 	}{
 		"refused": {blobtest.Fault{Match: isLarge, Before: blobtest.ErrFault}, 20 * time.Second},
-		"hang":    {blobtest.Fault{Match: isLarge, Hang: true}, 65 * time.Second},
+		"hang":    {blobtest.Fault{Match: isLarge, Hang: true}, 46 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -99,6 +99,39 @@ func TestOtherDelaysOfALargeCreateAreNoFault(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNoEarlyTrialWhileLargeCreatesSucceed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		faults := blobtest.NewFaults(cloudmodel.NewLink(blobtest.NewMem(), cloudmodel.LinkShape{Up: 100_000, Queue: time.Second}, 1))
+		tried := faults.Add(blobtest.Fault{Prefix: keyPrefix, Match: isLarge})
+		withLargeCreate(t, faults, func(s *SizeTrial, _ func()) {
+			var longest time.Duration
+			for _, key := range []string{"a", "b", "c", "d"} {
+				require.NoError(t, s.bucket.Create(t.Context(), key, make([]byte, health.TrialBytes+1)))
+				require.NoError(t, s.Write(t.Context()))
+				longest = max(longest, s.bucket.Delay())
+			}
+			require.Greater(t, longest, health.OutageAfter+2*sizePause)
+			require.Zero(t, tried.Hits())
+		})
+	})
+}
+
+// The buffers take a whole upload at once, so it shows no progress while it crosses the link.
+func TestSilenceBehindLargeBuffersIsNoFault(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const perByte = 50 * time.Microsecond
+		isSmall := func(op blobtest.Op) bool { return blobcore.Size(op.Parts) == health.TrialBytes }
+		faults := blobtest.NewFaults(blobtest.NewMem())
+		tried := faults.Add(blobtest.Fault{Prefix: keyPrefix, Match: isLarge, Delay: largeBytes * perByte})
+		faults.Add(blobtest.Fault{Prefix: "fragment", Match: isLarge, Delay: largeBytes * perByte})
+		faults.Add(blobtest.Fault{Match: isSmall, Delay: health.TrialBytes * perByte})
+		withLargeCreate(t, faults, func(s *SizeTrial, _ func()) {
+			require.False(t, failsWithin(t, s, 5*time.Minute))
+			require.Positive(t, tried.Hits())
+		})
+	})
 }
 
 func TestLargeCreateOnASlowLinkIsNoFault(t *testing.T) {
