@@ -20,16 +20,15 @@ import (
 const (
 	// A run has its neighbours alone for loadSpan, and then its trouble as well for troubleSpan. Each is longer than
 	// a request's timeout. Within settleSpan after that, all slots must be free again.
-	loadSpan    = 30 * time.Second
+	loadSpan    = 20 * time.Second
 	troubleSpan = 25 * time.Second
 	settleSpan  = 2 * time.Minute
 	// strictSpan is the least time for which a trouble outlasts its grace.
 	strictSpan = 10 * time.Second
 
-	// burstGrace is how long after the neighbours' start probes may be late. A node learns the rate of its link from
-	// the first burst, which it sends as if the link were fast. It takes a few more rounds to settle on a limit,
-	// up to 20 s with the backlog of that burst. A probe that is under way by then still gets its usual time.
-	burstGrace = 20*time.Second + quietBound
+	// burstGrace is how long after the neighbours' start probes may be late. A node takes some rounds to settle on a
+	// limit, up to 10 s if large fragments were cut before. A probe that is under way by then still gets its usual time.
+	burstGrace = 10*time.Second + quietBound
 
 	// slotsMax bounds a log's anonymous producers and a node's Kafka connections, so that a few clients can reach it.
 	slotsMax = 64
@@ -140,6 +139,9 @@ func (c *contention) startNodes() {
 // contend runs the probes beside the neighbours, first on a well cluster and then with the trouble.
 func (c *contention) contend(probes []probe) {
 	c.shapeLinks(c.link) // before any bulk write, or a node would take its link for a fast one
+	if len(c.neighbours) > 0 {
+		c.sendFirstBursts()
+	}
 	var loads []load
 	for _, n := range c.neighbours {
 		loads = append(loads, n.prepare(c))
@@ -184,6 +186,35 @@ func (c *contention) contend(probes []probe) {
 	c.end(e)
 	if c.result.Faults[e.kind] == 0 {
 		c.Errorf("%s had no effect", e.kind)
+	}
+}
+
+// sendFirstBursts lets each node find its bottleneck, because any may take over a bulk log. A node sends its first
+// burst without a limit, so no probe runs beside it. It must still cause no verdict and no timeout.
+func (c *contention) sendFirstBursts() {
+	const burstSeconds, burstsMax, noLimit = 6, 5, 4 << 30
+	t := c.newTenant("first", 0)
+	batch := bulkBatch()
+	var writers []*wpd.Writer
+	for _, i := range c.All() {
+		writers = append(writers, t.openWriter(t.createLog("first-"+name(i), i, wpd.DurabilityBucket)))
+	}
+	for n := 0; int64(c.count("wpd_blobstore_link_limit_bytes")) >= noLimit; n++ {
+		if n == burstsMax {
+			c.Errorf("a node has not found its bottleneck in %d bursts", n)
+			break
+		}
+		for range burstSeconds * c.link.Up / bulkBytes {
+			for _, w := range writers {
+				w.AppendBatchAsync(c.Context(), batch)
+			}
+		}
+		for _, w := range writers {
+			c.must("send a first burst", w.Flush(c.Context()))
+		}
+	}
+	for _, w := range writers {
+		c.must("close the writer of the first bursts", w.Close())
 	}
 }
 
