@@ -20,6 +20,7 @@ const minorShare = 100
 // relieving returns the items whose purge would relieve the shortage of space, in their order.
 func (s *Service) relieving(ctx context.Context, items []*fsm.TrashItem) ([]*fsm.TrashItem, error) {
 	sizes, err := s.trashSizes(ctx)
+	lacking := s.confirmedShortfall(ctx)
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -36,11 +37,21 @@ func (s *Service) relieving(ctx context.Context, items []*fsm.TrashItem) ([]*fsm
 	for _, item := range items {
 		total += int64(sizes[item.ID])
 	}
-	if total < s.shortfall() { // appends would wait even without the trash
+	if total < lacking { // appends would wait even without the trash
 		s.sparedBytes.Store(total)
 		return nil, nil
 	}
-	return withoutSmallest(items, sizes, s.leastRelief()), nil
+	return withoutSmallest(items, sizes, s.leastRelief(lacking)), nil
+}
+
+// confirmedShortfall waits for Full to agree before it returns 0, because Full lags behind a disk on which space was
+// just freed. A disk that stays full without a shortfall lacks something else, for example inodes.
+func (s *Service) confirmedShortfall(ctx context.Context) int64 {
+	lacking := s.shortfall()
+	if lacking == 0 && s.awaitRoom(ctx) != nil {
+		return s.shortfall()
+	}
+	return lacking
 }
 
 // AdviseTrash adds to the error of a full disk why the trash stays, and how to purge it. Its size is an estimate,
@@ -58,12 +69,11 @@ func (s *Service) AdviseTrash(full error) error {
 
 // leastRelief returns how many bytes the smallest items must free to be worth their loss. While appends go on, that is half of the space
 // that they have left, so a small item goes late or never. Then it is half of what they lack, so larger items go first.
-func (s *Service) leastRelief() uint64 {
-	bytes := s.shortfall()
-	if s.Full() == nil {
-		bytes = max(bytes, s.headroom())
+func (s *Service) leastRelief(lacking int64) uint64 {
+	if s.Full() != nil {
+		return uint64(lacking / 2)
 	}
-	return uint64(bytes / 2)
+	return uint64(max(lacking, s.headroom()) / 2)
 }
 
 // withoutSmallest leaves out the smallest items, as long as they keep less than least bytes together.

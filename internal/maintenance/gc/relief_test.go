@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -73,6 +74,41 @@ func TestTrashStaysUntilItCanEndTheShortage(t *testing.T) {
 				time.Sleep(2 * fullPause)
 				require.NoError(t, disk.Full())
 			})
+		})
+	}
+}
+
+// brieflyFullDisk is filled by another program until a time. As in a node, Full lags behind Shortfall.
+type brieflyFullDisk struct {
+	diskOfFragments
+	freed time.Time
+}
+
+func (d *brieflyFullDisk) Full() error {
+	if time.Since(d.freed) < 2*time.Second {
+		return errDiskFull
+	}
+	return nil
+}
+
+func (d *brieflyFullDisk) Shortfall() int64 {
+	if time.Now().Before(d.freed) {
+		return 200 << 20
+	}
+	return 0
+}
+
+func TestTrashOutlastsAShortageThatEndsAtAnyMoment(t *testing.T) {
+	for lasts := time.Second; lasts < 3*retryPatience; lasts += 500 * time.Millisecond {
+		bubble.Test(t, func(t *testing.T) {
+			disk := &brieflyFullDisk{}
+			w, s, logs := withTrash(t, 1, Config{Space: disk})
+			deleteToTrash(w, logs...)
+			disk.freed = time.Now().Add(lasts)
+			runInBackground(t, s)
+			time.Sleep(2 * fullPause)
+			require.NotZero(t, testutil.ToFloat64(s.metrics.cycles), "the shortage has begun a cycle")
+			require.Equal(t, logs, logsInTrash(s), "after a shortage of %v", lasts)
 		})
 	}
 }
