@@ -1,7 +1,8 @@
-// Package emptytarget decides what a backup does if its target is empty, although the cluster was backed up to it.
+// Package emptytarget decides what a backup does if its target is empty.
 //
-// Scripts move or delete their copy before each run, so the run starts a new copy and warns. It is refused only if
-// the target's volume is known to be unmounted, because the copy would then fill the disk under the mount point.
+// Scripts move or delete their copy before each run, so a run to an earlier target starts a new copy and warns. It is
+// refused only if the target's volume is known to be unmounted, because the copy would then fill the disk under the
+// mount point. A new target on such a volume gets a warning.
 package emptytarget
 
 import (
@@ -34,14 +35,17 @@ type Run struct {
 // Admit returns the Keep of the run: its own, or else the period of the copy that was renamed.
 // Errors: api.ErrInvalid if the target's volume is not mounted.
 func (r Run) Admit(ctx context.Context) (keep time.Duration, _ error) {
+	dir := bucketurl.Dir(r.URL)
 	known, ok := backup.Remembered(r.URL, r.Targets, r.Incarnation)
 	if !ok {
+		if point := r.missingMount(dir); point != "" {
+			r.Logger.Warn(fmt.Sprintf("%s is in /%s and is not mounted, so the copy goes to the disk under it", point, configuredMounts))
+		}
 		return r.Keep, nil
 	}
 	at := backup.RecordedTime(known)
 	empty := "the target is empty, but the cluster was backed up to it at " + at.Format(backup.TimeLayout)
 	warning := empty + ", so the run starts a new copy"
-	dir := bucketurl.Dir(r.URL)
 
 	if old, found := r.findRenamed(ctx, dir, at); found { // so its volume is mounted
 		warning += "; the earlier copy is now " + old.dir

@@ -28,6 +28,7 @@ func TestOnlyAnUnmountedVolumeIsRefused(t *testing.T) {
 		"unmounted":               {system + disk, system, true},
 		"unmounted below a mount": {disk, "/dev/c DIR ext4", true},
 		"unmounted at the target": {"/dev/b DIR/link/copy/ ext4", system, true},
+		"listed through a link":   {"/dev/b DIR/link ext4", system, true},
 		"mounted":                 {system + disk, system + disk, false},
 		"mounted through a link":  {"/dev/b DIR/link ext4", disk, false},
 		"mounted further down":    {"/dev/c DIR ext4", disk, false},
@@ -44,21 +45,30 @@ func TestOnlyAnUnmountedVolumeIsRefused(t *testing.T) {
 					root[table] = &fstest.MapFile{Data: []byte(strings.ReplaceAll(text, "DIR", dir))}
 				}
 			}
-			var said strings.Builder
-			r := Run{URL: "file://" + dir + "/link/copy", Incarnation: 1, Logger: slog.New(slog.NewTextHandler(&said, nil)), root: root}
-			_, err := r.Admit(t.Context())
-			require.NoError(t, err, "the first backup to a target")
-			require.Empty(t, said.String())
-
-			r.Targets = []fsm.LastBackup{{Time: 1, Target: r.URL, Incarnation: 1}}
-			_, err = r.Admit(t.Context())
-			if c.refused {
-				require.ErrorIs(t, err, api.ErrInvalid)
-				require.ErrorContains(t, err, "is not mounted")
-				return
+			for _, target := range []string{"/link/copy", "/a%20disk/copy"} {
+				checkAdmission(t, Run{URL: "file://" + dir + target, Incarnation: 1, root: root}, c.refused)
 			}
-			require.NoError(t, err)
-			require.Contains(t, said.String(), "starts a new copy")
 		})
 	}
+}
+
+// checkAdmission admits the first backup to an empty target, and a later one.
+func checkAdmission(t *testing.T, r Run, unmounted bool) {
+	var said strings.Builder
+	r.Logger = slog.New(slog.NewTextHandler(&said, nil))
+	_, err := r.Admit(t.Context())
+	require.NoError(t, err, "the first backup to %s", r.URL)
+	firstWarning := said.String()
+
+	r.Targets = []fsm.LastBackup{{Time: 1, Target: r.URL, Incarnation: 1}}
+	_, err = r.Admit(t.Context())
+	if unmounted {
+		require.Contains(t, firstWarning, "is not mounted", r.URL)
+		require.ErrorIs(t, err, api.ErrInvalid)
+		require.ErrorContains(t, err, "is not mounted")
+		return
+	}
+	require.Empty(t, firstWarning)
+	require.NoError(t, err)
+	require.Contains(t, said.String(), "starts a new copy")
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // Both tables have the format of fstab(5).
@@ -22,42 +21,51 @@ var unescapeMountPoint = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, 
 // unmountedAbove returns a configured mount point that contains dir, if nothing is mounted there or between the two.
 // It returns "" on a system that lacks one of the tables.
 func unmountedAbove(root fs.FS, dir string) (string, error) {
-	configured, errConfigured := mountPointsAbove(root, configuredMounts, dir)
-	present, errPresent := mountPointsAbove(root, presentMounts, dir)
+	configured, errConfigured := mountPoints(root, configuredMounts)
+	present, errPresent := mountPoints(root, presentMounts)
 	switch err := errors.Join(errConfigured, errPresent); {
 	case errors.Is(err, fs.ErrNotExist):
 		return "", nil
 	case err != nil:
 		return "", err
 	}
+	dir = resolveLinks(dir)
 	for _, point := range configured {
-		if !slices.ContainsFunc(present, func(p string) bool { return localdisk.Inside(p, point) }) {
+		if slices.Contains(present, point) { // it is not touched, because an unrelated network mount may hang
+			continue
+		}
+		resolved := resolveLinks(point)
+		between := func(mounted string) bool { return contains(resolved, mounted) && contains(mounted, dir) }
+		if contains(resolved, dir) && !slices.ContainsFunc(present, between) {
 			return point, nil
 		}
 	}
 	return "", nil
 }
 
-// mountPointsAbove returns the mount points of a table that contain dir. It leaves out "/", which a chroot does not list.
-// It compares only their names, because an unrelated network mount may hang.
-func mountPointsAbove(root fs.FS, table, dir string) (points []string, _ error) {
+// mountPoints returns the mount points of a table. It leaves out "/", which a chroot does not list.
+func mountPoints(root fs.FS, table string) (points []string, _ error) {
 	text, err := fs.ReadFile(root, table)
 	if err != nil {
 		return nil, err
 	}
-	resolved := strings.TrimPrefix(bucketurl.Place(fileURL(dir)), "file://")
 	for line := range strings.Lines(string(text)) {
 		fields := strings.Fields(line)
 		if len(fields) < 2 || strings.HasPrefix(fields[0], "#") {
 			continue
 		}
-		point := unescapeMountPoint.Replace(fields[1])
-		belowRoot := strings.HasPrefix(point, "/") && point != "/" // swap has "none"
-		prefix := path.Clean(point) + "/"
-		containsDir := strings.HasPrefix(dir+"/", prefix) || strings.HasPrefix(resolved, prefix)
-		if belowRoot && containsDir {
+		point := path.Clean(unescapeMountPoint.Replace(fields[1]))
+		if path.IsAbs(point) && point != "/" { // swap has "none"
 			points = append(points, point)
 		}
 	}
 	return points, nil
 }
+
+// resolveLinks follows the symbolic links in the part of an absolute path that exists.
+func resolveLinks(dir string) string {
+	return path.Clean(strings.TrimPrefix(bucketurl.Place(fileURL(dir)), "file://"))
+}
+
+// contains compares only the names.
+func contains(dir, name string) bool { return strings.HasPrefix(name+"/", dir+"/") }
