@@ -179,6 +179,7 @@ func (w *conditionWatch) testVersioning(p *probe, newKey func() string) {
 		w.failLocked(p, err)
 	case err != nil:
 		err = fmt.Errorf("test whether creates are still conditional: %w", err)
+		p.opts.Logger.Warn("creates wait, because the bucket has got versioning and its test has no result yet", "bucket", p.url, "err", err)
 	case conclusive:
 		w.withVersions = true
 	default:
