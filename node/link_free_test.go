@@ -206,6 +206,7 @@ func TestFreeLinkIsNotSlowed(t *testing.T) {
 	stores := [][]storeSpeed{
 		{{Small: 150 * ms, Large: 150 * ms, Rate: 80e6}},
 		{{Small: 40 * ms, Large: 400 * ms, LargeBytes: 1 << 20, Rate: 80e6}},
+		{{Small: 250 * ms, Large: 250 * ms, Rate: 3e6}}, // on another continent, where a fragment takes 3 s
 	}
 	for seed := range uint64(testlevel.Pick(testlevel.Scale(1, 6), 48)) {
 		rnd := rand.New(rand.NewPCG(seed, 0))

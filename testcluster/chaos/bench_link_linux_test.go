@@ -25,7 +25,7 @@ var (
 
 const (
 	// linkWarmUp is how long bulk writers run before the measurement, so that the node has found the bottleneck.
-	linkWarmUp = 25 * time.Second
+	linkWarmUp = 40 * time.Second
 	bulkEntry  = 64 << 10
 )
 

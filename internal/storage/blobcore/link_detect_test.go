@@ -66,7 +66,7 @@ func TestUnsteadyStoreGetsNoLimit(t *testing.T) {
 }
 
 func TestLimitLastsAsLongAsTheBottleneck(t *testing.T) {
-	for _, rate := range []int64{5 * mb, 100 * mb} {
+	for _, rate := range []int64{5 * mb, 12 * mb, 100 * mb} {
 		t.Run(fmt.Sprint(rate/mb, " MBps"), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				l := newLinked(t, sink{}, steadyS3(), rate, 1)
@@ -96,13 +96,15 @@ func (w withoutProgress) Create(_ context.Context, key string, parts [][]byte) e
 }
 
 func TestSlowLinkIsFoundWithoutProgress(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		l := newLinked(t, sink{}, steadyS3(), 20*mb, 1)
-		l.Bucket = blobcore.New(withoutProgress{l.link}, blobcore.Options{HedgePercent: -1})
-		keepBusy(12, 15*time.Second, l.upload)
-		require.True(t, limited(link.Of(l).Up))
-		require.Zero(t, link.Of(l).Up.State().Moved)
-	})
+	for _, rate := range []int64{5 * mb, 20 * mb} { // the faster one needs a trial
+		bubble.Test(t, func(t *testing.T) {
+			l := newLinked(t, sink{}, steadyS3(), rate, 1)
+			l.Bucket = blobcore.New(withoutProgress{l.link}, blobcore.Options{HedgePercent: -1})
+			keepBusy(12, 40*time.Second, l.upload)
+			require.True(t, limited(link.Of(l).Up), "%d MB/s", rate/mb)
+			require.Zero(t, link.Of(l).Up.State().Moved)
+		})
+	}
 }
 
 func TestVerySlowLinkIsFoundBeforeAnUploadEnds(t *testing.T) {

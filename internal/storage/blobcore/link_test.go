@@ -159,12 +159,23 @@ func TestFullLinkKeepsItsQueueShort(t *testing.T) {
 					l.awaitLimit(c.goroutines, func() int64 { return c.bulk(l) })
 					var got float64
 					load := func() { got = keepBusy(c.goroutines, 20*time.Second, func() int64 { return c.bulk(l) }) }
-					small := beside(load, func() { c.small(l) })
+					directions := link.Of(l)
+					loaded, idle := directions.Up, directions.Down
+					if name == "reads" {
+						loaded, idle = idle, loaded
+					}
+					var samples, full int
+					small := beside(load, func() {
+						c.small(l)
+						samples++
+						if loaded.State().Full {
+							full++
+						}
+					})
 					require.Greater(t, got, 0.8*float64(rate))
 					require.Less(t, small, 300*time.Millisecond+time.Duration(mb*time.Second)/time.Duration(rate))
-					directions := link.Of(l)
-					require.Equal(t, name == "reads", directions.Down.State().Full)
-					require.Equal(t, name != "reads", directions.Up.State().Full)
+					require.Greater(t, full, samples/5, "the report has gaps if only two batches fit the limit")
+					require.False(t, idle.State().Full)
 					time.Sleep(time.Minute)
 					require.False(t, directions.Down.State().Full || directions.Up.State().Full)
 				})

@@ -13,10 +13,14 @@ const (
 	// loadMin and slowLatency are the bytes in flight and the latency below which a limit would gain little.
 	loadMin     = limitInitial / 2
 	slowLatency = targetInitial * 3 / 4
-	// overloadLatency is too long to wait for trials, and far more than a store needs for the largest transfer.
+	// overloadLatency is far more than a store needs for the largest transfer, unless each connection is slow.
 	overloadLatency = 2500 * time.Millisecond
+	// trialRateMin is the bytes a second below which an overloaded link gets no trials, which would take minutes.
+	// A faster load needs them, because it may consist of many slow connections.
+	trialRateMin = 7 << 20
 
-	// A trial costs a free link about half a latency of its throughput. The first waits for so many latencies of load.
+	// A trial costs a free link about half a latency of its throughput. The first waits for so many latencies of load,
+	// but no longer than trialPauseMin.
 	trialAfterLatencies = 8
 	// The time under load after a trial that found no queue doubles between these bounds.
 	trialPauseMin, trialPauseMax = 15 * time.Second, 2 * time.Minute
@@ -28,7 +32,8 @@ const (
 //
 // Latency cannot tell a queue from a slow store, so the detector changes the load. A trial admits a quarter of the
 // bytes in flight, in transfers of the same size. A queue shrinks with the load, and a store takes as long as before.
-// Two trials in a row must find a queue, because the store may have become faster during one.
+// Two trials in a row must find a queue, because the store may have become faster during one. An overloaded link
+// cannot wait for the second.
 type detector struct {
 	recent  []observation // of transfers that began after since
 	since   time.Time
@@ -89,15 +94,24 @@ func (d *detector) observe(now time.Time, s sample, o observation) (capacity flo
 		return 0
 	}
 	loaded := typical.load >= loadMin
-	if loaded && typical.latency > overloadLatency {
-		return d.observeOverload(now, typical)
+	overloaded := loaded && typical.latency > overloadLatency
+	// No bytes move in a stall of the store. A driver or a proxy may hide the progress, so it is no stall if the
+	// next transfers take as long.
+	switch {
+	case !overloaded:
+		d.stalled = false
+	case !d.stalled && typical.moving <= typical.latency/2:
+		d.stalled = true
+		d.restart(now)
+		return 0
+	case typical.rate() < trialRateMin:
+		return typical.rate()
 	}
-	d.stalled = false
 	if !loaded || typical.latency < slowLatency {
 		return 0
 	}
 	d.slowFor += time.Duration(float64(o.latency) * float64(o.size) / float64(o.load))
-	wait := max(d.pause, trialAfterLatencies*typical.latency)
+	wait := max(d.pause, min(trialAfterLatencies*typical.latency, trialPauseMin))
 	if d.passed {
 		wait = typical.latency // until the queue is back
 	}
@@ -105,17 +119,6 @@ func (d *detector) observe(now time.Time, s sample, o observation) (capacity flo
 	if d.slowFor > wait && divisible && len(d.recent) == recentMax {
 		d.trial = &trial{before: typical, deadline: now.Add(2 * typical.latency)} // the time to drain
 	}
-	return 0
-}
-
-// observeOverload tells a very slow link from a stall of the store, in which no bytes move. A driver or a proxy may hide
-// the progress, so it is also the link if the transfers after a stall take as long.
-func (d *detector) observeOverload(now time.Time, typical observation) (capacity float64) {
-	if d.stalled || typical.moving > typical.latency/2 {
-		return typical.rate()
-	}
-	d.stalled = true
-	d.restart(now)
 	return 0
 }
 
@@ -165,7 +168,7 @@ func (d *detector) observeTrial(now time.Time, o observation) (capacity float64)
 	case t.slow > t.quick/evidenceMin:
 		d.endTrial(now, false)
 	case t.quick < max(evidenceMin, atOnce+1):
-	case d.passed:
+	case d.passed || t.before.latency > overloadLatency:
 		return t.before.rate()
 	default:
 		d.endTrial(now, true)

@@ -9,7 +9,7 @@ const (
 	// sendBase is two full fragments, so that a chain always has one to send.
 	sendBase = 16 << 20
 	// Uploads may have in flight what their connections take in sendAhead, at the best rate of any sendInterval.
-	sendAhead    = 2 * time.Second
+	sendAhead    = 4 * time.Second
 	sendInterval = 250 * time.Millisecond
 )
 

@@ -125,8 +125,9 @@ func (t *Transfer) noteOverload() {
 	e := &l.estimate
 	several := l.overloadedBytes > t.sample.expected
 	mostOfLoad := l.overloadedBytes >= max(loadMin, e.inFlight/2)
-	if several && mostOfLoad && !e.limited() {
-		e.foundBottleneck(time.Now(), rateOf(l.moved.Load()-t.movedBefore, time.Since(t.sample.began)))
+	rate := rateOf(l.moved.Load()-t.movedBefore, time.Since(t.sample.began))
+	if several && mostOfLoad && rate < trialRateMin && !e.limited() {
+		e.foundBottleneck(time.Now(), rate)
 		l.publishLocked()
 	}
 }
