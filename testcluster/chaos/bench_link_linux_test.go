@@ -24,7 +24,7 @@ var (
 )
 
 const (
-	// linkWarmUp is how long bulk writers run before the measurement, so that the node has found the bottleneck.
+	// linkWarmUp is how long a bulk load runs before the measurement, so that the node has found the bottleneck.
 	linkWarmUp = 40 * time.Second
 	bulkEntry  = 64 << 10
 )
@@ -164,7 +164,7 @@ func BenchmarkLinkBulkAppends(b *testing.B) {
 }
 
 // BenchmarkLinkColdReplay replays a log from a node that has just started, and times reads of other logs' only entries
-// beside that. The log takes the link -link-span.
+// beside that. The log takes the link linkWarmUp and -link-span.
 func BenchmarkLinkColdReplay(b *testing.B) {
 	const smallReads = 20
 	onLinks(b, func(t *linkTrial, rate float64, r rounds) {
@@ -177,7 +177,7 @@ func BenchmarkLinkColdReplay(b *testing.B) {
 			small = append(small, log)
 		}
 		history, w := t.newWriter(t.bulk, "history", wpd.LogConfig{})
-		entries := int(rate * linkSpan.Seconds() / bulkEntry)
+		entries := int(rate * (linkWarmUp + *linkSpan).Seconds() / bulkEntry)
 		entry := randomEntry(bulkEntry)
 		for range entries {
 			w.AppendAsync(ctx, entry) // Close has the outcome
@@ -205,6 +205,7 @@ func BenchmarkLinkColdReplay(b *testing.B) {
 			took = time.Since(began)
 			return nil
 		})
+		time.Sleep(linkWarmUp)
 		// The reads end before the replay can, and no log is read twice.
 		every := *linkSpan / (smallReads + 2)
 		measuring, cancel := context.WithTimeout(ctx, every*smallReads+every/2)
