@@ -3,7 +3,6 @@ package blobstore
 import (
 	"context"
 	"io"
-	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -40,7 +39,7 @@ func newTransport() *transport {
 	only1.SetHTTP1(true)
 	return &transport{http: &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
-		DialContext:           (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second, Control: limitUnsent}).DialContext,
+		DialContext:           dialStore,
 		TLSHandshakeTimeout:   2 * dialTimeout,
 		ExpectContinueTimeout: time.Second,
 		MaxIdleConnsPerHost:   idleConnsMax,

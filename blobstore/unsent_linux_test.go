@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 func TestSocketTakesLittleMoreThanItSends(t *testing.T) {
@@ -24,7 +26,7 @@ func TestSocketTakesLittleMoreThanItSends(t *testing.T) {
 		taken, err = conn.Write(body)
 		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 	}
-	socket, err := conn.(*net.TCPConn).SyscallConn()
+	socket, err := conn.(*boundedConn).Conn.(*net.TCPConn).SyscallConn()
 	require.NoError(t, err)
 	var unsent int
 	require.NoError(t, socket.Control(func(fd uintptr) { unsent, err = unix.IoctlGetInt(int(fd), unix.SIOCOUTQNSD) }))
@@ -32,4 +34,19 @@ func TestSocketTakesLittleMoreThanItSends(t *testing.T) {
 		t.Skipf("this kernel does not report unsent bytes: %v", err)
 	}
 	require.LessOrEqual(t, unsent, 2*unsentBytesMax)
+}
+
+func TestOnlyAFastConnectionLosesItsBound(t *testing.T) {
+	for rate, fast := range map[int]bool{1e6: false, 5e6: false, 20e6: true} {
+		bubble.Test(t, func(t *testing.T) {
+			const piece = 32 << 10
+			var conn boundedConn
+			proven := false
+			for range 1000 {
+				time.Sleep(piece * time.Second / time.Duration(rate))
+				proven = conn.provesFast(piece) || proven
+			}
+			require.Equal(t, fast, proven, "%d bytes a second", rate)
+		})
+	}
 }

@@ -2,7 +2,9 @@
 
 package blobstore
 
-import "syscall"
+import (
+	"errors"
+	"net"
+)
 
-// limitUnsent does nothing: this system has no such option.
-func limitUnsent(_, _ string, _ syscall.RawConn) error { return nil }
+func limitUnsent(net.Conn, int) error { return errors.ErrUnsupported }
