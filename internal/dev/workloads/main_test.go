@@ -1,0 +1,64 @@
+package workloads
+
+import (
+	"flag"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// The setups.
+const (
+	stateless = "stateless" // one stateless node, which the program dials
+	embedded  = "embedded"  // one stateless node in the program's process
+	cluster   = "cluster"   // three nodes
+)
+
+// options are the size and the circumstances of one run.
+type options struct {
+	age      time.Duration
+	setup    string
+	latency  time.Duration // of the median GET; 0: as the model has it
+	seed     uint64
+	restarts int // negative: the program's default
+	logs     int // of the event store
+}
+
+var flags options
+
+func TestMain(m *testing.M) {
+	flag.DurationVar(&flags.age, "age", 0, "how long the programs of TestLong run, for example 4h")
+	flag.StringVar(&flags.setup, "setup", stateless, "stateless, embedded (stateless, without gRPC) or cluster (three nodes)")
+	flag.DurationVar(&flags.latency, "latency", 0, "slows all requests to the store equally, so that the median GET takes this long")
+	flag.Uint64Var(&flags.seed, "seed", 1, "seed of the store, the network and the programs")
+	flag.IntVar(&flags.restarts, "restarts", -1, "how often a node is killed while a program runs (default: depends on the program)")
+	flag.IntVar(&flags.logs, "logs", 30_000, "how many logs the event store has")
+	testenv.Prepare()
+	os.Exit(m.Run())
+}
+
+// A program runs in a bubble, and returns its figures.
+type program struct {
+	name string
+	run  func(*testing.T, options) figures
+}
+
+var programs = []program{
+	{"database", func(t *testing.T, o options) figures { return runDatabase(t, o, false) }},
+	{"journals", func(t *testing.T, o options) figures { return runDatabase(t, o, true) }},
+	{"events", runEventStore},
+}
+
+func TestLong(t *testing.T) {
+	if flags.age <= 0 {
+		t.Skip("needs -age")
+	}
+	for _, p := range programs {
+		t.Run(p.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) { p.run(t, flags) })
+		})
+	}
+}
