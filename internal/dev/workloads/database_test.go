@@ -25,6 +25,9 @@ type database struct {
 	commits int // commit n has LSN n
 }
 
+func runDatabaseOnBucket(t *testing.T, o options) figures   { return runDatabase(t, o, false) }
+func runDatabaseOnJournals(t *testing.T, o options) figures { return runDatabase(t, o, true) }
+
 func runDatabase(t *testing.T, o options, journals bool) figures {
 	d := &database{world: newWorld(t, o, needs{journals: journals})}
 	var config wpd.LogConfig
@@ -35,8 +38,7 @@ func runDatabase(t *testing.T, o options, journals bool) figures {
 	require.NoError(t, err)
 	d.openLog()
 
-	hours := int((o.age + time.Hour - 1) / time.Hour)
-	d.live(life{load: d.commit, restart: func() { d.crash() }, restarts: hours - 1})
+	d.live(life{load: d.commit, restart: func() { d.crash() }, restarts: o.hourlyRestarts()})
 	took, gets := d.crash()
 	d.figure("start and replay: s", took.Seconds())
 	d.figure("start and replay: GETs", float64(gets.gets))

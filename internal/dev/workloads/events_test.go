@@ -51,9 +51,10 @@ func runEventStore(t *testing.T, o options) figures {
 	s.figure("reads at 50 a second: p90, s", together.seconds(90))
 	s.figure("reads at 50 a second ÷ alone, p90", together.seconds(90)/alone.seconds(90))
 
-	s.restart() // so that the listing finds nothing in a cache
+	s.restartAll() // so that the listing finds nothing in a cache
 	took, gets := s.traced(func() { s.list(logs) })
 	s.traceFigures("listing", took, gets)
+	s.readAlone("one read after a restart", logs)
 
 	s.runGC()
 	s.pauseGC()
@@ -156,17 +157,6 @@ func (s *eventStore) pauseGC() {
 		}
 	}
 	s.notef("the nodes still read in the background, so the next GETs are too many")
-}
-
-func (s *eventStore) runGC() {
-	require.NoError(s.t, s.operator().SetGCPaused(s.ctx, false))
-	before := s.meter.total()
-	took, gets := s.traced(func() {
-		_, err := s.operator().RunGC(s.ctx)
-		require.NoError(s.t, err)
-	})
-	written := s.meter.total().minus(before)[byNodes][packs][put]
-	s.notef("gc run took %.1f s, and wrote %d packs with %.1f MB: %v", took.Seconds(), written.requests, megabytes(written.bytes), gets)
 }
 
 // readAlone reads random logs with pauses between them, records the median read, and returns the times of all.

@@ -22,10 +22,11 @@ type life struct {
 	load func(stop <-chan struct{}) error
 	// restart kills and starts a node. No load runs meanwhile.
 	restart  func()
-	restarts int // unless the options give a number
+	restarts int     // unless the options give a number
+	events   []event // the program's own
 }
 
-// An event is a step of the operator, at an age of the deployment.
+// An event is a step of the operator or the program, at an age of the deployment.
 type event struct {
 	at        time.Duration
 	do        func()
@@ -34,7 +35,7 @@ type event struct {
 
 // schedule returns the restarts, the backups and the ends of the report's periods, in order.
 func (w *world) schedule(l life) []event {
-	var events []event
+	events := slices.Clone(l.events)
 	period := time.Hour
 	if w.age < 2*time.Hour {
 		period = w.age / 4

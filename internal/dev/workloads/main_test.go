@@ -25,7 +25,11 @@ type options struct {
 	seed     uint64
 	restarts int // negative: the program's default
 	logs     int // of the event store
+	bulkMB   int // that bulk imports
 }
+
+// hourlyRestarts returns the number of restarts that leaves at most an hour between two.
+func (o options) hourlyRestarts() int { return int((o.age - 1) / time.Hour) }
 
 var flags options
 
@@ -36,6 +40,7 @@ func TestMain(m *testing.M) {
 	flag.Uint64Var(&flags.seed, "seed", 1, "seed of the store, the network and the programs")
 	flag.IntVar(&flags.restarts, "restarts", -1, "how often a node is killed while a program runs (default: depends on the program)")
 	flag.IntVar(&flags.logs, "logs", 30_000, "how many logs the event store has")
+	flag.IntVar(&flags.bulkMB, "bulk", 1000, "how many MB bulk imports")
 	testenv.Prepare()
 	os.Exit(m.Run())
 }
@@ -47,9 +52,13 @@ type program struct {
 }
 
 var programs = []program{
-	{"database", func(t *testing.T, o options) figures { return runDatabase(t, o, false) }},
-	{"journals", func(t *testing.T, o options) figures { return runDatabase(t, o, true) }},
+	{"database", runDatabaseOnBucket},
+	{"journals", runDatabaseOnJournals},
+	{"queue", runQueue},
 	{"events", runEventStore},
+	{"chat", runChatWithoutBudget},
+	{"budget", runChatWithBudget},
+	{"bulk", runBulk},
 }
 
 func TestLong(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -25,7 +26,9 @@ const patience = 3 * time.Hour
 
 // needs says what a program needs beyond the default settings.
 type needs struct {
-	journals bool // a stateless node gets three journal buckets
+	journals      bool // a stateless node gets three journal buckets
+	kafka         bool
+	requestBudget int
 }
 
 // A world is one deployment, with its stores and what was measured on it. Its methods are for the test's goroutine,
@@ -38,8 +41,9 @@ type world struct {
 	ctx     context.Context
 	rnd     *rand.Rand
 	cluster *testcluster.Cluster
-	token   string      // the program's
-	client  *wpd.Client // the program's; a restart replaces it
+	brokers *kafkatest.Cluster // nil unless the program needs Kafka
+	token   string             // the program's
+	client  *wpd.Client        // the program's; a restart replaces it
 
 	bucket       blobstore.Raw
 	journalZones []blobstore.Raw
@@ -78,11 +82,17 @@ func newWorld(t *testing.T, o options, n needs) *world {
 	if o.setup == cluster {
 		nodes = 3
 	}
-	w.cluster = testcluster.New(t, nodes, testcluster.WithSeed(o.seed), testcluster.WithSecurity(),
-		testcluster.WithConfig(func(_ int, c *node.Config) { w.configure(c) }))
+	opts := []testcluster.Option{testcluster.WithSeed(o.seed), testcluster.WithSecurity()}
+	if n.kafka {
+		w.brokers = kafkatest.Start(t, nodes, w.configure, opts...)
+		w.cluster = w.brokers.Cluster
+	} else {
+		opts = append(opts, testcluster.WithConfig(func(_ int, c *node.Config) { w.configure(c) }))
+		w.cluster = testcluster.New(t, nodes, opts...)
+	}
 
 	var err error
-	_, w.token, err = w.operator().CreateToken(ctx, "program", wpd.TokenConfig{Allow: []string{"read,append,create:*"}})
+	_, w.token, err = w.operator().CreateToken(ctx, "program", wpd.TokenConfig{Allow: []string{"read,append,create:*", "group:*"}})
 	require.NoError(t, err)
 	w.connect()
 	t.Cleanup(w.disconnect)
@@ -123,6 +133,7 @@ func (w *world) configure(c *node.Config) {
 	w.processes[c.Name] = p
 	w.mu.Unlock()
 
+	c.RequestBudget = w.requestBudget
 	c.Store = w.open(w.bucket, byNodes, p)
 	for _, zone := range w.journalZones {
 		c.JournalStores = append(c.JournalStores, w.open(zone, toJournals, p))
@@ -206,4 +217,23 @@ func (w *world) traced(f func()) (time.Duration, trace) {
 	w.meter.startTrace()
 	f()
 	return time.Since(began), w.meter.stopTrace()
+}
+
+// runGC does what wpd gc run does.
+func (w *world) runGC() {
+	require.NoError(w.t, w.operator().SetGCPaused(w.ctx, false))
+	before := w.meter.total()
+	took, gets := w.traced(func() {
+		_, err := w.operator().RunGC(w.ctx)
+		require.NoError(w.t, err)
+	})
+	written := w.meter.total().minus(before)[byNodes][packs][put]
+	w.notef("gc run took %.1f s, and wrote %d packs with %.1f MB: %v", took.Seconds(), written.requests, megabytes(written.bytes), gets)
+}
+
+// restartAll restarts one node after another, which empties all caches.
+func (w *world) restartAll() {
+	for _, i := range w.cluster.All() {
+		w.restartNode(i)
+	}
 }
