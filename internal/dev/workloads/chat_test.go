@@ -39,20 +39,26 @@ func runChatWithBudget(t *testing.T, o options) figures    { return runChat(t, o
 
 func runChat(t *testing.T, o options, requestBudget int) figures {
 	c := &chat{world: newWorld(t, o, needs{requestBudget: requestBudget})}
-	c.live(life{load: c.serve, restart: c.restart, restarts: o.hourlyRestarts()})
+	var events []event
+	for eighth := range time.Duration(8) {
+		events = append(events, event{at: o.age * (eighth + 1) / 8, do: func() { c.notef("%d streams exist", c.streamsLeft()) }})
+	}
+	c.live(life{load: c.serve, restart: c.restart, restarts: o.hourlyRestarts(), events: events})
 	c.waitFigures("create")
 	c.waitFigures("post")
 	c.waitFigures("delivery")
 	c.trickleFigures()
 
-	left := 0
-	for _, err := range c.client.Logs(c.ctx, "chat/") {
-		require.NoError(t, err)
-		left++
-	}
 	c.figure("streams created", float64(c.streams))
-	c.figure("streams left", float64(left))
+	c.figure("streams left", float64(c.streamsLeft()))
 	return c.figures
+}
+
+// streamsLeft shows whether the expiry keeps up. It makes no request to the store, as a listing would.
+func (c *chat) streamsLeft() uint64 {
+	status, err := c.cluster.Node(0).Node().Status(c.ctx)
+	require.NoError(c.t, err)
+	return status.GetLogs()
 }
 
 // frontEnd returns the HTTP API of a node. A node's own listener needs a real socket, which would stop a bubble's clock.

@@ -13,11 +13,7 @@ import (
 	"github.com/wpd-io/wpd"
 )
 
-const (
-	commandsPerSecond = 50
-	// probeReads is how many logs are read, one after another, to describe a single read.
-	probeReads = 100
-)
+const commandsPerSecond = 50
 
 // An eventStore has a log for each entity. A command reads the entity's events, and appends one if no other came between.
 type eventStore struct {
@@ -34,6 +30,7 @@ func entityLog(i int) string { return fmt.Sprintf("entity/%06d", i) }
 
 func runEventStore(t *testing.T, o options) figures {
 	require.Positive(t, o.logs, "-logs")
+	require.Positive(t, o.probes, "-probes")
 	s := &eventStore{world: newWorld(t, o, needs{}), entities: make([]entity, o.logs)}
 	for i := range s.entities {
 		s.entities[i].turn = make(chan struct{}, 1)
@@ -163,8 +160,8 @@ func (s *eventStore) pauseGC() {
 func (s *eventStore) readAlone(what string, logs []int) (times durations) {
 	var gets, roundTrips []int
 	var bytes []int64
-	for range probeReads {
-		time.Sleep(3 * time.Second)
+	for range s.probes {
+		time.Sleep(3 * time.Second) // so that no node takes the reads for one replay
 		i := logs[s.rnd.IntN(len(logs))]
 		took, read := s.traced(func() { require.NoError(s.t, s.readWhole(i)) })
 		times = append(times, took)
@@ -180,10 +177,10 @@ func (s *eventStore) readAlone(what string, logs []int) (times durations) {
 	return times
 }
 
-// readAtRate reads random logs at the rate of the commands, and returns the times.
+// readAtRate reads random logs at the rate of the commands, five times as many as readAlone, and returns the times.
 func (s *eventStore) readAtRate(logs []int) (times durations) {
 	var mu sync.Mutex
-	err := atRate(s.ctx, closedAfter(10*time.Second), commandsPerSecond, func() func() error {
+	err := atRate(s.ctx, closedAfter(time.Duration(s.probes)*100*time.Millisecond), commandsPerSecond, func() func() error {
 		i := logs[s.rnd.IntN(len(logs))]
 		return func() error {
 			began := time.Now()

@@ -25,6 +25,7 @@ type options struct {
 	seed     uint64
 	restarts int // negative: the program's default
 	logs     int // of the event store
+	probes   int // how many single reads of the event store each figure rests on
 	bulkMB   int // that bulk imports
 }
 
@@ -40,18 +41,19 @@ func TestMain(m *testing.M) {
 	flag.Uint64Var(&flags.seed, "seed", 1, "seed of the store, the network and the programs")
 	flag.IntVar(&flags.restarts, "restarts", -1, "how often a node is killed while a program runs (default: depends on the program)")
 	flag.IntVar(&flags.logs, "logs", 30_000, "how many logs the event store has")
+	flag.IntVar(&flags.probes, "probes", 100, "how many single reads of the event store each figure rests on")
 	flag.IntVar(&flags.bulkMB, "bulk", 1000, "how many MB bulk imports")
 	testenv.Prepare()
 	os.Exit(m.Run())
 }
 
 // A program runs in a bubble, and returns its figures.
-type program struct {
-	name string
-	run  func(*testing.T, options) figures
-}
+type program func(*testing.T, options) figures
 
-var programs = []program{
+var programs = []struct {
+	name string
+	run  program
+}{
 	{"database", runDatabaseOnBucket},
 	{"journals", runDatabaseOnJournals},
 	{"queue", runQueue},

@@ -32,7 +32,8 @@ type queue struct {
 	acked    [partitions]atomic.Int64
 
 	// The load reads away when it starts, so that changes only while the load is stopped.
-	away      bool
+	away bool
+
 	committed offsets // by the group; each element belongs to the goroutine that consumes its partition
 	catchUp   struct {
 		took time.Duration

@@ -7,7 +7,6 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -45,7 +44,7 @@ type mark struct {
 	waits    map[string]durations // of the period
 	objects  int
 	stored   int64
-	heap     int64 // of nodes, clients and the program's own records, without the stores
+	heap     int64 // of nodes and clients
 }
 
 func newReport(t *testing.T) *report {
@@ -82,18 +81,20 @@ func (r *report) begin() {
 }
 
 func (r *report) endPeriod() {
-	m := mark{age: time.Since(r.began), tally: r.meter.total(), appended: r.appended.Load(), heap: r.liveHeap()}
+	m := mark{age: time.Since(r.began), tally: r.meter.total(), appended: r.appended.Load()}
 	m.objects, m.stored, _ = r.stores[0].size()
 	r.mu.Lock()
 	m.waits = r.waits
 	r.waits = make(map[string]durations)
 	r.mu.Unlock()
 	r.marks = append(r.marks, m)
+	r.marks[len(r.marks)-1].heap = r.liveHeap()
 	if m.age > 0 {
 		r.notef("the bucket has %d objects", m.objects)
 	}
 }
 
+// liveHeap leaves out what the stores and the recorded waits occupy.
 func (r *report) liveHeap() int64 {
 	runtime.GC()
 	var stats runtime.MemStats
@@ -102,6 +103,11 @@ func (r *report) liveHeap() int64 {
 	for _, store := range r.stores {
 		_, _, heap := store.size()
 		live -= heap
+	}
+	for _, m := range r.marks {
+		for _, waits := range m.waits {
+			live -= int64(cap(waits)) * 8
+		}
 	}
 	return live
 }
@@ -139,15 +145,15 @@ func (r *report) printPeriods() {
 	r.printf("%s\n", header)
 
 	row := func(name string, value func(period) float64) {
-		var line strings.Builder
+		line := ""
 		allZero := true
 		for _, p := range periods {
 			v := value(p)
 			allZero = allZero && v == 0
-			line.WriteString(fmt.Sprintf("%10s", number(v)))
+			line += fmt.Sprintf("%10s", number(v))
 		}
 		if !allZero {
-			r.printf("%-46s%s\n", name, &line)
+			r.printf("%-46s%s\n", name, line)
 		}
 	}
 	for _, what := range slices.Sorted(maps.Keys(waits)) {
