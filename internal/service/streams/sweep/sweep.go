@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/google/btree"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -20,6 +21,8 @@ import (
 const (
 	sweepEvery   = time.Minute
 	sweepTimeout = 20 * time.Second // for one log
+	// asksAtOnce lets deletions share a write of the metadata. Under a request budget, a stateless node makes few of those.
+	asksAtOnce = 128
 )
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
@@ -76,11 +79,15 @@ func (s *sweeper) round(ctx context.Context) {
 		due = append(due, l.id)
 		return true
 	})
+	var here []fragment.LogID
 	for _, id := range due {
-		if ctx.Err() != nil {
-			return
+		if !s.parkIfElsewhere(id) {
+			here = append(here, id)
 		}
-		s.ask(ctx, id)
+	}
+	for i, expires := range s.askAll(ctx, here) {
+		id := here[i]
+		s.schedule(id, max(s.due[id], expires))
 	}
 }
 
@@ -137,25 +144,48 @@ func (s *sweeper) resumeEndedChains() {
 	}
 }
 
-// ask has a due log deleted, or learns when it is due next. After a failure it stays due.
-func (s *sweeper) ask(ctx context.Context, id fragment.LogID) {
+// parkIfElsewhere moves a due log from queue to elsewhere if another node writes it, and reports whether it did.
+func (s *sweeper) parkIfElsewhere(id fragment.LogID) bool {
 	var c *fsm.Chain
 	s.meta.View(func(m *fsm.State) { c, _ = m.Owner(id) })
-	if c != nil && c.Node != s.meta.Identity() {
-		s.queue.Delete(dueLog{s.due[id], id})
-		if s.elsewhere[c.Epoch] == nil {
-			s.elsewhere[c.Epoch] = make(map[fragment.LogID]bool)
-		}
-		s.elsewhere[c.Epoch][id] = true
-		return
+	if c == nil || c.Node == s.meta.Identity() {
+		return false
 	}
+	s.queue.Delete(dueLog{s.due[id], id})
+	if s.elsewhere[c.Epoch] == nil {
+		s.elsewhere[c.Epoch] = make(map[fragment.LogID]bool)
+	}
+	s.elsewhere[c.Epoch][id] = true
+	return true
+}
+
+// askAll returns what ask returns for each log. It asks no further logs once ctx has ended.
+func (s *sweeper) askAll(ctx context.Context, logs []fragment.LogID) []fragment.Micros {
+	expires := make([]fragment.Micros, len(logs))
+	var asking errgroup.Group
+	asking.SetLimit(asksAtOnce)
+	for i, id := range logs {
+		if ctx.Err() != nil {
+			break
+		}
+		asking.Go(func() error {
+			expires[i] = s.ask(ctx, id)
+			return nil
+		})
+	}
+	_ = asking.Wait() // no task returns an error
+	return expires
+}
+
+// ask has a due log deleted, or returns when it is due next. After a failure it returns 0, so the log stays due.
+func (s *sweeper) ask(ctx context.Context, id fragment.LogID) fragment.Micros {
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
 	r, err := s.writer.Do(ctx, streams.Request{Log: id})
 	if err != nil && !errors.Is(err, api.ErrNotFound) {
 		s.logger.Debug("check whether a log has expired", "log", id, "err", err)
 	}
-	s.schedule(id, max(s.due[id], r.Expires))
+	return r.Expires
 }
 
 func (s *sweeper) schedule(id fragment.LogID, at fragment.Micros) {

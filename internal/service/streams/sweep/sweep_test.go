@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,8 +23,11 @@ type sweepWorld struct {
 	t     *testing.T
 	state *fsm.State
 	views int
-	asked []fragment.LogID
 	err   error
+	takes time.Duration // for each answer
+
+	mu    sync.Mutex
+	asked []fragment.LogID
 }
 
 func (w *sweepWorld) View(f func(*fsm.State)) {
@@ -34,6 +38,9 @@ func (w *sweepWorld) View(f func(*fsm.State)) {
 func (w *sweepWorld) Identity() string { return "here" }
 
 func (w *sweepWorld) Do(_ context.Context, r streams.Request) (streams.Result, error) {
+	time.Sleep(w.takes)
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.asked = append(w.asked, r.Log)
 	if w.err != nil {
 		return streams.Result{}, w.err
@@ -65,7 +72,7 @@ func TestSweepLooksOnlyAtLogsThatAreDue(t *testing.T) {
 			w.asked = nil
 			time.Sleep(sweepEvery)
 			job.Round(t.Context())
-			require.Equal(t, want, w.asked)
+			require.ElementsMatch(t, want, w.asked)
 		}
 		short := w.create(90)
 		held := w.create(90)
@@ -101,5 +108,20 @@ func TestSweepLooksOnlyAtLogsThatAreDue(t *testing.T) {
 		round(orphaned)
 		time.Sleep(24 * time.Hour)
 		round(short, held, elsewhere, orphaned)
+	})
+}
+
+func TestSweepAsksManyLogsAtOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := &sweepWorld{t: t, state: fsm.New(), takes: time.Second}
+		w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions))
+		for range 3 * asksAtOnce {
+			w.create(1)
+		}
+		time.Sleep(sweepEvery)
+		began := time.Now()
+		Job(w, w, slog.New(slog.DiscardHandler)).Round(t.Context())
+		require.Len(t, w.asked, 3*asksAtOnce)
+		require.Equal(t, 3*w.takes, time.Since(began))
 	})
 }
