@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/membership"
 )
@@ -43,6 +44,8 @@ type Config struct {
 	// BeforeTakeover is called with the metadata before each attempt of a stateless member to take the
 	// bucket over. It must not change or keep them. Its error ends Open, and the running member goes on. May be nil.
 	BeforeTakeover func(context.Context, *fsm.State) error
+	// Budget paces the records of a stateless member; nil: none. Package node sets it.
+	Budget *requestbudget.Budget
 	// ReadOnly follows the metadata of a stateless member, and writes nothing. Propose returns
 	// ErrReadOnly. It needs an empty Dir and Listen.
 	ReadOnly bool

@@ -88,7 +88,7 @@ func (b *statelessBackend) start(ctx context.Context) (*chainEnds, error) {
 	b.boot.Number = node.Boot
 	b.boot.Process = b.config.process(nil)
 	b.startIndex = state.AppliedIndex() - 1
-	b.owner = metalog.NewOwner(b.config.Bucket, recordMachine{b.core}, b.boot.nonce, state)
+	b.owner = metalog.NewOwner(b.config.Bucket, recordMachine{b.core}, b.boot.nonce, state, b.config.Budget)
 	recordMachine{b.core}.Replace(state)
 	close(b.ready)
 	return ends, nil

@@ -131,7 +131,7 @@ type Config struct {
 	HedgePercent int
 	// RequestBudget is how many US dollars a month the node may spend on fragments that are
 	// not full, 10 to 1,000,000, at the list prices of the bucket's provider or else of S3.
-	// Appends that come faster are batched. Default 0: no limit.
+	// Appends that come faster are batched, and so are a stateless node's changes of logs. Default 0: no limit.
 	RequestBudget int
 	// CloseTimeout limits how long Close takes. Appends that are not durable by then have an unknown
 	// outcome. Default 30 s.

@@ -65,6 +65,7 @@ func (k statelessKind) useStore(*blobstore.Bucket) error {
 
 func (k statelessKind) prepareMember(member *cluster.Config) {
 	member.Stateless = true
+	member.Budget = k.n.budget
 	member.BeforeTakeover = func(ctx context.Context, s *fsm.State) error {
 		if check := k.n.keyStore.beforeTakeover; check != nil {
 			if err := check(ctx, s); err != nil {

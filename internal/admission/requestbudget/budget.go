@@ -24,8 +24,8 @@ const (
 	burstMin  = 8
 )
 
-// Budget is a token bucket for the creates of all chains of a node. A nil Budget limits nothing.
-// Safe for concurrent use.
+// Budget is a token bucket for the creates of all chains of a node, and of a stateless node's records.
+// A nil Budget limits nothing. Safe for concurrent use.
 type Budget struct {
 	every      time.Duration // between two tokens
 	burst      float64
@@ -36,6 +36,8 @@ type Budget struct {
 	at         time.Time
 	waiting    int       // reservations
 	journalDue time.Time // see JournalWait
+
+	recordsRested time.Time // from when a whole burst of records is occasional again; see RecordWait
 }
 
 // NewBudget returns a budget of so many dollars a month, or nil for 0.

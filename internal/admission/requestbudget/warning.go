@@ -52,7 +52,7 @@ func Warning(dollars float64, budget int, mode Mode) string {
 		return cost + although + "full fragments, reads, uploads, and the full batches and the bytes in journal buckets; " +
 			"give durability bucket to busy logs that can wait, and check fragment_size, cache and upload_interval"
 	case mode == Stateless:
-		return cost + although + "full fragments, reads and changes of the metadata; check fragment_size and cache"
+		return cost + although + "full fragments and reads; check fragment_size and cache"
 	}
 	return cost + although + "full fragments, reads and the uploads of journal logs; check fragment_size, cache and upload_interval"
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
@@ -42,6 +43,7 @@ type process struct {
 	faults *blobtest.Faults
 	store  *blobcore.Bucket
 	state  *fsm.State
+	budget *requestbudget.Budget
 }
 
 func connect(t *testing.T, mem *blobtest.Mem) *process {
@@ -51,7 +53,7 @@ func connect(t *testing.T, mem *blobtest.Mem) *process {
 
 func (p *process) start(nonce byte, claim func(*fsm.State) (metalog.Claim, error)) (err error) {
 	if p.state, err = metalog.Fence(p.t.Context(), p.store, fragment.Nonce{nonce}, claim); err == nil {
-		p.Owner = metalog.NewOwner(p.store, p, fragment.Nonce{nonce}, p.state)
+		p.Owner = metalog.NewOwner(p.store, p, fragment.Nonce{nonce}, p.state, p.budget)
 	}
 	return err
 }

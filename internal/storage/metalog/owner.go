@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
@@ -45,6 +48,7 @@ type Owner struct {
 	nonce   fragment.Nonce
 	cluster fragment.ClusterID
 	stopKey string
+	budget  *requestbudget.Budget // may be nil
 
 	records atomic.Uint64 // that it has created
 	due     atomic.Uint64 // see CheckpointDue
@@ -55,6 +59,7 @@ type Owner struct {
 	next checkpoint.ID // guarded by turn
 	// recordsAtDue is what records was when due was last set. Guarded by turn.
 	recordsAtDue uint64
+	reservation  requestbudget.Reservation // of the next record; guarded by turn
 
 	mu    sync.Mutex
 	queue []*proposal
@@ -63,13 +68,14 @@ type Owner struct {
 
 type proposal struct {
 	command []byte
+	paced   bool // see isPaced
 	outcome chan Outcome
 }
 
-// NewOwner continues the log after Fence has returned s for that nonce. The machine must hold s.
-func NewOwner(store Store, m Machine, nonce fragment.Nonce, s *fsm.State) *Owner {
+// NewOwner continues the log after Fence has returned s for that nonce. The machine must hold s. budget may be nil.
+func NewOwner(store Store, m Machine, nonce fragment.Nonce, s *fsm.State, budget *requestbudget.Budget) *Owner {
 	o := &Owner{
-		store: store, machine: m, nonce: nonce, cluster: s.Cluster().ID, next: after(s),
+		store: store, machine: m, nonce: nonce, cluster: s.Cluster().ID, next: after(s), budget: budget,
 		stopKey: stopKey(s.Cluster().Incarnation, NodeOf(s).Boot),
 		turn:    make(chan struct{}, 1),
 	}
@@ -78,11 +84,13 @@ func NewOwner(store Store, m Machine, nonce fragment.Nonce, s *fsm.State) *Owner
 }
 
 // Propose commits and applies a command. Commands that wait at the same time share a record.
+// A paced command waits for the budget, unless another command's record takes it along.
 //
 // ctx must be the same for all calls, and last as long as the owner: a create that is given up
 // leaves the next key unknown. After that, and after ErrSuperseded, every call fails.
 func (o *Owner) Propose(ctx context.Context, command []byte) Outcome {
 	p := &proposal{command: command, outcome: make(chan Outcome, 1)}
+	p.paced = o.budget != nil && isPaced(command)
 	o.mu.Lock()
 	o.queue = append(o.queue, p)
 	o.mu.Unlock()
@@ -91,12 +99,39 @@ func (o *Owner) Propose(ctx context.Context, command []byte) Outcome {
 		case outcome := <-p.outcome:
 			return outcome
 		case o.turn <- struct{}{}:
-			if len(p.outcome) == 0 {
-				o.commit(ctx, o.dequeue())
-			}
-			<-o.turn
+		}
+		wait := o.commitIfDue(ctx, p)
+		<-o.turn
+		if wait <= 0 {
+			continue
+		}
+		select { // without the turn, which Confirm and other commands need
+		case outcome := <-p.outcome:
+			return outcome
+		case <-time.After(wait):
+		case <-ctx.Done():
 		}
 	}
+}
+
+// commitIfDue commits the next record, unless p is answered or has to wait for the budget. It returns how long that
+// wait is. The caller holds the turn.
+func (o *Owner) commitIfDue(ctx context.Context, p *proposal) (wait time.Duration) {
+	if len(p.outcome) > 0 {
+		return 0
+	}
+	if p.paced && ctx.Err() == nil {
+		wait = o.budget.RecordWait(&o.reservation)
+	}
+	if wait > 0 {
+		return wait
+	}
+	proposals := o.dequeue()
+	if slices.ContainsFunc(proposals, func(p *proposal) bool { return p.paced }) {
+		o.budget.SpendOnRecord(&o.reservation)
+	}
+	o.commit(ctx, proposals)
+	return 0
 }
 
 // dequeue takes the proposals for the next record.
