@@ -94,21 +94,25 @@ func (l *Log) recentTime() time.Time {
 
 // measure adds up the bytes of an extent, and notes its last append.
 func (s *Service) measure(ctx context.Context, info *api.LogInfo, x fsm.Extent, to fragment.LSN) error {
+	from := x.First
 	untrimmed := max(info.First, info.Cleaning.To) <= x.First
-	if sum, ok := s.summed(x); ok && untrimmed && sum.end == to {
+	if sum, ok := s.summed(x); ok && untrimmed && sum.end <= to {
 		info.Bytes += sum.bytes
 		info.Cleaning.UncleanedBytes += sum.bytes
 		if t := time.UnixMicro(int64(sum.appended)); sum.appended != 0 && t.After(info.LastAppend) {
 			info.LastAppend = t
 		}
-		return nil
+		if sum.end == to {
+			return nil
+		}
+		from = sum.end // on an open chain, the rest is in no cut yet
 	}
 	v, _, err := s.readable(ctx, x.Epoch)
 	if err != nil {
 		return err
 	}
 	k := segment.Stay{Log: info.ID, Attachment: x.Attachment, First: x.First}
-	for lsn := x.First; lsn < to; {
+	for lsn := from; lsn < to; {
 		rows, err := s.reader.Rows(ctx, v.View, k, lsn, 1<<20)
 		if err != nil {
 			return fmt.Errorf("%w: %w", api.ErrUnavailable, err)

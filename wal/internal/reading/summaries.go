@@ -2,31 +2,35 @@ package reading
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"math"
+	"math/bits"
+	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
-// An index is sorted by id, and a listing by name. With very many logs, each log of a page may thus need other blocks, and
-// the cache cannot hold them all. So once listings have looked at as many blocks of a sealed chain as it has, the node
-// reads its indexes once, and keeps a summary for as long as listings go on.
+// A listing needs the size of every extent of its logs. Each takes a search in the indexes of its chain, one block after
+// another, and the cache cannot hold all blocks. So once listings have searched as many blocks of a chain as it has, the
+// node reads its indexes once, and keeps a summary for as long as listings go on.
 const (
-	// indexBytesPerLog is about what an idle log takes in a row block.
-	indexBytesPerLog = 64
-	// summarizedBlocksMin spares the chains that the cache holds well.
-	summarizedBlocksMin = 8
-	// summaryReadPerLog bounds the bytes of index that a summary may read for each log that ends on its chain.
-	summaryReadPerLog = 2 << 10
-	summariesAtOnce   = 4
-	summaryWait       = 5 * time.Second
-	summaryIdle       = 5 * time.Minute
+	// summarizedLogsMin spares the nodes whose listings take few searches anyway.
+	summarizedLogsMin = 64
+	// All summaries together have at most sumsMax extents, or sumsPerLog for each log if that is more.
+	sumsMax    = 1 << 20
+	sumsPerLog = 2
+
+	summariesAtOnce = 8
+	summaryWait     = 5 * time.Second
+	summaryIdle     = 5 * time.Minute
 )
 
 // summaries holds the summaries of a node. The zero value is ready.
@@ -35,22 +39,33 @@ type summaries struct {
 	chains map[fragment.Epoch]*listedChain // nil unless expireSummaries runs
 }
 
-// listedChain is a sealed chain whose logs were listed. summaries.mu guards it.
+// listedChain is a chain on which listed logs have extents. summaries.mu guards it.
 type listedChain struct {
-	record  *fsm.Chain // another record may have other indexes
-	logs    int
-	blocks  int  // about how many the listings have needed
-	tried   bool // a call has begun to summarize it
-	summary summary
-	used    time.Time
+	record   *fsm.Chain // see sameIndexes
+	searched int        // about how many blocks the listings have needed
+	dueAt    int        // the value of searched from which a summary may pay off; never, if one is made or has failed
+	summary  summary
+	used     time.Time
+}
+
+const never = math.MaxInt
+
+// sameIndexes reports whether two records of a chain have the same indexes. b may be nil.
+func sameIndexes(a, b *fsm.Chain) bool {
+	return a == b || b != nil && a.Seal == b.Seal && slices.Equal(a.Cuts, b.Cuts)
 }
 
 // PrepareListing begins the summaries that pay off with one more page, and waits a while for them. They go on without the
-// caller, whose deadline may be too short. page is sorted by last chain and id.
+// caller, whose deadline may be too short.
 func (s *Service) PrepareListing(ctx context.Context, page []*fsm.Log) {
-	due := s.countBlocks(page)
+	var logs int
+	s.meta.View(func(m *fsm.State) { logs = m.UserLogCount() })
+	if logs < summarizedLogsMin {
+		return
+	}
+	due := s.countSearches(page)
 	made := make(chan struct{})
-	if len(due) == 0 || !s.tasks.Go(func() { s.summarizeAll(due, made) }) {
+	if len(due) == 0 || !s.tasks.Go(func() { s.summarizeAll(due, max(sumsMax, sumsPerLog*logs), made) }) {
 		return
 	}
 	patience := time.NewTimer(summaryWait)
@@ -62,73 +77,104 @@ func (s *Service) PrepareListing(ctx context.Context, page []*fsm.Log) {
 	}
 }
 
-// summarizeAll closes made at its end. A chain that it cannot summarize is described block by block, which also reports damage.
-func (s *Service) summarizeAll(chains []*listedChain, made chan<- struct{}) {
+// countSearches notes the blocks that a page needs, and returns the chains that the caller is to summarize.
+func (s *Service) countSearches(page []*fsm.Log) (due []*listedChain) {
+	extents := make(map[fragment.Epoch]int)
+	for _, l := range page {
+		for _, x := range l.AllExtents() {
+			extents[x.Epoch]++
+		}
+	}
+	for epoch, n := range extents {
+		record, ok := s.meta.Chain(epoch)
+		if !ok {
+			continue
+		}
+		if c := s.countSearchesOn(record, n); c != nil {
+			due = append(due, c)
+		}
+	}
+	return due
+}
+
+// countSearchesOn notes so many extents on a chain. It returns the chain if that makes its summary due.
+func (s *Service) countSearchesOn(record *fsm.Chain, extents int) *listedChain {
+	indexes := len(indexesOf(record))
+	if indexes == 0 {
+		return nil
+	}
+	all := &s.summaries
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.chains == nil {
+		all.chains = make(map[fragment.Epoch]*listedChain)
+		s.tasks.Go(s.expireSummaries)
+	}
+	c := all.chains[record.Epoch]
+	if c == nil || !sameIndexes(c.record, record) {
+		c = &listedChain{record: record, dueAt: 2 * indexes} // a root and a block each
+		all.chains[record.Epoch] = c
+	}
+	c.used = time.Now()
+	c.searched += extents * bits.Len(uint(indexes)) // a binary search
+	if c.searched < c.dueAt {
+		return nil
+	}
+	c.dueAt = never
+	return c
+}
+
+// summarizeAll closes made at its end. All summaries together may have extentsMax extents.
+func (s *Service) summarizeAll(chains []*listedChain, extentsMax int, made chan<- struct{}) {
 	defer close(made)
+	parts := semaphore.NewWeighted(partBytesMax)
 	var making errgroup.Group
 	making.SetLimit(summariesAtOnce)
 	for _, c := range chains {
 		making.Go(func() error {
-			sums, err := summarize(s.tasks.Context(), s.meta.Store, c.record, c.logs*summaryReadPerLog)
-			if err != nil {
+			if err := s.summarizeChain(c, parts, extentsMax); err != nil {
+				// The chain is described block by block, which also reports damage.
 				s.meta.Logger.Debug("summarize a chain for listings", "chain", c.record.Epoch, "err", err)
 			}
-			s.summaries.mu.Lock()
-			defer s.summaries.mu.Unlock()
-			c.summary = sums
 			return nil
 		})
 	}
 	_ = making.Wait() // no task returns an error
 }
 
-// countBlocks notes the blocks that a page needs, and returns the chains that the caller is to summarize.
-func (s *Service) countBlocks(page []*fsm.Log) (due []*listedChain) {
-	logsPerBlock := max(indexstore.Limits.Block/indexBytesPerLog, 1)
-	needs := make(map[fragment.Epoch]*listedChain)
-	s.meta.View(func(m *fsm.State) {
-		var lastBlock int
-		for _, l := range page {
-			x, _ := l.Last()
-			need := needs[x.Epoch]
-			if need == nil {
-				record, _ := m.Chain(x.Epoch)
-				need = &listedChain{record: record, logs: fsm.UserLogCountOn(m, x.Epoch)}
-				needs[x.Epoch] = need
-				lastBlock = -1
-			}
-			if block := int(l.ID) / logsPerBlock; block != lastBlock {
-				need.blocks++
-				lastBlock = block
-			}
-		}
-	})
+var errSummariesFull = errors.New("the summaries of other chains take all the memory for them")
+
+func (s *Service) summarizeChain(c *listedChain, parts *semaphore.Weighted, extentsMax int) error {
 	all := &s.summaries
 	all.mu.Lock()
-	defer all.mu.Unlock()
-	for epoch, need := range needs {
-		blocks := need.logs / logsPerBlock
-		if need.record == nil || need.record.State != fsm.ChainSealed || blocks < summarizedBlocksMin {
-			continue
-		}
-		if all.chains == nil {
-			all.chains = make(map[fragment.Epoch]*listedChain)
-			s.tasks.Go(s.expireSummaries)
-		}
-		c := all.chains[epoch]
-		if c != nil && c.record == need.record {
-			c.blocks += need.blocks
-		} else {
-			c = need
-			all.chains[epoch] = c
-		}
-		c.used = time.Now()
-		if !c.tried && c.blocks >= blocks {
-			c.tried = true
-			due = append(due, c)
-		}
+	searched := c.searched
+	full := all.extentsLocked() >= extentsMax
+	all.mu.Unlock()
+	if full {
+		return errSummariesFull
 	}
-	return due
+	made, err := summarize(s.tasks.Context(), s.meta.Store, parts, c.record, searched)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if errors.Is(err, errLargeIndexes) {
+		c.dueAt = 2 * searched
+	}
+	if err != nil {
+		return err
+	}
+	if all.extentsLocked()+len(made) > extentsMax {
+		return errSummariesFull
+	}
+	c.summary = made
+	return nil
+}
+
+// extentsLocked returns how many extents the summaries have.
+func (all *summaries) extentsLocked() (n int) {
+	for _, c := range all.chains {
+		n += len(c.summary)
+	}
+	return n
 }
 
 func (s *Service) expireSummaries() {
@@ -162,7 +208,7 @@ func (s *Service) summed(x fsm.Extent) (extentSum, bool) {
 	if made == nil {
 		return extentSum{}, false
 	}
-	if record, _ := s.meta.Chain(x.Epoch); record != c.record {
+	if record, _ := s.meta.Chain(x.Epoch); !sameIndexes(c.record, record) {
 		return extentSum{}, false
 	}
 	return made.find(x)
