@@ -62,6 +62,8 @@ type prefetcher struct {
 	group  any       // see peers
 	driven bool      // a front end chooses which of its many readers goes next: see logservice.Planner
 	shares bool      // one request has served this reader and another
+
+	end fragment.LSN // of the read, when it last took a slice; guarded by sweep.mu
 }
 
 // want is a slice that a reader has looked up.
@@ -315,6 +317,7 @@ func (p *prefetcher) await(ctx context.Context, w *want) (loaded, error) {
 func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN, atOnce bool) {
 	sw := p.sweep
 	sw.mu.Lock()
+	p.end = end
 	if !w.taken {
 		w.taken = true
 		p.read += int64(w.length)
