@@ -3,6 +3,7 @@ package wpd_test
 import (
 	"bytes"
 	"fmt"
+	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -171,7 +173,40 @@ func TestLongReplayBypassesTheCache(t *testing.T) {
 	require.Zero(t, privateChunks(embedded), "the other reader may want them from the cache")
 }
 
-// fillLarge makes a log with one batch of more than 1 MiB in each fragment, and returns its name. Each entry begins with that of entryAt.
+// A replay of small slices leaves most of the cache alone, and prefetches little from a store on this machine.
+func TestSingleReplayTakesLittleMemory(t *testing.T) {
+	const slices, perSlice, cacheBytes = 120, 400, 36 << 20
+	c := node.Config{Stateless: true, Bucket: "file://" + filepath.ToSlash(t.TempDir()), Jobs: jobs.Held()}
+	c.Log.CacheBytes = cacheBytes
+	n, err := node.Open(t.Context(), c)
+	require.NoError(t, err)
+	name := readNode{embedded: n.Client()}.fillLarge(t, slices, perSlice)
+	require.NoError(t, n.Close())
+	n, err = node.Open(t.Context(), c)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	log, err := n.Client().Log(t.Context(), name)
+	require.NoError(t, err)
+
+	embedded := readmem.Options{FreesChunks: true, PrivateChunks: true}
+	stream, err := n.Logs().Read(t.Context(), api.ReadRequest{Log: log.ID(), Memory: &embedded})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, stream.Close()) }()
+	var cached int
+	var prefetched int64
+	for range slices {
+		chunk, err := stream.Next(t.Context())
+		require.NoError(t, err)
+		if !chunk.Private {
+			cached += chunk.Batches[0].Len()
+		}
+		prefetched = max(prefetched, n.Logs().Prefetched())
+	}
+	require.Less(t, cached, cacheBytes*3/4)
+	require.Less(t, prefetched, int64(18<<20))
+}
+
+// fillLarge makes a log with one batch in each fragment, and returns its name. Each entry begins with that of entryAt.
 func (n readNode) fillLarge(t *testing.T, batches, perBatch int) string {
 	log, err := n.embedded.Create(t.Context(), "large", wpd.LogConfig{})
 	require.NoError(t, err)

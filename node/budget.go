@@ -3,7 +3,9 @@ package node
 import (
 	"cmp"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/rpc"
 )
 
@@ -22,7 +24,6 @@ func (c *Config) wants() listenerbudget.Wants {
 func (n *Node) useSpareMemory() {
 	c := &n.cfg
 	if c.MemoryLimit == 0 {
-		c.Log.PrefetchBytes = cmp.Or(c.Log.PrefetchBytes, listenerbudget.PrefetchWithoutLimit)
 		c.Log.PrefetchNodeBytes = cmp.Or(c.Log.PrefetchNodeBytes, listenerbudget.PrefetchWithoutLimit)
 	}
 	c.Log.SpareBytes = n.plan.Spare
@@ -31,6 +32,21 @@ func (n *Node) useSpareMemory() {
 		c.Logger.Info("settings that were not given are sized by the memory limit", "memory_limit", c.MemoryLimit,
 			"window", log.Window, "buffer", log.BufferBytes, "prefetch", log.PrefetchBytes, "prefetch_total", log.PrefetchNodeBytes)
 	}
+}
+
+// prefetchFromDisk is two full fragments. A store on this machine has little latency to hide.
+const prefetchFromDisk = 16 << 20
+
+// prefetchBytes returns what one reader may prefetch from a store. 0 leaves that to the memory limit.
+func (c *Config) prefetchBytes(store *blobstore.Bucket) int64 {
+	isLocal := link.Of(store).Down == nil
+	switch {
+	case c.Log.PrefetchBytes != 0 || c.MemoryLimit != 0:
+		return c.Log.PrefetchBytes
+	case isLocal:
+		return prefetchFromDisk
+	}
+	return listenerbudget.PrefetchWithoutLimit
 }
 
 // fitLimits lowers the settings that the memory limit or the limit of open files does not

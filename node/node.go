@@ -215,6 +215,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	n.journals.buckets = c.openJournalBuckets(ctx, n.store, n.budget)
 	n.closers = append(n.closers, n.journals.buckets.set.Close)
 	logs := c.Log
+	logs.PrefetchBytes = c.prefetchBytes(store)
 	finishKeys, err := n.openKeys(ctx)
 	if err != nil {
 		return err
