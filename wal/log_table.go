@@ -150,10 +150,13 @@ func (t *logTable) all() []*log {
 
 // attached returns the logs that are attached to a live chain of this node.
 func (t *logTable) attached() []*log {
-	return slices.DeleteFunc(t.all(), func(l *log) bool {
-		c := l.currentChain()
-		return c == nil || !c.Alive()
-	})
+	return slices.DeleteFunc(t.all(), func(l *log) bool { return !l.isAttached() })
+}
+
+// isAttached reports whether the log is on a chain of this node that accepts batches.
+func (l *log) isAttached() bool {
+	c := l.currentChain()
+	return c != nil && c.Alive()
 }
 
 // applyMetadata applies a log's metadata m. A nil m means that the log is deleted.

@@ -3,6 +3,7 @@ package wal
 import (
 	"time"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -11,16 +12,33 @@ import (
 const (
 	watchLogsPause    = 20 * time.Millisecond
 	watchLogsEveryMax = time.Minute
+	// watchLogsPauseEach is the pause between two looks at all attached logs, for each of them.
+	watchLogsPauseEach = 100 * time.Microsecond
 )
 
 // watchLogs applies metadata changes to the logs that are attached here, frees what is left of deleted logs, and retires
 // unused chains.
+//
+// A log whose record has changed is looked at in any case. Other changes may concern all logs, for example that of a
+// node which holds journals. The more logs there are, the longer they wait for that, so that steady changes cost little.
 func (s *Service) watchLogs() {
-	tick := time.NewTicker(min(watchLogsEveryMax, max(s.cfg.ChainIdle/8, watchLogsPause)))
-	defer tick.Stop()
+	every := min(watchLogsEveryMax, max(s.cfg.ChainIdle/8, watchLogsPause))
+	wake := time.NewTimer(every)
+	defer wake.Stop()
+	var mark fsm.Mark
+	var nextScan time.Time
 	var freed uint64 // how many logs had been deleted at the last complete freeDeleted
-	s.meta.Watch(tick.C, watchLogsPause, metadata.WatchShare, func() {
-		for _, l := range s.logs.attached() {
+	s.meta.Watch(wake.C, watchLogsPause, metadata.WatchShare, func() {
+		var changed []fragment.LogID
+		var complete bool
+		changed, complete, mark = s.changedLogs(mark)
+		if wait := time.Until(nextScan); wait > 0 && complete {
+			s.lookAtAttached(changed)
+			wake.Reset(wait)
+			return
+		}
+		attached := s.logs.attached()
+		for _, l := range attached {
 			s.lookAtLog(l)
 		}
 		var deleted uint64
@@ -29,7 +47,32 @@ func (s *Service) watchLogs() {
 			freed = deleted
 		}
 		s.chains.RetireUnused()
+		nextScan = time.Now().Add(min(time.Duration(len(attached))*watchLogsPauseEach, every))
+		wake.Reset(every)
 	})
+}
+
+// changedLogs returns the logs whose records have changed since a mark, unless the metadata cannot tell.
+func (s *Service) changedLogs(since fsm.Mark) (changed []fragment.LogID, complete bool, next fsm.Mark) {
+	s.meta.View(func(m *fsm.State) {
+		logs, all, mark := fsm.ChangedLogs(m, since)
+		complete, next = !all, mark
+		if complete {
+			for id := range logs {
+				changed = append(changed, id)
+			}
+		}
+	})
+	return changed, complete, next
+}
+
+// lookAtAttached calls lookAtLog for those of the logs that are attached here.
+func (s *Service) lookAtAttached(logs []fragment.LogID) {
+	for _, id := range logs {
+		if l := s.logs.known(id); l != nil && l.isAttached() {
+			s.lookAtLog(l)
+		}
+	}
 }
 
 // freeDeleted drops deleted logs from everything that remembers logs, also those that were only read here. It reports
