@@ -13,8 +13,8 @@ import (
 // Cache holds slices of fragments and indexes in memory, up to a number of
 // bytes. The oldest entry is evicted first, except that fragments at the tail of
 // a chain and indexes each have a protected share, so that a catch-up read cannot
-// evict them. A share that is not in use is free for any entry. Safe for
-// concurrent use.
+// evict them. A share that is not in use is free for any entry. Decoded index blocks
+// beyond a sixth of the cache go before all others. Safe for concurrent use.
 type Cache struct {
 	bytesMax int64
 
@@ -35,6 +35,7 @@ const (
 	classScan  class = iota // read from the store; not protected
 	classTail               // just written, or read at the end of an open chain
 	classIndex              // apart from classTail, because a catch-up read loads many
+	classBlock              // decoded from a block in classIndex, which takes a tenth of the memory; not protected
 	classes
 )
 
@@ -61,6 +62,7 @@ type cacheKey struct {
 	offset uint32       // of the slice in the pack, where a log may have several
 	index  string
 	part   indexstore.Digest // with epoch and offset, of a block
+	stored bool              // the block's bytes, and not the decoded block
 }
 
 func blockKey(e fragment.Epoch, id indexstore.PartID, b indexstore.Block) cacheKey {
@@ -82,6 +84,7 @@ type cached struct {
 	shared bool // some slices lie in the buffer of a range request, which bytes counts in full
 	ranges int  // the range requests that slices came from
 	index  *indexstore.Index
+	block  []byte // of an index, as it is stored
 
 	// Guarded by the cache's mutex.
 	class class
@@ -139,7 +142,11 @@ func (c *Cache) putIndex(key cacheKey, x indexstore.Index, bytes int) {
 	if x.Whole != nil {
 		decoded += cachedStateBytes * int64(len(x.Whole.States))
 	}
-	c.insert(&cached{key: key, bytes: decoded, index: &x, class: classIndex})
+	class := classIndex
+	if key.index == "" {
+		class = classBlock
+	}
+	c.insert(&cached{key: key, bytes: decoded, index: &x, class: class})
 }
 
 func (c *Cache) insert(x *cached) {
@@ -154,7 +161,7 @@ func (c *Cache) insert(x *cached) {
 		if have.class == classTail {
 			x.class = classTail
 		}
-		if !x.whole && x.index == nil { // slices of one fragment add up
+		if !x.whole && x.slices != nil { // slices of one fragment add up
 			var kept int64
 			for log, batches := range have.slices {
 				if x.slices[log] == nil {
@@ -196,6 +203,9 @@ func (c *Cache) protect(k cacheKey) {
 // victimLocked returns the oldest entry that is not protected. A class's only entry is
 // protected even if it exceeds the share. If all are protected, it returns the oldest.
 func (c *Cache) victimLocked(now time.Time) *list.Element {
+	if blocks := &c.queues[classBlock]; blocks.bytes > c.bytesMax/6 && blocks.order.Len() > 1 {
+		return blocks.order.Back()
+	}
 	var oldest, unprotected *list.Element
 	for class := range classes {
 		q := &c.queues[class]
@@ -205,7 +215,7 @@ func (c *Cache) victimLocked(now time.Time) *list.Element {
 		}
 		oldest = older(oldest, e)
 		over := q.bytes > c.bytesMax/6*protectedSixths[class] && q.order.Len() > 1
-		if class == classScan || over || now.Sub(e.Value.(*cached).since) > protectedFor {
+		if protectedSixths[class] == 0 || over || now.Sub(e.Value.(*cached).since) > protectedFor {
 			unprotected = older(unprotected, e)
 		}
 	}
@@ -274,6 +284,14 @@ func (c *Cache) slice(e fragment.Epoch, n uint64, log fragment.LogID) (batches [
 	}
 	fromFeed := !x.whole && x.ranges == 0
 	return x.slices[log], x.slices[log] == nil && !fromFeed
+}
+
+// Peek is Slice for background work. It does not count as a look-up, and keeps nothing from being evicted.
+func (c *Cache) Peek(e fragment.Epoch, n uint64, log fragment.LogID) []fragment.Batch {
+	if x := c.peek(e, n); x != nil {
+		return x.slices[log]
+	}
+	return nil
 }
 
 // peek returns what is here of a fragment, without counting as a look-up.

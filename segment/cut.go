@@ -19,6 +19,24 @@ const producerIdle = fragment.Micros(10 * time.Minute / time.Microsecond)
 // retryCut is the pause after a cut that did not succeed.
 const retryCut = time.Second
 
+// A reader pays a request for each fragment that is not compacted, and the last cut never is. So a trickle of small
+// fragments is cut before Options.CutFragments.
+const (
+	cutFragmentsDefault = 4096
+	earlyCutFragments   = 1024
+	// earlyCutAge keeps a local disk, which takes thousands of fragments a second, from being cut more often.
+	earlyCutAge = 10 * time.Second
+	// earlyCutLogs is how many logs' states an early cut may write for each of its fragments. Every index has them all.
+	earlyCutLogs = 32
+)
+
+// cutsEarly reports whether so many uncut fragments are enough for a cut, on a chain with so many logs.
+// A CutFragments above the default asks for fewer cuts, and gets no early ones.
+func (o *Options) cutsEarly(fragments uint64, age time.Duration, logs int) bool {
+	enough := uint64(max(earlyCutFragments, logs/earlyCutLogs))
+	return o.CutFragments <= cutFragmentsDefault && fragments >= enough && age >= earlyCutAge
+}
+
 // maybeCut starts a cut if one is due. Appends and acknowledgements never wait for a cut.
 func (w *Writer) maybeCut() {
 	if w.opts.Commit == nil || !w.segment.due(&w.opts) {

@@ -269,3 +269,22 @@ func TestProducersExpireAtCuts(t *testing.T) {
 		requireSame(t, want, got.Index)
 	})
 }
+
+func TestEarlyCuts(t *testing.T) {
+	for name, c := range map[string]struct {
+		setting   uint64
+		fragments uint64
+		age       time.Duration
+		logs      int
+		want      bool
+	}{
+		"a trickle":           {fragments: 1024, age: 30 * time.Second, logs: 30_000, want: true},
+		"too few fragments":   {fragments: 1023, age: 30 * time.Second},
+		"a local disk":        {fragments: 4000, age: time.Second},
+		"very many logs":      {fragments: 3000, age: 90 * time.Second, logs: 100_000},
+		"fewer cuts were set": {setting: 8192, fragments: 8000, age: 5 * time.Minute},
+	} {
+		o := Options{CutFragments: c.setting}.withDefaults(testChain)
+		require.Equal(t, c.want, o.cutsEarly(c.fragments, c.age, c.logs), name)
+	}
+}

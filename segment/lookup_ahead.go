@@ -3,6 +3,7 @@ package segment
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
@@ -11,12 +12,45 @@ import (
 // runBlocksMax bounds the index blocks that one request reads.
 const runBlocksMax = 16
 
+const (
+	// loadCutsMax is up to how many cuts LoadIndexes reads of a chain.
+	loadCutsMax = 32
+	// loadBytesMax is the largest index or root that LoadIndexes reads. Older releases wrote larger ones.
+	loadBytesMax = 64 << 10
+)
+
+// LoadIndexes reads into the cache, all at once, what Rows needs of each index for an attachment from an LSN on.
+// Rows would read those one after the other. A failure shows when Rows needs that index.
+func (r *Reader) LoadIndexes(ctx context.Context, v View, k Stay, from fragment.LSN) {
+	if v.Open != nil && len(v.Open.Rows(k, from, 1)) > 0 {
+		return
+	}
+	cuts := v.cuts()
+	if len(cuts) > loadCutsMax {
+		return
+	}
+	at := indexstore.Position{Log: k.Log, Attachment: k.Attachment, LSN: from}
+	var loading sync.WaitGroup
+	for _, cut := range cuts {
+		if cut.Index.Size > loadBytesMax || cut.From == cut.To {
+			continue
+		}
+		loading.Go(func() {
+			x, err := r.openStored(ctx, cut)
+			if err == nil && x.Root != nil {
+				_, _ = r.block(ctx, x.Root.Epoch, x.Root.Rows, at) // see above
+			}
+		})
+	}
+	loading.Wait()
+}
+
 // runFrom returns the blocks to read when b is needed: as many from b on as the cache has directly
 // before b, and at least b. So the requests double in size while logs are looked up in the order of
 // their ids, as a topic's partitions are. A look-up of one small log reads no block in vain.
 func (r *Reader) runFrom(e fragment.Epoch, parts []indexstore.Part, id indexstore.PartID, b indexstore.Block) []indexstore.Block {
 	blocks := parts[slices.IndexFunc(parts, func(p indexstore.Part) bool { return p.ID == id && slices.Contains(p.Blocks, b) })].Blocks
-	cached := func(i int) bool { return r.cache.has(blockKey(e, id, blocks[i])) }
+	cached := func(i int) bool { return r.cache.storedBlock(e, id, blocks[i]).Has("") }
 	from := slices.Index(blocks, b)
 	before := 0
 	for before < min(from, runBlocksMax) && cached(from-before-1) {
@@ -36,7 +70,9 @@ func (r *Reader) readBlocks(ctx context.Context, e fragment.Epoch, id indexstore
 	span := &spanStore{Store: r.store, key: id.Keys(e)[0], from: int64(run[0].Offset), to: int64(last.Offset) + int64(last.Length)}
 	read := func(b indexstore.Block) (*fragment.Index, error) {
 		ref := Ref{Key: span.key, Size: uint64(b.Length), Checksum: b.Checksum}
-		return indexstore.ReadBlock(ctx, r.throughDisk(span, ref, int64(b.Offset)), e, id, b)
+		offset := int64(b.Offset)
+		store := diskIndex{Store: r.throughDisk(span, ref, offset), disk: r.cache.storedBlock(e, id, b), ref: ref, offset: offset}
+		return indexstore.ReadBlock(ctx, store, e, id, b)
 	}
 	first, err := read(run[0])
 	if err != nil || span.data == nil {

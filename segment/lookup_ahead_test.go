@@ -84,3 +84,19 @@ func TestDamagedBlocksInASharedRequest(t *testing.T) {
 		})
 	}
 }
+
+func TestBlocksStayCachedAsTheyAreStored(t *testing.T) {
+	const logs = 60
+	w := newBlockWorld(t, logs)
+	stored := int64(cachedBytes+2*w.part.Blocks[0].Length) * logs
+	w.reader = NewReader(w, NewCache(stored/5*7))
+	t.Cleanup(w.reader.Close)
+	for round := range 2 {
+		w.reads = nil
+		for log := fragment.LogID(logs); log > 0; log-- {
+			w.lookUp(log)
+		}
+		require.Equal(t, round == 0, len(w.reads) > 0)
+	}
+	require.Less(t, w.reader.cache.queues[classBlock].order.Len(), logs/2, "the decoded blocks do not fit")
+}

@@ -75,20 +75,24 @@ func (r *Reader) wholeIndex(ctx context.Context, v View, cuts []Cut) (*fragment.
 
 // open returns the root of the index, or the whole index if it has none or had to be rebuilt.
 func (r *Reader) open(ctx context.Context, v View, cuts []Cut) (indexstore.Index, error) {
-	cut := cuts[len(cuts)-1]
+	x, err := r.openStored(ctx, cuts[len(cuts)-1])
+	if errs.Damaged(err) {
+		x.Whole, err = r.rebuild(ctx, v, cuts, err)
+	}
+	return x, err
+}
+
+// openStored is open without rebuilding.
+func (r *Reader) openStored(ctx context.Context, cut Cut) (indexstore.Index, error) {
 	// From is part of the name: the range of a seal's index shrinks when it is compacted.
 	name := func() string { return fmt.Sprintf("%s@%d", cut.Index.Key, cut.From) }
-	x, err := r.cachedIndex(ctx, cacheKey{index: cut.Index.Key}, name, func(ctx context.Context) (indexstore.Index, int, error) {
+	return r.cachedIndex(ctx, cacheKey{index: cut.Index.Key}, name, func(ctx context.Context) (indexstore.Index, int, error) {
 		x, err := indexstore.Open(ctx, r.throughDisk(r.store, cut.Index, 0), indexstore.Ref(cut.Index))
 		if x.Whole != nil {
 			x.Whole = withoutOverlap(x.Whole, cut)
 		}
 		return x, int(cut.Index.Size), err
 	})
-	if errs.Damaged(err) {
-		x.Whole, err = r.rebuild(ctx, v, cuts, err)
-	}
-	return x, err
 }
 
 // block returns the block of parts that would have a position, or an empty index. Roots that share a

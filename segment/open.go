@@ -74,10 +74,17 @@ func (s *openSegment) add(f *fragment.Frozen) {
 func (s *openSegment) due(o *Options) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+	switch {
+	case s.working != nil:
+		return false
+	case s.cutting != nil:
+		return true
+	}
 	t := s.fresh
-	return s.working == nil && (s.cutting != nil || t.to > t.from &&
-		(t.bytes >= o.CutBytes || t.to-t.from >= o.CutFragments || t.slices >= o.CutSlices || time.Since(s.begun) >= o.CutAge ||
-			s.stateSize.fills(t.slices)))
+	fragments := t.to - t.from
+	age := time.Since(s.begun)
+	full := t.bytes >= o.CutBytes || fragments >= o.CutFragments || t.slices >= o.CutSlices || s.stateSize.fills(t.slices)
+	return fragments > 0 && (full || age >= o.CutAge || o.cutsEarly(fragments, age, len(s.base)))
 }
 
 // from and to are the numbers of the objects in it, [from, to).

@@ -76,6 +76,7 @@ type Options struct {
 	Level uint64
 	// A segment is cut at the first of these: default 1 GiB, 10 minutes,
 	// 4,096 fragments, 262,144 slices (which bounds its index object).
+	// Unless CutFragments is larger, 1,024 fragments that took 10 seconds are enough.
 	CutBytes     int64
 	CutAge       time.Duration
 	CutFragments uint64
@@ -121,7 +122,7 @@ func (o Options) withDefaults(c Chain) Options {
 	o.FragmentBytes = min(int(def(int64(o.FragmentBytes), fragment.FragmentBytes)), fragment.FragmentBytes)
 	o.CutBytes = def(o.CutBytes, 1<<30)
 	o.CutAge = time.Duration(def(int64(o.CutAge), int64(10*time.Minute)))
-	o.CutFragments = uint64(def(int64(o.CutFragments), 4096))
+	o.CutFragments = uint64(def(int64(o.CutFragments), cutFragmentsDefault))
 	o.CutSlices = int(def(int64(o.CutSlices), 1<<18))
 	o.MergeBytes = int(def(int64(o.MergeBytes), mergeBytesDefault))
 	if o.Room == nil {
