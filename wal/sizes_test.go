@@ -96,6 +96,7 @@ func TestPrefetchByMemoryLimit(t *testing.T) {
 		"1 GiB":                             {memoryLimit: 1 << 30, sliceBytes: 1 << 20, want: 51},
 		"2 GiB":                             {memoryLimit: 2 << 30, sliceBytes: 1 << 20, want: 64},
 		"2 GiB, small slices":               {memoryLimit: 2 << 30, sliceBytes: 50_000, want: 64},
+		"2 GiB, tiny slices":                {memoryLimit: 2 << 30, sliceBytes: 20_000, want: 70},
 		"2 GiB, small slices, many readers": {memoryLimit: 2 << 30, sliceBytes: 50_000, others: 4, want: 16 + 4},
 	} {
 		t.Run(name, func(t *testing.T) {

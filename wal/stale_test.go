@@ -45,7 +45,7 @@ func TestSlowReaderAcrossCollection(t *testing.T) {
 					}
 					switch change {
 					case "trim":
-						g.meta.must(g, fsm.NewTrim(id, 20, 31))
+						g.meta.must(g, fsm.NewTrim(id, 29, 31)) // beyond what a short read prefetches
 					case "delete":
 						g.meta.must(g, fsm.NewDeleteLog(id))
 					}
@@ -69,7 +69,7 @@ func TestSlowReaderAcrossCollection(t *testing.T) {
 						require.Equal(g, w.all, append(got, more...))
 					case "trim":
 						require.ErrorAs(g, err, new(*api.TrimmedError))
-						require.Equal(g, w.all[19:], m.all(id, api.Level{}))
+						require.Equal(g, w.all[28:], m.all(id, api.Level{}))
 					case "delete":
 						require.ErrorIs(g, err, api.ErrDeleted)
 					}

@@ -23,6 +23,10 @@ const (
 	// While a node has at most deepReadersMax readers with slices to read, their number bounds the requests, and
 	// largeDepthMax holds for small slices too.
 	deepReadersMax = 4
+	// loneDepthMax replaces it for tiny slices of a node's only such reader: the replay of fragments that are not
+	// compacted yet takes as long as their requests.
+	loneDepthMax   = 192
+	tinySliceBytes = 32 << 10
 	// lagMax is how many slices a reader may be behind an object and still get its slice of it.
 	lagMax = 24
 	// plannedMax bounds the slices that a reader has looked up. It exceeds lagMax, so that the sweep
@@ -50,7 +54,10 @@ type prefetcher struct {
 
 	tailing bool // the reader has reached the end of its log or chain, and has stayed near it
 	closed  bool
-	extents extentsAhead
+	begun   bool
+	// shortTail is the log's tail at the start of a read, if few entries lie before it; see prefetch_short.go.
+	shortTail fragment.LSN
+	extents   extentsAhead
 
 	// Guarded by sweep.mu. Only the reader changes queue, so the reader may read it without the lock.
 	queue  []*want   // the next slices, in order and without a hole
@@ -61,6 +68,7 @@ type prefetcher struct {
 	used   time.Time // when the reader last took a slice, or was asked for its next one
 	group  any       // see peers
 	driven bool      // a front end chooses which of its many readers goes next: see logservice.Planner
+	short  bool      // see isShortFrom
 	shares bool      // one request has served this reader and another
 
 	end fragment.LSN // of the read, when it last took a slice; guarded by sweep.mu
@@ -94,7 +102,13 @@ func (w *want) lag() int { return int(w.seq - w.p.queue[0].seq) }
 func (w *want) backlog() int64 { return w.before - w.p.queue[0].before }
 
 // near reports whether one request may cover w and a later slice of the same object.
-func (w *want) near(later *want) bool { return later.offset <= w.offset+w.length+gapBytesMax }
+func (w *want) near(later *want) bool {
+	gap := uint64(gapBytesMax)
+	if inPack := !w.row.Job.IsZero(); inPack {
+		gap = min(max(packGapShare*uint64(w.length+later.length), packGapBytesMin), gapBytesMax)
+	}
+	return uint64(later.offset) <= uint64(w.offset+w.length)+gap
+}
 
 func (w *want) epoch() fragment.Epoch { return w.at.view.Chain.Epoch }
 
@@ -204,6 +218,10 @@ func (p *prefetcher) first(ctx context.Context, lsn, end fragment.LSN) (*want, e
 	if len(p.queue) > 0 {
 		return p.queue[0], nil
 	}
+	if !p.begun {
+		p.begun = true
+		p.begin(lsn, end)
+	}
 	if err := p.lookUp(ctx, lsn, end, plannedMax); err != nil {
 		return nil, err
 	}
@@ -252,6 +270,7 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 	if starts {
 		p.began = p.sweep.now()
 		p.used = p.began
+		p.short = p.isShortFrom(rows[0])
 		if !p.driven {
 			p.group = nil
 		}
@@ -277,7 +296,7 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 		}
 	}
 	if starts && shared && !p.driven {
-		p.sweep.burst.join(p.began)
+		p.sweep.burstOf(p).join(p.began)
 	}
 	return nil
 }
@@ -363,8 +382,12 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN, atO
 // that a reader that stops early wastes little.
 func (p *prefetcher) depthAfter(w *want) int {
 	switch {
+	case p.short && p.depth == 0:
+		return lagMax
 	case p.depth < depthMax || p.shares:
 		return min(max(1, 4*p.depth), depthMax)
+	case w.length <= tinySliceBytes && len(p.sweep.readers) == 1:
+		return min(p.depth+4, loneDepthMax)
 	case w.length >= largeSliceBytes || len(p.sweep.readers) <= deepReadersMax:
 		return min(p.depth+4, largeDepthMax)
 	}

@@ -76,6 +76,7 @@ func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
 		sweep: &sweep{
 			reader: reader, tasks: meta.Tasks, aheadMax: cfg.PrefetchNodeBytes, eachMax: cfg.PrefetchBytes, cacheBytes: cfg.CacheBytes,
 			link:    link.Of(meta.Store).Down,
+			short:   burst{short: true},
 			objects: make(map[objectKey]*object), readers: make(map[*prefetcher]struct{}), counts: make(map[cohort]peerCount),
 		},
 	}

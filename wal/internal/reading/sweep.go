@@ -15,6 +15,10 @@ import (
 const (
 	// gapBytesMax is the largest distance between two slices that one request covers.
 	gapBytesMax = 256 << 10
+	// A pack may have a slice of every log, so unrelated readers meet in it all the time. There a gap is also at most
+	// packGapShare times the two slices, or packGapBytesMin.
+	packGapShare    = 8
+	packGapBytesMin = 16 << 10
 	// aloneShare bounds what a reader, or the readers that share a request, may have prefetched: so
 	// many times what is free. One reader alone leaves a fifth free, two leave a ninth, and there is
 	// always some for the next (Choudhury and Hahne, "Dynamic queue length thresholds for
@@ -55,6 +59,7 @@ type sweep struct {
 	late    time.Duration // the real clock's lead
 	turn    time.Time     // when the want that had waited longest was last served
 	burst   burst
+	short   burst                // of short reads
 	counts  map[cohort]peerCount // as of the last poll
 }
 
@@ -388,6 +393,7 @@ func (sw *sweep) start(w *want, r request) {
 		loads = append(loads, l)
 		return l
 	}
+	shared := slices.ContainsFunc(r.wants, func(x *want) bool { return x.p != w.p })
 	gaps := r.bytes
 	for i, x := range r.wants {
 		if i == 0 || x.offset != r.wants[i-1].offset {
@@ -398,7 +404,7 @@ func (sw *sweep) start(w *want, r request) {
 			gaps -= int64(x.length)
 		}
 		sw.attach(x, loads[len(loads)-1])
-		x.p.shares = x.p.shares || len(r.wants) > 1
+		x.p.shares = x.p.shares || shared
 		if x.needed && !x.p.driven && !w.p.driven {
 			x.p.group = w.p.group // it has caught up
 		}

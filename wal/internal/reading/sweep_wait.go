@@ -24,6 +24,10 @@ const (
 	gatherPause    = 25 * time.Millisecond
 	gatherEach     = time.Millisecond
 	gatherPauseMax = 100 * time.Millisecond
+	// A service that reads a log for each request starts short reads without end. So their burst is also over
+	// once they have taken longer to start than shortPause plus shortEach for each.
+	shortPause = 10 * time.Millisecond
+	shortEach  = 4 * time.Millisecond
 
 	// peersWithin is how close the starts of two readers must be for one to wait for the other.
 	peersWithin = 5 * time.Second
@@ -121,15 +125,24 @@ func (sw *sweep) now() time.Time {
 type burst struct {
 	joins       int
 	first, last time.Time
+	short       bool // its reads are
+}
+
+func (sw *sweep) burstOf(p *prefetcher) *burst {
+	if p.short {
+		return &sw.short
+	}
+	return &sw.burst
 }
 
 func (b *burst) over(now time.Time) bool {
-	return now.Sub(b.last) >= min(gatherPause+time.Duration(b.joins)*gatherEach, gatherPauseMax)
+	steady := b.short && now.Sub(b.first) >= shortPause+time.Duration(b.joins)*shortEach
+	return steady || now.Sub(b.last) >= min(gatherPause+time.Duration(b.joins)*gatherEach, gatherPauseMax)
 }
 
 func (b *burst) join(now time.Time) {
 	if b.over(now) {
-		*b = burst{first: now}
+		*b = burst{first: now, short: b.short}
 	}
 	b.joins, b.last = b.joins+1, now
 }
@@ -137,7 +150,7 @@ func (b *burst) join(now time.Time) {
 // gathering reports whether p is to wait for further readers. For its first slice, which may be all
 // that it wants, it waits only in proportion to the size of the burst.
 func (sw *sweep) gathering(p *prefetcher) bool {
-	b := &sw.burst
+	b := sw.burstOf(p)
 	if p.driven || b.joins < gatherJoins {
 		return false
 	}
