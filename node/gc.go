@@ -25,8 +25,8 @@ type GCConfig struct {
 	// free about two intervals after it was released. Negative: cycles run only when asked for.
 	Interval time.Duration
 	// CompactionDelay is how long new fragments wait so that they can be compacted together with later
-	// ones, unless 1 GiB of them accumulates sooner; default 1 hour. A longer delay gives larger
-	// objects.
+	// ones, unless 1 GiB of them accumulates sooner. By default they wait for 1 hour, or until there are
+	// 512 of them. A longer delay gives larger objects, and slower reads of what is not compacted yet.
 	CompactionDelay time.Duration
 	// CompactionBytesPerSec bounds what this node's compaction reads and writes together; a
 	// request counts as at least 16 KiB. Default 64 MiB/s, negative: no limit.
@@ -60,7 +60,10 @@ func (n *Node) openGC() error {
 	n.gc = gc.New(gc.Config{
 		Retention: n.expire, Rows: n.logs.Rows, Cleaner: cleaner, Restores: engine.Of(n.logs).Trash, Unsaved: n.saver.Err,
 		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
-		Compaction: repack.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace},
+		Compaction: repack.Config{
+			Delay: c.CompactionDelay, StrictDelay: n.cfg.GC.CompactionDelay != 0,
+			BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, Cached: engine.Of(n.logs).CachedSlice,
+		},
 	})
 	n.gcOpen.Store(true)
 	n.closers = append(n.closers, n.collector.close)

@@ -28,7 +28,7 @@ const (
 	Balance      Name = "balance"      // the leader moves logs between nodes
 	Checkpoint   Name = "checkpoint"   // the leader saves urgent changes of the metadata to the bucket
 	Cleaning     Name = "cleaning"     // compaction by key
-	Collection   Name = "collection"   // a cycle of retention, compaction and deletion, also the overdue one of a start
+	Collection   Name = "collection"   // a cycle of retention, compaction and deletion, also the overdue one of a start; the compaction between cycles
 	Confirmation Name = "confirmation" // a node checks that no recovery or newer instance has taken its bucket
 	Expiry       Name = "expiry"       // streams whose time is up are deleted
 	IdleCut      Name = "idle cut"     // an idle chain is cut because of its age; it cannot be stepped

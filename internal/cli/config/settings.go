@@ -77,6 +77,7 @@ func New() *Settings {
 	n.Log.PrefetchBytes, n.Log.PrefetchNodeBytes = 0, 0
 	n.Limits = n.Limits.WithDefaults()
 	n.GC = n.GC.WithDefaults()
+	n.GC.CompactionDelay = 0 // a delay that is set also holds for many fragments
 	s.groups = []group{s.nodeGroup(), s.listenGroup(), s.kafkaGroup(), s.tlsGroup(), s.authGroup(), s.encryptionGroup(), s.clusterGroup(), s.logGroup(), s.writeGroup(), s.journalGroup(), s.readGroup(), s.gcGroup(), s.clientGroup()}
 	for _, r := range s.groups {
 		for _, k := range r.settings {
@@ -139,7 +140,7 @@ func (s *Settings) writeGroup() group {
 			help: "Maximum bytes accepted but not yet durable; further appends wait. 0: derived from window and fragment_size, with 4 fragments more if window is set."},
 		{key: "cut_size", value: size(&w.CutBytes, 1<<20, 1024*giB), help: "Make a cut after this many bytes. A cut stores an index of the fragments since the last cut as a separate object."},
 		{key: "cut_age", value: duration(&w.CutAge, time.Second, 24*time.Hour), help: "Make a cut after this long. After a crash, the next start must examine everything since the last cut."},
-		{key: "cut_fragments", value: count(&w.CutFragments, 1, 1<<20), help: "Make a cut after this many fragments."},
+		{key: "cut_fragments", value: count(&w.CutFragments, 1, 1<<20), help: "Make a cut after this many fragments. Unless this is above its default, 1,024 fragments that took 10 seconds to write are enough."},
 		{key: "chains_max", value: count(&w.ChainsMax, 1, 4096), help: "Maximum number of dedicated logs that this node writes at once. A dedicated log (`wpd log create --dedicated`) has its own chain and its own window of fragments in flight. The node refuses any further one."},
 		{key: "chain_idle", value: duration(&w.ChainIdle, time.Second, 365*24*time.Hour), help: "Time without appends after which a dedicated log releases its chain until its next use."},
 		{key: "named_producers_max", value: count(&w.NamedProducersMax, 1, 1<<20), help: "Maximum number of named producers per log. At the limit the log refuses new names. Delete unused ones with wpd log delete-producer, or let them expire with wpd log set --producer-expiry."},
@@ -166,7 +167,9 @@ func (s *Settings) gcGroup() group {
 	c := &s.Node.GC
 	return group{"Compaction and collection", "How the node frees space in the background. `wpd gc pause` stops that on all nodes.", []*setting{
 		{key: "gc_interval", value: durationOrNone(&c.Interval, time.Second, 365*24*time.Hour), help: "Pause between two cycles of retention, compaction and garbage collection. Space is free about two intervals after it was released. 0: cycles run only on `wpd gc run`."},
-		{key: "compaction_delay", value: duration(&c.CompactionDelay, time.Second, 365*24*time.Hour), help: "How long new fragments wait for others to be compacted with. They are compacted sooner once there is 1 GiB of them. A longer delay gives larger objects."},
+		{key: "compaction_delay", value: optionalDuration(&c.CompactionDelay, time.Second, 365*24*time.Hour), unset: "1h, or until there are 512 fragments",
+			show: func(string) string { return durationText(c.WithDefaults().CompactionDelay) },
+			help: "How long new fragments wait for others to be compacted with. They are compacted sooner once there is 1 GiB of them. Until then a reader pays a request for each, so a long delay makes the replay of small appends slow."},
 		{key: "compaction_rate", value: sizeOrNone(&c.CompactionBytesPerSec, 64<<10, 64*giB), help: "Bytes per second that the node's compaction reads and writes together. A request counts as at least 16 KiB. 0: no limit."},
 		{key: "delete_rate", value: countOrNone(&c.DeletesPerSec, 1, 1<<20), help: "Objects per second that the node deletes. 0: no limit."},
 	}}

@@ -233,6 +233,20 @@ func (v timeValue) String() string { return durationText(*v.p) }
 func (timeValue) Type() string     { return "time" }
 func (v timeValue) values() string { return v.r.text(durationText) }
 
+// optionalTimeValue is a duration that has no value until it is set.
+type optionalTimeValue struct{ timeValue }
+
+func optionalDuration(p *time.Duration, from, to time.Duration) value {
+	return optionalTimeValue{timeValue{p, span[time.Duration]{from, to, false}}}
+}
+
+func (v optionalTimeValue) String() string {
+	if *v.p == 0 {
+		return ""
+	}
+	return v.timeValue.String()
+}
+
 // noneValue lets 0 stand for none at all, in a field whose 0 means its default. It stores -1 then.
 type noneValue[T int | time.Duration] struct {
 	value

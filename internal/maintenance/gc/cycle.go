@@ -50,7 +50,8 @@ func (s *Service) collectPending(ctx context.Context, r *Report) error {
 	switch c := s.collection(); {
 	case !c.Pending() || ctx.Err() != nil:
 	case !c.Paused:
-		if err := s.collect(ctx, r, false); !errors.Is(err, ErrPaused) {
+		err := s.besideRecent(func() error { return s.collect(ctx, r, false) })
+		if !errors.Is(err, ErrPaused) {
 			return err
 		}
 	case c.Changed > s.recorded.Index: // the bucket still learns of trims and deletions

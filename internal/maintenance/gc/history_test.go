@@ -44,10 +44,19 @@ func freeAll(t *testing.T, s *Service, eager bool) {
 	require.NoError(t, s.collect(t.Context(), &r, eager))
 }
 
-// One record is added to one chain of N cuts, and to one of 4N.
+// One record is added to one chain of N cuts, and to one of 4N. The first gc run also merges the packs that the
+// background has left, so it is measured without merges.
 func TestCycleFollowsTheChange(t *testing.T) {
-	for name, eager := range map[string]bool{"background": false, "gc run": true} {
+	for name, cycle := range map[string]struct{ eager, eagerBefore, noMerges bool }{
+		"background":    {},
+		"first gc run":  {eager: true, noMerges: true},
+		"second gc run": {eager: true, eagerBefore: true},
+	} {
 		t.Run(name, func(t *testing.T) {
+			defer func(old repack.Tiers) { repack.Limits = old }(repack.Limits)
+			if cycle.noMerges {
+				repack.Limits.MergeRows = 0
+			}
 			cost := func(cuts int) (c chaintest.Cost) {
 				bubble.Test(t, func(t *testing.T) {
 					w := chaintest.New(t)
@@ -64,10 +73,10 @@ func TestCycleFollowsTheChange(t *testing.T) {
 					}
 					for range 3 { // until the last cut of the history is compacted
 						write(logs[0])
-						freeAll(t, s, false)
+						freeAll(t, s, cycle.eagerBefore)
 					}
 					write(logs[0])
-					c = meter.During(func() { freeAll(t, s, eager) })
+					c = meter.During(func() { freeAll(t, s, cycle.eager) })
 					requireReadable(t, w, logs)
 				})
 				return c

@@ -56,7 +56,7 @@ func TestIdleLogsCostACycleOnlyItsCheckpoint(t *testing.T) {
 		w, logs := idleLogs(t, idle)
 		meter := &chaintest.Meter{Raw: w.Mem}
 		s := New(Config{Store: blobcore.New(meter, blobcore.Options{}), Meta: w, Interval: interval})
-		cycle := func() { require.NoError(t, s.background(t.Context(), &Report{})) }
+		cycle := func() { require.NoError(t, s.inTurn(t.Context(), &Report{}, s.background)) }
 		compact := func() {
 			require.NoError(t, s.compact(t.Context(), &Report{}, false, func(*fsm.Chain) bool { return true }))
 		}

@@ -22,7 +22,7 @@ import (
 func cycles(t *testing.T, s *Service, n int) (err error) {
 	for range n {
 		time.Sleep(interval)
-		err = s.background(t.Context(), &Report{})
+		err = s.inTurn(t.Context(), &Report{}, s.background)
 	}
 	return err
 }

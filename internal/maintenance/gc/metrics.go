@@ -13,7 +13,7 @@ type metrics struct {
 	cycles, failures              prometheus.Counter
 	jobs, readBytes, writtenBytes prometheus.Counter
 	deletedObjects, deletedBytes  prometheus.Counter
-	purgedEarly                   prometheus.Counter
+	merges, purgedEarly           prometheus.Counter
 }
 
 func newMetrics() *metrics {
@@ -21,6 +21,7 @@ func newMetrics() *metrics {
 	m.cycles = m.Counter("cycles_total", "Cycles of retention, compaction and collection that this node has run.")
 	m.failures = m.Counter("failures_total", "Cycles in which a step failed. If it keeps rising, space is not freed: wpd gc status says why.")
 	m.jobs = m.Counter("compactions_total", "Compactions that this node has committed.")
+	m.merges = m.Counter("pack_merges_total", "Those compactions that have merged packs of small slices, so that a reader needs fewer requests.")
 	m.readBytes = m.Counter("compaction_read_bytes_total", "Bytes of fragments and packs that compaction has read.")
 	m.writtenBytes = m.Counter("compaction_written_bytes_total", "Bytes of packs and indexes that compaction has written.")
 	m.deletedObjects = m.Counter("deleted_objects_total", "Objects that this node has deleted as garbage.")
@@ -38,6 +39,7 @@ func (m *metrics) ended(err error) {
 
 func (m *metrics) compacted(s repack.Stats) {
 	m.jobs.Add(float64(s.Jobs))
+	m.merges.Add(float64(s.Merges))
 	m.readBytes.Add(float64(s.ReadBytes))
 	m.writtenBytes.Add(float64(s.WrittenBytes))
 }

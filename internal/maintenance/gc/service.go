@@ -110,9 +110,11 @@ type Service struct {
 	// cleaning holds one while the Cleaner runs. That can take hours, so it does not take the turn.
 	cleaning chan struct{}
 
+	compacting chan struct{} // holds one while a cycle or the compaction between cycles may use compactor
+	compactor  *repack.Compactor
+
 	turn      chan struct{}     // holds one while a cycle runs
-	compactor *repack.Compactor // belongs to that cycle
-	collector collect.Collector // as does this
+	collector collect.Collector // belongs to that cycle
 	recorded  checkpoint.ID     // and this: the last checkpoint written here
 	guarded   bool              // and this: the guard is in the bucket
 	purged    time.Time         // and this: see purgeDue
@@ -139,7 +141,8 @@ func New(c Config) *Service {
 	}
 	s := &Service{
 		cfg: c, deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(), paused: fsm.Select(retention.Paused),
-		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1), compactor: repack.New(c.Compaction),
+		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1),
+		compacting: make(chan struct{}, 1), compactor: repack.New(c.Compaction),
 	}
 	s.collector.Guard = &collect.Guard{View: c.Meta.View, Confirm: c.Meta.Confirm, Rows: c.Rows, Pace: s.compactor.Pace}
 	return s
@@ -161,7 +164,8 @@ func (s *Service) Collectors() []prometheus.Collector {
 	return set.All
 }
 
-// Jobs returns the work of the background: a cycle every Interval, and beside it the Cleaner.
+// Jobs returns the work of the background: a cycle every Interval, and beside it the Cleaner and the compaction of
+// recent fragments.
 func (s *Service) Jobs() []jobs.Job {
 	wakeCleaner := make(chan struct{}, 1)
 	pause := min(s.cfg.Interval, firstCycle)
@@ -184,9 +188,9 @@ func (s *Service) Jobs() []jobs.Job {
 		},
 	}
 	if s.cfg.Cleaner == nil {
-		return []jobs.Job{cycles}
+		return []jobs.Job{cycles, s.recentJob()}
 	}
-	return []jobs.Job{cycles, s.cleanerJob(wakeCleaner)}
+	return []jobs.Job{cycles, s.recentJob(), s.cleanerJob(wakeCleaner)}
 }
 
 // Collect does a whole cycle for the whole cluster now, and returns when the space is free. It leaves the items
@@ -248,11 +252,13 @@ func (s *Service) unsaved() error {
 
 // inTurn runs steps once no other cycle does.
 func (s *Service) inTurn(ctx context.Context, r *Report, steps func(context.Context, *Report) error) error {
-	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	for _, lock := range []chan struct{}{s.turn, s.compacting} {
+		select {
+		case lock <- struct{}{}:
+			defer func() { <-lock }()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
 	return steps(ctx, r)
 }

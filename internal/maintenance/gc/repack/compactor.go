@@ -35,6 +35,10 @@ type Config struct {
 	Meta  Meta
 	// Delay is how long new cuts of an open chain may wait for more to be compacted with.
 	Delay time.Duration
+	// StrictDelay makes them wait even if they have Limits.LooseFragments.
+	StrictDelay bool
+	// Cached returns a log's slice of a fragment if it is in memory; see Compactor.Recent. It may be nil.
+	Cached func(e fragment.Epoch, n uint64, log fragment.LogID) []fragment.Batch
 	// BytesPerSec bounds what is read and written together; 0: no limit.
 	BytesPerSec int64
 	// Scratch returns a directory for a temporary file, and how large that may be. nil, or
@@ -47,11 +51,16 @@ type Config struct {
 type Stats struct {
 	Jobs, Packs             uint64 // committed; written
 	ReadBytes, WrittenBytes uint64
+	Merges                  uint64 // the jobs that have merged packs
 }
 
 // Add adds o to s.
 func (s *Stats) Add(o Stats) {
-	*s = Stats{s.Jobs + o.Jobs, s.Packs + o.Packs, s.ReadBytes + o.ReadBytes, s.WrittenBytes + o.WrittenBytes}
+	s.Jobs += o.Jobs
+	s.Packs += o.Packs
+	s.ReadBytes += o.ReadBytes
+	s.WrittenBytes += o.WrittenBytes
+	s.Merges += o.Merges
 }
 
 // requestBytes is what a request counts as against Config.BytesPerSec, at least.
@@ -104,6 +113,16 @@ func (c *Compactor) HeldBack() bool { return c.heldBack }
 // A cut whose index is lost is skipped, and reported after the others are done. A
 // *fsm.CompactionError means that another compactor came first; the call may be repeated.
 func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (Stats, error) {
+	return c.visit(ctx, e, eager, false)
+}
+
+// Recent is Chain for a chain that this node writes, just after a cut. It takes the fragments from Config.Cached
+// where it can. Their bytes are checked all the same.
+func (c *Compactor) Recent(ctx context.Context, e fragment.Epoch) (Stats, error) {
+	return c.visit(ctx, e, false, c.cfg.Cached != nil)
+}
+
+func (c *Compactor) visit(ctx context.Context, e fragment.Epoch, eager, cached bool) (Stats, error) {
 	chain, before, ok := c.look(e)
 	if !ok {
 		c.forget(e)
@@ -114,7 +133,7 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 		return Stats{}, nil
 	}
 	p := &pass{
-		Compactor: c, epoch: e, end: before.end, eager: eager,
+		Compactor: c, epoch: e, end: before.end, eager: eager, cached: cached,
 		wasFutile: last.futile, futile: make(map[fragment.ObjectID]uint64),
 	}
 	defer p.endTurn()
@@ -130,6 +149,9 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 	err := p.round(ctx, false)
 	if err == nil {
 		err = p.round(ctx, true)
+	}
+	if err == nil {
+		err = p.mergePacks(ctx)
 	}
 	if err != nil {
 		return p.stats, fmt.Errorf("compact chain %d: %w", uint64(e), err)
@@ -198,6 +220,8 @@ type pass struct {
 	eager bool
 	began fsm.Mark // before it looked at any log
 
+	cached bool // see Recent
+
 	indexes *readahead.Store // for reading those of the cuts
 	hasTurn bool             // see takeTurn
 
@@ -211,6 +235,7 @@ type pass struct {
 	// These are about compacted cuts, by the keys of their indexes.
 	wasSettled map[string]settled // of the last visit, without those that the pass has read
 	settled    map[string]settled // for the next visit
+	outlines   map[string]outline // of those that the pass has settled or written
 	changes    map[stayKey]change // whose rows the pass has not read to the end yet
 	opened     openedCut          // the last that was read, until a run takes it
 }
@@ -265,8 +290,7 @@ func (p *pass) round(ctx context.Context, compacted bool) error {
 func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compacted bool) (r *run, err error) {
 	all := chain.Compactable()
 	cuts := chainmeta.Cuts(all)
-	var cluster fragment.ClusterID
-	p.cfg.Meta.View(func(s *fsm.State) { cluster = s.Cluster().ID })
+	id := p.chainID(chain)
 	for i, cut := range cuts {
 		if cut.From < next || cut.From >= p.end || cut.Compacted() != compacted {
 			if r != nil {
@@ -275,9 +299,8 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 			}
 			continue
 		}
-		id := segment.Chain{Cluster: cluster, Epoch: chain.Epoch, Window: uint64(chain.Window)}
 		if was, ok := p.stillSettled(cut); ok {
-			if r != nil && !joins(r.rows, was.rows) {
+			if r != nil && !joins(r.size(), was.size) {
 				break
 			}
 			if r == nil && !p.nextConcerns(ctx, id, cuts, i, was) {
@@ -298,7 +321,7 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 		case err != nil:
 			return nil, err
 		case r == nil:
-			r = newRun(cluster, chain, cut)
+			r = newRun(id.Cluster, chain, cut)
 		}
 		if !r.add(cut, o.index, o.needs) {
 			break
@@ -306,6 +329,12 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 		p.opened = openedCut{} // its rows now belong to the run
 	}
 	return r, nil
+}
+
+func (p *pass) chainID(chain *fsm.Chain) segment.Chain {
+	id := segment.Chain{Epoch: chain.Epoch, Window: uint64(chain.Window)}
+	p.cfg.Meta.View(func(s *fsm.State) { id.Cluster = s.Cluster().ID })
+	return id
 }
 
 // open reads the index of the last of cuts. Errors: those of readIndex.
@@ -350,13 +379,15 @@ func (p *pass) overtaken(ctx context.Context, was *fsm.Chain) error {
 }
 
 // isDue reports whether a run is worked on now. New cuts of an open chain wait for each
-// other, so that their packs are large, unless that holds up much garbage.
+// other, so that their packs are large, unless that holds up much garbage or readers would visit many fragments.
 func (p *pass) isDue(r *run) bool {
 	switch {
 	case p.eager || r.compacted || r.full || r.chain.State == fsm.ChainSealed:
 		return true
 	case r.bytes == 0:
 		return false
+	case !p.cfg.StrictDelay && r.looseFragments() >= Limits.LooseFragments:
+		return true
 	}
 	due := time.UnixMicro(int64(r.oldest)).Add(p.cfg.Delay)
 	if time.Now().Before(due) && r.live > r.bytes/4*3 {

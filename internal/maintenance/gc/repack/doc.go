@@ -7,6 +7,9 @@
 // copied byte for byte, and the states of the logs are carried over unchanged. A job deletes
 // nothing: package collect does that later.
 //
+// A reader pays a request for each object that it visits. So, as in an LSM tree, many small
+// fragments are compacted soon after their cut, and packs of small slices are merged in tiers.
+//
 // Any number of compactors may work on one chain, and each may stop at any point. The
 // metadata accept the result of only one job per version of the chain.
 package repack

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/segment"
 )
 
 // waitRecheck is when an object that waits for retention is looked at again, if nothing else changes.
@@ -24,6 +25,7 @@ type job struct {
 	id      fragment.Job
 	stays   []*stay   // in the order of the packs
 	chosen  []*object // to be copied
+	merges  bool      // some packs are merged
 	scratch scratch
 	split   bool // large indexes are stored in parts
 }
@@ -33,12 +35,15 @@ type job struct {
 //
 // The inputs are read before the job begins, so a run that gains nothing writes nothing.
 func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
-	j := &job{pass: p, run: r, policy: newPolicy(r, p.eager)}
+	j := &job{pass: p, run: r, policy: policy{eager: p.eager, merged: r.merged}}
 	p.cfg.Meta.View(func(s *fsm.State) { j.split = s.Require(fsm.LevelSplitIndexes) == nil })
 	dir, budget := p.scratchSpace()
 	dropped, left := j.choose(budget)
 	size := j.layOut()
 	weight := min(size, memoryBytesMax)
+	if j.merges {
+		weight = memoryBytesMax
+	}
 	if err := p.memory.copies.Acquire(ctx, weight); err != nil {
 		return false, err
 	}
@@ -51,7 +56,7 @@ func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
 		return false, err
 	}
 	copied := slices.ContainsFunc(j.chosen, func(o *object) bool { return o.copied })
-	frees := dropped || copied || j.dropsStateParts()
+	frees := dropped || copied || j.merges || j.dropsStateParts()
 	if r.compacted && r.cuts == 1 && !frees {
 		return left, nil // those that were read are now known as futile
 	}
@@ -72,8 +77,24 @@ func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
 		return false, fmt.Errorf("commit %s: %w", ref.Key, err)
 	}
 	p.stats.Jobs++
+	if j.merges {
+		p.stats.Merges++
+	}
+	p.outlines[ref.Key] = j.outlineOfResult(x)
 	p.cfg.Logger.Debug("compacted", "chain", p.epoch, "from", r.from, "to", r.to, "objects_before", len(r.objects), "objects", len(x.Objects))
 	return left, nil
+}
+
+// outlineOfResult returns the outline of the cut that the job has committed with index x.
+func (j *job) outlineOfResult(x *fragment.Index) outline {
+	needs := make([]need, len(x.Logs))
+	for i, l := range x.Logs {
+		needs[i] = j.run.stays[stayKey{l.Log, l.Attachment}].need
+	}
+	cut := segment.Cut{From: x.From, To: x.To}
+	result := newRun(j.run.cluster, j.run.chain, cut)
+	result.take(cut, cutIndex{Index: x}, needs)
+	return outlineOf(result, (*object).mergeable)
 }
 
 // choose picks the objects to copy, the oldest first, up to budget bytes. It reports whether
@@ -92,6 +113,10 @@ func (j *job) choose(budget int64) (dropped, left bool) {
 			}
 		case wait:
 			j.run.waits = true
+		case mergePack:
+			o.merged = true
+			j.merges = true
+			j.budget -= int64(o.live)
 		case copySmall, copySparse:
 			switch {
 			case j.isFutile(o), j.limited && o.live*10 >= o.bytes*9:
@@ -124,14 +149,17 @@ func (p *pass) isFutile(o *object) bool {
 
 // layOut orders the stays, gives each row that is to be copied its place in the scratch
 // space, and returns the size of that. Logs with equal retention are neighbours, so that
-// whole packs expire together.
+// whole packs expire together. Large slices get packs of their own, so that no merge copies them.
 func (j *job) layOut() (size int64) {
-	j.stays = slices.SortedFunc(maps.Values(j.run.stays), func(a, b *stay) int {
-		return cmp.Or(compareRetention(a, b), cmp.Compare(a.log, b.log), cmp.Compare(a.attachment, b.attachment))
-	})
 	for _, o := range j.chosen {
 		o.parts = make([]part, 0, o.slices)
 	}
+	for _, s := range j.run.stays {
+		s.large = j.bytesToCopy(s) >= sliceBytesMin
+	}
+	j.stays = slices.SortedFunc(maps.Values(j.run.stays), func(a, b *stay) int {
+		return cmp.Or(largeFirst(a, b), compareRetention(a, b), cmp.Compare(a.log, b.log), cmp.Compare(a.attachment, b.attachment))
+	})
 	for _, s := range j.stays {
 		for i, row := range s.rows {
 			if o := j.run.objects[row.Object()]; !row.Lost && o.parts != nil {
@@ -141,6 +169,25 @@ func (j *job) layOut() (size int64) {
 		}
 	}
 	return size
+}
+
+func (j *job) bytesToCopy(s *stay) (bytes uint64) {
+	for _, row := range s.rows {
+		if o := j.run.objects[row.Object()]; !row.Lost && (o.parts != nil || o.merged) {
+			bytes += s.need.liveBytes(row)
+		}
+	}
+	return bytes
+}
+
+func largeFirst(a, b *stay) int {
+	switch {
+	case a.large == b.large:
+		return 0
+	case a.large:
+		return -1
+	}
+	return 1
 }
 
 func compareRetention(a, b *stay) int {

@@ -61,6 +61,14 @@ func (n need) lasting(row fragment.Row, now fragment.Micros) bool {
 	})
 }
 
+// brief reports whether every log that needs the stay has an age limit of at most briefRetention.
+func (n need) brief() bool {
+	return !slices.ContainsFunc(n.uses, func(u fsm.Use) bool {
+		age := u.Log.Config.RetentionAge
+		return u.Trash != nil || age == 0 || age > briefRetention
+	})
+}
+
 // dates reports whether retention needs a row's fragment to tell the age of entries whose time
 // is in the future (see retention.TimeAhead). A short age limit keeps every such fragment. A long one
 // would keep too many, so it keeps only a sample: the entries before one expire with it.

@@ -12,10 +12,10 @@ const (
 	// slices average fewer than sliceBytesMin: a reader would pay more for requests than for bytes.
 	fragmentBytesMin = 1 << 20
 	sliceBytesMin    = 256 << 10
-	// Packs below packBytesMin come from a trickle of appends. They are copied only once
-	// there are smallPacksMax of them, so that a byte is not copied again every hour.
-	packBytesMin  = 256 << 10
-	smallPacksMax = 32
+	// packBytesMin is the least size of a pack that ends because the next log has another retention.
+	packBytesMin = 256 << 10
+	// briefRetention is the age limit up to which entries are trimmed about as soon as a cycle would compact them.
+	briefRetention = fragment.Micros(15 * time.Minute / time.Microsecond)
 	// soon is how long a sparse object is left alone if retention is about to trim the rest.
 	soon = fragment.Micros(24 * time.Hour / time.Microsecond)
 )
@@ -29,27 +29,16 @@ const (
 	drop              // nothing in it is live
 	copySmall         // reading it where it is costs too many requests
 	copySparse        // most of it is dead
+	mergePack         // its sorted run is merged with others
 )
 
 // policy decides about the objects of one run.
 type policy struct {
 	// eager copies every object with a dead batch, because an operator may need that destroyed, or it may be
 	// a value that cleaning has replaced. A compacted index no longer says whose the dead slices are.
-	eager      bool
-	smallPacks int
+	eager  bool
+	merged map[fragment.Job]bool // see run.merged
 }
-
-func newPolicy(r *run, eager bool) policy {
-	p := policy{eager: eager}
-	for _, o := range r.objects {
-		if o.slices > 0 && o.smallPack() {
-			p.smallPacks++
-		}
-	}
-	return p
-}
-
-func (o *object) smallPack() bool { return !o.id.Job.IsZero() && o.bytes < packBytesMin }
 
 func (p policy) decide(o *object) action {
 	switch {
@@ -57,9 +46,10 @@ func (p policy) decide(o *object) action {
 		return drop
 	case o.dates:
 		return keep
-	case o.id.Job.IsZero() && (o.bytes < fragmentBytesMin || o.rowBytes/o.slices < sliceBytesMin),
-		o.smallPack() && p.smallPacks >= smallPacksMax:
+	case o.id.Job.IsZero() && (o.bytes < fragmentBytesMin || o.hasSmallSlices()):
 		return copySmall
+	case p.merged[o.id.Job] && o.mergeable():
+		return mergePack
 	case !p.sparse(o, o.live):
 		return keep
 	case o.lasting || p.eager:

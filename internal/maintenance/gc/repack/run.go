@@ -20,21 +20,27 @@ const (
 	smallRunRows = 512
 )
 
-// joins reports whether compacted cuts with so many live rows are merged with the cut that follows them.
-// A large index waits for one of half its size, so that a few new rows do not rewrite many old ones.
-func joins(rows, following int) bool {
-	return rows+following <= runRowsMax && (rows <= smallRunRows || 2*following >= rows)
+// indexSize is the number of an index's live rows, and of its logs' states.
+type indexSize struct{ rows, states int }
+
+// joins reports whether compacted cuts are joined with the cut that follows them. A large index waits for one of
+// half its size, so that a few new rows do not rewrite many old ones. The states count too: with many logs they
+// are most of a new index, and a reader would decode them for each cut.
+func joins(x, following indexSize) bool {
+	alike := 2*(following.rows+following.states) >= x.rows+x.states
+	return x.rows+following.rows <= runRowsMax && (x.rows <= smallRunRows || alike)
 }
 
-// rowCount returns how many rows an index adds to a run.
-func rowCount(x cutIndex, needs []need) (rows int) {
+// sizeOf returns what an index adds to a run.
+func sizeOf(x cutIndex, needs []need) indexSize {
+	rows := 0
 	for i, l := range x.Logs {
 		if x.Compacted {
 			l.Rows = needs[i].liveRows(l.Rows)
 		}
 		rows += len(l.Rows)
 	}
-	return rows
+	return indexSize{rows: rows, states: len(x.States)}
 }
 
 // run is the input of one job: adjacent cuts of a chain, without the rows that are dead.
@@ -47,6 +53,8 @@ type run struct {
 	full      bool   // no later cut will join it
 	waits     bool   // time alone may make work of it
 	firstKey  string // of its first cut's index
+	// merged has the sorted runs that the job merges.
+	merged map[fragment.Job]bool
 
 	stays   map[stayKey]*stay
 	objects map[fragment.ObjectID]*object
@@ -69,6 +77,8 @@ type stay struct {
 	stayKey
 	need need // never empty
 	rows []fragment.Row
+	// large says that the job copies enough of it for a slice that is never merged.
+	large bool
 }
 
 // object is a fragment or a pack of a run.
@@ -79,10 +89,14 @@ type object struct {
 	rowBytes uint64 // of those slices
 	live     uint64 // rowBytes without the estimated share of trimmed entries
 	lasting  bool   // retention will not trim all of it soon
+	outlives bool   // not all of it has a brief retention
 	dates    bool   // retention needs the time in its head, which a pack does not have
+
+	oldest fragment.Micros // append time of its first live slice
 
 	parts  []part // its live rows, once it is chosen to be copied
 	copied bool   // they are in the scratch space
+	merged bool   // its live rows are read as they are written: see mergeReader
 }
 
 func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first segment.Cut) *run {
@@ -96,16 +110,27 @@ func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first segment.Cut) *ru
 // add takes in the next cut, whose index is x. It reports false, and marks the run as full,
 // if the cut does not fit.
 func (r *run) add(cut segment.Cut, x cutIndex, needs []need) bool {
-	rows := rowCount(x, needs)
-	fits := r.rows+rows <= runRowsMax && r.bytes < runBytesMax
+	size := sizeOf(x, needs)
+	fits := r.rows+size.rows <= runRowsMax && r.bytes < runBytesMax
 	if r.compacted {
-		fits = joins(r.rows, rows)
+		fits = joins(r.size(), size)
 	}
 	if r.cuts > 0 && !fits {
 		r.full = true
 		return false
 	}
-	r.cuts, r.rows, r.to, r.states = r.cuts+1, r.rows+rows, cut.To, x.States
+	r.take(cut, x, needs)
+	return true
+}
+
+func (r *run) size() indexSize { return indexSize{rows: r.rows, states: len(r.states)} }
+
+// take is add without a limit.
+func (r *run) take(cut segment.Cut, x cutIndex, needs []need) {
+	r.cuts++
+	r.rows += sizeOf(x, needs).rows
+	r.to = cut.To
+	r.states = x.States
 	r.stateParts = x.root.StateParts()
 	for _, o := range x.Objects {
 		r.object(o.ID).bytes = uint64(o.Bytes)
@@ -124,7 +149,6 @@ func (r *run) add(cut segment.Cut, x cutIndex, needs []need) bool {
 			r.addLive(r.stay(stayKey{l.Log, l.Attachment}, needs[i]), live, now)
 		}
 	}
-	return true
 }
 
 func (r *run) addLive(s *stay, rows []fragment.Row, now fragment.Micros) {
@@ -133,6 +157,7 @@ func (r *run) addLive(s *stay, rows []fragment.Row, now fragment.Micros) {
 	} else {
 		s.rows = append(s.rows, rows...)
 	}
+	brief := s.need.brief()
 	for i, row := range rows {
 		if row.Lost {
 			continue
@@ -141,15 +166,27 @@ func (r *run) addLive(s *stay, rows []fragment.Row, now fragment.Micros) {
 		o := r.object(row.Object())
 		o.slices, o.rowBytes, o.live = o.slices+1, o.rowBytes+uint64(row.Length), o.live+live
 		o.lasting = o.lasting || s.need.lasting(row, now)
+		o.outlives = o.outlives || !brief
+		o.oldest = min(o.oldest, row.TimeMin)
 		o.dates = o.dates || s.need.dates(row, now, r.compacted || i == len(rows)-1)
 		r.live += live
 	}
 }
 
+// looseFragments returns how many fragments readers will have to visit for some time, unless the run is compacted.
+func (r *run) looseFragments() (n int) {
+	for _, o := range r.objects {
+		if o.outlives {
+			n++
+		}
+	}
+	return n
+}
+
 func (r *run) object(id fragment.ObjectID) *object {
 	o := r.objects[id]
 	if o == nil {
-		o = &object{id: id}
+		o = &object{id: id, oldest: math.MaxInt64}
 		r.objects[id] = o
 	}
 	return o

@@ -12,7 +12,8 @@ import (
 // settled is what a visit remembers of a compacted cut that needed no work, so that the next pass over
 // a changed chain does not read it. It only decides which cuts are read: no job relies on it.
 type settled struct {
-	rows       int                 // that are live
+	size       indexSize
+	outline    outline
 	stateParts bool                // a compacted cut behind it frees them
 	eager      bool                // an eager pass finds no work either
 	due        time.Time           // when it may have work even if nothing changes; zero: never
@@ -39,7 +40,7 @@ func changeOf(was stayDigest, uses []fsm.Use, sum usesSum) change {
 
 // settle remembers a run of one compacted cut that the pass has left as it was.
 func (p *pass) settle(r *run) {
-	s := settled{rows: r.rows, stateParts: len(r.stateParts) > 0}
+	s := settled{size: r.size(), outline: outlineOf(r, (*object).mergeable), stateParts: len(r.stateParts) > 0}
 	if r.waits {
 		s.due = time.Now().Add(waitRecheck)
 	}
@@ -52,6 +53,7 @@ func (p *pass) settle(r *run) {
 	}
 	s.eager = (p.eager || !partlyDead) && len(s.futile) == 0
 	p.settled[r.firstKey] = s
+	p.outlines[r.firstKey] = s.outline
 }
 
 // stillSettled reports whether a cut on its own needs no more work than at the last visit.
@@ -80,15 +82,16 @@ func (p *pass) nextConcerns(ctx context.Context, id segment.Chain, cuts []segmen
 		return true
 	}
 	if next, ok := p.stillSettled(cuts[i+1]); ok {
-		return joins(s.rows, next.rows)
+		return joins(s.size, next.size)
 	}
 	next, err := p.open(ctx, id, cuts[:i+2])
-	return err != nil || joins(s.rows, rowCount(next.index, next.needs))
+	return err != nil || joins(s.size, sizeOf(next.index, next.needs))
 }
 
 // keepSettled passes a cut that was not read on to the next visit.
 func (p *pass) keepSettled(cut segment.Cut, s settled) {
 	p.settled[cut.Index.Key] = s
+	p.outlines[cut.Index.Key] = s.outline
 	if !s.due.IsZero() {
 		p.returnAt(s.due)
 	}

@@ -59,6 +59,8 @@ type Survey struct {
 	Uncut *Uncut
 	// TrashApart forecasts as if the trash were empty, and says in each Slice what the trash keeps of it.
 	TrashApart bool
+	// Merges forecasts the merges of packs too. They free no space, and their packs are visited without Slices.
+	Merges bool
 	// Visit gets every object once. Its error ends the survey.
 	Visit func(Forecast) error
 	// Damaged is told of each index or fragment that cannot be read. The survey goes on.
@@ -96,6 +98,9 @@ func (s *Survey) Chain(ctx context.Context, chain *fsm.Chain) error {
 	if err := c.round(ctx, true); err != nil {
 		return err
 	}
+	if err := c.visitMerges(); err != nil {
+		return err
+	}
 	if err := c.visitParts(); err != nil || len(c.fresh) == 0 {
 		return err
 	}
@@ -115,8 +120,8 @@ type chainSurvey struct {
 	rows    int                           // in slices
 
 	fresh     []segment.Run // the ranges of the runs of new cuts
-	copied    uint64        // from those runs
-	freshRows int           // about how many rows they have once they are compacted
+	freshSize indexSize     // about that of their index once they are compacted
+	surveyed  []surveyedRun
 	parts     map[indexstore.PartID]partFate
 }
 
@@ -273,38 +278,37 @@ func (c *chainSurvey) flush() error {
 		return nil
 	}
 	c.run, c.indexes, c.rows = nil, nil, 0
-	p := newPolicy(r, true)
-	joined := r.compacted && slices.ContainsFunc(c.fresh, func(f segment.Run) bool { return f.From == r.to }) && joins(r.rows, c.freshRows)
-	if joined && c.copied > 0 && c.copied < packBytesMin {
-		p.smallPacks++
-	}
+	p := policy{eager: true}
+	joined := r.compacted && slices.ContainsFunc(c.fresh, func(f segment.Run) bool { return f.From == r.to }) && joins(r.size(), c.freshSize)
 	if !r.compacted {
 		c.fresh = append(c.fresh, segment.Run{From: r.from, To: r.to})
-		c.freshRows += len(r.stays)
+		c.freshSize.rows += len(r.stays)
+		c.freshSize.states = max(c.freshSize.states, len(r.states))
 		for n := r.from; n < r.to; n++ {
 			r.object(fragment.ObjectID{N: n}) // those without slices are in no index
 		}
 	}
 	salvage := r.lost()
-	rewritten := !r.compacted || r.cuts > 1 || joined
+	s := surveyedRun{indexes: indexes, roots: c.roots, rewritten: !r.compacted || r.cuts > 1 || joined}
+	c.roots = nil
 	for _, id := range slices.SortedFunc(maps.Keys(r.objects), fragment.ObjectID.Compare) {
 		o := r.objects[id]
 		f := Forecast{Key: id.Key(c.id.Epoch), Bytes: o.bytes, Live: o.live, Slices: c.slices[id]}
 		if !salvage[id] {
 			f.Fate = fates[p.decide(o)]
 		}
-		if f.Fate != Kept {
-			rewritten = true
-			if !r.compacted {
-				c.copied += o.live
-			}
-		}
-		if err := c.Visit(f); err != nil {
+		s.rewritten = s.rewritten || f.Fate != Kept
+		o.copied = f.Fate == CopiedSmall || f.Fate == CopiedSparse
+		if c.Merges && f.Fate == Kept && o.mergeable() {
+			f.Slices = nil
+			s.packs = append(s.packs, surveyedPack{o.id.Job, f})
+		} else if err := c.Visit(f); err != nil {
 			return err
 		}
 	}
-	c.noteRoots(rewritten)
-	return c.visitIndexes(indexes, rewritten)
+	s.outline = outlineAfterJob(r)
+	c.surveyed = append(c.surveyed, s)
+	return nil
 }
 
 var fates = map[action]Fate{keep: Kept, wait: Kept, drop: Dropped, copySmall: CopiedSmall, copySparse: CopiedSparse}

@@ -33,12 +33,11 @@ func (c *chainSurvey) noteSeal(ctx context.Context) error {
 }
 
 // noteRoots records the parts of a run's indexes. After a cycle, only the chain's last cut has state parts.
-func (c *chainSurvey) noteRoots(rewritten bool) {
-	for _, root := range c.roots {
+func (c *chainSurvey) noteRoots(roots []*indexstore.Root, rewritten bool) {
+	for _, root := range roots {
 		c.noteParts(root.Rows, !rewritten)
 		c.noteParts(root.States, root.To == c.cuts[len(c.cuts)-1].To)
 	}
-	c.roots = nil
 }
 
 // unnamed returns the objects whose compaction frees an index or a part. It reports false for a part of a

@@ -79,6 +79,7 @@ func (c *Compactor) followLogs() {
 func (p *pass) resume(last *visit) {
 	p.wasSettled = maps.Clone(last.settled)
 	p.settled = make(map[string]settled)
+	p.outlines = make(map[string]outline)
 	p.changes = make(map[stayKey]change)
 	p.noted = make(map[stayKey]noted)
 	p.cfg.Meta.View(func(s *fsm.State) { _, _, p.began = fsm.ChangedLogs(s, fsm.Mark{}) })

@@ -15,6 +15,7 @@ import (
 // packWriter fills one pack after another, and collects the index of the job.
 type packWriter struct {
 	*job
+	merged  *mergeReader
 	pack    fragment.PackBuilder
 	packs   uint64
 	rows    map[stayKey][]fragment.Row
@@ -23,22 +24,22 @@ type packWriter struct {
 
 // writePacks writes the copied batches as packs, and returns the index of the compacted cut.
 func (j *job) writePacks(ctx context.Context) (*fragment.Index, error) {
-	w := &packWriter{job: j, rows: make(map[stayKey][]fragment.Row)}
+	w := &packWriter{job: j, merged: newMergeReader(j), rows: make(map[stayKey][]fragment.Row)}
 	for _, o := range j.run.objects {
-		if o.slices > 0 && !o.copied {
+		if o.slices > 0 && !o.copied && !o.merged {
 			w.objects = append(w.objects, fragment.IndexObject{ID: o.id, Bytes: uint32(o.bytes)})
 		}
 	}
 	var at int64 // follows the order of layOut
 	for i, s := range j.stays {
-		if i > 0 && compareRetention(j.stays[i-1], s) != 0 && w.pack.Len() >= packBytesMin {
+		if i > 0 && w.endsBetween(j.stays[i-1], s) {
 			if err := w.flush(ctx); err != nil {
 				return nil, err
 			}
 		}
 		for _, row := range s.rows {
 			o := j.run.objects[row.Object()]
-			if row.Lost || !o.copied {
+			if row.Lost || !o.copied && !o.merged {
 				w.rows[s.stayKey] = append(w.rows[s.stayKey], row)
 			} else if err := w.copyRow(ctx, s, row, at); err != nil {
 				return nil, err
@@ -54,12 +55,29 @@ func (j *job) writePacks(ctx context.Context) (*fragment.Index, error) {
 	return w.index(), nil
 }
 
-// copyRow adds the batches of a row that are not trimmed. It checks them again, because
-// they have been on the local disk.
-func (w *packWriter) copyRow(ctx context.Context, s *stay, row fragment.Row, at int64) error {
+// endsBetween reports whether the pack ends between two stays that follow each other.
+func (w *packWriter) endsBetween(a, b *stay) bool {
+	return a.large != b.large || compareRetention(a, b) != 0 && w.pack.Len() >= packBytesMin
+}
+
+// rowBytes returns the bytes of the next row to copy. at is its place in the scratch space, unless it is merged.
+func (w *packWriter) rowBytes(ctx context.Context, row fragment.Row, at int64) ([]byte, error) {
+	if w.run.objects[row.Object()].merged {
+		return w.merged.next(ctx)
+	}
 	b := make([]byte, row.Length)
 	if _, err := w.scratch.ReadAt(b, at); err != nil {
-		return fmt.Errorf("read the scratch file: %w", err)
+		return nil, fmt.Errorf("read the scratch file: %w", err)
+	}
+	return b, nil
+}
+
+// copyRow adds the batches of a row that are not trimmed. It checks them again, because
+// they may have been on the local disk.
+func (w *packWriter) copyRow(ctx context.Context, s *stay, row fragment.Row, at int64) error {
+	b, err := w.rowBytes(ctx, row, at)
+	if err != nil {
+		return err
 	}
 	batches, err := fragment.ReadRow(s.log, s.attachment, w.epoch, row, b)
 	if err != nil {

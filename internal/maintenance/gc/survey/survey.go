@@ -48,11 +48,12 @@ type Source struct {
 	// Skipped says which logs retention could not examine.
 	Skipped []string
 
-	trashApart bool // see repack.Survey
+	trashApart, merges bool // see repack.Survey
 }
 
 // Plan calls each for every object that a whole cycle would delete.
 func Plan(ctx context.Context, src Source, each func(api.Garbage) error) (p api.GCPlan, err error) {
+	src.merges = true
 	p.Skipped, err = walk(ctx, src, nil, func(o object) error {
 		if o.Fate == repack.Kept {
 			return nil
@@ -87,7 +88,7 @@ type walker struct {
 func walk(ctx context.Context, src Source, listed sizes, visit func(object) error) (skipped []string, err error) {
 	w := &walker{Source: src, listed: listed, visit: visit}
 	chains := repack.Survey{
-		Store: src.Store, State: src.State, Uncut: src.Uncut, Applied: src.Copied.Index, Damaged: w.skip, TrashApart: src.trashApart,
+		Store: src.Store, State: src.State, Uncut: src.Uncut, Applied: src.Copied.Index, Damaged: w.skip, TrashApart: src.trashApart, Merges: src.merges,
 		Visit: func(f repack.Forecast) error { return w.add(ctx, f) },
 	}
 	for c := range src.State.Chains() {

@@ -21,6 +21,8 @@ type Calls struct {
 	Streams   Streams
 	Topics    topics.Extended
 	Trash     Trash
+	// CachedSlice is segment.Cache.Peek of the node's cache.
+	CachedSlice func(e fragment.Epoch, n uint64, log fragment.LogID) []fragment.Batch
 	// WatchGrowth returns a new agenda.Grown, for one caller.
 	WatchGrowth func() func() (logs []fragment.LogID, complete bool)
 }

@@ -1,0 +1,104 @@
+package gc
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+const looseFragments = 6
+
+// writing returns a running service on an open chain, after its first cycle. cut adds a cut of enough fragments,
+// and gives the service the time to compact.
+func writing(t *testing.T, c repack.Config) (w *chaintest.World, cut func()) {
+	old := repack.Limits
+	t.Cleanup(func() { repack.Limits = old })
+	repack.Limits.LooseFragments = looseFragments
+
+	w = chaintest.New(t)
+	a := w.Log(fsm.LogConfig{})
+	c.Delay = time.Hour
+	runInBackground(t, New(Config{Store: w.Store, Meta: w, Interval: interval, Compaction: c}))
+	time.Sleep(2 * firstCycle)
+	return w, func() {
+		w.Fragments(looseFragments, 100, a)
+		w.Cut()
+		time.Sleep(recentPause + 2*recentCheck)
+	}
+}
+
+func looseCuts(w *chaintest.World) (n int) {
+	for _, cut := range w.Chain().Cuts {
+		if !cut.Compacted() {
+			n++
+		}
+	}
+	return n
+}
+
+func TestWriterCompactsBetweenCycles(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, cut := writing(t, repack.Config{})
+		checkpoints := w.Mem.Keys("checkpoints/")
+		for range 5 {
+			cut()
+			require.Equal(t, 1, looseCuts(w))
+		}
+		require.Equal(t, checkpoints, w.Mem.Keys("checkpoints/"))
+		require.Zero(t, w.Faults.Count(blobtest.Delete))
+		w.RequireWhole()
+
+		w.Must(fsm.NewPauseCollection(true))
+		cut()
+		require.Equal(t, 2, looseCuts(w))
+		w.Must(fsm.NewPauseCollection(false))
+		time.Sleep(2 * recentCheck)
+		require.Equal(t, 1, looseCuts(w))
+	})
+}
+
+func TestCutsThatWaitAreNotReadAfterEachCut(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, cut := writing(t, repack.Config{StrictDelay: true})
+		reads := w.Faults.Count(blobtest.Read)
+		const cuts = 17
+		for range cuts {
+			cut()
+		}
+		require.Equal(t, cuts, looseCuts(w))
+		require.LessOrEqual(t, w.Faults.Count(blobtest.Read)-reads, 2*cuts)
+	})
+}
+
+func TestSweepDoesNotHoldUpCompaction(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, cut := writing(t, repack.Config{})
+		cut()
+		cut()
+		var waiting atomic.Int64
+		w.Faults.Hook(func(ctx context.Context, op blobtest.Op) error {
+			if op.Kind == blobtest.Delete && strings.HasPrefix(op.Key, "chains/") {
+				waiting.Add(1)
+				defer waiting.Add(-1)
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		})
+		for deadline := time.Now().Add(3 * interval); waiting.Load() == 0; time.Sleep(time.Second) {
+			require.True(t, time.Now().Before(deadline), "no sweep has begun")
+		}
+		cut()
+		require.Equal(t, 1, looseCuts(w))
+		require.Len(t, w.Mem.Keys("chains/"), 1+3*looseFragments, "the sweep still waits")
+	})
+}
