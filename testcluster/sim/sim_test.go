@@ -125,12 +125,15 @@ func TestSimulation(t *testing.T) {
 		faults += n
 	}
 	t.Logf("faults that took effect: %v; that met nothing: %v; merges of cuts: %d; %v", all.faults, all.vain, all.merges, all.space)
+	if all.seeds > 1 {
+		require.Positive(t, all.space[packMerges], packMerges)
+	}
 	if figures.ForTheRecord() {
 		all.requireEffects(t)
 		require.Positive(t, all.merges, "no cuts were merged")
 		require.GreaterOrEqual(t, all.space[lateDuplicates], all.seeds/3, lateDuplicates)
 		require.GreaterOrEqual(t, all.space[upgraded], all.seeds/8, upgraded)
-		for _, what := range []string{"whole cycle", "pause", "resume", holdsReached, retired, wholeReads, forksMade, forkReads, undone, restoredLogs, switches, verdicts, encryptedLogs, moves, withBase + "data directory"} {
+		for _, what := range []string{"whole cycle", packMerges, "pause", "resume", holdsReached, retired, wholeReads, forksMade, forkReads, undone, restoredLogs, switches, verdicts, encryptedLogs, moves, withBase + "data directory"} {
 			require.GreaterOrEqual(t, all.space[what], all.seeds/3, what)
 		}
 	}

@@ -232,6 +232,7 @@ func (d *deployment) checkService() {
 // tally checks that the run has compacted and collected, and that no reader was told of a loss.
 func (d *deployment) tally() {
 	d.did(compactions, d.count("wpd_gc_compactions_total"))
+	d.did(packMerges, d.count("wpd_gc_pack_merges_total"))
 	d.did(deletions, d.count("wpd_gc_deleted_objects_total"))
 	d.did(strayFences, d.records.strayCount())
 	d.tallyCloud()

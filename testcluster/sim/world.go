@@ -46,6 +46,7 @@ type Result struct {
 // The keys of Result.Space, beside the names of the operators' actions.
 const (
 	compactions  = "compactions"
+	packMerges   = "merges of packs"
 	deletions    = "deleted objects"
 	expired      = "expired entries"
 	holdsReached = "holds that stopped retention"
@@ -169,6 +170,7 @@ func (w *world) runCluster() {
 // tally checks that the run has compacted, deleted and used journals, and that no reader was told of a loss.
 func (w *world) tally() {
 	w.did(compactions, w.count("wpd_gc_compactions_total"))
+	w.did(packMerges, w.count("wpd_gc_pack_merges_total"))
 	w.did(verdicts, w.count("wpd_cluster_lease_crash_takeovers_total"))
 	w.did(deletions, w.count("wpd_gc_deleted_objects_total"))
 	membership.ViewNode(w.keepers[0].node.Node(), func(s *fsm.State) {
@@ -247,7 +249,7 @@ func (w *world) configure(i int, c *node.Config) {
 	}
 	c.GC = node.GCConfig{Interval: time.Duration(8+w.seed%7*3) * time.Second, CompactionDelay: time.Second}
 	if w.rareCycles() {
-		c.GC = node.GCConfig{Interval: 3 * time.Minute}
+		c.GC = node.GCConfig{Interval: 3 * time.Minute, CompactionDelay: time.Hour}
 	}
 	if w.seed%5 < 2 {
 		c.Log.CacheBytes = -1

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
@@ -27,8 +28,10 @@ var (
 )
 
 // TestMain lowers the size at which an index is split, so that some indexes of a few logs have parts.
+// It lowers the tiers of compaction, so that a short life merges packs.
 func TestMain(m *testing.M) {
 	indexstore.Limits = indexstore.Sizes{Whole: 600, Block: 200, RowPart: 1200, StatePart: 1200}
+	repack.Limits = repack.Tiers{LooseFragments: 3, Growth: 2, Runs: 2, MergeRows: 1000, WindowBytes: 500}
 	os.Exit(clitest.Main(m, rootcmd.Run))
 }
 
@@ -54,7 +57,7 @@ func TestLife(t *testing.T) {
 		for _, kind := range damageKinds {
 			require.Positive(t, all.counts["damage: "+kind.name], "no seed has damaged: %s", kind.name)
 		}
-		for _, what := range []string{holdKept, overrideKept, lostWithoutTrace, cleanedPastLoss, originalUsed, tombstoneGone, keptByMembers, ackedInOverlap, lostWithMembers} {
+		for _, what := range []string{holdKept, overrideKept, lostWithoutTrace, cleanedPastLoss, originalUsed, tombstoneGone, packsMerged, keptByMembers, ackedInOverlap, lostWithMembers} {
 			require.Positive(t, all.counts[what], "in no seed: %s", what)
 		}
 	}
@@ -68,6 +71,7 @@ const (
 	cleanedPastLoss  = "only verify names a loss that cleaning has gone past"
 	originalUsed     = "an entry of a lost cleaned part has come back from its original"
 	tombstoneGone    = "a tombstone is gone"
+	packsMerged      = "packs are merged"
 )
 
 func seeds() (all []uint64) {

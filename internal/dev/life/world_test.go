@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
@@ -120,17 +122,18 @@ func (l *life) ctx() context.Context {
 // instance is a node between its start and its end.
 type instance struct {
 	*node.Node
-	jobs   *jobs.Set
-	stores []*blobstore.Bucket
-	paused gate // shut while none of its requests get out
-	killed atomic.Bool
+	jobs    *jobs.Set
+	metrics *prometheus.Registry
+	stores  []*blobstore.Bucket
+	paused  gate // shut while none of its requests get out
+	killed  atomic.Bool
 }
 
 var errKilled = errors.New("the node was killed")
 
 // open starts a node whose writes all fail once it is killed.
 func (l *life) open(c node.Config, members ...*member) (*instance, error) {
-	in := &instance{jobs: &jobs.Set{}}
+	in := &instance{jobs: &jobs.Set{}, metrics: prometheus.NewRegistry()}
 	store, err := blobstore.Open(l.ctx(), c.Bucket, blobstore.Options{HedgePercent: -1})
 	if err != nil {
 		return nil, err
@@ -149,6 +152,7 @@ func (l *life) open(c node.Config, members ...*member) (*instance, error) {
 		}
 	}
 	c.Jobs = in.jobs
+	c.Registerer = in.metrics
 	c.Listener = l.base.Listen("127.0.0.1:0")
 	c.Kafka.Listener = l.base.Listen("127.0.0.1:0")
 	c.Logger = slog.New(slog.NewTextHandler(untilKilled{l.history, &in.killed}, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -179,6 +183,7 @@ func (l *life) stop() error {
 	if l.server == nil {
 		return nil
 	}
+	l.noteMerges()
 	err := l.server.close()
 	l.server = nil
 	l.logf("stop: %v", orOK(err))
@@ -189,6 +194,7 @@ func (l *life) kill() {
 	if l.server == nil {
 		return
 	}
+	l.noteMerges()
 	l.server.killed.Store(true)
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -196,6 +202,17 @@ func (l *life) kill() {
 	_ = l.server.close()             // it cannot write
 	l.server = nil
 	l.logf("kill")
+}
+
+// noteMerges notes whether the running node has merged packs.
+func (l *life) noteMerges() {
+	families, err := l.server.metrics.Gather()
+	l.must(err)
+	for _, f := range families {
+		if f.GetName() == "wpd_gc_pack_merges_total" && f.GetMetric()[0].GetCounter().GetValue() > 0 {
+			l.note(packsMerged)
+		}
+	}
 }
 
 // running reports whether the node runs. Like wpd serve, it stops one that has failed.
