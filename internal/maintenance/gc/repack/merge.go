@@ -23,11 +23,9 @@ func (p *pass) mergePacks(ctx context.Context) error {
 			p.stopped = true
 			return nil
 		}
-		growth := Limits.Growth
-		if p.eager || chain.State == fsm.ChainSealed {
-			growth = finalGrowth
-		}
-		m, due := planMerge(p.outlinesOf(chain), growth)
+		var rule mergeRule
+		p.cfg.Meta.View(func(s *fsm.State) { rule = mergeRuleOf(s, p.eager || chain.State == fsm.ChainSealed) })
+		m, due := planMerge(p.outlinesOf(chain), rule)
 		if !due || !p.allows(m.bytes) {
 			return nil
 		}

@@ -3,8 +3,11 @@ package repack_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -342,4 +345,54 @@ func TestSurveyForecastsMerges(t *testing.T) {
 	require.EqualValues(t, 1, pass(t, w, promptCompactor(w), true).Merges)
 	after := w.Mem.Keys("")
 	require.ElementsMatch(t, slices.DeleteFunc(before, func(key string) bool { return slices.Contains(after, key) }), forecast)
+}
+
+// BenchmarkMergeMemory reports the peak heap of a merge of eight sorted runs. It follows the logs, and not the bytes.
+func BenchmarkMergeMemory(b *testing.B) {
+	for _, c := range []struct{ logs, entryBytes int }{{30_000, 100}, {30_000, 2000}, {60_000, 100}} {
+		b.Run(fmt.Sprintf("%d logs, %d bytes", c.logs, c.entryBytes), func(b *testing.B) {
+			for b.Loop() {
+				w := chaintest.New(b)
+				w.Split.Store(true)
+				logs := w.Logs(c.logs)
+				compactor := repack.New(repack.Config{Store: w.Store, Meta: w, Scratch: func() (string, int64) { return b.TempDir(), 1 << 30 }})
+				runs := repack.Limits.Runs
+				repack.Limits.Runs = math.MaxInt
+				for range 9 {
+					for some := range slices.Chunk(logs, 1000) {
+						w.Fragments(1, c.entryBytes, some...)
+					}
+					w.Cut()
+					_, err := compactor.Chain(b.Context(), epoch, false)
+					require.NoError(b, err)
+				}
+				repack.Limits.Runs = runs
+				b.ReportMetric(float64(peakOfMerge(b, w))/(1<<20), "MiB")
+			}
+		})
+	}
+}
+
+// peakOfMerge returns the most that a merge adds to the live heap at any create, without what the store keeps.
+func peakOfMerge(b *testing.B, w *chaintest.World) (peak int64) {
+	heap := func() int64 {
+		runtime.GC()
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	others := heap()
+	w.Faults.Hook(func(_ context.Context, op blobtest.Op) error {
+		if op.Kind == blobtest.Create {
+			peak = max(peak, heap()-others)
+			for _, part := range op.Parts {
+				others += int64(len(part))
+			}
+		}
+		return nil
+	})
+	stats, err := promptCompactor(w).Chain(b.Context(), epoch, false)
+	require.NoError(b, err)
+	require.EqualValues(b, 1, stats.Merges)
+	return peak
 }

@@ -289,7 +289,7 @@ func (c *chainSurvey) flush() error {
 		}
 	}
 	salvage := r.lost()
-	s := surveyedRun{indexes: indexes, roots: c.roots, rewritten: !r.compacted || r.cuts > 1 || joined}
+	s := surveyedRun{fresh: !r.compacted, indexes: indexes, roots: c.roots, rewritten: !r.compacted || r.cuts > 1 || joined}
 	c.roots = nil
 	for _, id := range slices.SortedFunc(maps.Keys(r.objects), fragment.ObjectID.Compare) {
 		o := r.objects[id]

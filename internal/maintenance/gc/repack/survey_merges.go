@@ -19,6 +19,7 @@ type surveyedRun struct {
 	indexes   []segment.Cut
 	roots     []*indexstore.Root
 	rewritten bool // its indexes are
+	fresh     bool // its cuts are not compacted yet
 }
 
 type surveyedPack struct {
@@ -87,12 +88,9 @@ func (c *chainSurvey) forecastMerges() map[fragment.Job]bool {
 		return nil
 	}
 	merged := make(map[fragment.Job]bool)
-	var cuts []outline
-	for _, s := range c.surveyed {
-		cuts = append(cuts, s.outline)
-	}
+	cuts := c.outlines()
 	for {
-		m, due := planMerge(cuts, finalGrowth)
+		m, due := planMerge(cuts, mergeRuleOf(c.State, true))
 		if !due {
 			return merged
 		}
@@ -103,6 +101,28 @@ func (c *chainSurvey) forecastMerges() map[fragment.Job]bool {
 		}
 		collapse(cuts, m)
 	}
+}
+
+// outlines returns those of the surveyed runs. A survey takes the fragments that are in no cut yet as a run of their
+// own, but a job takes them together with the cuts before them.
+func (c *chainSurvey) outlines() (cuts []outline) {
+	for i, s := range c.surveyed {
+		continues := i > 0 && s.fresh && c.surveyed[i-1].fresh && c.surveyed[i-1].to == s.from
+		if !continues || cuts[len(cuts)-1].rows+s.rows > runRowsMax {
+			cuts = append(cuts, s.outline)
+			continue
+		}
+		last := &cuts[len(cuts)-1]
+		last.to = s.to
+		last.rows += s.rows
+		for _, written := range s.runs { // at most one
+			if len(last.runs) == 0 {
+				last.runs = append(last.runs, sortedRun{job: written.job, oldest: written.oldest})
+			}
+			last.runs[0].bytes += written.bytes
+		}
+	}
+	return cuts
 }
 
 // collapse replaces the sorted runs of a merge with its result, which keeps the name of the first.

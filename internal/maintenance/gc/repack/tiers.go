@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 )
 
 // The packs of one job have each log's entries in one place: an LSM tree calls that a sorted run. A reader visits
@@ -36,6 +37,8 @@ const (
 	finalGrowth = 2
 	// mergeBytesMax bounds what a merge copies, because new cuts wait for it.
 	mergeBytesMax = 1 << 30
+	// finalBytes is the size from which on a sorted run is not merged again. That bounds the copies of an entry.
+	finalBytes = mergeBytesMax / 8
 )
 
 // sortedRun is the packs of small slices that one job has written.
@@ -88,6 +91,24 @@ type merge struct {
 	bytes    uint64
 }
 
+// mergeRule says which sorted runs are worth a merge now.
+type mergeRule struct {
+	growth  uint64
+	rowsMax int
+}
+
+// mergeRuleOf returns the rule for a chain of a cluster. final says that no later sorted run is waited for.
+func mergeRuleOf(s *fsm.State, final bool) mergeRule {
+	rule := mergeRule{growth: Limits.Growth, rowsMax: Limits.MergeRows}
+	if final {
+		rule.growth = finalGrowth
+	}
+	if s.Require(fsm.LevelSplitIndexes) != nil { // the index must fit into one object
+		rule.rowsMax = min(rule.rowsMax, runRowsMax)
+	}
+	return rule
+}
+
 // placedRun is a sorted run, and the position of its cut.
 type placedRun struct {
 	sortedRun
@@ -95,7 +116,7 @@ type placedRun struct {
 }
 
 // planMerge returns the merge that is due and begins at the oldest sorted run. cuts are in order, and may have gaps.
-func planMerge(cuts []outline, growth uint64) (merge, bool) {
+func planMerge(cuts []outline, rule mergeRule) (merge, bool) {
 	var runs []placedRun
 	for i, c := range cuts {
 		for _, s := range c.runs {
@@ -103,7 +124,7 @@ func planMerge(cuts []outline, growth uint64) (merge, bool) {
 		}
 	}
 	for ; len(runs) >= Limits.Runs; runs = runs[1:] {
-		n := mergeLength(cuts, runs, growth)
+		n := mergeLength(cuts, runs, rule)
 		if n < Limits.Runs {
 			continue
 		}
@@ -119,7 +140,7 @@ func planMerge(cuts []outline, growth uint64) (merge, bool) {
 
 // mergeLength returns how many sorted runs from the first on are worth a merge; 0 if none are. If the next one does not
 // fit, waiting gains nothing, and half the growth is enough.
-func mergeLength(cuts []outline, runs []placedRun, growth uint64) (length int) {
+func mergeLength(cuts []outline, runs []placedRun, rule mergeRule) (length int) {
 	var total, largest uint64
 	cut := runs[0].cut
 	rows := cuts[cut].rows
@@ -130,15 +151,18 @@ func mergeLength(cuts []outline, runs []placedRun, growth uint64) (length int) {
 			}
 			rows += cuts[cut+1].rows
 		}
-		if total+s.bytes > mergeBytesMax || rows > Limits.MergeRows {
-			if total >= max(growth/2, finalGrowth)*largest {
+		if s.bytes >= finalBytes {
+			return length
+		}
+		if total+s.bytes > mergeBytesMax || rows > rule.rowsMax {
+			if total >= max(rule.growth/2, finalGrowth)*largest {
 				return i
 			}
 			return length
 		}
 		total += s.bytes
 		largest = max(largest, s.bytes)
-		if total >= growth*largest {
+		if total >= rule.growth*largest {
 			length = i + 1
 		}
 	}
