@@ -34,7 +34,7 @@ func TestCleaningKeepsTheLastOfEachKey(t *testing.T) {
 	inCleaning(t, -1, func(c *cleaning) {
 		l, plain := c.create("l", api.LogConfig{Compaction: alwaysDue}), c.create("plain", api.LogConfig{})
 		c.create("empty", api.LogConfig{Compaction: alwaysDue})
-		plain.padding = 200_000 // the pack that it shares with the first base stays nearly full
+		plain.padding = 50_000 // the pack that it shares with the first base stays nearly full
 		plain.fill(2)
 		l.put("a", "first-a", "b", "only-b", "", "no key", "a", "second-a", "c", "only-c")
 		require.EqualValues(c, 1, l.info().Cleaning.UncleanedShare())

@@ -24,13 +24,13 @@ func bytesIn(mem *blobtest.Mem) (n int) {
 }
 
 // The cluster compacts between the runs. It keeps fragments of 1 MiB or more as they are, and packs
-// smaller ones, of which the history then has both forms.
+// smaller ones. The history then has three forms of those: the fragment, its pack, and the merged pack.
 func TestHistoryOfAGrowingLogSharesItsBytes(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		fragments, entryBytes int
 		most                  float64
-	}{"full fragments": {1, 1 << 20, 1.05}, "small fragments": {4, 16 << 10, 2.1}} {
+	}{"full fragments": {1, 1 << 20, 1.05}, "small fragments": {4, 16 << 10, 3.1}} {
 		inHistoryWorld(t, func(w *historyWorld) {
 			writer, err := w.log("a").Writer(w.Context())
 			require.NoError(w, err)

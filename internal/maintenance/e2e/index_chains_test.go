@@ -79,8 +79,10 @@ func TestOnlyTheLastCompactedCutKeepsProducers(t *testing.T) {
 			}
 			return counts
 		}
-		w.round(600) // too many rows to be merged with a small cut
-		w.gc()
+		for range 2 { // too many rows to be joined with a small cut
+			w.round(600)
+			w.gc()
+		}
 		first := stateParts()
 		require.Len(w, first, 1)
 		from := slices.Collect(maps.Keys(first))[0]
