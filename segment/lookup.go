@@ -99,7 +99,7 @@ func (r *Reader) search(ctx context.Context, v View, cuts []Cut, k Stay, lsn fra
 	var lost error
 	j = len(cuts)
 	for hi := j; i < hi; {
-		mid := (i + hi) / 2
+		mid := (i + hi - 1) / 2 // rounded down, because the last cut of a sealed chain is often empty
 		at, x := mid, (*fragment.Index)(nil)
 		for ; at < hi; at++ {
 			if x, err = r.rowsAt(ctx, v, cuts[:at+1], k, lsn); !errors.Is(err, fragment.ErrCorrupt) {

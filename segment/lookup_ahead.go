@@ -32,7 +32,8 @@ func (r *Reader) LoadIndexes(ctx context.Context, v View, k Stay, from fragment.
 	at := indexstore.Position{Log: k.Log, Attachment: k.Attachment, LSN: from}
 	var loading sync.WaitGroup
 	for _, cut := range cuts {
-		if cut.Index.Size > loadBytesMax || cut.From == cut.To {
+		empty := cut.From == cut.To
+		if empty || cut.Index.Size > loadBytesMax {
 			continue
 		}
 		loading.Go(func() {
