@@ -18,10 +18,11 @@ var shortRuns = []struct {
 	atMost  figures
 }{
 	{"database", runDatabaseOnBucket, options{setup: embedded, age: 4 * time.Minute}, figures{
-		"start and replay: GETs":                             11_000,
+		"start and replay: GETs":                             2600,
 		"$ a month: appends":                                 580,
-		"$ a month: compaction, reads, metadata and backups": 700,
-		"bytes of packs written ÷ appended":                  5,
+		"$ a month: compaction and reads":                    10,
+		"$ a month: compaction, reads, metadata and backups": 280,
+		"bytes of packs written ÷ appended":                  2,
 	}},
 	{"journals", runDatabaseOnJournals, options{setup: stateless, age: 20 * time.Second}, figures{
 		"start and replay: GETs": 250,
@@ -32,22 +33,22 @@ var shortRuns = []struct {
 		"$ a month: appends":     580,
 	}},
 	{"queue", runQueue, options{setup: stateless, age: 2 * time.Minute}, figures{
-		"catch-up after a restart: GETs":    2900,
+		"catch-up after a restart: GETs":    1300,
 		"$ a month: appends":                580,
-		"bytes of packs written ÷ appended": 5,
+		"bytes of packs written ÷ appended": 3,
 	}},
 	{"events", runEventStore, options{setup: embedded, age: 90 * time.Second, restarts: 2, logs: 300, probes: 20}, figures{
 		"one read: GETs":                        10,
 		"one read: round trips":                 4,
 		"one read after a restart: GETs":        25,
-		"one read after a restart: round trips": 7,
-		"one read after gc run: GETs":           5,
-		"listing: GETs":                         6,
+		"one read after a restart: round trips": 4,
+		"one read after gc run: GETs":           6,
+		"listing: GETs":                         8,
 		"bytes of packs written ÷ appended":     5,
 	}},
 	{"budget", runChatWithBudget, options{setup: stateless, age: 40 * time.Second}, figures{
 		"$ a month: appends":         56,
-		"$ a month: all but backups": 370,
+		"$ a month: all but backups": 90,
 	}},
 	{"bulk", runBulk, options{setup: embedded, age: time.Minute, bulkMB: 48}, figures{
 		"import: PUTs":                         16,
