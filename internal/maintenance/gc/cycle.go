@@ -23,6 +23,9 @@ const (
 	compactAttempts = 8
 	// retiredAtOnce keeps a command far below fsm.CommandBytesMax.
 	retiredAtOnce = 4096
+	// The background begins a merge of mergeBytesAtStart, plus mergeBytesPerSecond for each second of the process's life.
+	mergeBytesAtStart   = 8 << 20
+	mergeBytesPerSecond = 1 << 20
 )
 
 var errShort = errors.New("some objects are not compacted, because their copies would fill the bucket's disk; delete or trim logs, or free space on the disk")
@@ -35,7 +38,7 @@ func (s *Service) background(ctx context.Context, r *Report) error {
 	if leads {
 		errs = append(errs, s.expireTrash(ctx, r), s.retire(ctx, r))
 	}
-	s.compactor.Allow(s.headroom() / 2) // its copies must not stop appends
+	s.allowInBackground()
 	errs = append(errs, s.compact(ctx, r, s.purgeDue(), func(c *fsm.Chain) bool {
 		return c.State == fsm.ChainOpen && c.Node == me || c.State == fsm.ChainSealed && leads
 	}))
@@ -43,6 +46,14 @@ func (s *Service) background(ctx context.Context, r *Report) error {
 		errs = append(errs, s.collectPending(ctx, r))
 	}
 	return errors.Join(errs...)
+}
+
+// allowInBackground sets the limits of a compaction that no operator waits for. Its copies must not stop appends.
+// A merge that is cut off begins anew, so the process must have lived long enough to be likely to finish it.
+func (s *Service) allowInBackground() {
+	s.compactor.Allow(s.headroom() / 2)
+	uptime := uint64(time.Since(s.started) / time.Second)
+	s.compactor.LimitMerges(mergeBytesAtStart + uptime*mergeBytesPerSecond)
 }
 
 // collectPending collects if the metadata have changed since the last collection.

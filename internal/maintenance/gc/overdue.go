@@ -81,7 +81,7 @@ func (s *Service) release(ctx context.Context, r *Report) error {
 // A new process must read the indexes of all other chains to learn whether they need work. That leaves no progress behind,
 // so it comes last, and begins at a random chain.
 func (s *Service) freeOverdue(ctx context.Context, r *Report) error {
-	s.compactor.Allow(s.headroom() / 2)
+	s.allowInBackground()
 	var errs []error
 	if s.sinceCollection() < starvedIntervals*s.cfg.Interval {
 		errs = append(errs, s.compact(ctx, r, false, hasNewCuts), s.collectPending(ctx, r))

@@ -99,7 +99,7 @@ func (r *recentCompaction) round(ctx context.Context) {
 	if r.needsRoom() { // a cycle must free space first
 		return
 	}
-	r.compactor.Allow(r.headroom() / 2) // its copies must not stop appends
+	r.allowInBackground()
 	for _, e := range r.due() {
 		stats, err := r.compactor.Recent(ctx, e)
 		r.metrics.compacted(stats)

@@ -102,3 +102,35 @@ func TestSweepDoesNotHoldUpCompaction(t *testing.T) {
 		require.Len(t, w.Mem.Keys("chains/"), 1+3*looseFragments, "the sweep still waits")
 	})
 }
+
+// Otherwise processes that live for seconds would each begin the same merge, and none would end it.
+func TestYoungProcessBeginsNoLargeMerge(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := chaintest.New(t)
+		logs := w.Logs(15)
+		first := repack.New(repack.Config{Store: w.Store, Meta: w})
+		first.LimitMerges(0)
+		for i := range 6 {
+			w.Fragments(1, 200<<10, logs...)
+			w.Cut()
+			if i == 5 {
+				w.Seal()
+			}
+			_, err := first.Chain(t.Context(), chaintest.Epoch, false)
+			require.NoError(t, err)
+		}
+		s := New(Config{Store: w.Store, Meta: w, Interval: interval})
+		cycle := func() repack.Stats {
+			var r Report
+			require.NoError(t, s.inTurn(t.Context(), &r, s.background))
+			return r.Compaction
+		}
+		s.CatchUp(t.Context())
+		require.Zero(t, cycle().Packs)
+		require.Less(t, w.Bytes("packs/"), 19<<20, "each entry is in one pack")
+
+		time.Sleep(firstCycle)
+		require.EqualValues(t, 1, cycle().Merges)
+		w.RequireWhole()
+	})
+}

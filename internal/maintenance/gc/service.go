@@ -101,6 +101,7 @@ const firstCycle = time.Minute
 // Service frees space for one node. Safe for concurrent use.
 type Service struct {
 	cfg     Config
+	started time.Time
 	deletes *rate.Limiter
 	metrics *metrics
 	uncut   repack.Uncut   // for surveys
@@ -140,7 +141,7 @@ func New(c Config) *Service {
 		limit = rate.Limit(c.DeletesPerSec)
 	}
 	s := &Service{
-		cfg: c, deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(), paused: fsm.Select(retention.Paused),
+		cfg: c, started: time.Now(), deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(), paused: fsm.Select(retention.Paused),
 		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1),
 		compacting: make(chan struct{}, 1), compactor: repack.New(c.Compaction),
 	}

@@ -73,6 +73,8 @@ type Compactor struct {
 	memory  sharedMemory
 	limited bool // see Limit
 
+	mergeBytes uint64 // see LimitMerges
+
 	mu       sync.Mutex
 	chains   map[fragment.Epoch]*visit
 	followed fsm.Mark // see followLogs
@@ -89,7 +91,7 @@ func New(c Config) *Compactor {
 	}
 	return &Compactor{
 		cfg: c, limiter: rate.NewLimiter(limit, fragment.ObjectBytesMax), memory: newSharedMemory(),
-		chains: make(map[fragment.Epoch]*visit), budget: math.MaxInt64,
+		chains: make(map[fragment.Epoch]*visit), budget: math.MaxInt64, mergeBytes: mergeBytesMax,
 	}
 }
 
@@ -102,7 +104,11 @@ func (c *Compactor) Allow(bytes int64) {
 	c.limited = false
 	c.budget = bytes
 	c.heldBack = false
+	c.mergeBytes = mergeBytesMax
 }
+
+// LimitMerges puts off the merges of more than so many bytes, until Allow.
+func (c *Compactor) LimitMerges(bytes uint64) { c.mergeBytes = bytes }
 
 // HeldBack reports whether an object was not copied since Allow, because it was too large for what is allowed.
 func (c *Compactor) HeldBack() bool { return c.heldBack }

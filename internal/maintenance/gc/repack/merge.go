@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -26,10 +27,18 @@ func (p *pass) mergePacks(ctx context.Context) error {
 		var rule mergeRule
 		p.cfg.Meta.View(func(s *fsm.State) { rule = mergeRuleOf(s, p.eager || chain.State == fsm.ChainSealed) })
 		m, due := planMerge(p.outlinesOf(chain), rule)
-		if !due || !p.allows(m.bytes) {
+		if !due {
+			return nil
+		}
+		if !p.allows(m.bytes) {
+			p.returnAt(time.Now()) // the next pass may be allowed more
 			return nil
 		}
 		whole, err := p.runMerge(ctx, chain, m)
+		if errors.Is(err, errStopped) {
+			p.stopped = true
+			return nil
+		}
 		if !whole || err != nil {
 			return err
 		}
@@ -49,7 +58,7 @@ func (p *pass) outlinesOf(chain *fsm.Chain) (cuts []outline) {
 func (c *Compactor) allows(bytes uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return int64(bytes) <= c.budget
+	return bytes <= c.mergeBytes && int64(bytes) <= c.budget
 }
 
 // runMerge reports whether it has merged all sorted runs of m. A pack is either copied whole or stays whole, so a job
@@ -105,6 +114,9 @@ func (p *pass) gatherMerge(ctx context.Context, chain *fsm.Chain, m merge) (r *r
 	return r, nil
 }
 
+// errStopped ends a merge, which can take half a minute, when collection is paused or the chain is retired.
+var errStopped = errors.New("the merge was stopped")
+
 // damagedPackError ends a merge. It does not wrap the damage, because the pass goes on.
 type damagedPackError struct {
 	pack fragment.ObjectID
@@ -134,7 +146,7 @@ func newMergeReader(j *job) *mergeReader {
 	return m
 }
 
-// next returns the bytes of the next row, which the caller may keep. Errors: *damagedPackError; the store's.
+// next returns the bytes of the next row, which the caller may keep. Errors: *damagedPackError, errStopped; the store's.
 func (m *mergeReader) next(ctx context.Context) ([]byte, error) {
 	if len(m.loaded) == 0 {
 		if err := m.load(ctx); err != nil {
@@ -147,6 +159,9 @@ func (m *mergeReader) next(ctx context.Context) ([]byte, error) {
 }
 
 func (m *mergeReader) load(ctx context.Context) error {
+	if _, _, ok := m.look(m.epoch); !ok {
+		return errStopped
+	}
 	byPack := make(map[fragment.ObjectID]*object)
 	var size int64
 	n := 0

@@ -212,6 +212,31 @@ func TestMergeOfMostlyLostPacksEnds(t *testing.T) {
 	}
 }
 
+func TestPauseStopsAMerge(t *testing.T) {
+	setLimits(t, func(l *repack.Tiers) { l.WindowBytes = 4000 })
+	w, _ := unmerged(t)
+	c := promptCompactor(w)
+	c.LimitMerges(0)
+	require.Zero(t, pass(t, w, c, false).Merges)
+
+	c.Allow(math.MaxInt64)
+	var pause sync.Once
+	w.Faults.Hook(func(_ context.Context, op blobtest.Op) error {
+		if op.Kind == blobtest.Read && op.Offset > 0 {
+			pause.Do(func() { w.Must(fsm.NewPauseCollection(true)) })
+		}
+		return nil
+	})
+	stats, err := c.Chain(t.Context(), epoch, false)
+	w.Faults.Hook(nil)
+	require.NoError(t, err)
+	require.Positive(t, stats.ReadBytes, "it had begun")
+	require.Zero(t, stats.WrittenBytes)
+
+	w.Must(fsm.NewPauseCollection(false))
+	require.EqualValues(t, 1, pass(t, w, c, false).Merges)
+}
+
 func TestMergeDiesAtEveryStep(t *testing.T) {
 	setLimits(t, func(l *repack.Tiers) { l.WindowBytes = 8000 })
 	for n, died := 1, true; died; n++ {
