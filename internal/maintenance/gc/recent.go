@@ -21,6 +21,8 @@ import (
 const (
 	// recentPause is the least time between two such compactions. A local disk's chain is cut every second.
 	recentPause = 10 * time.Second
+	// recentPauseEach times the number of logs replaces that if it is longer, because every index has the states of all logs of its chain.
+	recentPauseEach = time.Millisecond
 	// recentCheck is the least time between two looks at the metadata.
 	recentCheck = time.Second
 )
@@ -39,9 +41,13 @@ func (s *Service) recentJob() jobs.Job {
 }
 
 func (r *recentCompaction) wait(ctx context.Context) error {
-	for pause := min(r.cfg.Interval, recentPause); ; pause = recentCheck {
-		if err := retry.Sleep(ctx, pause); err != nil {
+	began := time.Now()
+	for {
+		if err := retry.Sleep(ctx, max(r.pause()-time.Since(began), recentCheck)); err != nil {
 			return err
+		}
+		if time.Since(began) < r.pause() { // logs were created meanwhile
+			continue
 		}
 		changed := r.cfg.Meta.Changed()
 		if len(r.due()) > 0 {
@@ -53,6 +59,12 @@ func (r *recentCompaction) wait(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+func (r *recentCompaction) pause() time.Duration {
+	var logs int
+	r.cfg.Meta.View(func(m *fsm.State) { logs = m.LogCount() })
+	return min(max(recentPause, time.Duration(logs)*recentPauseEach), r.cfg.Interval)
 }
 
 // loose returns, for each open chain of this node, how many fragments a compaction could take.

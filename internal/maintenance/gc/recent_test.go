@@ -67,6 +67,14 @@ func TestWriterCompactsBetweenCycles(t *testing.T) {
 	})
 }
 
+func TestManyLogsAreCompactedLessOften(t *testing.T) {
+	w := chaintest.New(t)
+	r := &recentCompaction{Service: New(Config{Store: w.Store, Meta: w, Interval: interval})}
+	require.Equal(t, recentPause, r.pause())
+	w.Logs(20_000)
+	require.Equal(t, 2*recentPause, r.pause())
+}
+
 func TestCutsThatWaitAreNotReadAfterEachCut(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w, cut := writing(t, repack.Config{StrictDelay: true})
