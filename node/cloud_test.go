@@ -49,8 +49,7 @@ func hundredPerSecond(t *testing.T, lasts time.Duration, call func(i int) error)
 	return times
 }
 
-// TestSteadyAppendsOnCloud bounds the requests that hedging adds. It also logs the figures of docs/reference/benchmarks.md,
-// since a benchmark cannot run on fake time.
+// TestSteadyAppendsOnCloud bounds the requests that hedging adds.
 func TestSteadyAppendsOnCloud(t *testing.T) {
 	lasts := testlevel.Pick(30*time.Second, 20*time.Minute)
 	bubble.Test(t, func(t *testing.T) {
