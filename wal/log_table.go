@@ -153,6 +153,27 @@ func (t *logTable) attached() []*log {
 	return slices.DeleteFunc(t.all(), func(l *log) bool { return !l.isAttached() })
 }
 
+// attachedChanged returns the attached logs whose records have changed since a mark. complete is false if the metadata
+// cannot tell.
+func (t *logTable) attachedChanged(since fsm.Mark) (changed []*log, complete bool, next fsm.Mark) {
+	var ids []fragment.LogID
+	t.meta.View(func(m *fsm.State) {
+		logs, all, mark := fsm.ChangedLogs(m, since)
+		complete, next = !all, mark
+		if complete {
+			for id := range logs {
+				ids = append(ids, id)
+			}
+		}
+	})
+	for _, id := range ids { // outside the view, because add takes the table's lock before one
+		if l := t.known(id); l != nil && l.isAttached() {
+			changed = append(changed, l)
+		}
+	}
+	return changed, complete, next
+}
+
 // isAttached reports whether the log is on a chain of this node that accepts batches.
 func (l *log) isAttached() bool {
 	c := l.currentChain()

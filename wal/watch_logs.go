@@ -3,7 +3,6 @@ package wal
 import (
 	"time"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -29,11 +28,12 @@ func (s *Service) watchLogs() {
 	var nextScan time.Time
 	var freed uint64 // how many logs had been deleted at the last complete freeDeleted
 	s.meta.Watch(wake.C, watchLogsPause, metadata.WatchShare, func() {
-		var changed []fragment.LogID
-		var complete bool
-		changed, complete, mark = s.changedLogs(mark)
+		changed, complete, next := s.logs.attachedChanged(mark)
+		mark = next
 		if wait := time.Until(nextScan); wait > 0 && complete {
-			s.lookAtAttached(changed)
+			for _, l := range changed {
+				s.lookAtLog(l)
+			}
 			wake.Reset(wait)
 			return
 		}
@@ -50,29 +50,6 @@ func (s *Service) watchLogs() {
 		nextScan = time.Now().Add(min(time.Duration(len(attached))*watchLogsPauseEach, every))
 		wake.Reset(every)
 	})
-}
-
-// changedLogs returns the logs whose records have changed since a mark, unless the metadata cannot tell.
-func (s *Service) changedLogs(since fsm.Mark) (changed []fragment.LogID, complete bool, next fsm.Mark) {
-	s.meta.View(func(m *fsm.State) {
-		logs, all, mark := fsm.ChangedLogs(m, since)
-		complete, next = !all, mark
-		if complete {
-			for id := range logs {
-				changed = append(changed, id)
-			}
-		}
-	})
-	return changed, complete, next
-}
-
-// lookAtAttached calls lookAtLog for those of the logs that are attached here.
-func (s *Service) lookAtAttached(logs []fragment.LogID) {
-	for _, id := range logs {
-		if l := s.logs.known(id); l != nil && l.isAttached() {
-			s.lookAtLog(l)
-		}
-	}
 }
 
 // freeDeleted drops deleted logs from everything that remembers logs, also those that were only read here. It reports
