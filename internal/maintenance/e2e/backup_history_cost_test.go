@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 )
 
 func bytesIn(mem *blobtest.Mem) (n int) {
@@ -24,13 +25,19 @@ func bytesIn(mem *blobtest.Mem) (n int) {
 }
 
 // The cluster compacts between the runs. It keeps fragments of 1 MiB or more as they are, and packs
-// smaller ones. The history then has three forms of those: the fragment, its pack, and the merged pack.
+// smaller ones. The history then has both forms of those, and a third if their packs are merged.
 func TestHistoryOfAGrowingLogSharesItsBytes(t *testing.T) {
-	t.Parallel()
+	defer func(old repack.Tiers) { repack.Limits = old }(repack.Limits)
 	for name, c := range map[string]struct {
 		fragments, entryBytes int
+		mergeRows             int
 		most                  float64
-	}{"full fragments": {1, 1 << 20, 1.05}, "small fragments": {4, 16 << 10, 3.1}} {
+	}{
+		"full fragments":          {1, 1 << 20, repack.Limits.MergeRows, 1.05},
+		"small fragments":         {4, 16 << 10, 0, 2.1},
+		"small fragments, merged": {4, 16 << 10, repack.Limits.MergeRows, 2.8},
+	} {
+		repack.Limits.MergeRows = c.mergeRows
 		inHistoryWorld(t, func(w *historyWorld) {
 			writer, err := w.log("a").Writer(w.Context())
 			require.NoError(w, err)

@@ -176,7 +176,7 @@ func TestTrimInsideABatchIsNotCopied(t *testing.T) {
 	require.Zero(t, pass(t, w, c, false), "it is not read again either")
 }
 
-// A trickle gives one tiny pack per job. Cuts and packs stay few, and a byte is copied a few times.
+// A trickle gives one tiny pack per job. Cuts and packs stay few, and a byte is copied about three times.
 func TestTrickleStaysBounded(t *testing.T) {
 	w := chaintest.New(t)
 	a := w.Log(fsm.LogConfig{})
@@ -192,7 +192,7 @@ func TestTrickleStaysBounded(t *testing.T) {
 	}
 	pass(t, w, c, true)
 	require.Less(t, len(w.Mem.Keys("packs/")), 12)
-	require.Less(t, read, uint64(5*70*(10<<10+200)))
+	require.Less(t, read, uint64(3.5*70*(10<<10+200)))
 }
 
 func TestDamagedFragmentIsKeptUntilItIsRestored(t *testing.T) {
