@@ -85,6 +85,8 @@ func AdviseCycle(err error) error {
 		return Advise(WithCode(DataLoss, err), TryVerify)
 	case strings.Contains(text, reserve.ErrQuota.Error()):
 		return Advise(err, reserve.QuotaAdvice+"; then run it again")
+	case strings.Contains(text, wpd.ErrGCPaused.Error()):
+		return Advise(err, "wpd gc resume; then run it again")
 	case strings.Contains(text, wpd.ErrErased.Error()):
 		return Advise(err, "wpd key status names the log whose key is erased; delete that log")
 	case strings.Contains(text, wpd.ErrKey.Error()):

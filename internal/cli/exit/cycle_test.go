@@ -22,6 +22,7 @@ func TestAnotherCycleIsAdvisedOnlyIfItCanHelp(t *testing.T) {
 		{&wpd.DataLossError{From: 1, To: 2, Err: errors.New("gone")}, DataLoss, "wpd verify"},
 		{indexstore.ErrEndLost, DataLoss, "wpd cluster recover"},
 		{reserve.ErrQuota, Unavailable, "raise the bucket's quota by at least"},
+		{wpd.ErrGCPaused, Unavailable, "wpd gc resume"},
 		{wpd.ErrErased, Unavailable, "delete that log"},
 		{wpd.ErrKey, Unavailable, "checks the key store"},
 	} {
