@@ -1,10 +1,19 @@
 package wpd_test
 
 import (
+	"context"
 	"errors"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -145,5 +154,76 @@ func TestRaiseAgainstRival(t *testing.T) {
 			t.Errorf("Append: %v, want a FencedError", err)
 		}
 		w.wantLSN(w.async(rival, "a"), 1)
+	})
+}
+
+// countingChecks is a service whose claims all hold.
+type countingChecks struct {
+	*model
+	calls, claims atomic.Int64
+}
+
+func (s *countingChecks) CheckFences(_ context.Context, claims []logservice.Claim, _ bool) (logservice.ClaimResults, error) {
+	s.calls.Add(1)
+	s.claims.Add(int64(len(claims)))
+	return logservice.ClaimResults{Errors: make([]error, len(claims))}, nil
+}
+
+func TestWatchedWritersShareCalls(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := &countingChecks{model: newModel()}
+		client := wpd.NewClient(s, s.close)
+		defer client.Close()
+		log, err := client.Create(t.Context(), "log", wpd.LogConfig{})
+		require.NoError(t, err)
+		writers := make([]*wpd.Writer, 10_000)
+		for i := range writers {
+			writers[i], err = log.Writer(t.Context())
+			require.NoError(t, err)
+		}
+		time.Sleep(time.Second)
+		require.Zero(t, s.calls.Load(), "Done was not called")
+
+		for _, w := range writers {
+			w.Done()
+		}
+		synctest.Wait()
+		s.calls.Store(0)
+		s.claims.Store(0)
+		time.Sleep(300 * time.Millisecond) // one round
+		require.EqualValues(t, 10, s.calls.Load())
+		require.EqualValues(t, len(writers), s.claims.Load())
+	})
+}
+
+// The model's server lacks FenceService, as one of an earlier release does.
+func TestDoneWithAnOlderNode(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		old := w.writer(wpd.Exclusive())
+		old.Done()
+		w.writer(wpd.Exclusive())
+		time.Sleep(time.Second)
+		require.ErrorIs(t, old.Confirm(t.Context()), wpd.ErrInvalid)
+		require.NoError(t, old.Err())
+		_, err := old.Append(t.Context(), nil)
+		require.ErrorAs(t, err, new(*wpd.FencedError))
+		select {
+		case <-old.Done():
+		case <-time.After(9 * time.Second): // below the limit of a connection's keepalive
+			t.Fatal("the writer has not ended")
+		}
+		require.Equal(t, err, old.Err())
+	})
+}
+
+func TestOlderNodesRefuseFencedTrimsAndSnapshots(t *testing.T) {
+	inWorldOf(t, "remote", func(t *testing.T, w *world) { // the server has neither call
+		primary := w.writer(wpd.Exclusive())
+		_, err := primary.Append(t.Context(), []byte("a"))
+		require.NoError(t, err)
+		require.ErrorContains(t, primary.Trim(t.Context(), 2), "upgrade it")
+		_, err = primary.SaveSnapshot(t.Context(), wpd.Through(1), strings.NewReader("a"), wpd.SnapshotOptions{Trim: true})
+		require.ErrorContains(t, err, "upgrade it")
+		w.wantContents("a")
 	})
 }

@@ -10,8 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // fill appends batches of the given sizes, one second apart; every entry's
@@ -336,5 +339,83 @@ func TestClientClose(t *testing.T) {
 		if _, err := w.log.Tail(t.Context()); err != wpd.ErrClosed {
 			t.Errorf("Tail: %v, want ErrClosed", err)
 		}
+	})
+}
+
+// untilCaughtUp follows a log until OnCaughtUp is called, and returns what it has read by then.
+func untilCaughtUp(t *testing.T, log *wpd.Log, from wpd.Position, opts ...wpd.ReadOption) (seen []string) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	opts = append(opts, wpd.Follow(), wpd.OnCaughtUp(func(next wpd.LSN) {
+		seen = append(seen, fmt.Sprint("at ", uint64(next)))
+		cancel()
+	}))
+	for e, err := range log.Read(ctx, from, opts...) {
+		if err != nil {
+			require.ErrorIs(t, err, context.Canceled)
+			break
+		}
+		seen = append(seen, string(e.Data))
+	}
+	return seen
+}
+
+func TestCaughtUpComesOnceBetweenOldAndNewEntries(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		require.Equal(t, []string{"at 1"}, untilCaughtUp(t, w.log, wpd.Earliest))
+		writer := w.writer()
+		w.wantLSN(writer.AppendBatchAsync(t.Context(), entriesOf("a", "b")), 1)
+		require.Equal(t, []string{"at 3"}, untilCaughtUp(t, w.log, wpd.Tail))
+		require.Equal(t, []string{"a", "at 3"}, untilCaughtUp(t, w.log, wpd.Earliest, wpd.Where(`text == "a"`)))
+
+		var seen []string
+		note := wpd.OnCaughtUp(func(wpd.LSN) { seen = append(seen, "caught up") })
+		for e, err := range w.log.Read(t.Context(), wpd.Earliest, wpd.Follow(), wpd.Limit(4), note) {
+			require.NoError(t, err)
+			seen = append(seen, string(e.Data))
+			w.wantLSN(w.async(writer, "new"), e.LSN+2)
+		}
+		require.Equal(t, []string{"a", "b", "caught up", "new", "new"}, seen)
+
+		for _, err := range w.log.Read(t.Context(), wpd.Earliest, wpd.To(3), wpd.OnCaughtUp(func(wpd.LSN) { t.Error("the read ended earlier") })) {
+			require.NoError(t, err)
+		}
+	})
+}
+
+// beforeRead is a service that calls a function before it opens a stream.
+type beforeRead struct {
+	api.Service
+	call func()
+}
+
+func (s *beforeRead) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	s.call()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return s.Service.Read(ctx, r)
+}
+
+func TestCancelledCheckOfTheEndIsNoWarning(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		times := w.fill(wpd.CodecNone, 1, 1)
+		service := &beforeRead{Service: w.model, call: func() {}}
+		log, err := wpd.NewClient(service).Log(t.Context(), "log")
+		require.NoError(t, err)
+		r, err := log.Reader(t.Context(), wpd.Earliest, wpd.Until(times[1]), wpd.OnWarning(func(err error) { t.Errorf("warned: %v", err) }))
+		require.NoError(t, err)
+		defer r.Close()
+		_, err = r.Next(t.Context())
+		require.NoError(t, err)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		service.call = cancel
+		_, err = r.Next(ctx)
+		require.ErrorIs(t, err, context.Canceled)
+		_, err = r.Next(t.Context())
+		require.ErrorIs(t, err, io.EOF)
 	})
 }

@@ -21,6 +21,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
+// The tests in this file check the code of example_suffix_test.go, which another package cannot import.
+
 func TestGuideShowsTheTestedRecipesForASuffix(t *testing.T) {
 	page, err := os.ReadFile("docs/use/drop-a-suffix.md")
 	require.NoError(t, err)
@@ -38,20 +40,27 @@ func TestGuideShowsTheTestedRecipesForASuffix(t *testing.T) {
 func TestDropASuffixWithARecord(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
+		const bucketDelay = 25 * time.Millisecond
 		c := testcluster.New(t, 1, testcluster.WithLinks(testcluster.Link{}, testcluster.Link{Delay: bucketDelay}))
 		before := []record{{Index: 1, Data: "a"}, {Index: 2, Data: "b"}, {Index: 3, Data: "c"}}
 		after := []record{{Index: 1, Data: "a"}, {Index: 2, Data: "x"}}
-		var l valueLog
+		var log *wpd.Log
+		var writer *wpd.Writer
 		var outcomes [][]record
 		for _, lifetime := range []time.Duration{0, bucketDelay, time.Minute} {
-			l = newValueLog(t, c.Client(), "log-"+lifetime.String(), wpd.LogConfig{}, wpd.Exclusive())
-			require.NoError(t, appendRecords(ctx, l.w, before...))
+			var err error
+			log, err = c.Client().Create(ctx, "log-"+lifetime.String(), wpd.LogConfig{})
+			require.NoError(t, err)
+			writer, err = log.Writer(ctx, wpd.Exclusive())
+			require.NoError(t, err)
+			require.NoError(t, appendRecords(ctx, writer, before...))
 			alive, cancel := context.WithTimeout(ctx, lifetime)
-			err := appendRecords(alive, l.w, record{Index: 2, Drop: true}, after[1])
+			err = appendRecords(alive, writer, record{Index: 2, Drop: true}, after[1])
 			cancel()
 			require.Equal(t, lifetime == bucketDelay, errors.Is(err, wpd.ErrUncertain))
-			l = l.withWriter(wpd.Exclusive())
-			live, err := liveRecords(ctx, l.Log)
+			writer, err = log.Writer(ctx, wpd.Exclusive())
+			require.NoError(t, err)
+			live, err := liveRecords(ctx, log)
 			require.NoError(t, err)
 			outcomes = append(outcomes, live)
 		}
@@ -59,9 +68,11 @@ func TestDropASuffixWithARecord(t *testing.T) {
 		require.Contains(t, [][]record{before, after}, outcomes[1])
 		require.Equal(t, after, outcomes[2])
 
-		for lsn := wpd.LSN(2); lsn < l.tail(); lsn++ {
-			require.NoError(t, l.w.Trim(ctx, lsn))
-			live, err := liveRecords(ctx, l.Log)
+		tail, err := log.Tail(ctx, wpd.Linearizable())
+		require.NoError(t, err)
+		for lsn := wpd.LSN(2); lsn < tail; lsn++ {
+			require.NoError(t, writer.Trim(ctx, lsn))
+			live, err := liveRecords(ctx, log)
 			require.NoError(t, err)
 			require.Equal(t, after[1:], live, "from LSN %d", lsn)
 		}
@@ -104,7 +115,12 @@ func (s stepped) Delete(ctx context.Context, log fragment.LogID) error {
 }
 
 func (s *forkingStore) contents(t *testing.T) string {
-	return valueLog{Log: s.log, t: t}.seen(wpd.Earliest)
+	var all []string
+	for e, err := range s.log.Read(t.Context(), wpd.Earliest, wpd.Linearizable()) {
+		require.NoError(t, err)
+		all = append(all, string(e.Data))
+	}
+	return strings.Join(all, " ")
 }
 
 // A program starts on "a b c", and drops "b c". At each step it dies, or pauses while a successor drops and appends.

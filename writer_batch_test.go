@@ -1,8 +1,6 @@
 package wpd_test
 
 import (
-	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,12 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
-	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster"
-	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 func entriesOf(data ...string) (entries []wpd.Entry) {
@@ -24,72 +16,6 @@ func entriesOf(data ...string) (entries []wpd.Entry) {
 		entries = append(entries, wpd.Entry{Data: []byte(d)})
 	}
 	return entries
-}
-
-// pipelinePairs appends n batches of two entries to an empty log, each with its own LSN as its data.
-func pipelinePairs(t *testing.T, w *wpd.Writer, n int) (receipts []*wpd.Pending) {
-	for lsn := 1; lsn < 2*n; lsn += 2 {
-		receipts = append(receipts, w.AppendBatchAsync(t.Context(), entriesOf(strconv.Itoa(lsn), strconv.Itoa(lsn+1)), wpd.IfTail(wpd.LSN(lsn))))
-	}
-	return receipts
-}
-
-func requirePairs(t *testing.T, log *wpd.Log, receipts []*wpd.Pending) {
-	t.Helper()
-	for i, receipt := range receipts {
-		ack, err := receipt.Ack(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, []wpd.LSN{wpd.LSN(2*i + 1), wpd.LSN(2*i + 3)}, []wpd.LSN{ack.From, ack.To})
-	}
-	count := 0
-	for e, err := range log.Read(t.Context(), wpd.Earliest, wpd.Linearizable()) {
-		require.NoError(t, err)
-		require.Equal(t, fmt.Sprint(uint64(e.LSN)), string(e.Data))
-		count++
-	}
-	require.Equal(t, 2*len(receipts), count)
-}
-
-func TestConditionalBatchesShareWritesToTheBucket(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		store := blobstore.New(cloudmodel.New(blobtest.NewMem(), cloudmodel.S3(), 1), blobstore.Options{})
-		defer store.Close()
-		n, err := node.Open(t.Context(), node.Config{Store: store, DataDir: t.TempDir()})
-		require.NoError(t, err)
-		defer n.Close()
-		log, err := n.Client().Create(t.Context(), "log", wpd.LogConfig{})
-		require.NoError(t, err)
-		w, err := log.Writer(t.Context(), wpd.Exclusive())
-		require.NoError(t, err)
-
-		start, before := time.Now(), n.Logs().Creates()
-		receipts := pipelinePairs(t, w, 200)
-		require.NoError(t, w.Flush(t.Context()))
-		creates := n.Logs().Creates() - before
-		t.Logf("200 batches took %v and %d creates", time.Since(start), creates)
-		require.Less(t, creates, uint64(40))
-		requirePairs(t, log, receipts)
-	})
-}
-
-func TestConditionalBatchesSurviveATakeover(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, 3)
-		log, err := c.Client().Create(t.Context(), "log", wpd.LogConfig{})
-		require.NoError(t, err)
-		w, err := log.Writer(t.Context(), wpd.Exclusive())
-		require.NoError(t, err)
-		first := c.Writer("log")
-		receipts := pipelinePairs(t, w, 1000)
-		<-receipts[10].Done()
-		c.Kill(first)
-		select {
-		case <-receipts[999].Done():
-			t.Fatal("all batches were stored before the kill")
-		default:
-		}
-		requirePairs(t, log, receipts)
-	})
 }
 
 // Another writer has taken exactly the LSNs of the refused batch, so the next batch's condition holds.

@@ -1,9 +1,7 @@
 package wpd_test
 
 import (
-	"bytes"
 	"context"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,8 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/testcluster"
-	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 func TestEveryFlushOfAFencedWriterFails(t *testing.T) {
@@ -72,26 +68,6 @@ func TestFlushLeavesTheFailureOfALaterAppend(t *testing.T) {
 	})
 }
 
-func TestFailedConditionIsNotHiddenByAnEarlierError(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		ctx := t.Context()
-		l := newValueLog(t, testcluster.New(t, 1).Client(), "log", smallEntries, wpd.Exclusive())
-		l.append("a")
-		l.w.AppendAsync(ctx, wpd.Entry{Data: randomBytes(1000)})
-		l.w.AppendBatchAsync(ctx, entriesOf("refused"), wpd.IfTail(1))
-		l.append("b")
-
-		_, err := l.w.SaveSnapshot(ctx, wpd.Before(3), strings.NewReader("state"), wpd.SnapshotOptions{Trim: true})
-		require.ErrorIs(t, err, wpd.ErrStopped)
-		require.ErrorIs(t, l.w.Trim(ctx, 3), wpd.ErrStopped)
-
-		err = l.w.Flush(ctx)
-		require.ErrorAs(t, err, new(*wpd.LimitError))
-		require.ErrorAs(t, err, new(*wpd.TailError))
-		require.NoError(t, l.w.Trim(ctx, 3))
-	})
-}
-
 func TestRefusalAfterATimeoutIsReported(t *testing.T) {
 	for name, report := range map[string]func(*wpd.Writer) error{
 		"waiting Flush": func(w *wpd.Writer) error { return w.Flush(context.Background()) },
@@ -107,32 +83,4 @@ func TestRefusalAfterATimeoutIsReported(t *testing.T) {
 			require.ErrorAs(t, report(writer), new(*wpd.TailError), name)
 		})
 	}
-}
-
-// Values, trims and snapshots do not travel through the pipeline, but must not overtake it.
-func TestCallsOfAWriterKeepTheirOrder(t *testing.T) {
-	const batches = 500
-	const next = 2*batches + 1
-	bubble.Test(t, func(t *testing.T) {
-		ctx := t.Context()
-		c := testcluster.New(t, 1)
-		for name, call := range map[string]func(valueLog){
-			"value": func(l valueLog) {
-				lsn, err := l.w.AppendValue(ctx, bytes.NewReader(randomBytes(800)), nil, wpd.IfTail(next))
-				require.NoError(t, err)
-				require.EqualValues(t, next+4, lsn)
-				l.wantValue(lsn, randomBytes(800))
-			},
-			"trim": func(l valueLog) { require.NoError(t, l.w.Trim(ctx, next)) },
-			"snapshot": func(l valueLog) {
-				_, err := l.w.SaveSnapshot(ctx, wpd.Before(next), strings.NewReader("state"), wpd.SnapshotOptions{})
-				require.NoError(t, err)
-			},
-		} {
-			l := newValueLog(t, c.Client(), name, smallEntries, wpd.ProducerID("primary"), wpd.Exclusive())
-			pipelinePairs(t, l.w, batches)
-			call(l)
-			require.NoError(t, l.w.Flush(ctx), name)
-		}
-	})
 }

@@ -26,7 +26,7 @@ var layers = []struct {
 	{"security", []string{"internal/security"}},
 	{"wire", []string{"rpc"}},
 	{"contract", []string{"internal/contract", "internal/telemetry/changelog", "internal/membership/health", "internal/service/streams", "internal/service/router/logcall"}},
-	{"client", []string{".", "rpc/client"}},
+	{"client", []string{".", "rpc/client", "internal/client"}},
 	{"entries", []string{"internal/entries"}},
 	{"membership", []string{"internal/membership"}},
 	{"storage", []string{"internal/storage"}},

@@ -1,4 +1,4 @@
-package wpd_test
+package e2e
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -235,60 +233,6 @@ func TestWatchingIsFreeOfRequestsToTheBucket(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		require.Equal(t, keys, mem.Keys(""))
 		require.Equal(t, reads, store.reads.Load())
-	})
-}
-
-// countingChecks is a service whose claims all hold.
-type countingChecks struct {
-	*model
-	calls, claims atomic.Int64
-}
-
-func (s *countingChecks) CheckFences(_ context.Context, claims []logservice.Claim, _ bool) (logservice.ClaimResults, error) {
-	s.calls.Add(1)
-	s.claims.Add(int64(len(claims)))
-	return logservice.ClaimResults{Errors: make([]error, len(claims))}, nil
-}
-
-func TestWatchedWritersShareCalls(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := &countingChecks{model: newModel()}
-		client := wpd.NewClient(s, s.close)
-		defer client.Close()
-		log, err := client.Create(t.Context(), "log", wpd.LogConfig{})
-		require.NoError(t, err)
-		writers := make([]*wpd.Writer, 10_000)
-		for i := range writers {
-			writers[i], err = log.Writer(t.Context())
-			require.NoError(t, err)
-		}
-		time.Sleep(time.Second)
-		require.Zero(t, s.calls.Load(), "Done was not called")
-
-		for _, w := range writers {
-			w.Done()
-		}
-		synctest.Wait()
-		s.calls.Store(0)
-		s.claims.Store(0)
-		time.Sleep(300 * time.Millisecond) // one round
-		require.EqualValues(t, 10, s.calls.Load())
-		require.EqualValues(t, len(writers), s.claims.Load())
-	})
-}
-
-// The model's server lacks FenceService, as one of an earlier release does.
-func TestDoneWithAnOlderNode(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		old := w.writer(wpd.Exclusive())
-		old.Done()
-		w.writer(wpd.Exclusive())
-		time.Sleep(time.Second)
-		require.ErrorIs(t, old.Confirm(t.Context()), wpd.ErrInvalid)
-		require.NoError(t, old.Err())
-		_, err := old.Append(t.Context(), nil)
-		require.ErrorAs(t, err, new(*wpd.FencedError))
-		require.Equal(t, err, endOf(t, old))
 	})
 }
 

@@ -1,4 +1,4 @@
-package wpd_test
+package e2e
 
 import (
 	"bytes"
@@ -126,34 +126,6 @@ func (l valueLog) seen(from wpd.Position, opts ...wpd.ReadOption) string {
 		}
 	}
 	return strings.Join(all, " ")
-}
-
-func TestValueSizes(t *testing.T) {
-	test := func(t *testing.T, w *world) {
-		l := valueLog{Log: w.log, t: t}
-		require.NoError(t, l.Configure(t.Context(), func(c *wpd.LogConfig) { *c = smallEntries }))
-		l = l.withWriter(wpd.InFlight(1000))
-		for size, lsns := range map[int]wpd.LSN{0: 1, 263: 1, 264: 3, 400: 3, 401: 4, 5000: 26} {
-			tail := l.tail()
-			lsn := l.appendValue(iotest.HalfReader(bytes.NewReader(randomBytes(size))))
-			require.Equal(t, lsns, lsn+1-tail, "%d bytes", size)
-			l.wantValue(lsn, randomBytes(size))
-		}
-	}
-	inWorldOf(t, "embedded", test)
-	inWorldOf(t, "remote with fences", test)
-}
-
-func TestOlderNodeGetsNoLargeValue(t *testing.T) {
-	inWorldOf(t, "remote", func(t *testing.T, w *world) {
-		writer := w.writer()
-		_, err := writer.AppendValue(t.Context(), bytes.NewReader(make([]byte, 2<<20)), nil)
-		require.ErrorIs(t, err, wpd.ErrInvalid)
-		require.ErrorContains(t, err, "too old for large values")
-		_, err = writer.AppendValue(t.Context(), strings.NewReader("small"), nil)
-		require.NoError(t, err)
-		w.wantContents("small")
-	})
 }
 
 func TestReadersOfLargeValues(t *testing.T) {

@@ -1,7 +1,6 @@
-package wpd_test
+package e2e
 
 import (
-	"context"
 	"io"
 	"log/slog"
 	"os"
@@ -17,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // forgetful drops a tombstone at its second cleaning.
@@ -249,41 +247,5 @@ func TestWarningOfOvertakenReader(t *testing.T) {
 		text, err := os.ReadFile(logged.Name())
 		require.NoError(t, err)
 		require.Equal(t, 1, strings.Count(string(text), "missed deletions"))
-	})
-}
-
-// beforeRead is a service that calls a function before it opens a stream.
-type beforeRead struct {
-	api.Service
-	call func()
-}
-
-func (s *beforeRead) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
-	s.call()
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	return s.Service.Read(ctx, r)
-}
-
-func TestCancelledCheckOfTheEndIsNoWarning(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		times := w.fill(wpd.CodecNone, 1, 1)
-		service := &beforeRead{Service: w.model, call: func() {}}
-		log, err := wpd.NewClient(service).Log(t.Context(), "log")
-		require.NoError(t, err)
-		r, err := log.Reader(t.Context(), wpd.Earliest, wpd.Until(times[1]), wpd.OnWarning(func(err error) { t.Errorf("warned: %v", err) }))
-		require.NoError(t, err)
-		defer r.Close()
-		_, err = r.Next(t.Context())
-		require.NoError(t, err)
-
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		service.call = cancel
-		_, err = r.Next(ctx)
-		require.ErrorIs(t, err, context.Canceled)
-		_, err = r.Next(t.Context())
-		require.ErrorIs(t, err, io.EOF)
 	})
 }

@@ -1,4 +1,4 @@
-package wpd_test
+package e2e
 
 import (
 	"bytes"
@@ -475,15 +475,6 @@ func TestSnapshotsInACluster(t *testing.T) {
 }
 
 func TestOlderNodesRefuseFencedTrimsAndSnapshots(t *testing.T) {
-	inWorldOf(t, "remote", func(t *testing.T, w *world) { // the server has neither call
-		primary := w.writer(wpd.Exclusive())
-		_, err := primary.Append(t.Context(), []byte("a"))
-		require.NoError(t, err)
-		require.ErrorContains(t, primary.Trim(t.Context(), 2), "upgrade it")
-		_, err = primary.SaveSnapshot(t.Context(), wpd.Through(1), strings.NewReader("a"), wpd.SnapshotOptions{Trim: true})
-		require.ErrorContains(t, err, "upgrade it")
-		w.wantContents("a")
-	})
 	var config node.Config
 	config.Cluster.FoundingLevel = 5
 	onNode(t, config, func(t *testing.T, n *node.Node, d *database) {

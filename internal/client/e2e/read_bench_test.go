@@ -1,4 +1,4 @@
-package wpd_test
+package e2e
 
 import (
 	"bytes"

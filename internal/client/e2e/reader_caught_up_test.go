@@ -1,4 +1,4 @@
-package wpd_test
+package e2e
 
 import (
 	"context"
@@ -29,29 +29,6 @@ func untilCaughtUp(t *testing.T, log *wpd.Log, from wpd.Position, opts ...wpd.Re
 		seen = append(seen, string(e.Data))
 	}
 	return seen
-}
-
-func TestCaughtUpComesOnceBetweenOldAndNewEntries(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		require.Equal(t, []string{"at 1"}, untilCaughtUp(t, w.log, wpd.Earliest))
-		writer := w.writer()
-		w.wantLSN(writer.AppendBatchAsync(t.Context(), entriesOf("a", "b")), 1)
-		require.Equal(t, []string{"at 3"}, untilCaughtUp(t, w.log, wpd.Tail))
-		require.Equal(t, []string{"a", "at 3"}, untilCaughtUp(t, w.log, wpd.Earliest, wpd.Where(`text == "a"`)))
-
-		var seen []string
-		note := wpd.OnCaughtUp(func(wpd.LSN) { seen = append(seen, "caught up") })
-		for e, err := range w.log.Read(t.Context(), wpd.Earliest, wpd.Follow(), wpd.Limit(4), note) {
-			require.NoError(t, err)
-			seen = append(seen, string(e.Data))
-			w.wantLSN(w.async(writer, "new"), e.LSN+2)
-		}
-		require.Equal(t, []string{"a", "b", "caught up", "new", "new"}, seen)
-
-		for _, err := range w.log.Read(t.Context(), wpd.Earliest, wpd.To(3), wpd.OnCaughtUp(func(wpd.LSN) { t.Error("the read ended earlier") })) {
-			require.NoError(t, err)
-		}
-	})
 }
 
 func TestCaughtUpPassesLSNsWithoutEntries(t *testing.T) {
