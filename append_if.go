@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 )
 
 // Conditional is an append that expects a tail: see Client.AppendIf.
@@ -67,7 +68,7 @@ func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack,
 	if lost, ok := errors.AsType[*BeyondTailError](err); ok && lost.Restored {
 		err = fmt.Errorf("log %q: %w: %w", name, ErrOtherLog, err)
 	}
-	if isTransient(err) && ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
+	if retries.DeduplicatedAppend.Retries(err) && ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
 		err = fmt.Errorf("%w: %w", err, ctx.Err())
 	}
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -274,7 +274,7 @@ type writersAtomic struct {
 	client    *Client
 	request   api.AtomicRequest
 	turns     turns
-	mayRepeat bool   // an earlier call or attempt may have committed the request
+	mayRepeat bool   // an earlier call may have committed the request
 	finished  func() // is called once, when the request is no longer sent
 }
 
@@ -335,21 +335,21 @@ func (a *writersAtomic) end(outcome error) {
 }
 
 // send repeats the request until it has a final answer, or no writer waits for one.
-func (a *writersAtomic) send(ctx context.Context) ([]api.Ack, error) {
-	doubt := false
-	for n := 0; ; n++ {
-		acks, err := a.attempt(ctx)
-		doubt = doubt || errors.Is(err, ErrUncertain)
-		a.mayRepeat = a.mayRepeat || doubt
-		mayAnswerLater := isTransient(err) && a.client.refusal() == nil
-		if mayAnswerLater && a.turns.holdsAWriter() && retry.Sleep(ctx, backoff.Jittered(n)) == nil {
-			continue
-		}
-		if doubt {
-			err = txn.AfterDoubt(err)
-		}
-		return acks, err
+func (a *writersAtomic) send(ctx context.Context) (acks []api.Ack, _ error) {
+	policy := retries.DeduplicatedAppend.OnRetry(a.checkAwaited).AfterUnknown(txn.AfterDoubt)
+	err := policy.Call(ctx, func() (err error) {
+		acks, err = a.attempt(ctx)
+		return err
+	})
+	return acks, err
+}
+
+// checkAwaited returns the error of the last attempt if the client is closed, or no writer waits for another attempt.
+func (a *writersAtomic) checkAwaited(last error) error {
+	if a.client.refusal() != nil || !a.turns.holdsAWriter() {
+		return last
 	}
+	return nil
 }
 
 // attempt sends the request once.
@@ -362,10 +362,6 @@ func (a *writersAtomic) attempt(ctx context.Context) ([]api.Ack, error) {
 		a.endFencedWriters(ctx)
 	}
 	return acks, err
-}
-
-func isTransient(err error) bool {
-	return errors.Is(err, ErrUncertain) || errors.Is(err, ErrUnavailable)
 }
 
 // asksDespite reports whether the request is sent although a writer has ended with err. The log refuses the part

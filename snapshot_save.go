@@ -8,8 +8,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/chunks"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -254,24 +254,19 @@ func (s *snapshotSave) explain(ctx context.Context, err error) error {
 }
 
 // commit repeats the commit until it has an answer, so that an election does not waste a long upload.
-func (s *snapshotSave) commit(ctx context.Context) (SnapshotInfo, error) {
-	uncertain := false
-	for n := 0; ; n++ {
-		info, err := s.log.client.service.CommitSnapshot(ctx, s.request)
-		if err == nil {
-			return info, nil
+func (s *snapshotSave) commit(ctx context.Context) (info SnapshotInfo, _ error) {
+	policy := retries.CommitSnapshot.OnRetry(func(last error) error {
+		if s.log.client.check() != nil {
+			return last
 		}
-		uncertain = uncertain || errors.Is(err, ErrUncertain)
-		repeatable := errors.Is(err, ErrUncertain) || errors.Is(err, ErrUnavailable) || errors.Is(err, api.ErrMoved)
-		if repeatable && s.log.client.check() == nil && retry.Sleep(ctx, backoff.Jittered(n)) == nil {
-			continue
-		}
-		if repeatable && ctx.Err() != nil {
-			err = fmt.Errorf("%w: %w", err, ctx.Err())
-		}
-		if uncertain && !errors.Is(err, ErrUncertain) { // the snapshot may have been committed, and replaced since
-			err = fmt.Errorf("%w: an earlier attempt may have committed it: %w", ErrUncertain, err)
-		}
+		return nil
+	})
+	err := policy.Call(ctx, func() (err error) {
+		info, err = s.log.client.service.CommitSnapshot(ctx, s.request)
+		return err
+	})
+	if err != nil {
 		return SnapshotInfo{}, err
 	}
+	return info, nil
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/chunks"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 )
 
 // ValueBytesMax is the size of the largest value that Writer.AppendValue takes: 2 GiB.
@@ -337,10 +337,11 @@ func (w *Writer) openChunkWriter(ctx context.Context) (*Writer, error) {
 	if w.exclusive {
 		o.generation = p.generation
 	}
-	side, err := openWriter(ctx, w.handle, o)
-	for attempt := 0; errors.Is(err, ErrUnavailable) && retry.Sleep(ctx, backoff.Jittered(attempt)) == nil; attempt++ {
+	var side *Writer
+	err := retries.LargeValue.Call(ctx, func() (err error) {
 		side, err = openWriter(ctx, w.handle, o)
-	}
+		return err
+	})
 	return side, err
 }
 
@@ -405,18 +406,24 @@ func (s *recordedSpan) close(ctx context.Context, value largevalue.Value, last L
 func (s *recordedSpan) sendUntilAnswered(span largevalue.Span) {
 	ctx := s.writer.client.reads
 	var ended time.Time
-	for attempt := 0; ended.IsZero() || time.Since(ended) < spanCloseWait; attempt++ {
-		limited, cancel := context.WithTimeout(ctx, spanCloseWait)
-		err := s.writer.client.service.SetValueSpan(limited, span)
-		unanswered := errors.Is(err, ErrUnavailable) || err != nil && limited.Err() != nil
-		cancel()
-		if !unanswered || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {
-			return
-		}
+	policy := retries.LargeValue.OnRetry(func(last error) error {
 		if ended.IsZero() && s.writer.Err() != nil {
 			ended = time.Now()
 		}
-	}
+		if !ended.IsZero() && time.Since(ended) >= spanCloseWait {
+			return last
+		}
+		return nil
+	})
+	_ = policy.Call(ctx, func() error { // a span that is not closed expires
+		limited, cancel := context.WithTimeout(ctx, spanCloseWait)
+		defer cancel()
+		err := s.writer.client.service.SetValueSpan(limited, span)
+		if err != nil && limited.Err() != nil {
+			return fmt.Errorf("%w: %v", ErrUnavailable, err)
+		}
+		return err
+	})
 }
 
 // goCloseSpan starts f. Close waits for it, unless the writer has ended already.
@@ -432,18 +439,13 @@ func (w *Writer) goCloseSpan(f func()) {
 
 // whileUnavailable repeats a call until the service answers it, ctx ends, or the writer has ended and sends nothing more.
 func (w *Writer) whileUnavailable(ctx context.Context, call func() error) error {
-	for attempt := 0; ; attempt++ {
-		err := call()
-		if !errors.Is(err, ErrUnavailable) {
-			return err
-		}
+	policy := retries.LargeValue.OnRetry(func(error) error {
 		select {
 		case <-w.ended:
 			return w.Err()
 		default:
+			return nil
 		}
-		if ended := retry.Sleep(ctx, backoff.Jittered(attempt)); ended != nil {
-			return fmt.Errorf("%w: %w", err, ended)
-		}
-	}
+	})
+	return policy.Call(ctx, call)
 }

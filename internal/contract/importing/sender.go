@@ -2,7 +2,6 @@ package importing
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sort"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -21,11 +21,7 @@ const (
 	BytesDefault = 64 << 20
 	// batchCostMin is what a small batch counts for, which bounds the number of batches in flight.
 	batchCostMin = 1 << 10
-	// patience is how long a log may make no progress through errors that can pass. It outlasts a take-over or a restart.
-	patience = 2 * time.Minute
 )
-
-var backoff = retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 
 // Sender keeps the batches of many logs in flight, within one bound on their memory. Safe for concurrent use.
 type Sender struct {
@@ -68,7 +64,7 @@ func (s *Sender) start(f func()) bool {
 // Open is Service.Open, and returns the Writer of the new importer. It waits through a take-over.
 func (s *Sender) Open(ctx context.Context, log fragment.LogID) (*Writer, error) {
 	var o Opened
-	err := Retry(ctx, func() (err error) {
+	err := retries.Import.Call(ctx, func() (err error) {
 		o, err = s.service.Open(ctx, log)
 		return err
 	})
@@ -78,21 +74,6 @@ func (s *Sender) Open(ctx context.Context, log fragment.LogID) (*Writer, error) 
 	w := &Writer{next: o.Tail, sent: o.Tail, time: o.Time}
 	w.pipeline = pipeline{sender: s, log: log, importer: o.Importer, acknowledged: o.Tail, changed: make(chan struct{})}
 	return w, nil
-}
-
-// Retry repeats a call of a Service while it fails in a way that can pass, for up to two minutes.
-func Retry(ctx context.Context, call func() error) error {
-	began := time.Now()
-	for n := 0; ; n++ {
-		err := call()
-		if !canPass(err) || time.Since(began) > patience || retry.Sleep(ctx, backoff.Jittered(n)) != nil {
-			return err
-		}
-	}
-}
-
-func canPass(err error) bool {
-	return errors.Is(err, api.ErrUnavailable) || errors.Is(err, api.ErrMoved) || errors.Is(err, api.ErrUncertain)
 }
 
 // pending is a batch that is not acknowledged yet.
@@ -208,7 +189,7 @@ func (p *pipeline) restartLocked(s *stall) time.Duration {
 	p.broken = false
 	first := p.queue[0]
 	err := first.err
-	if err != nil && (!canPass(err) || time.Since(s.since) > patience) {
+	if err != nil && (!retries.Import.Retries(err) || retries.Import.GivesUp(s.tries, s.since)) {
 		p.failLocked(fmt.Errorf("import LSNs [%d, %d): %w", first.stamp.From, first.to, err))
 		return 0
 	}
@@ -216,7 +197,7 @@ func (p *pipeline) restartLocked(s *stall) time.Duration {
 		b.err = nil
 	}
 	s.tries++
-	return backoff.Jittered(s.tries - 1)
+	return retries.Import.Pause(s.tries - 1)
 }
 
 // takeLocked returns the first batch from an LSN on, and counts it as in flight; nil if none may be sent now.

@@ -17,11 +17,11 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -272,9 +272,9 @@ func (e *entriesRead) serve(r *http.Request, out *linesWriter, err error) {
 		if err == nil && e.s.ctx.Err() != nil && !e.done() {
 			err = errShutdown
 		}
-		if e.follow && !e.done() && logcall.FollowEntries.Retries(err) && e.s.ctx.Err() == nil {
+		if e.follow && !e.done() && retries.FollowEntries.Retries(err) && e.s.ctx.Err() == nil {
 			e.scan.Release()
-			err = logcall.FollowEntries.Sleep(ctx, 0)
+			err = retries.FollowEntries.Sleep(ctx, 0)
 		}
 		if err != nil {
 			e.fail(r, out, err)

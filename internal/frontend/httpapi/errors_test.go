@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -35,7 +35,7 @@ func TestLiveReadersRetryWhatIsUnavailable(t *testing.T) {
 		&api.DataLossError{Err: api.ErrUnavailable}, api.ErrDeleted, api.ErrKey, &api.TrimmedError{},
 	} {
 		unavailable := StatusOf(err) == http.StatusServiceUnavailable
-		require.Equal(t, unavailable, logcall.Watch.Retries(err), err)
-		require.Equal(t, unavailable && !errors.Is(err, busy), logcall.FollowEntries.Retries(err), err)
+		require.Equal(t, unavailable, retries.Watch.Retries(err), err)
+		require.Equal(t, unavailable && !errors.Is(err, busy), retries.FollowEntries.Retries(err), err)
 	}
 }

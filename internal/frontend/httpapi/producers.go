@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -30,11 +30,11 @@ func unknownProducer(r streams.Result) bool {
 // send makes a request with a Post. The verdict for a producer that stays unknown is Forgotten.
 func (s *Server) send(ctx context.Context, r streams.Request) (result streams.Result, err error) {
 	var end time.Time // of the wait for the producer's first request
-	err = logcall.OvertakingPost.Do(func(n int) (err error) {
+	err = retries.OvertakingPost.Do(func(n int) (err error) {
 		result, err = s.cfg.Logs.Do(ctx, r)
 		switch {
 		case err != nil, !unknownProducer(result):
-			return logcall.Final(err)
+			return retries.Final(err)
 		case n == 0 && result.Verdict == streams.Gap && r.Post.Sequence <= overtakingMax && s.gaps.first(r.Log, r.Post):
 			return nil
 		case n == 0:
@@ -44,7 +44,7 @@ func (s *Server) send(ctx context.Context, r streams.Request) (result streams.Re
 			return nil
 		}
 		return api.ErrUnknownProducer
-	}, func(n int, _ error) error { return logcall.OvertakingPost.Sleep(ctx, n) })
+	}, func(n int, _ error) error { return retries.OvertakingPost.Sleep(ctx, n) })
 	return result, err
 }
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/service/streams"
 )
 
@@ -63,9 +63,9 @@ func (w *watch) run(st stream, state streams.Result) {
 		switch {
 		case err == nil:
 			state = next
-		case logcall.Watch.Retries(err):
+		case retries.Watch.Retries(err):
 			err = nil
-			if logcall.Watch.Sleep(s.ctx, 0) != nil {
+			if retries.Watch.Sleep(s.ctx, 0) != nil {
 				err = errShutdown
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
@@ -181,14 +182,14 @@ type download struct {
 
 func (d *download) Read(p []byte) (n int, err error) {
 	began := time.Now()
-	err = logcall.Follow.Do(func(int) (err error) {
+	err = retries.Follow.Do(func(int) (err error) {
 		n, err = d.data.Read(p)
 		return err
 	}, func(attempt int, err error) error {
 		if time.Since(began) >= outageWait {
 			return err
 		}
-		return logcall.Follow.Sleep(d.ctx, attempt)
+		return retries.Follow.Sleep(d.ctx, attempt)
 	})
 	return n, forClient(err)
 }

@@ -26,7 +26,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -37,8 +37,6 @@ import (
 const (
 	// snapshotsMax is how often a backup starts over because collection has overtaken it.
 	snapshotsMax = 100
-	// snapshotAttempts covers an election, and another client that saves a snapshot.
-	snapshotAttempts = 8
 	// writersWait ends the attempts to get a better snapshot, each of which may wait long for a stalled writer.
 	writersWait = 12 * time.Second
 	// storeLate is from how long on Config.storeWait shows that the store had an outage.
@@ -299,19 +297,21 @@ func (c *Config) save(ctx context.Context, w io.Writer) (Moment, error) {
 }
 
 func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
-	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
-	for attempt := 1; ; attempt++ {
-		s, err := c.capture(ctx)
-		if err == nil {
-			c.current = s
-			return s, nil
+	var s *fsm.State
+	repeated := false
+	err := retries.BackupSnapshot.Call(ctx, func() (err error) {
+		if repeated {
+			c.asOf = c.now()
 		}
-		temporary := errs.Has[*api.BusyError](err) || errors.Is(err, api.ErrUnavailable)
-		if !temporary || attempt == snapshotAttempts || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {
-			return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
-		}
-		c.asOf = c.now()
+		repeated = true
+		s, err = c.capture(ctx)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
 	}
+	c.current = s
+	return s, nil
 }
 
 // capture takes a snapshot and finds the ends of its unsealed chains. A commit

@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -115,7 +115,7 @@ func (o operation[T]) do(ctx context.Context, s *Service) (result T, err error) 
 	err = s.shards.Retry(ctx, o.repeatable, func() (err error) {
 		result, err = o.try(ctx, s)
 		if o.lists && errors.Is(err, shardlog.ErrAwaitsLoss) && time.Since(began) > lossPatience {
-			return logcall.Final(err)
+			return retries.Final(err)
 		}
 		return err
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
@@ -40,7 +41,7 @@ func (s *Router) AppendIfNamed(ctx context.Context, r logservice.Conditional) (_
 		return 0, api.Ack{}, err
 	}
 	a := &conditionalAppend{Conditional: r, router: s, post: postOf(r)}
-	policy := logcall.RepeatablePost
+	policy := retries.RepeatablePost
 	err = policy.Do(func(int) (err error) {
 		ack, err = a.try(ctx)
 		return err

@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
@@ -55,7 +55,7 @@ func askWriter[T any](ctx context.Context, s *Router, addr string, f func(contex
 	if err == nil {
 		v, err = f(ctx, writer)
 	}
-	return v, err == nil || ctx.Err() == nil && !logcall.RemoteRead.Retries(err), err
+	return v, err == nil || ctx.Err() == nil && !retries.RemoteRead.Retries(err), err
 }
 
 // addWritersTail adds the entries that only a journal log's writer has to this node's own
@@ -204,8 +204,8 @@ func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 		if st.src == nil {
 			err := st.openLocal(ctx)
 			// A follower waits for a takeover, as it does at the tail.
-			if st.r.Follow && logcall.Follow.Retries(err) && !errs.Has[*api.LagError](err) {
-				err = logcall.Follow.Sleep(ctx, try)
+			if st.r.Follow && retries.Follow.Retries(err) && !errs.Has[*api.LagError](err) {
+				err = retries.Follow.Sleep(ctx, try)
 			}
 			if err != nil {
 				return api.Chunk{}, err
@@ -226,15 +226,15 @@ func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 			return c, err
 		case st.uploaded != nil && err == io.EOF && st.r.To != 0 && st.Position() >= st.r.To:
 			st.ended = true
-		case st.uploaded != nil && (err == io.EOF || logcall.RemoteRead.Retries(err)):
+		case st.uploaded != nil && (err == io.EOF || retries.RemoteRead.Retries(err)):
 			st.mark()
 			// After a long read much more may be uploaded. After a short one, the reader is near the tail.
 			if err := st.open(ctx, err == io.EOF && time.Since(st.uploaded.opened) > catchUpTime); err != nil {
 				return c, err
 			}
-		case st.addr != "" && (logcall.RemoteRead.Retries(err) || errors.Is(err, context.Canceled)):
+		case st.addr != "" && (retries.RemoteRead.Retries(err) || errors.Is(err, context.Canceled)):
 			st.drop()
-			if err := logcall.RemoteRead.Sleep(ctx, try); err != nil {
+			if err := retries.RemoteRead.Sleep(ctx, try); err != nil {
 				return c, err
 			}
 		case errs.Has[*api.ElsewhereError](err):

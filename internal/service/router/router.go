@@ -14,10 +14,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/streams/sweep"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -251,7 +251,7 @@ func (s *Router) awaitMove(ctx context.Context, n int, err error) error {
 		}
 		return nil
 	}
-	t := time.NewTimer(logcall.AtWriter.Pause(n))
+	t := time.NewTimer(retries.AtWriter.Pause(n))
 	defer t.Stop()
 	select {
 	case <-t.C:
@@ -265,10 +265,10 @@ func (s *Router) awaitMove(ctx context.Context, n int, err error) error {
 
 // route calls try with the address of a log's writer, and again whenever the log has moved.
 func (s *Router) route(ctx context.Context, log fragment.LogID, try func(addr string) error) error {
-	return logcall.AtWriter.Do(func(int) error {
+	return retries.AtWriter.Do(func(int) error {
 		addr, err := s.writerOf(ctx, log)
 		if err != nil {
-			return logcall.Final(err)
+			return retries.Final(err)
 		}
 		return try(addr)
 	}, func(n int, err error) error { return s.awaitMove(ctx, n, err) })

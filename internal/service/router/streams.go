@@ -14,10 +14,10 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -150,9 +150,9 @@ func (s *Streams) Do(ctx context.Context, r streams.Request) (streams.Result, er
 }
 
 func (s *Streams) repeat(ctx context.Context, r streams.Request) (streams.Result, error) {
-	policy, routing := logcall.Post, ctx
+	policy, routing := retries.Post, ctx
 	if r.Repeatable() {
-		policy = logcall.RepeatablePost
+		policy = retries.RepeatablePost
 	}
 	if r.Post != nil {
 		var cancel context.CancelFunc

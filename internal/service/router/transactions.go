@@ -6,10 +6,10 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -59,9 +59,9 @@ func (s *Router) Transact(ctx context.Context, log fragment.LogID, q *peerv1.Tra
 	if _, err := s.AwaitLocal(ctx); err != nil {
 		return nil, err
 	}
-	policy, doubt := logcall.RepeatablePost, false
+	policy, doubt := retries.RepeatablePost, false
 	if _, aborts := q.GetCall().(*peerv1.TransactRequest_Abort); aborts { // a second one could hit the next transaction
-		policy = logcall.Post
+		policy = retries.Post
 	}
 	err := policy.Do(func(int) (err error) {
 		addr := ""

@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -183,9 +183,9 @@ func (sh *Shard) Trim(ctx context.Context, base fragment.LSN) error {
 
 // Retry calls try until it gets past a take-over. A forwarded call is left to its sender.
 func (s *Set) Retry(ctx context.Context, repeatable bool, try func() error) error {
-	began, policy := time.Now(), logcall.Cursor
+	began, policy := time.Now(), retries.Cursor
 	if repeatable {
-		policy = logcall.RepeatableCursor
+		policy = retries.RepeatableCursor
 	}
 	return policy.Do(func(int) error { return try() }, func(n int, err error) error {
 		if rpc.Forwarded(ctx) || s.ctx.Err() != nil || time.Since(began) > callPatience || policy.Sleep(ctx, n) != nil {

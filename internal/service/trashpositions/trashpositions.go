@@ -15,11 +15,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/internal/service/shardlog/kept"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -209,7 +209,7 @@ func (s *Service) ask(ctx context.Context, log fragment.LogID, q *request) (a *r
 	routed, cancel := context.WithTimeout(s.Context, callPatience)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	policy := logcall.RepeatableCursor
+	policy := retries.RepeatableCursor
 	err := policy.Do(func(int) (err error) {
 		a, err = s.Router.CarryPositions(routed, log, q, s.Serve)
 		return err

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -33,7 +33,7 @@ func (s *Service) outgoing(ctx context.Context, timeout time.Duration) (context.
 
 // isTransient reports whether a call has failed because its log has moved, or its node is unavailable or closing.
 // The call may have taken effect, and a later one may succeed.
-func isTransient(err error) bool { return logcall.RepeatablePost.Retries(err) }
+func isTransient(err error) bool { return retries.RepeatablePost.Retries(err) }
 
 // callWriter makes a call at the node that writes a log.
 func (s *Service) callWriter(ctx context.Context, log fragment.LogID, req *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {

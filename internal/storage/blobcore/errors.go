@@ -25,14 +25,14 @@ var ErrShort = errors.New("short read")
 
 // ErrUnavailable is wrapped by the error of a read, a listing or a delete that was
 // given up after [Options.RetryFor] because the store can't be reached, or fails.
-var ErrUnavailable = errors.New("the store is unavailable")
+var ErrUnavailable = storecall.ErrUnavailable
 
 // ErrArchived is wrapped by the error of a read of an object in an archive storage class. The object is neither
 // missing nor damaged. The read is not retried, because a restore takes an operator and hours.
 var ErrArchived = storecall.ErrArchived
 
 // ErrUnknown is what errors.Is finds in an [UnknownError].
-var ErrUnknown = errors.New("outcome unknown")
+var ErrUnknown = storecall.ErrUnknown
 
 // ExistsError is returned by [Bucket.Create] when a different object has the key, so nothing was stored. It matches
 // fs.ErrExist.

@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 )
 
 // lastPassTimeout bounds how long Follow takes to stop.
@@ -26,7 +25,7 @@ func follow(ctx context.Context, interval time.Duration, pass func(context.Conte
 		switch err := pass(ctx); {
 		case err == nil || ctx.Err() != nil:
 			failing = false
-		case !started() || !transient(err):
+		case !started() || !retries.ExportPass.Retries(err):
 			return err
 		case !failing:
 			failing = true
@@ -44,9 +43,4 @@ func follow(ctx context.Context, interval time.Duration, pass func(context.Conte
 		warn(fmt.Errorf("the last pass failed: %w", err))
 	}
 	return err
-}
-
-func transient(err error) bool {
-	return errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, blobstore.ErrUnavailable) ||
-		errors.Is(err, blobstore.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
 }

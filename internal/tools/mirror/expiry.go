@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -62,7 +62,7 @@ func previewExpiry(ctx context.Context, admin *client.Admin, copied *logv1.Topic
 		Name: copied.GetName(), Id: copied.GetId(), Settings: []*logv1.TopicSetting{{Name: name, Value: new(strconv.FormatInt(limit-1, 10))}},
 	}
 	var answer *logv1.PreviewChangeResponse
-	err := importing.Retry(ctx, func() (err error) {
+	err := retries.Import.Call(ctx, func() (err error) {
 		answer, err = admin.PreviewChange(ctx, &logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_ConfigureTopic{ConfigureTopic: change}})
 		return err
 	})

@@ -27,6 +27,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
@@ -248,7 +249,7 @@ func call(ctx context.Context, bound *semaphore.Weighted, f func() error) error 
 		return context.Cause(ctx)
 	}
 	defer bound.Release(1)
-	return importing.Retry(ctx, f)
+	return retries.Import.Call(ctx, f)
 }
 
 // The kinds of errors that this package adds to those of wpd.

@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -120,7 +120,7 @@ func endPause(ctx context.Context, admin *client.Admin, copied *logv1.Topic, aft
 		return time.Time{}, nil
 	}
 	request := &logv1.ConfigureTopicRequest{Name: copied.GetName(), Id: copied.GetId(), Settings: []*logv1.TopicSetting{setting}}
-	err := importing.Retry(ctx, func() error {
+	err := retries.Import.Call(ctx, func() error {
 		_, err := admin.ConfigureTopic(ctx, request)
 		return err
 	})

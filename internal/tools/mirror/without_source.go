@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -29,7 +30,7 @@ func PromoteWithoutSource(ctx context.Context, c *wpd.Client, admin *client.Admi
 	g.SetLimit(callsAtOnce)
 	for _, t := range copies {
 		g.Go(func() error {
-			if err := importing.Retry(ctx, func() error { return imports.Promote(ctx, fragment.LogID(t.GetId())) }); err != nil {
+			if err := retries.Import.Call(ctx, func() error { return imports.Promote(ctx, fragment.LogID(t.GetId())) }); err != nil {
 				return &PartlyError{fmt.Errorf("topic %s: %w", t.GetKafkaName(), err)}
 			}
 			return nil
@@ -64,7 +65,7 @@ func PreviewWithoutSource(ctx context.Context, c *wpd.Client, admin *client.Admi
 		g.Go(func() error {
 			// This needs the permissions of a promotion. Without first LSNs, it can only describe the copy.
 			spec := importing.Spec{Name: t.GetName(), Source: t.GetImportSource(), Topic: true}
-			err := importing.Retry(ctx, func() error {
+			err := retries.Import.Call(ctx, func() error {
 				_, err := imports.Create(ctx, spec)
 				return err
 			})

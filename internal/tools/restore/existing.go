@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/internal/tools/restore/source"
 	"github.com/wpd-io/wpd/wal/api"
@@ -51,7 +51,7 @@ func (r *restore) revisit(ctx context.Context) error {
 // positions may still be asked for.
 func (r *restore) findRange(ctx context.Context, p int) error {
 	var tail fragment.LSN
-	err := importing.Retry(ctx, func() (err error) {
+	err := retries.Import.Call(ctx, func() (err error) {
 		tail, err = r.targets[p].Tail(ctx, wpd.Linearizable())
 		return err
 	})
@@ -160,7 +160,7 @@ func (r *restore) count(ctx context.Context, p int, from, to fragment.LSN) (n ui
 	if from == to {
 		return 0, nil
 	}
-	err := importing.Retry(ctx, func() error {
+	err := retries.Import.Call(ctx, func() error {
 		reader, err := r.targets[p].Reader(ctx, wpd.From(from), wpd.To(to), wpd.AtLeast(to-1), wpd.CountOnly(), wpd.OnWarning(func(error) {}))
 		if err != nil {
 			return err

@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/wal/api"
@@ -69,7 +69,7 @@ func (r *restore) lookUp(ctx context.Context, topic string, partition int) (log 
 	if len(name) > fsm.NameBytesMax { // only a plain log can have so long a name
 		name = topic
 	}
-	err := importing.Retry(ctx, func() (err error) {
+	err := retries.Import.Call(ctx, func() (err error) {
 		log, err = r.Client.Log(ctx, name)
 		return err
 	})
@@ -77,7 +77,7 @@ func (r *restore) lookUp(ctx context.Context, topic string, partition int) (log 
 }
 
 func infoOf(ctx context.Context, log *wpd.Log) (info wpd.LogInfo, _ error) {
-	err := importing.Retry(ctx, func() (err error) {
+	err := retries.Import.Call(ctx, func() (err error) {
 		info, err = log.Info(ctx)
 		return err
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -63,7 +64,7 @@ func (r *restore) plan(ctx context.Context, run backup.RunInfo, existing *wpd.Lo
 		r.noteUnasked(ctx)
 	}
 	r.hasNamesake = r.As != r.origin.name
-	return importing.Retry(ctx, func() error { return r.noteDeleted(ctx) })
+	return retries.Import.Call(ctx, func() error { return r.noteDeleted(ctx) })
 }
 
 // noteDeleted warns if the trash shows that clients may have positions in other records under the name.

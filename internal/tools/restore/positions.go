@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
@@ -130,7 +130,7 @@ func (r *restore) bringGroups(ctx context.Context, partitionOf map[fragment.LogI
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		err := importing.Retry(ctx, func() error { return r.bringGroup(ctx, name, all[name]) })
+		err := retries.Import.Call(ctx, func() error { return r.bringGroup(ctx, name, all[name]) })
 		switch reason := reasonOf(err); {
 		case reason != "":
 			r.report.LeftOut = append(r.report.LeftOut, LeftOut{Kind: "group", Name: name, Log: r.As, Reason: reason})
@@ -215,7 +215,7 @@ func (r *restore) bringCursors(ctx context.Context, partitionOf map[fragment.Log
 	err = r.eachPartition(ctx, func(ctx context.Context, p int) error {
 		slices.SortFunc(all[p], func(a, b api.Cursor) int { return strings.Compare(a.Name, b.Name) })
 		for _, c := range all[p] {
-			err := importing.Retry(ctx, func() error { return r.bringCursor(ctx, p, c) })
+			err := retries.Import.Call(ctx, func() error { return r.bringCursor(ctx, p, c) })
 			if reason := reasonOf(err); reason != "" {
 				left[p] = append(left[p], LeftOut{Kind: "cursor", Name: c.Name, Log: r.targetName(p), Reason: reason})
 			} else if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
@@ -156,7 +157,7 @@ func (r *restore) create(ctx context.Context) (created importing.Created, _ erro
 	if err != nil {
 		return created, err
 	}
-	err = importing.Retry(ctx, func() (err error) {
+	err = retries.Import.Call(ctx, func() (err error) {
 		created, err = r.imports.Create(ctx, spec)
 		return err
 	})
@@ -261,5 +262,5 @@ func (r *restore) complete(ctx context.Context) error {
 			return err
 		}
 	}
-	return importing.Retry(ctx, func() error { return r.imports.Promote(ctx, r.targets[0].ID()) })
+	return retries.Import.Call(ctx, func() error { return r.imports.Promote(ctx, r.targets[0].ID()) })
 }

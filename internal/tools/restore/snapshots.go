@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/chunks"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -45,7 +45,7 @@ func (r *restore) bringSnapshots(ctx context.Context) error {
 			if i+1 < len(l.Snapshots) && l.Snapshots[i+1].Next == x.Next {
 				continue // a pin has kept it beside its replacement, whose metadata may differ
 			}
-			err := importing.Retry(ctx, func() error { return r.bringSnapshot(ctx, p, x) })
+			err := retries.Import.Call(ctx, func() error { return r.bringSnapshot(ctx, p, x) })
 			lost, isLost := errors.AsType[*api.DataLossError](err)
 			switch {
 			case isLost && r.SkipLost:

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -97,7 +98,7 @@ func ownHolds(l *fsm.Log) (holds []fsm.Hold) {
 func (r *restore) bringHolds(ctx context.Context) error {
 	return r.eachPartition(ctx, func(ctx context.Context, p int) error {
 		for _, h := range ownHolds(r.logs[p].Log) {
-			err := importing.Retry(ctx, func() error {
+			err := retries.Import.Call(ctx, func() error {
 				_, err := r.targets[p].Hold(ctx, h.Name, h.From)
 				return err
 			})
@@ -115,7 +116,7 @@ func (r *restore) endPause(ctx context.Context) error {
 		return nil
 	}
 	return r.eachPartition(ctx, func(ctx context.Context, p int) error {
-		err := importing.Retry(ctx, func() error { return r.targets[p].Release(ctx, api.RecoveryHold) })
+		err := retries.Import.Call(ctx, func() error { return r.targets[p].Release(ctx, api.RecoveryHold) })
 		if err != nil && !errors.Is(err, api.ErrNotFound) {
 			return fmt.Errorf("resume the retention of %s: %w", r.targetName(p), err)
 		}

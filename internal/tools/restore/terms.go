@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -25,7 +26,7 @@ func (r *restore) raiseTerms(ctx context.Context) error {
 			return nil
 		}
 		if l := r.logs[p]; l.Term() == 0 && (l.Generation == 0 || l.Released) { // for any other, bringWriters has asked
-			err := importing.Retry(ctx, func() error { return r.imports.ImportWriters(ctx, r.targets[p].ID(), importing.Writers{}) })
+			err := retries.Import.Call(ctx, func() error { return r.imports.ImportWriters(ctx, r.targets[p].ID(), importing.Writers{}) })
 			takesNoWriters := errors.Is(err, api.ErrInvalid) || errs.Has[*api.LevelError](err)
 			if err != nil && !takesNoWriters {
 				return fmt.Errorf("restore the term of %s: %w", r.targetName(p), err)

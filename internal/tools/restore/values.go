@@ -7,9 +7,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -19,7 +19,7 @@ func (r *restore) bringValueSpans(ctx context.Context) error {
 		if len(l.ValueSpans) == 0 {
 			continue
 		}
-		err := importing.Retry(ctx, func() error { return r.bringValueSpansOf(ctx, p) })
+		err := retries.Import.Call(ctx, func() error { return r.bringValueSpansOf(ctx, p) })
 		if errs.Has[*api.LevelError](err) || errors.Is(err, api.ErrInvalid) {
 			r.note("a trim of %s can cut a large value that has other entries between its chunks, because the cluster is below feature level 7", r.targetName(p))
 		} else if err != nil {

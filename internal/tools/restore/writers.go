@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -19,7 +20,7 @@ func (r *restore) bringWriters(ctx context.Context) error {
 	refusals := make([]error, len(r.logs))
 	err := r.eachPartition(ctx, func(ctx context.Context, p int) error {
 		for _, w := range r.writersOf(p) {
-			err := importing.Retry(ctx, func() error { return r.imports.ImportWriters(ctx, r.targets[p].ID(), w) })
+			err := retries.Import.Call(ctx, func() error { return r.imports.ImportWriters(ctx, r.targets[p].ID(), w) })
 			if errors.Is(err, api.ErrInvalid) || errs.Has[*api.LevelError](err) || errs.Has[*api.LimitError](err) {
 				refusals[p] = err
 			} else if err != nil {
@@ -86,7 +87,7 @@ func (r *restore) previewWriters(ctx context.Context) error {
 func (r *restore) compareWriters(ctx context.Context) error {
 	lacking := make([]bool, len(r.logs))
 	err := r.eachPartition(ctx, func(ctx context.Context, p int) error {
-		return importing.Retry(ctx, func() (err error) {
+		return retries.Import.Call(ctx, func() (err error) {
 			lacking[p], err = r.lacksWriters(ctx, p)
 			return err
 		})

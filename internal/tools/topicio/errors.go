@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 )
 
 // PartitionError is the error of one partition's log. Its text has offsets in place of LSNs.
@@ -45,19 +45,14 @@ func InPartition(partition int, err error) error {
 // Await repeats a call while the cluster is unavailable, for up to patience (0: no limit). An open
 // reader or writer outlasts a restart by itself, but work on a topic keeps opening new ones.
 func Await[T any](ctx context.Context, patience time.Duration, waiting func(error), call func() (T, error)) (T, error) {
-	began := time.Now()
-	for {
-		v, err := call()
-		if !errors.Is(err, wpd.ErrUnavailable) {
-			return v, err
-		}
-		timedOut := patience > 0 && time.Since(began) > patience
-		if timedOut || ctx.Err() != nil {
-			return v, err
-		}
+	policy := retries.Outage.WithPatience(patience).OnRetry(func(err error) error {
 		waiting(err)
-		if err := retry.Sleep(ctx, time.Second); err != nil {
-			return v, err
-		}
-	}
+		return nil
+	})
+	var v T
+	err := policy.Call(ctx, func() (err error) {
+		v, err = call()
+		return err
+	})
+	return v, err
 }

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -33,7 +35,7 @@ type Request struct {
 func Once(ctx context.Context, logs logservice.Logs, r Request) (ack api.Ack, err error) {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
-	err = borrow.Do(func(int) error {
+	err = retries.BorrowProducer.Do(func(int) error {
 		o, err := logs.OpenProducer(ctx, api.OpenRequest{Log: r.Log, Reuse: true})
 		if err != nil {
 			return err
@@ -53,9 +55,9 @@ func Once(ctx context.Context, logs logservice.Logs, r Request) (ack api.Ack, er
 		if errors.Is(err, api.ErrUnknownProducer) {
 			return err
 		}
-		return Final(err)
+		return retries.Final(err)
 	}, func(n int, err error) error {
-		if borrow.Sleep(ctx, n) != nil {
+		if retries.BorrowProducer.Sleep(ctx, n) != nil {
 			return fmt.Errorf("%w: open a producer: %v", api.ErrUnavailable, err)
 		}
 		return nil
@@ -83,25 +85,25 @@ func send(ctx context.Context, logs logservice.Logs, r Request, meta fragment.Ba
 	defer cancel()
 	meta.Codec = r.Codec
 	doubt := false // an attempt may have stored the batch
-	err = resend.Do(func(int) error {
+	err = retries.Resend.Do(func(int) error {
 		b, over, err := Encode(r.Entries, meta, limits) // anew, because the service keeps and stamps the bytes
 		if err != nil {
-			return Final(err)
+			return retries.Final(err)
 		}
 		a, taken, err := attempt(ctx, logs, api.AppendRequest{Log: r.Log, Batch: b, IfTail: over.IfTail(r.IfTail)}, storedLate)
 		err = over.Explain(err)
-		c := classOf(err)
-		ack, doubt = a, doubt || taken && c&busy == 0 && c&(resend.retry|closed) != 0
+		ack = a
+		doubt = doubt || taken && mayBeStored(err)
 		tail, _ := errors.AsType[*api.TailError](err)
 		// Past the wanted tail, no attempt that is still on its way can succeed.
 		if err == nil || errors.Is(err, api.ErrStored) || errors.Is(err, api.ErrDeleted) || tail != nil && tail.Tail > tail.Want {
 			doubt = false
-			return Final(err)
+			return retries.Final(err)
 		}
 		return err
 	}, func(n int, err error) error {
 		// The client must hear that it should slow down, unless the outcome is open.
-		if !doubt && classOf(err)&busy != 0 || resend.Sleep(ctx, n) != nil {
+		if !doubt && errs.Has[*api.BusyError](err) || retries.Resend.Sleep(ctx, n) != nil {
 			return err
 		}
 		return nil
@@ -113,6 +115,12 @@ func send(ctx context.Context, logs logservice.Logs, r Request, meta fragment.Ba
 		err = fmt.Errorf("%w: %v", api.ErrUnavailable, err)
 	}
 	return ack, err
+}
+
+// mayBeStored reports whether a batch that the service has taken, and then failed with err, may be in the log.
+func mayBeStored(err error) bool {
+	interrupted := retries.Resend.Retries(err) || errors.Is(err, api.ErrClosed)
+	return interrupted && !errs.Has[*api.BusyError](err)
 }
 
 func attempt(ctx context.Context, logs logservice.Logs, r api.AppendRequest, storedLate func()) (_ api.Ack, taken bool, _ error) {

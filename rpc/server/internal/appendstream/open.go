@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/inflight"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -146,9 +146,9 @@ func (x *Streams) openProducer(ctx context.Context, r api.OpenRequest) (o api.Op
 func persist(ctx context.Context, call func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return logcall.OpenStream.Do(func(int) error { return call(limited) }, func(n int, err error) error {
+	return retries.OpenStream.Do(func(int) error { return call(limited) }, func(n int, err error) error {
 		switch {
-		case logcall.OpenStream.Sleep(limited, n) == nil:
+		case retries.OpenStream.Sleep(limited, n) == nil:
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -154,10 +154,10 @@ func (s *Stream) resend(ctx, leave context.Context) error {
 	}
 	oldest := open[0]
 	for n := 0; !oldest.stored; n++ {
-		if !logcall.Resend.Retries(oldest.err) {
+		if !retries.Resend.Retries(oldest.err) {
 			return s.endAt(ctx, oldest.first, oldest.err)
 		}
-		if err := logcall.Resend.Sleep(leave, n); err != nil {
+		if err := retries.Resend.Sleep(leave, n); err != nil {
 			return s.unlessInDoubt(err)
 		}
 		s.attempt(ctx, oldest)

@@ -6,3 +6,9 @@ import "errors"
 // clients see only that.
 var ErrArchived = errors.New("the object is archived, not lost: restore it (S3: RestoreObject; Azure: set its tier to Hot), " +
 	"and remove the lifecycle rule that archived it")
+
+// ErrUnavailable is the error for a store that fails or cannot be reached.
+var ErrUnavailable = errors.New("the store is unavailable")
+
+// ErrUnknown is the error for a create that may or may not have stored its object.
+var ErrUnknown = errors.New("outcome unknown")
