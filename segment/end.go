@@ -2,11 +2,10 @@ package segment
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
 )
 
 // listedMax is how many keys one request of a listing returns on most stores.
@@ -38,15 +37,12 @@ func FindEnd(ctx context.Context, store Store, c Chain, cuts []Cut) (End, error)
 	if err != nil || last == 0 {
 		return End{}, err
 	}
-	head, _, err := readHead(ctx, store, fragment.ChainKey(c.Epoch, last))
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt) { // the sealer judges that
+	head, err := readHead(ctx, store, c, last)
+	if errs.Damaged(err) { // the sealer judges that
 		return End{}, nil
 	}
 	if err != nil {
 		return End{}, err
-	}
-	if head.Cluster != c.Cluster || head.Epoch != c.Epoch || head.N != last {
-		return End{}, nil
 	}
 	return End{Durable: last - min(last, c.Window), Last: head}, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // patienceMin is the minimum time that a small fragment waits while others are in flight, so that a fast store does not
@@ -157,21 +158,17 @@ const retryStore = 100 * time.Millisecond
 // checkExisting reads the existing object at a fragment's key. It returns nil if that is the fragment itself. If the
 // store does not answer, known is false and nothing may be concluded.
 func (w *Writer) checkExisting(key string, f *filling) (err error, known bool) {
-	var head fragment.Head
-	err = rereading(func() error {
-		head, _, err = readHead(w.ctx, w.store, key)
-		return err
-	})
-	_, newer := errors.AsType[*fragment.VersionError](err)
-	switch {
-	case newer || errors.Is(err, fragment.ErrCorrupt):
+	head, err := readHead(w.ctx, w.store, w.chain, f.n)
+	switch verdict := checked.VerdictOf(err); {
+	case verdict == checked.Damaged, verdict == checked.Newer:
 		return &ForeignError{Key: key, Found: fmt.Sprintf("an object that can't be read (%v)", err)}, true
+	case verdict == checked.Misplaced:
+		// It is foreign, whatever its kind.
 	case err != nil:
 		return err, false
 	case head == f.frozen.Head:
 		return nil, true
-	case (head.Kind == fragment.KindSeal || head.Kind == fragment.KindGap) &&
-		head.Epoch == w.chain.Epoch && head.N == f.n && head.Cluster == w.chain.Cluster:
+	case head.Kind == fragment.KindSeal, head.Kind == fragment.KindGap:
 		return ErrSealed, true
 	case w.journal != nil && head.Kind == fragment.KindFragment:
 		l, err := readLink(w.ctx, w.store, w.chain, f.n)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // Reader locates and reads the slices of chains. It is safe for concurrent use. Its results are shared and must not be
@@ -270,29 +271,27 @@ func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, k Stay
 	return all, nil
 }
 
-// part reads one slice by its range. A slice that fails its checks is read once more before it counts as damaged, in
-// case the damage happened in transit.
+// part reads one slice by its range, and salvages what it can of a damaged one.
 func (r *Reader) part(ctx context.Context, key string, e fragment.Epoch, k Stay, row fragment.Row) (Slice, error) {
 	var b []byte
-	for range 2 {
-		var err error
+	batches, err := checked.Twice(func() (_ []fragment.Batch, err error) {
 		a := &fragment.Arrival{}
 		if b, err = readSlice(ctx, r.store, key, row, a); err != nil {
-			return Slice{}, err
+			return nil, err
 		}
-		batches, err := a.ReadRow(k.Log, k.Attachment, e, row, b)
-		if err == nil {
-			r.cache.putSlice(keyOf(e, row), k.Log, batches, cap(b)) // cap, because bytes read past the slice stay in memory too
-			if r.disk != nil {
-				r.disk.Put(diskSliceKey(e, row), b)
-			}
-			return Slice{Batches: batches}, nil
-		}
-		if _, newer := errors.AsType[*fragment.VersionError](err); newer {
-			return Slice{}, fragment.At(err, key, 0) // not lost: this program is too old for it
-		}
+		return a.ReadRow(k.Log, k.Attachment, e, row, b)
+	})
+	if checked.VerdictOf(err) == checked.Damaged {
+		return salvage(key, e, k, row, b), nil
 	}
-	return salvage(key, e, k, row, b), nil
+	if err != nil {
+		return Slice{}, fragment.At(err, key, 0) // a newer slice is not lost: this program is too old for it
+	}
+	r.cache.putSlice(keyOf(e, row), k.Log, batches, cap(b)) // cap, because bytes read past the slice stay in memory too
+	if r.disk != nil {
+		r.disk.Put(diskSliceKey(e, row), b)
+	}
+	return Slice{Batches: batches}, nil
 }
 
 // salvage finds the intact batches anywhere in a damaged slice. A batch's checksums prove that it belongs to this log,

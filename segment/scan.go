@@ -2,14 +2,13 @@ package segment
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"iter"
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // Scanned is what a scan finds at one position of a chain.
@@ -41,21 +40,8 @@ type Content struct {
 }
 
 // MisplacedError: a valid wpd object is stored under the wrong key. It matches fragment.ErrCorrupt.
-type MisplacedError struct {
-	Object  string
-	Kind    fragment.Kind
-	Epoch   fragment.Epoch
-	N       uint64
-	Cluster fragment.ClusterID
-}
-
-func (e *MisplacedError) Error() string {
-	return fmt.Sprintf("%s holds what belongs elsewhere: a %s, object %d of chain %d of cluster %s",
-		e.Object, e.Kind, e.N, uint64(e.Epoch), e.Cluster)
-}
-
-// Is makes every MisplacedError a fragment.ErrCorrupt.
-func (e *MisplacedError) Is(target error) bool { return target == fragment.ErrCorrupt }
+// Object is the key. Kind, Epoch, N and Cluster are from the head of the object that was found there.
+type MisplacedError = checked.MisplacedError
 
 // ScanOptions says what a scan reads of each object.
 type ScanOptions struct {
@@ -148,26 +134,17 @@ type loader struct {
 	job   fragment.Job // not zero: it reads packs of this job instead
 }
 
-// load reads an object. One that fails its checks is read once more, in case it was damaged in transit. Damage is part
-// of the result.
+// load reads an object. Damage is part of the result.
 func (l loader) load(ctx context.Context, n uint64) (*Scanned, error) {
-	var x *Scanned
-	for range 2 {
-		x = &Scanned{N: n, Key: fragment.ObjectID{Job: l.job, N: n}.Key(l.chain.Epoch)}
-		err := l.read(ctx, x)
-		var version *fragment.VersionError
-		switch {
-		case err == nil:
-		case errors.Is(err, fs.ErrNotExist):
-			x.Damage = fmt.Errorf("%s is missing: %w", x.Key, fs.ErrNotExist)
-		case errors.Is(err, fragment.ErrCorrupt), errors.As(err, &version):
-			x.Damage, x.Head, x.Directory, x.Contents = fragment.At(err, x.Key, 0), fragment.Head{}, nil, nil
-		default:
-			return nil, errs.Object("read", x.Key, err)
-		}
-		if x.whole() {
-			break
-		}
+	name := checked.At(l.chain.Cluster, l.chain.Epoch, fragment.ObjectID{Job: l.job, N: n})
+	x, err := checked.Twice(func() (*Scanned, error) { return l.read(ctx, name) })
+	switch verdict := checked.VerdictOf(err); {
+	case verdict == checked.Unanswered:
+		return nil, err
+	case verdict == checked.Missing:
+		x.Damage = fmt.Errorf("%s is missing: %w", x.Key, fs.ErrNotExist)
+	case x.Directory == nil:
+		x.Damage = err
 	}
 	if l.opts.Visit != nil {
 		l.opts.Visit(x)
@@ -175,83 +152,54 @@ func (l loader) load(ctx context.Context, n uint64) (*Scanned, error) {
 	return x, nil
 }
 
-// whole says whether nothing that was read of the object is damaged.
-func (x *Scanned) whole() bool {
+// read reads an object once. If only slices are damaged, the result has its directory and contents beside the error.
+func (l loader) read(ctx context.Context, name checked.Name) (*Scanned, error) {
+	depth := checked.Directory
+	if l.opts.Whole {
+		depth = checked.Whole
+	}
+	o, err := checked.ReadOnce(ctx, l.store, name, depth)
+	x := &Scanned{N: name.ID.N, Key: name.Key, Size: o.Size}
+	if checked.VerdictOf(err) == checked.Misplaced {
+		return x, err
+	}
+	if o.Directory == nil {
+		head, unread := headOfDamaged(ctx, l.store, name, o)
+		x.Kind = head.Kind
+		if unread != nil {
+			return x, unread
+		}
+		return x, err
+	}
+	x.Kind = o.Head.Kind
+	if x.Contents, err = l.contents(ctx, &o); err != nil {
+		return x, err
+	}
+	x.Head = o.Head
+	x.Directory = o.Directory
 	for _, c := range x.Contents {
 		if c.Err != nil {
-			return false
+			return x, c.Err
 		}
 	}
-	return !errors.Is(x.Damage, fragment.ErrCorrupt)
+	return x, nil
 }
 
-func (l loader) read(ctx context.Context, x *Scanned) error {
-	length := int64(peekBytes)
-	if l.opts.Whole {
-		length = fragment.ObjectBytesMax + 1
-	}
-	b, size, err := l.store.ReadRange(ctx, x.Key, 0, length)
-	if err != nil {
-		return err
-	}
-	x.Size = size
-	head, err := fragment.DecodeHead(b)
-	if err != nil {
-		return errors.Join(err, l.footKind(ctx, x))
-	}
-	isPack, wantPack := head.Kind == fragment.KindPack, !l.job.IsZero()
-	wrongKind := isIndex(head.Kind) || isPack != wantPack
-	wrongPlace := head.Epoch != l.chain.Epoch || head.N != x.N || head.Job() != l.job
-	wrongCluster := !l.chain.Cluster.IsZero() && head.Cluster != l.chain.Cluster
-	if wrongKind || wrongPlace || wrongCluster {
-		return &MisplacedError{x.Key, head.Kind, head.Epoch, head.N, head.Cluster}
-	}
-	x.Kind, x.Head = head.Kind, head
-	if int64(head.Len()) != size {
-		return &fragment.CorruptError{Offset: min(size, int64(head.Len())), Reason: fmt.Sprintf("object has %d bytes, its header says %d", size, head.Len())}
-	}
-	offset, tailLen := head.Directory()
-	tail, err := l.bytes(ctx, x.Key, b, offset, tailLen)
-	if err != nil {
-		return err
-	}
-	if x.Directory, err = fragment.DecodeDirectory(head, b, tail); err != nil {
-		return err
-	}
-	for _, s := range x.Directory.Slices {
-		if l.opts.Whole || s.Log == l.opts.Only.Log && s.Attachment == l.opts.Only.Attachment {
-			body, err := l.bytes(ctx, x.Key, b, int(s.Offset), int(s.Length))
+// contents reads the slices that the options ask for. Errors: the store's.
+func (l loader) contents(ctx context.Context, o *checked.Object) (all []Content, _ error) {
+	for i, s := range o.Directory.Slices {
+		switch {
+		case o.Batches != nil:
+			all = append(all, Content{Slice: s, Batches: o.Batches[i]})
+		case l.opts.Whole || l.opts.Only == Stay{Log: s.Log, Attachment: s.Attachment}:
+			body, err := o.Range(ctx, l.store, int(s.Offset), int(s.Length))
 			if err != nil {
-				return err
+				return nil, err
 			}
-			x.Contents = append(x.Contents, readContent(x.Key, head.Epoch, s, body))
+			all = append(all, readContent(o.Key, o.Head.Epoch, s, body))
 		}
 	}
-	return nil
-}
-
-// bytes returns a range of an object whose first bytes were read already.
-func (l loader) bytes(ctx context.Context, key string, b []byte, offset, length int) ([]byte, error) {
-	if offset+length <= len(b) {
-		return b[offset : offset+length], nil
-	}
-	b, _, err := l.store.ReadRange(ctx, key, int64(offset), int64(length))
-	return b, err
-}
-
-// footKind sets x.Kind from the footer of an object whose header is damaged.
-func (l loader) footKind(ctx context.Context, x *Scanned) error {
-	if x.Size < fragment.FootLen {
-		return nil
-	}
-	b, _, err := l.store.ReadRange(ctx, x.Key, x.Size-fragment.FootLen, fragment.FootLen)
-	if err != nil {
-		return err
-	}
-	if f, ok := fragment.ReadFooter(b); ok && f.Epoch == l.chain.Epoch && f.N == x.N {
-		x.Kind = f.Kind
-	}
-	return nil
+	return all, nil
 }
 
 // readContent checks a slice, and salvages the intact batches of a damaged one.

@@ -138,7 +138,7 @@ func (s *scan) take(x *Scanned) bool {
 	if !s.ended {
 		s.next = x.N + 1
 		if x.Kind == fragment.KindSeal && x.N < s.opts.Seal {
-			x.Damage = &MisplacedError{x.Key, x.Kind, s.chain.Epoch, x.N, x.Head.Cluster}
+			x.Damage = &MisplacedError{Object: x.Key, Kind: x.Kind, Epoch: s.chain.Epoch, N: x.N, Cluster: x.Head.Cluster}
 			x.Kind, x.Head, x.Directory = 0, fragment.Head{}, nil
 		}
 		s.ended = x.Kind == fragment.KindSeal || x.N > 0 && x.N == s.opts.Seal

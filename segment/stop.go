@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // Stop ends a chain that is being sealed: no further fragment is started. Creates in flight continue, and are settled
@@ -52,16 +52,15 @@ func (w *Writer) Look(ctx context.Context) error {
 	if idle {
 		return nil
 	}
-	key := fragment.ChainKey(w.chain.Epoch, n)
-	head, _, err := readHead(ctx, w.store, key)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	head, err := readHead(ctx, w.store, w.chain, n)
+	switch verdict := checked.VerdictOf(err); {
+	case verdict == checked.Missing, verdict == checked.Misplaced:
 		return nil
 	case err != nil:
-		return fmt.Errorf("look at %s: %w", key, err)
-	case w.journal != nil && head.Nonce != w.chain.Nonce && head.Epoch == w.chain.Epoch && head.Cluster == w.chain.Cluster:
+		return fmt.Errorf("look at %s: %w", fragment.ChainKey(w.chain.Epoch, n), err)
+	case w.journal != nil && head.Nonce != w.chain.Nonce:
 		// A sealer has put a recovered fragment, a gap or the seal there.
-	case head.Kind != fragment.KindSeal || head.Epoch != w.chain.Epoch || head.N != n || head.Cluster != w.chain.Cluster:
+	case head.Kind != fragment.KindSeal:
 		return nil // leave any other object for a create to judge
 	}
 	w.Stop()

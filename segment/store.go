@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // Store is the object store as a chain sees it. Safe for concurrent use.
@@ -38,16 +39,16 @@ func readArriving(ctx context.Context, s Store, key string, offset, length int64
 	return data, err
 }
 
-// widenBytesMin is the slice length, in bytes, from which reading another peekBytes is negligible.
-const widenBytesMin = 16 * peekBytes
+// widenBytesMin is the slice length, in bytes, from which reading another PeekBytes is negligible.
+const widenBytesMin = 16 * checked.PeekBytes
 
 // readSlice reads the bytes that a row refers to, as far as the object has them. A long first slice is often the
-// object's only one, but the row does not show that. So the read includes the head before it and peekBytes after it.
+// object's only one, but the row does not show that. So the read includes the head before it and PeekBytes after it.
 // That usually covers the whole object, which stores serve faster than a range.
 func readSlice(ctx context.Context, s Store, key string, row fragment.Row, a *fragment.Arrival) ([]byte, error) {
 	var before, behind int
 	if row.Offset == fragment.HeadLen && row.Length >= widenBytesMin {
-		before, behind = fragment.HeadLen, peekBytes
+		before, behind = fragment.HeadLen, checked.PeekBytes
 	}
 	slice := func(data []byte) []byte {
 		data = data[min(before, len(data)):]

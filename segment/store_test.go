@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // trickling is a store that shows what it reads in steps shorter than a head, and keeps
@@ -53,7 +54,7 @@ func TestFirstSliceIsReadWithItsMargins(t *testing.T) {
 		require.Empty(t, damage)
 		requireBatches(t, b.sent[1], got)
 		require.Equal(t, whole, bytes.Equal(s.gave, b.object(1)))
-		require.LessOrEqual(t, int64(len(s.gave)), fragment.HeadLen+batchBytes(got)+peekBytes)
+		require.LessOrEqual(t, int64(len(s.gave)), fragment.HeadLen+batchBytes(got)+checked.PeekBytes)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // partBytes keeps each part a single PUT.
@@ -84,6 +85,11 @@ func Read(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
 
 // ReadShared is Read with the sharing of fsm.RestoreShared.
 func ReadShared(ctx context.Context, store Reader, id ID, known *fsm.State) (*fsm.State, error) {
+	// The manifest has no checksum, so its damage may show only in a part. The second read therefore begins with it.
+	return checked.Twice(func() (*fsm.State, error) { return readOnce(ctx, store, id, known) })
+}
+
+func readOnce(ctx context.Context, store Reader, id ID, known *fsm.State) (*fsm.State, error) {
 	m, err := readManifest(ctx, store, id)
 	if err != nil {
 		return nil, err

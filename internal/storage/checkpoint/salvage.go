@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // ListWithParts is List with the checkpoints of which only parts are left.
@@ -34,6 +35,10 @@ func ListWithParts(ctx context.Context, store Store) ([]ID, error) {
 // ReadParts is Read without the manifest, for a recovery. The snapshot has checksums and an end of its own, and
 // only committed metadata are ever written. Errors: *fragment.CorruptError, *fragment.VersionError, or the store's.
 func ReadParts(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
+	return checked.Twice(func() (*fsm.State, error) { return readPartsOnce(ctx, store, id) })
+}
+
+func readPartsOnce(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
 	parts := &partReader{count: -1, read: func(n int) ([]byte, error) {
 		b, _, err := store.ReadRange(ctx, id.PartKey(n), 0, partBytes)
 		switch {

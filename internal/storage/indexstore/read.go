@@ -2,7 +2,6 @@ package indexstore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -10,12 +9,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // Store is the reading side of segment.Store.
-type Store interface {
-	ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error)
-}
+type Store = checked.Store
 
 // Index is what the first object of an index holds. One of its fields is set.
 type Index struct {
@@ -73,14 +71,32 @@ func Open(ctx context.Context, store Store, ref Ref) (Index, error) {
 	})
 }
 
-// fromAnyCopy returns the result of read for the first of one or two keys that is intact. A corrupt
-// copy is read twice, because the bytes may have been damaged only in transit.
+// OpenKey reads the first object of an index under one key, and checks it against that. It is for a caller that has no
+// Ref, or that must know the state of one copy. Errors: those of checked.Read.
+func OpenKey(ctx context.Context, store Store, n checked.Name) (Index, checked.Object, error) {
+	o, err := checked.Read(ctx, store, n, checked.Whole)
+	if o.Directory == nil {
+		return Index{}, o, err
+	}
+	x, notIndex := Of(fragment.Object{Head: o.Head, Directory: o.Directory})
+	if notIndex != nil {
+		return Index{}, o, fragment.At(notIndex, n.Key, 0)
+	}
+	// The head has only the end of the range.
+	if from, _, _ := x.Range(); n.To > 0 && from != n.From {
+		return Index{}, o, n.Misplaced(o.Head)
+	}
+	if err != nil {
+		return Index{}, o, err
+	}
+	return x, o, nil
+}
+
+// fromAnyCopy returns the result of read for the first of one or two keys that is intact.
 func fromAnyCopy[T any](what string, keys []string, read func(key string) (T, error)) (result T, err error) {
 	var failures []error
 	for _, key := range keys {
-		if result, err = read(key); errors.Is(err, fragment.ErrCorrupt) {
-			result, err = read(key)
-		}
+		result, err = checked.Twice(func() (T, error) { return read(key) })
 		if !errs.Damaged(err) || len(keys) == 1 {
 			return result, err
 		}
@@ -168,14 +184,6 @@ func ReadCopy(ctx context.Context, store Store, key string, id PartID) ([]byte, 
 		return nil, fmt.Errorf("read index part %s: %w", key, err)
 	}
 	return data, id.Check(key, data)
-}
-
-// Check returns a *fragment.CorruptError unless data are the part's bytes.
-func (id PartID) Check(key string, data []byte) error {
-	if have := digestOf(data); have != id.Digest {
-		return &fragment.CorruptError{Object: key, Reason: fmt.Sprintf("its key has the digest of other bytes; these %d have %x", len(data), have[:])}
-	}
-	return nil
 }
 
 // DecodePart returns the blocks of a part. Errors: *fragment.CorruptError, *fragment.VersionError.

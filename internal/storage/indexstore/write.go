@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // requestsAtOnce bounds the parts that are written or read at the same time for one index.
@@ -123,7 +124,7 @@ func (u *upload) states(states []fragment.LogState, before []Part) (parts []Part
 		}
 		states = states[n:]
 		switch {
-		case i < len(before) && size == before[i].Size() && digestOf(bytesOf(blocks)...) == before[i].ID.Digest:
+		case i < len(before) && size == before[i].Size() && checked.DigestOf(bytesOf(blocks)...) == before[i].ID.Digest:
 			parts = append(parts, before[i])
 		case size > Limits.StatePart:
 			parts = append(parts, u.storeAll(blocks, Limits.StatePart/2)...)
@@ -157,7 +158,7 @@ func (u *upload) storeAll(blocks []encodedBlock, limit int) (parts []Part) {
 
 func (u *upload) store(blocks []encodedBlock) Part {
 	data := slices.Concat(bytesOf(blocks)...)
-	p := Part{ID: PartID{To: u.to, Job: u.Job, Digest: digestOf(data)}}
+	p := Part{ID: PartID{To: u.to, Job: u.Job, Digest: checked.DigestOf(data)}}
 	offset := 0
 	for _, b := range blocks {
 		p.Blocks = append(p.Blocks, Block{First: b.first, Offset: uint32(offset), Length: uint32(b.Size), Checksum: fragment.Checksum(b.Parts...)})

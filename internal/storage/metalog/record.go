@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -157,11 +158,13 @@ func Decode(key string, b []byte) (*Record, error) {
 
 // Read fetches a record. Errors: fs.ErrNotExist, those of Decode, the store's.
 func Read(ctx context.Context, store checkpoint.Reader, id checkpoint.ID) (*Record, error) {
-	b, _, err := store.ReadRange(ctx, Key(id), 0, fragment.ObjectBytesMax)
-	if err != nil {
-		return nil, errs.Object("read", Key(id), err)
-	}
-	return Decode(Key(id), b)
+	return checked.Twice(func() (*Record, error) {
+		b, _, err := store.ReadRange(ctx, Key(id), 0, fragment.ObjectBytesMax)
+		if err != nil {
+			return nil, errs.Object("read", Key(id), err)
+		}
+		return Decode(Key(id), b)
+	})
 }
 
 func corrupt(key, format string, args ...any) error {
