@@ -143,45 +143,6 @@ func (c *chain) isSeal(x *segment.Scanned) bool {
 	return x.Kind == fragment.KindSeal || x.N > 0 && x.N == c.sealAt()
 }
 
-// survey walks the directories of a chain from c.start on, and finds the logs on it. They
-// include those that the last compacted cut has a state of, deleted ones too. The caller
-// makes the staleness check afterwards.
-func (c *chain) survey(ctx context.Context, b *Bucket, each func(*segment.Scanned)) ([]*place, error) {
-	s := &surveyor{meta: &b.meta, noSpans: b.noSpans, places: make(map[fragment.Attachment]*place)}
-	g := newLedger(s)
-	if err := s.seed(ctx, b, c, g); err != nil {
-		return nil, err
-	}
-	o := segment.ScanOptions{Durable: c.durable(), From: c.start, Seal: c.sealAt()}
-	for x, err := range segment.ScanChain(ctx, b.store, b.segment(c.epoch), c.listed, o) {
-		if err != nil {
-			return nil, err
-		}
-		each(x)
-		if x.Beyond {
-			continue
-		}
-		c.end, c.holes = max(x.N+1, c.start), c.holes || isMissing(x.Damage)
-		if c.isSeal(x) {
-			c.end, c.sealed = x.N, true
-			continue
-		}
-		c.describe(x)
-		if b.cluster.IsZero() && x.N == 0 {
-			b.cluster = x.Head.Cluster
-		}
-		if err := enter(ctx, b.store, g, x); err != nil {
-			return nil, err
-		}
-		s.see(g, x)
-	}
-	if s.unseeded != nil {
-		c.unseeded = true
-		g.losses = slices.Insert(g.losses, 0, s.unseeded)
-	}
-	return s.finish(g, c, c.closing(ctx, b, g)), nil
-}
-
 // describe records the opening and the nonce from a chain's first objects, and the metadata of its last.
 func (c *chain) describe(x *segment.Scanned) {
 	if x.Directory == nil {
