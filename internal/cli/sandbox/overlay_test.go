@@ -8,13 +8,14 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/overlay"
 )
 
 func TestOverlayNeverWritesBelow(t *testing.T) {
 	ctx, below := t.Context(), blobtest.NewMem()
 	below.Put("b", []byte("old"))
 	below.Put("d", []byte("old"))
-	b := blobstore.New(overlay{below: below, above: blobtest.NewMem()}, blobstore.Options{})
+	b := withChangesInMemory(ctx, blobstore.New(below, blobstore.Options{}), overlay.Options{KeepBelow: true})
 	for _, key := range []string{"a", "c", "e"} {
 		require.NoError(t, b.Create(ctx, key, []byte("new")))
 	}

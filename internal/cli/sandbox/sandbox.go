@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -66,12 +67,8 @@ func Open(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node
 	if err := os.CopyFS(filepath.Join(c.DataDir, journal.DirName), journals); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, fmt.Errorf("copy the journals of %s: %w", dir, err)
 	}
-	memory, err := blobstore.Open(ctx, "mem://", blobstore.Options{})
-	if err != nil {
-		return nil, nil, err
-	}
-	closers = append(closers, memory.Close)
-	c.Store = blobstore.New(overlay{below: bucket.Raw(), above: memory.Raw()}, blobstore.Options{Logger: storecall.LoggerOf(ctx)})
+	// A survey must report the real bucket. A node that starts lists only to find what others have written.
+	c.Store = withChangesInMemory(ctx, bucket, overlay.Options{KeepBelow: true, ListOnlyBelow: true})
 	closers = append(closers, c.Store.Close)
 	if url := c.Encryption.KeyStore; url != "" {
 		var closeKeys func() error
@@ -86,6 +83,12 @@ func Open(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node
 	}
 	closers = append(closers, n.Close)
 	return n, closeAll, nil
+}
+
+// withChangesInMemory returns a bucket that only reads below. Closing it leaves below open.
+func withChangesInMemory(ctx context.Context, below *blobstore.Bucket, o overlay.Options) *blobstore.Bucket {
+	raw := overlay.Raw{Store: overlay.New(below.Raw(), o)}
+	return blobstore.New(raw, blobstore.Options{Logger: storecall.LoggerOf(ctx)})
 }
 
 // lock keeps a node from starting on a directory, and fails if one runs there.

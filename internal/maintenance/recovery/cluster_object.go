@@ -9,10 +9,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
+	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -40,7 +40,7 @@ func (r *Recovery) assumeClusterObject(ctx context.Context) error {
 	if foundedStateless {
 		r.clusterObject = fmt.Appendf(nil, `{"version":2,"cluster":%q,"stateless":true}`+"\n", id)
 	}
-	assumed := reindex.NewOverlay(r.view)
+	assumed := overlay.New(r.view, overlay.Options{})
 	assumed.PutIfAbsent(fragment.ClusterKey, r.clusterObject)
 	r.bucket.Store = assumed
 	return nil

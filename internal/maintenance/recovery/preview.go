@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
+	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -17,11 +18,11 @@ import (
 func (r *Recovery) preview(ctx context.Context) (*cluster.RecoveryReport, error) {
 	bucket := r.bucket.Store
 	defer func() { r.bucket.Store = bucket }()
-	overlay := reindex.NewOverlay(r.asFound(bucket))
-	r.bucket.Store = overlay
+	inMemory := overlay.New(r.asFound(bucket), overlay.Options{})
+	r.bucket.Store = inMemory
 
 	r.previewed = make(map[fragment.Epoch]uint64)
-	s := &sealing{Recovery: r, store: overlay, preview: true}
+	s := &sealing{Recovery: r, store: inMemory, preview: true}
 	f := r.found
 	err := s.run(ctx, f)
 	if err == nil {

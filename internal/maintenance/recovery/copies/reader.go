@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
+	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -100,8 +101,8 @@ func (r *Reader) rebuild(ctx context.Context, e fragment.Epoch) (*rebuilt, error
 		}
 		below.Store = reindex.Shortened(r.store, map[fragment.Epoch]uint64{e: end})
 	}
-	overlay := reindex.NewOverlay(below)
-	result, _, err := reindex.Run(ctx, overlay, q)
+	inMemory := overlay.New(below, overlay.Options{})
+	result, _, err := reindex.Run(ctx, inMemory, q)
 	if err != nil {
 		return nil, err
 	}
@@ -115,12 +116,12 @@ func (r *Reader) rebuild(ctx context.Context, e fragment.Epoch) (*rebuilt, error
 		below.packs = backup.AllObjects(view)
 		seal := result.Seal
 		q.Cuts, q.Seal = result.Cuts, &seal
-		result, _, err = reindex.Run(ctx, overlay, q)
+		result, _, err = reindex.Run(ctx, inMemory, q)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &rebuilt{store: overlay, view: segment.View{Chain: q.Chain, Cuts: result.Cuts, Sealed: &result.Seal}, statesLost: statesLost}, nil
+	return &rebuilt{store: inMemory, view: segment.View{Chain: q.Chain, Cuts: result.Cuts, Sealed: &result.Seal}, statesLost: statesLost}, nil
 }
 
 // hasHiddenPacks reports whether a copy has packs of a chain that a view does not show.

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
+	"github.com/wpd-io/wpd/internal/storage/overlay"
 )
 
 // BenchmarkRebuild rebuilds a chain that has lost all its indexes, while its fragments are not collected yet.
@@ -31,7 +32,7 @@ func BenchmarkRebuild(b *testing.B) {
 			}
 			b.Run(fmt.Sprintf("%s/fragments=%d", lost, fragments), func(b *testing.B) {
 				rebuild := func() {
-					result, _, err := reindex.Run(b.Context(), reindex.NewOverlay(bucketOf(m.mem)), m.request(2))
+					result, _, err := reindex.Run(b.Context(), overlay.New(bucketOf(m.mem), overlay.Options{}), m.request(2))
 					require.NoError(b, err)
 					require.True(b, result.Changed)
 				}

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -170,7 +171,7 @@ func (r *rebuild) prefetch(ctx context.Context, sources [][]fragment.Row) (segme
 	for _, row := range slices.Concat(sources...) {
 		ids[row.Object()] = true
 	}
-	held := NewOverlay(r.store)
+	held := overlay.New(r.store, overlay.Options{})
 	left := int64(prefetchBytes)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(objectsAtOnce)

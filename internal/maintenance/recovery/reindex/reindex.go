@@ -30,7 +30,7 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// Store is a bucket from which a damaged object can be deleted. [NewOverlay] makes one of a store that must not change.
+// Store is a bucket from which a damaged object can be deleted. Package overlay makes one of a store that must not change.
 type Store interface {
 	segment.Store
 	// Delete removes an object. It is no error if there is none.
@@ -56,7 +56,7 @@ type Request struct {
 	Turn sync.Locker
 }
 
-// ForReading returns the request for a reader that runs on an [Overlay]. The chain must not be retired. If it is not
+// ForReading returns the request for a reader that runs on an overlay. The chain must not be retired. If it is not
 // sealed, Run seals it in the overlay where the store's objects end.
 func ForReading(s *fsm.State, c *fsm.Chain) Request {
 	r := Request{Seal: chainmeta.Sealed(c), State: s, InMemory: true}

@@ -27,6 +27,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -327,11 +328,11 @@ func (m *model) checkDamage(rng *rand.Rand) {
 	m.Logf("cuts %v, seal %v, damaged %v", m.chain().Cuts, m.chain().Seal, keys)
 	intact, store := mem.Clone(), bucketOf(mem)
 
-	overlay := reindex.NewOverlay(store)
+	inMemory := overlay.New(store, overlay.Options{})
 	q := m.request(0)
 	q.InMemory = true
-	_, s := m.recover(overlay, q)
-	m.requireEntries(overlay, s, intact)
+	_, s := m.recover(inMemory, q)
+	m.requireEntries(inMemory, s, intact)
 	require.Equal(m, intact.Keys(""), mem.Keys(""))
 
 	failing := &interrupted{Store: store}
