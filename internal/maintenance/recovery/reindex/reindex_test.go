@@ -23,7 +23,6 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
@@ -54,21 +53,6 @@ func snapshot(t testing.TB, s *fsm.State) *fsm.State {
 	return copied
 }
 
-func stateOf(t testing.TB, w *chaintest.World) (copied *fsm.State) {
-	w.View(func(s *fsm.State) { copied = snapshot(t, s) })
-	return copied
-}
-
-func compact(t testing.TB, w *chaintest.World) {
-	_, err := repack.New(repack.Config{Store: w.Store, Meta: w}).Chain(t.Context(), epoch, true)
-	require.NoError(t, err)
-}
-
-func sweep(t testing.TB, w *chaintest.World) {
-	_, err := collect.Sweep(t.Context(), w.Store, stateOf(t, w), func(context.Context) error { return nil })
-	require.NoError(t, err)
-}
-
 // modelOf reads a sealed chain.
 func modelOf(t testing.TB, w *chaintest.World, state *fsm.State, logs []fragment.LogID) *model {
 	m := &model{TB: t, mem: w.Mem, state: state, seal: w.Chain().Seal.At, batches: make(map[fragment.LogID][]fragment.Batch)}
@@ -97,14 +81,14 @@ func randomChain(t *testing.T, rng *rand.Rand) *model {
 			w.Trim(id, 1+fragment.LSN(rng.IntN(int(w.Tail(id)))))
 		}
 		if rng.IntN(2) == 0 {
-			compact(t, w)
+			w.CompactAll()
 		}
 		if rng.IntN(3) == 0 {
-			sweep(t, w)
+			w.DeleteGarbage()
 		}
 	}
 	w.Fragments(rng.IntN(3), 20, logs[0])
-	state := stateOf(t, w)
+	state := w.CopyState()
 	w.Seal()
 	sealed := w.Chain().Seal
 	switch rng.IntN(5) {
@@ -114,15 +98,15 @@ func randomChain(t *testing.T, rng *rand.Rand) *model {
 		w.Mem.Lose(sealed.Index.Key)
 		return m
 	case 1:
-		compact(t, w)
+		w.CompactAll()
 		return modelOf(t, w, state, logs)
 	case 2:
-		compact(t, w)
+		w.CompactAll()
 	case 3:
-		compact(t, w)
-		sweep(t, w)
+		w.CompactAll()
+		w.DeleteGarbage()
 	}
-	return modelOf(t, w, stateOf(t, w), logs)
+	return modelOf(t, w, w.CopyState(), logs)
 }
 
 func (m *model) chain() *fsm.Chain {
@@ -365,22 +349,14 @@ func compactedChain(t testing.TB, fragments int) (*chaintest.World, *model) {
 	logs := []fragment.LogID{w.Log(fsm.LogConfig{}), w.Log(fsm.LogConfig{})}
 	w.Fragments(fragments, 20, logs...)
 	w.Seal()
-	compact(t, w)
-	return w, modelOf(t, w, stateOf(t, w), logs)
-}
-
-func loseAll(mem *blobtest.Mem, prefixes ...string) {
-	for _, prefix := range prefixes {
-		for _, key := range mem.Keys(prefix) {
-			mem.Lose(key)
-		}
-	}
+	w.CompactAll()
+	return w, modelOf(t, w, w.CopyState(), logs)
 }
 
 func TestFragmentsTellTheStatesOfLostIndexes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		_, m := compactedChain(t, 5)
-		loseAll(m.mem, "index/", "packs/")
+		w, m := compactedChain(t, 5)
+		w.LoseAll("index/", "packs/")
 		result, s := m.recover(bucketOf(m.mem), m.request(2))
 		require.Empty(t, result.StatesLost)
 		m.requireStates(bucketOf(m.mem), s, nil)
@@ -390,9 +366,9 @@ func TestFragmentsTellTheStatesOfLostIndexes(t *testing.T) {
 
 func TestObjectsThatArePutBackFillLostRows(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		_, m := compactedChain(t, 5)
+		w, m := compactedChain(t, 5)
 		backup, store := m.mem.Clone(), bucketOf(m.mem)
-		loseAll(m.mem, "")
+		w.LoseAll("")
 		result, s := m.recover(store, m.request(2))
 		require.Len(t, result.StatesLost, 2)
 		m.requireDerived(m.mem, s)
@@ -430,7 +406,7 @@ func TestEntriesAreReadOnlyIfTheyHaveASecondSource(t *testing.T) {
 		store := &reads{Store: bucketOf(m.mem), key: m.mem.Keys("packs/")[0]}
 		m.recover(store, m.request(2))
 		require.Positive(t, store.n.Swap(0))
-		sweep(t, w)
+		w.DeleteGarbage()
 		m.recover(store, m.request(2))
 		require.Zero(t, store.n.Load())
 	})
