@@ -107,7 +107,7 @@ func (r *Repair) Run(ctx context.Context, bucket collect.Store, progress func(ba
 	g.SetLimit(objectsAtOnce)
 	for _, key := range r.Keys() {
 		g.Go(func() error {
-			size, err := r.copy(ctx, bucket, key)
+			size, err := r.backup.copyTo(ctx, bucket, key)
 			if err != nil {
 				return err
 			}
@@ -128,12 +128,12 @@ func (r *Repair) Run(ctx context.Context, bucket collect.Store, progress func(ba
 
 // Take copies objects of a backup into a bucket, as a Repair does. A damaged one is left out if its key is taken.
 func Take(ctx context.Context, from segment.Store, bucket collect.Store, cluster fragment.ClusterID, keys []string) error {
-	r := &Repair{backup: &Backup{store: from, cluster: cluster}}
+	b := &Backup{store: from, cluster: cluster}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(objectsAtOnce)
 	for _, key := range keys {
 		g.Go(func() error {
-			if _, err := r.copy(ctx, bucket, key); !errors.Is(err, fs.ErrExist) {
+			if _, err := b.copyTo(ctx, bucket, key); !errors.Is(err, fs.ErrExist) {
 				return err
 			}
 			return nil
@@ -142,25 +142,22 @@ func Take(ctx context.Context, from segment.Store, bucket collect.Store, cluster
 	return g.Wait()
 }
 
-func (r *Repair) copy(ctx context.Context, bucket collect.Store, key string) (size int, _ error) {
-	b := r.backup
-	data, err := readIntact(ctx, b.store, b.cluster, key)
+// copyTo copies an object into a bucket, and reads it back. An intact object replaces the one that is there. A damaged
+// one may still have intact slices, and needs a free key: otherwise the error is fs.ErrExist.
+func (b *Backup) copyTo(ctx context.Context, bucket collect.Store, key string) (size int, _ error) {
+	data, intact, err := b.readObject(ctx, key)
 	if err != nil {
 		return 0, fmt.Errorf("read the backup: %w", err)
-	}
-	intact := data != nil
-	if !intact { // some of its slices may be
-		if data, err = read(ctx, b.store, key); err != nil {
-			return 0, fmt.Errorf("read the backup: %w", err)
-		}
 	}
 	if data == nil {
 		return 0, fmt.Errorf("%s has left the backup since it was found there", key)
 	}
-	if intact { // only that may replace another
+	if intact {
 		if err := bucket.Delete(ctx, key); err != nil {
 			return 0, errs.Object("delete the damaged", key, err)
 		}
+	} else if err := checkNoOther(ctx, bucket, key, data); err != nil {
+		return 0, err
 	}
 	if err := bucket.Create(ctx, key, data); err != nil {
 		return 0, errs.Object("create", key, err)
@@ -173,6 +170,26 @@ func (r *Repair) copy(ctx context.Context, bucket collect.Store, key string) (si
 		return 0, errs.Object("read back", key, err)
 	}
 	return len(data), nil
+}
+
+// readObject returns an object even if it is damaged, and nil if it is missing.
+func (b *Backup) readObject(ctx context.Context, key string) (data []byte, intact bool, err error) {
+	data, err = readIntact(ctx, b.store, b.cluster, key)
+	if err != nil || data != nil {
+		return data, true, err
+	}
+	data, err = read(ctx, b.store, key)
+	return data, false, err
+}
+
+// checkNoOther returns fs.ErrExist if a key has other bytes than data. A create does not notice that for two copies of
+// one object, because it compares only both ends.
+func checkNoOther(ctx context.Context, bucket segment.Store, key string, data []byte) error {
+	there, err := read(ctx, bucket, key)
+	if there != nil && !slices.Equal(there, data) {
+		return errs.Object("create", key, fs.ErrExist)
+	}
+	return err
 }
 
 // Create implements segment.Store.
