@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/gossip"
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // raftBackend keeps the log in a Raft group. It owns the data directory, the connections of Raft
@@ -21,8 +22,8 @@ type raftBackend struct {
 	// Member.openRaft sets these in this order, and close releases them in reverse.
 	dir       *dataDir // nil: in memory
 	stores    *raftstore.Stores
-	founders  []founder      // the first voters, if this boot must bootstrap Raft
-	gossip    *gossip.Gossip // nil on a node without a network, as are the next two
+	founders  []checked.Founder // the first voters, if this boot must bootstrap Raft
+	gossip    *gossip.Gossip    // nil on a node without a network, as are the next two
 	streams   *raftstream.Layer
 	verifier  *peerVerifier
 	transport raftTransport

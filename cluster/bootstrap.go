@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -202,8 +203,8 @@ func (g *raftBackend) checkInterimAlone(ctx context.Context) error {
 
 // foundAlone creates a single-node cluster without a network. It refuses a data directory that
 // has already begun to join or found a larger cluster.
-func (g *raftBackend) foundAlone(ctx context.Context) ([]founder, error) {
-	me := []founder{{Identity: g.me.Identity}}
+func (g *raftBackend) foundAlone(ctx context.Context) ([]checked.Founder, error) {
+	me := []checked.Founder{{Identity: g.me.Identity}}
 	if g.me.Joined {
 		return nil, &GroupError{Dir: g.config.Dir}
 	}

@@ -9,53 +9,18 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/ownjson"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
-// clusterObject is the content of cluster.json. Founders are the first voters. Each founder
-// that has no metadata yet may bootstrap Raft with exactly this list. The list is empty if the
-// cluster began without a network.
+// clusterObject is the content of cluster.json, with the cluster's id parsed.
 type clusterObject struct {
-	Version  int       `json:"version"`
-	Cluster  string    `json:"cluster"`
-	Founders []founder `json:"founders,omitempty"`
-	// Stateless says that the first incarnation keeps its metadata in the bucket.
-	Stateless bool `json:"stateless,omitempty"`
-
+	checked.ClusterRecord
 	id fragment.ClusterID
-}
-
-// founder is one of the first voters.
-type founder struct {
-	Identity string `json:"identity"`
-	Raft     string `json:"raft"` // its Raft address when the cluster was founded
 }
 
 // founded reports whether an identity is among the founders.
 func (c clusterObject) founded(identity string) bool {
-	return slices.ContainsFunc(c.Founders, func(f founder) bool { return f.Identity == identity })
-}
-
-// probeObject is the content of nodes/<identity>/probe. It proves that new nodes share a
-// bucket before they have a cluster: each node gossips its nonce, and the others compare that
-// with the object.
-type probeObject struct {
-	Version  int    `json:"version"`
-	Identity string `json:"identity"`
-	Nonce    string `json:"nonce"`
-}
-
-// bootObject is the content of nodes/<identity>/<boot>. The nonce lets a node recognize its
-// own object if the response to the create was lost.
-type bootObject struct {
-	Version  int     `json:"version"`
-	Cluster  string  `json:"cluster"`
-	Identity string  `json:"identity"`
-	Boot     uint64  `json:"boot"`
-	Process  process `json:"process,omitzero"`
-	// Nonce must come last: a create compares only the length and both ends of an existing object.
-	Nonce string `json:"nonce"`
+	return slices.ContainsFunc(c.Founders, func(f checked.Founder) bool { return f.Identity == identity })
 }
 
 // createJSON creates an object; see Objects.Create for its error.
@@ -69,20 +34,20 @@ func createJSON(ctx context.Context, o Objects, key string, v any) error {
 
 // readJSON decodes an object into v, and reports false if it does not exist. It returns a
 // *BucketError if the object is damaged or not wpd's.
-func readJSON(ctx context.Context, o Objects, key string, v any) (found bool, err error) {
-	b, size, err := o.ReadRange(ctx, key, 0, fragment.OwnBytesMax)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
+func readJSON[T any](ctx context.Context, o Objects, key string, v *T) (found bool, err error) {
+	*v, _, err = checked.ReadRecord[T](ctx, o, key, nil)
+	return foundRecord(err)
+}
+
+// foundRecord converts the error of checked.ReadRecord to the results of readJSON.
+func foundRecord(err error) (found bool, _ error) {
+	if damage, ok := errors.AsType[*checked.RecordError](err); ok {
+		return true, &BucketError{Key: damage.Object, Reason: "is damaged or not one of wpd's: " + damage.Reason}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
-	case err != nil:
-		return false, errs.Object("read", key, err)
-	case size > fragment.OwnBytesMax:
-		return true, &BucketError{Key: key, Reason: fmt.Sprintf("has %d bytes and is not one of wpd's", size)}
 	}
-	if err := ownjson.Unmarshal(b, v); err != nil {
-		return true, &BucketError{Key: key, Reason: fmt.Sprintf("is damaged or not one of wpd's: %v", err)}
-	}
-	return true, nil
+	return err == nil, err
 }
 
 // readCluster returns the cluster that the bucket belongs to, zero if it
@@ -93,16 +58,17 @@ func readCluster(ctx context.Context, o Objects) (fragment.ClusterID, error) {
 }
 
 func readClusterObject(ctx context.Context, o Objects) (c clusterObject, err error) {
-	found, err := readJSON(ctx, o, fragment.ClusterKey, &c)
-	if err != nil || !found {
+	c.ClusterRecord, _, err = checked.ReadRecord(ctx, o, fragment.ClusterKey, func(r checked.ClusterRecord) (err error) {
+		if r.Version > clusterVersionStateless {
+			return checked.Doubt(&VersionError{What: "object " + fragment.ClusterKey, Have: r.Version, Known: clusterVersionStateless})
+		}
+		if c.id, err = fragment.ParseClusterID(r.Cluster); err != nil || c.id.IsZero() {
+			return &checked.RecordError{Object: fragment.ClusterKey, Reason: fmt.Sprintf("it names the cluster %.64q", r.Cluster)}
+		}
+		return nil
+	})
+	if found, err := foundRecord(err); err != nil || !found {
 		return clusterObject{}, err
-	}
-	if c.Version > clusterVersionStateless {
-		return clusterObject{}, &VersionError{What: "object " + fragment.ClusterKey, Have: c.Version, Known: clusterVersionStateless}
-	}
-	c.id, err = fragment.ParseClusterID(c.Cluster)
-	if err != nil || c.id.IsZero() {
-		return clusterObject{}, &BucketError{Key: fragment.ClusterKey, Reason: fmt.Sprintf("is damaged or not one of wpd's: it names the cluster %.64q", c.Cluster)}
 	}
 	return c, nil
 }
@@ -113,7 +79,7 @@ func readClusterObject(ctx context.Context, o Objects) (c clusterObject, err err
 // one.
 func claimBucket(ctx context.Context, c Config, me self, fresh bool) error {
 	if fresh {
-		err := createJSON(ctx, c.Bucket, fragment.ClusterKey, clusterObject{Version: recordVersion, Cluster: me.Cluster})
+		err := createJSON(ctx, c.Bucket, fragment.ClusterKey, checked.ClusterRecord{Version: recordVersion, Cluster: me.Cluster})
 		if err == nil {
 			return nil
 		}
@@ -154,7 +120,7 @@ func refuseLostCluster(ctx context.Context, c Config) error {
 // different one does, it returns a *CopiedError.
 func createBoot(ctx context.Context, c Config, me self, b boot) error {
 	key := fragment.BootKey(me.Identity, b.Number)
-	err := createJSON(ctx, c.Bucket, key, bootObject{
+	err := createJSON(ctx, c.Bucket, key, checked.BootRecord{
 		Version: recordVersion, Cluster: me.Cluster, Identity: me.Identity, Boot: b.Number, Nonce: b.Nonce, Process: b.Process,
 	})
 	if errors.Is(err, fs.ErrExist) {

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
@@ -48,7 +49,7 @@ func (r *Recovery) checkNotConverted(ctx context.Context) error {
 		return err
 	}
 	claim, err := r.claimOf(ctx, mode.incarnation)
-	if err == nil && claim.started(boots) {
+	if err == nil && startedIn(claim, boots) {
 		return ErrAlreadyConverted
 	}
 	return err
@@ -56,17 +57,19 @@ func (r *Recovery) checkNotConverted(ctx context.Context) error {
 
 // claimOf returns the object of an incarnation, which is zero if there is none. For the first
 // incarnation, it has only what cluster.json says.
-func (r *Recovery) claimOf(ctx context.Context, incarnation uint64) (claim incarnationObject, err error) {
+func (r *Recovery) claimOf(ctx context.Context, incarnation uint64) (claim checked.IncarnationRecord, err error) {
 	if incarnation == 1 {
 		founded, err := readClusterObject(ctx, r.config.Bucket)
-		return incarnationObject{Stateless: founded.Stateless}, err
+		return checked.IncarnationRecord{Stateless: founded.Stateless}, err
 	}
 	_, err = readJSON(ctx, r.config.Bucket, fragment.IncarnationKey(incarnation), &claim)
 	return claim, err
 }
 
-// started reports whether a node has started in an incarnation. Boot 1 is the recovery itself.
-func (o incarnationObject) started(boots map[string]uint64) bool { return boots[o.Identity] > 1 }
+// startedIn reports whether a node has started in an incarnation. Boot 1 is the recovery itself.
+func startedIn(claim checked.IncarnationRecord, boots map[string]uint64) bool {
+	return boots[claim.Identity] > 1
+}
 
 // checkConversion refuses a conversion unless the base has all that was committed, and fits the target.
 func (r *Recovery) checkConversion(ctx context.Context) error {
@@ -86,19 +89,19 @@ func (r *Recovery) checkConversion(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return err
-		case claim.started(boots):
+		case startedIn(claim, boots):
 			return r.incomplete("the metadata of incarnation %d are neither in the bucket nor in the data directory", n)
 		case !claim.Conversion:
 			return &ConversionError{Reason: fmt.Sprintf("the recovery that began incarnation %d was cut off", n), Remedy: "run it again first"}
 		}
 	}
 	claim, err := r.claimOf(ctx, incarnation)
-	resumes := r.cut && claim.Conversion && !claim.started(boots) // the base is the result of an earlier run
+	resumes := r.cut && claim.Conversion && !startedIn(claim, boots) // the base is the result of an earlier run
 	switch {
 	case err != nil:
 		return err
 	case claim.Stateless:
-		err = r.checkRecords(incarnation == 1 || claim.started(boots))
+		err = r.checkRecords(incarnation == 1 || startedIn(claim, boots))
 	case resumes:
 	case r.cut && incarnation >= r.begun:
 		err = &ConversionError{Reason: "a recovery in data directory " + r.config.Dir + " was cut off", Remedy: "run it again first"}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/gossip"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 const (
@@ -38,7 +39,7 @@ type bootstrapper struct {
 
 // form returns the founders if this node is one of them, and nil if it must join an existing
 // cluster.
-func (g *raftBackend) form(ctx context.Context) ([]founder, error) {
+func (g *raftBackend) form(ctx context.Context) ([]checked.Founder, error) {
 	if err := g.createProbe(ctx); err != nil {
 		return nil, err
 	}
@@ -65,7 +66,7 @@ func (g *raftBackend) createProbe(ctx context.Context) (err error) {
 		return err
 	}
 	key := fragment.ProbeKey(g.me.Identity)
-	err = createJSON(ctx, g.config.Bucket, key, probeObject{Version: recordVersion, Identity: g.me.Identity, Nonce: nonce.String()})
+	err = createJSON(ctx, g.config.Bucket, key, checked.ProbeRecord{Version: recordVersion, Identity: g.me.Identity, Nonce: nonce.String()})
 	if errors.Is(err, fs.ErrExist) {
 		return &CopiedError{Dir: g.config.Dir, Identity: g.me.Identity, Key: key}
 	}
@@ -108,7 +109,7 @@ func (g *raftBackend) gossipedGRPC(identity string) string {
 }
 
 // step checks the bucket and gossip once, and founds the cluster if this node should.
-func (b *bootstrapper) step(ctx context.Context) (founders []founder, done bool, err error) {
+func (b *bootstrapper) step(ctx context.Context) (founders []checked.Founder, done bool, err error) {
 	g := b.g
 	nodes := g.gossip.Nodes()
 	// The bucket is read after gossip. A node gossips a cluster id only after cluster.json
@@ -129,7 +130,7 @@ func (b *bootstrapper) step(ctx context.Context) (founders []founder, done bool,
 	}
 	switch {
 	case g.config.Bootstrap, g.config.Expect == 1:
-		founders = []founder{b.self()}
+		founders = []checked.Founder{b.self()}
 	case g.config.Expect > 1:
 		founders, err = b.expectedFounders(ctx, nodes)
 	default:
@@ -144,8 +145,8 @@ func (b *bootstrapper) step(ctx context.Context) (founders []founder, done bool,
 	return b.step(ctx) // cluster.json exists now
 }
 
-func (b *bootstrapper) self() founder {
-	return founder{Identity: b.g.me.Identity, Raft: b.g.streams.Self().HostPort}
+func (b *bootstrapper) self() checked.Founder {
+	return checked.Founder{Identity: b.g.me.Identity, Raft: b.g.streams.Self().HostPort}
 }
 
 func (b *bootstrapper) unshared(key, writer string) error {
@@ -161,14 +162,14 @@ func (b *bootstrapper) logWaiting(msg string, args ...any) {
 
 // resolveCluster decides whether this node founds or joins the cluster that cluster.json
 // names. done is false while it must wait for a member to appear.
-func (b *bootstrapper) resolveCluster(there clusterObject, nodes []gossip.Node) (founders []founder, done bool, err error) {
+func (b *bootstrapper) resolveCluster(there clusterObject, nodes []gossip.Node) (founders []checked.Founder, done bool, err error) {
 	g := b.g
 	switch {
 	case there.founded(g.me.Identity):
 		founders, done = there.Founders, true
 	case there.id == g.me.cluster && !g.me.Joined:
 		// This node founded the cluster before it had a network.
-		founders, done = []founder{b.self()}, true
+		founders, done = []checked.Founder{b.self()}, true
 	case slices.ContainsFunc(nodes, func(n gossip.Node) bool { return n.Member && n.Cluster == there.id }):
 		done = true
 	case len(g.config.Join) == 0 || b.timedOut():
@@ -196,8 +197,8 @@ func (b *bootstrapper) timedOut() bool {
 
 // createCluster tries to create cluster.json. Another node may have been first; the next step
 // reads the result.
-func (b *bootstrapper) createCluster(ctx context.Context, founders []founder) error {
-	err := createJSON(ctx, b.g.config.Bucket, fragment.ClusterKey, clusterObject{
+func (b *bootstrapper) createCluster(ctx context.Context, founders []checked.Founder) error {
+	err := createJSON(ctx, b.g.config.Bucket, fragment.ClusterKey, checked.ClusterRecord{
 		Version: recordVersion, Cluster: b.g.me.Cluster, Founders: founders,
 	})
 	if err != nil && !errors.Is(err, fs.ErrExist) {
@@ -209,7 +210,7 @@ func (b *bootstrapper) createCluster(ctx context.Context, founders []founder) er
 // expectedFounders returns the founders if all expected nodes are present and this node has
 // the lowest identity. Any founder could safely create cluster.json; choosing one saves the
 // others a request. None of nodes belongs to a cluster yet.
-func (b *bootstrapper) expectedFounders(ctx context.Context, nodes []gossip.Node) ([]founder, error) {
+func (b *bootstrapper) expectedFounders(ctx context.Context, nodes []gossip.Node) ([]checked.Founder, error) {
 	g := b.g
 	fresh := []gossip.Node{{Identity: g.me.Identity, Meta: gossip.Meta{Raft: g.streams.Self().HostPort}}}
 	for _, n := range nodes {
@@ -228,9 +229,9 @@ func (b *bootstrapper) expectedFounders(ctx context.Context, nodes []gossip.Node
 		b.logWaiting("waiting for other new nodes", "expect", g.config.Expect, "found", identities(fresh))
 		return nil, nil
 	}
-	founders := make([]founder, 0, g.config.Expect)
+	founders := make([]checked.Founder, 0, g.config.Expect)
 	for _, n := range fresh[:g.config.Expect] {
-		founders = append(founders, founder{Identity: n.Identity, Raft: n.Raft})
+		founders = append(founders, checked.Founder{Identity: n.Identity, Raft: n.Raft})
 	}
 	if fresh[0].Identity != g.me.Identity {
 		return nil, nil
@@ -273,7 +274,7 @@ func (b *bootstrapper) checkProbe(ctx context.Context, n gossip.Node) error {
 		return nil
 	}
 	key := fragment.ProbeKey(n.Identity)
-	var p probeObject
+	var p checked.ProbeRecord
 	_, err := readJSON(ctx, b.g.config.Bucket, key, &p)
 	_, invalid := errors.AsType[*BucketError](err)
 	switch {

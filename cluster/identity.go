@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // wpd's keys in Raft's stable store, beside Raft's own CurrentTerm, LastVoteTerm and
@@ -32,7 +33,7 @@ type self struct {
 	BucketURL string `json:"bucket"`  // for messages
 	// Joined says that another node created Cluster, so this node must never found it again.
 	Joined bool `json:"joined,omitempty"`
-	// Probe is the nonce in this node's probe object; see probeObject.
+	// Probe is the nonce in this node's probe object; see checked.ProbeRecord.
 	Probe string `json:"probe,omitempty"`
 
 	cluster fragment.ClusterID
@@ -48,7 +49,7 @@ type boot struct {
 	Nonce   string `json:"nonce"`
 	Claimed bool   `json:"claimed"` // this node is known to have created its boot object
 	// Process is kept here because a later start may have to create the same object again.
-	Process process `json:"process,omitzero"`
+	Process checked.Process `json:"process,omitzero"`
 
 	nonce fragment.Nonce
 }
@@ -141,7 +142,7 @@ func (b boot) next() boot {
 }
 
 // increment durably stores the next boot, before any other node can learn of it.
-func (b boot) increment(s raft.StableStore, p process) (boot, error) {
+func (b boot) increment(s raft.StableStore, p checked.Process) (boot, error) {
 	next := b.next()
 	next.Process = p
 	return next, setJSON(s, keyBoot, next)

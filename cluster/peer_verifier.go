@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // Limits on concurrent bucket lookups and on cached boots. Both are far above
@@ -103,7 +104,7 @@ func bucketHasBoot(ctx context.Context, o Objects, cluster, identity string, b b
 	if fsm.CheckNodeName("identity", identity) != nil || b.boot == 0 {
 		return false, nil
 	}
-	var there bootObject
+	var there checked.BootRecord
 	found, err := readJSON(ctx, o, fragment.BootKey(identity, b.boot), &there)
 	if _, invalid := errors.AsType[*BucketError](err); invalid {
 		return false, nil // a damaged or foreign object proves nothing

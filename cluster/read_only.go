@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
@@ -124,7 +125,7 @@ func (b *readOnlyBackend) catchUp(ctx context.Context) error {
 		c, ok := s.Chain(s.HighestEpoch())
 		wrote = ok && c.Node == node.Identity && c.Boot == node.Boot
 	})
-	var own bootObject
+	var own checked.BootRecord
 	var hasOwn, hasNext bool
 	g, reading := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
@@ -132,7 +133,7 @@ func (b *readOnlyBackend) catchUp(ctx context.Context) error {
 		return err
 	})
 	g.Go(func() (err error) {
-		hasNext, err = readJSON(reading, b.config.Bucket, fragment.BootKey(node.Identity, node.Boot+1), new(bootObject))
+		hasNext, err = readJSON(reading, b.config.Bucket, fragment.BootKey(node.Identity, node.Boot+1), new(checked.BootRecord))
 		return err
 	})
 	g.Go(func() error { return b.follower.Confirm(reading) })

@@ -9,22 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
-
-// incarnationObject is the content of incarnations/<n>. Every incarnation but the first has
-// one, and it is never deleted.
-type incarnationObject struct {
-	Version     int    `json:"version"`
-	Cluster     string `json:"cluster"`
-	Incarnation uint64 `json:"incarnation"`
-	Identity    string `json:"identity"` // the node that claimed the incarnation
-	// Stateless says that this incarnation keeps its metadata in the bucket.
-	Stateless bool `json:"stateless,omitempty"`
-	// Conversion says that the incarnation begins with the complete metadata of the one before.
-	Conversion bool `json:"conversion,omitempty"`
-	// Nonce is that of the node's boot. It must come last: see bootObject.
-	Nonce string `json:"nonce"`
-}
 
 // highestIncarnation returns the highest claimed incarnation greater than above, or 0.
 func highestIncarnation(ctx context.Context, o Objects, above uint64) (highest uint64, err error) {
@@ -50,7 +36,7 @@ func (m *Member) CheckIncarnation(ctx context.Context) error {
 		return err
 	}
 	over := &OverError{Dir: m.config.Dir, Mine: mine, Incarnation: n, Key: fragment.IncarnationKey(n), inBucket: m.config.inBucket()}
-	var there incarnationObject
+	var there checked.IncarnationRecord
 	if found, err := readJSON(ctx, m.config.Bucket, over.Key, &there); found && err == nil {
 		over.By = there.Identity // for the message only
 	}
@@ -99,7 +85,7 @@ func (r *Recovery) Begin(ctx context.Context, f Found) error {
 		return err
 	}
 	key := fragment.IncarnationKey(r.target)
-	err := createJSON(ctx, c.Bucket, key, incarnationObject{
+	err := createJSON(ctx, c.Bucket, key, checked.IncarnationRecord{
 		Version: recordVersion, Cluster: r.me.Cluster, Incarnation: r.target, Identity: r.me.Identity, Nonce: r.boot.Nonce,
 		Stateless: r.config.Stateless, Conversion: r.config.Convert,
 	})

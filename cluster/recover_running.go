@@ -13,20 +13,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
-// process says where a boot ran. Only a recovery reads it, to find nodes that still run.
-type process struct {
-	Host   string `json:"host,omitempty"`
-	PID    int    `json:"pid,omitempty"`
-	Dir    string `json:"data_dir,omitempty"`
-	GRPC   string `json:"grpc,omitempty"`
-	Bucket string `json:"bucket,omitempty"` // URL, without secrets
-}
-
 // process describes this process. dir is nil without a data directory.
-func (c *Config) process(dir *dataDir) process {
-	p := process{PID: os.Getpid(), GRPC: cmp.Or(c.Addr, c.Info.GRPC), Bucket: c.BucketURL}
+func (c *Config) process(dir *dataDir) checked.Process {
+	p := checked.Process{PID: os.Getpid(), GRPC: cmp.Or(c.Addr, c.Info.GRPC), Bucket: c.BucketURL}
 	p.Host, _ = os.Hostname() // without it, the node is found by its address only
 	if dir != nil {
 		p.Dir = dir.path
@@ -62,7 +54,7 @@ func (r *Recovery) LastBoots(ctx context.Context) ([]LastBoot, error) {
 		} else if ok {
 			b.GRPC = n.GRPC
 		}
-		var o bootObject
+		var o checked.BootRecord
 		_, err := readJSON(ctx, r.config.Bucket, fragment.BootKey(identity, boots[identity]), &o)
 		if _, damaged := errors.AsType[*BucketError](err); err != nil && !damaged {
 			return nil, err
@@ -102,7 +94,7 @@ func (r *Recovery) Identities(ctx context.Context) ([]string, error) {
 
 // holder returns p's process id if p still holds the lock on its data directory. It returns 0
 // if p does not, or if the lock cannot be inspected.
-func (r *Recovery) holder(p process) (int, error) {
+func (r *Recovery) holder(p checked.Process) (int, error) {
 	lock := filepath.Join(p.Dir, lockName)
 	if p.Dir == "" {
 		return 0, nil

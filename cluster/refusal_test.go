@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/gossip"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -363,15 +364,15 @@ func TestServeJoinRefused(t *testing.T) {
 				require.ErrorIs(t, err, ErrNotLeader)
 			}
 		}
-		object := func(o bootObject) string {
+		object := func(o checked.BootRecord) string {
 			b, err := json.Marshal(o)
 			require.NoError(t, err)
 			return string(b)
 		}
 		cluster := leader.m().me.Cluster
 		for _, body := range []string{
-			"", "{", object(bootObject{Cluster: cluster, Identity: good.Identity, Boot: 1, Nonce: fragment.Nonce{2}.String()}),
-			object(bootObject{Cluster: fragment.ClusterID{1}.String(), Identity: good.Identity, Boot: 1, Nonce: good.Nonce.String()}),
+			"", "{", object(checked.BootRecord{Cluster: cluster, Identity: good.Identity, Boot: 1, Nonce: fragment.Nonce{2}.String()}),
+			object(checked.BootRecord{Cluster: fragment.ClusterID{1}.String(), Identity: good.Identity, Boot: 1, Nonce: good.Nonce.String()}),
 		} {
 			w.bucket.put(fragment.BootKey(good.Identity, 1), body)
 			answer, err := leader.m().ServeJoin(t.Context(), good)
@@ -379,7 +380,7 @@ func TestServeJoinRefused(t *testing.T) {
 			require.Equal(t, RefusalBucket, answer.Refusal)
 		}
 		require.Len(t, roles(leader.m()), 3)
-		w.bucket.put(fragment.BootKey(good.Identity, 1), object(bootObject{Cluster: cluster, Identity: good.Identity, Boot: 1, Nonce: good.Nonce.String()}))
+		w.bucket.put(fragment.BootKey(good.Identity, 1), object(checked.BootRecord{Cluster: cluster, Identity: good.Identity, Boot: 1, Nonce: good.Nonce.String()}))
 		answer, err := leader.m().ServeJoin(t.Context(), good)
 		require.NoError(t, err)
 		require.Equal(t, Joined{}, answer)
@@ -406,7 +407,7 @@ func TestTooOldToJoin(t *testing.T) {
 		}
 		join := func(name string, level uint64) Joined {
 			r := JoinRequest{Identity: name + "-0123456789abcdef", Name: name, Raft: "10.0.0.9:7071", Boot: 1, Nonce: fragment.Nonce{1}, FeatureLevelMax: level}
-			boot, err := json.Marshal(bootObject{Cluster: leader.me.Cluster, Identity: r.Identity, Boot: r.Boot, Nonce: r.Nonce.String()})
+			boot, err := json.Marshal(checked.BootRecord{Cluster: leader.me.Cluster, Identity: r.Identity, Boot: r.Boot, Nonce: r.Nonce.String()})
 			require.NoError(t, err)
 			w.bucket.put(fragment.BootKey(r.Identity, r.Boot), string(boot))
 			answer, err := leader.ServeJoin(t.Context(), r)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // clusterVersionStateless is the version of a cluster.json that a stateless node has created.
@@ -58,7 +59,7 @@ func readBucketMode(ctx context.Context, o Objects) (bucketMode, error) {
 	if highest == 0 {
 		return bucketMode{cluster: founded.id, incarnation: 1, stateless: founded.Stateless}, nil
 	}
-	var claimed incarnationObject
+	var claimed checked.IncarnationRecord
 	if _, err := readJSON(ctx, o, fragment.IncarnationKey(highest), &claimed); err != nil {
 		return bucketMode{}, err
 	}
@@ -98,7 +99,7 @@ func (b bucketMode) admits(s *fsm.State, bucketURL string) error {
 func foundStateless(ctx context.Context, o Objects) (bucketMode, error) {
 	mode := bucketMode{incarnation: 1, stateless: true}
 	random(mode.cluster[:])
-	err := createJSON(ctx, o, fragment.ClusterKey, clusterObject{Version: clusterVersionStateless, Cluster: mode.cluster.String(), Stateless: true})
+	err := createJSON(ctx, o, fragment.ClusterKey, checked.ClusterRecord{Version: clusterVersionStateless, Cluster: mode.cluster.String(), Stateless: true})
 	if errors.Is(err, fs.ErrExist) {
 		return readBucketMode(ctx, o)
 	}

@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
@@ -53,15 +52,8 @@ type indexKey struct {
 
 // parseIndexKey is the inverse of fragment.IndexKey.
 func parseIndexKey(e fragment.Epoch, key string) (indexKey, bool) {
-	parts := strings.Split(strings.TrimPrefix(key, fragment.IndexPrefix(e)), "-")
-	if len(parts) != 3 {
-		return indexKey{}, false
-	}
-	from, err1 := strconv.ParseUint(parts[0], 16, 64)
-	to, err2 := strconv.ParseUint(parts[1], 16, 64)
-	sum, err3 := strconv.ParseUint(parts[2], 16, 32)
-	k := indexKey{key, from, to, uint32(sum)}
-	return k, errors.Join(err1, err2, err3) == nil && from <= to && fragment.IndexKey(e, from, to, k.sum) == key
+	n := checked.Parse(fragment.ClusterID{}, key)
+	return indexKey{key, n.From, n.To, n.Sum}, n.Class == checked.Index && n.Epoch == e
 }
 
 // listChain lists all objects of a chain, whatever the metadata say.
@@ -223,35 +215,13 @@ type storedIndex struct {
 // readIndex reads an index and checks it against its key. size is that of the object at the key. If only
 // parts cannot be read, it returns the root with the error.
 func readIndex(ctx context.Context, store segment.Store, c segment.Chain, k indexKey) (x storedIndex, size int64, err error) {
-	b, size, err := store.ReadRange(ctx, k.key, 0, fragment.ObjectBytesMax+1)
+	stored, o, err := indexstore.OpenKey(ctx, store, checked.Parse(c.Cluster, k.key))
 	if err != nil {
-		return x, 0, errs.Object("read", k.key, err)
-	}
-	f, err := fragment.Decode(b)
-	if err != nil {
-		return x, size, fragment.At(err, k.key, 0)
-	}
-	h := f.Head
-	misplaced := &segment.MisplacedError{Object: k.key, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
-	otherCluster := !c.Cluster.IsZero() && h.Cluster != c.Cluster
-	if !isIndex(h.Kind) || h.Epoch != c.Epoch || otherCluster {
-		return x, size, misplaced
-	}
-	stored, err := indexstore.Of(f.Object)
-	if err != nil {
-		return x, size, fragment.At(err, k.key, 0)
-	}
-	switch from, to, _ := stored.Range(); {
-	case from != k.from || to != k.to:
-		return x, size, misplaced
-	case fragment.Checksum(b) != k.sum:
-		return x, size, &fragment.CorruptError{Object: k.key, Reason: fmt.Sprintf("its key ends in the checksum of other bytes; these have %08x", fragment.Checksum(b))}
+		return x, o.Size, err
 	}
 	x.root = stored.Root
 	if x.Index, err = stored.ReadRows(ctx, store); errs.Damaged(err) {
 		err = &fragment.CorruptError{Object: k.key, Reason: err.Error()}
 	}
-	return x, size, err
+	return x, o.Size, err
 }
-
-func isIndex(k fragment.Kind) bool { return k == fragment.KindIndex || k == fragment.KindRoot }

@@ -8,83 +8,29 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/ownjson"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 )
 
-// clusterObject is the part of cluster.json that this package uses.
-type clusterObject struct {
-	Version int    `json:"version"`
-	Cluster string `json:"cluster"`
-}
-
-// bootObject is the content of nodes/<identity>/<boot>.
-type bootObject struct {
-	Version  int    `json:"version"`
-	Cluster  string `json:"cluster"`
-	Identity string `json:"identity"`
-	Boot     uint64 `json:"boot"`
-	Nonce    string `json:"nonce"`
-}
-
-// incarnationObject is the content of incarnations/<n>.
-type incarnationObject struct {
-	Version     int    `json:"version"`
-	Cluster     string `json:"cluster"`
-	Incarnation uint64 `json:"incarnation"`
-	Identity    string `json:"identity"`
-}
-
-// jsonError: one of the cluster's JSON objects is damaged.
-type jsonError struct {
-	object, reason string
-}
-
-func (e *jsonError) Error() string { return fmt.Sprintf("corrupt: %s: %s", e.object, e.reason) }
-
-func (e *jsonError) Is(target error) bool { return target == fragment.ErrCorrupt }
-
-// readJSON reads a small object into v. Errors: fs.ErrNotExist, *jsonError.
-func readJSON(ctx context.Context, store segment.Store, key string, v any) (size int64, err error) {
-	data, size, err := store.ReadRange(ctx, key, 0, fragment.OwnBytesMax)
-	switch {
-	case err != nil:
-		return 0, errs.Object("read", key, err)
-	case size > fragment.OwnBytesMax:
-		return size, &jsonError{key, fmt.Sprintf("%d bytes, at most %d are ever written", size, fragment.OwnBytesMax)}
-	}
-	if err := ownjson.Unmarshal(data, v); err != nil {
-		return size, &jsonError{key, err.Error()}
-	}
-	return size, nil
-}
-
-// readCluster returns the cluster that cluster.json names.
-func readCluster(ctx context.Context, store segment.Store) (fragment.ClusterID, error) {
-	var c clusterObject
-	if _, err := readJSON(ctx, store, fragment.ClusterKey, &c); err != nil {
-		return fragment.ClusterID{}, err
-	}
-	id, err := fragment.ParseClusterID(c.Cluster)
-	if err != nil {
-		return fragment.ClusterID{}, &jsonError{fragment.ClusterKey, err.Error()}
-	}
-	return id, nil
-}
+// jsonError says that one of the cluster's JSON objects is damaged.
+type jsonError = checked.RecordError
 
 // findCluster returns the cluster that the bucket belongs to. cluster.json has no checksum, so a digit of its id may
 // have changed unnoticed. It is therefore compared with the headers of chain objects, which have checksums.
 func findCluster(ctx context.Context, store segment.Store) (fragment.ClusterID, error) {
-	id, err := readCluster(ctx, store)
+	var id fragment.ClusterID
+	_, _, err := checked.ReadRecord(ctx, store, fragment.ClusterKey, func(r checked.ClusterRecord) (err error) {
+		if id, err = fragment.ParseClusterID(r.Cluster); err != nil {
+			return &checked.RecordError{Object: fragment.ClusterKey, Reason: err.Error()}
+		}
+		other, err := contradicted(ctx, store, id)
+		if err != nil || other.IsZero() {
+			return err
+		}
+		return &checked.RecordError{Object: fragment.ClusterKey, Reason: fmt.Sprintf("names cluster %s, and the chains are of cluster %s", id, other)}
+	})
 	if err != nil {
 		return fragment.ClusterID{}, err
-	}
-	other, err := contradicted(ctx, store, id)
-	if err != nil {
-		return fragment.ClusterID{}, err
-	}
-	if !other.IsZero() {
-		return fragment.ClusterID{}, &jsonError{fragment.ClusterKey, fmt.Sprintf("names cluster %s, and the chains are of cluster %s", id, other)}
 	}
 	return id, nil
 }

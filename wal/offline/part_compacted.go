@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -83,26 +84,25 @@ func (p CompactedPart) checkCopies(ctx context.Context, store segment.Store) (x 
 	return x, found, nil
 }
 
-func (p CompactedPart) readCopy(ctx context.Context, store segment.Store, key string) (x indexstore.Index, err error) {
-	b, size, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
-	if err != nil {
-		return x, errs.Object("read", key, err)
+// readCopy reads one copy of the cut's index, and compares it with what the metadata say.
+func (p CompactedPart) readCopy(ctx context.Context, store segment.Store, key string) (indexstore.Index, error) {
+	name := checked.Parse(p.Chain.Cluster, key)
+	name.From, name.To = p.Cut.From, p.Cut.To
+	x, o, err := indexstore.OpenKey(ctx, store, name)
+	if v := checked.VerdictOf(err); v == checked.Missing || v == checked.Unanswered {
+		return x, err
 	}
-	if ref, sum := p.Cut.Index, fragment.Checksum(b); uint64(size) != ref.Size || sum != ref.Checksum {
+	if ref, sum := p.Cut.Index, fragment.Checksum(o.Data); uint64(o.Size) != ref.Size || sum != ref.Checksum {
 		return x, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf(
-			"%d bytes with checksum %08x, the metadata say %d with %08x", size, sum, ref.Size, ref.Checksum)}
+			"%d bytes with checksum %08x, the metadata say %d with %08x", o.Size, sum, ref.Size, ref.Checksum)}
 	}
-	f, err := p.decode(key, b, fragment.KindIndex, fragment.ObjectID{N: p.Cut.To})
 	if err != nil {
 		return x, err
 	}
-	if x, err = indexstore.Of(f.Object); err != nil {
-		return x, fragment.At(err, key, 0)
+	if _, _, compacted := x.Range(); !compacted {
+		return x, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf("is not a compacted index of objects [%d, %d)", p.Cut.From, p.Cut.To)}
 	}
-	if from, _, compacted := x.Range(); compacted && from == p.Cut.From {
-		return x, nil
-	}
-	return x, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf("is not a compacted index of objects [%d, %d)", p.Cut.From, p.Cut.To)}
+	return x, nil
 }
 
 // Check reads every byte of x.Objects[from:], one object at a time, and checks them against the rows of x, the cut's
@@ -144,15 +144,10 @@ type stayRow struct {
 }
 
 func (p CompactedPart) checkObject(ctx context.Context, store segment.Store, id fragment.ObjectID, rows []stayRow) (found []Problem, err error) {
-	key := id.Key(p.Chain.Epoch)
-	b, _, damage := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
-	if damage == nil {
-		kind := fragment.KindPack
-		if id.Job.IsZero() {
-			kind = fragment.KindFragment
-		}
-		_, damage = p.decode(key, b, kind, id)
-	}
+	name := checked.At(p.Chain.Cluster, p.Chain.Epoch, id)
+	name.Kinds = []fragment.Kind{fragment.KindFragment, fragment.KindPack}
+	o, damage := checked.Read(ctx, store, name, checked.Whole)
+	key, b := o.Key, o.Data
 	whole, err := objectProblem(key, damage)
 	if err != nil || isNewer(damage) {
 		return whole, err
@@ -179,24 +174,8 @@ func (p CompactedPart) checkObject(ctx context.Context, store segment.Store, id 
 	return found, nil
 }
 
-// decode checks all bytes of an object, and that it is the one that belongs at its key.
-func (p CompactedPart) decode(key string, b []byte, kind fragment.Kind, id fragment.ObjectID) (fragment.Frozen, error) {
-	f, err := fragment.Decode(b)
-	if err != nil {
-		return f, fragment.At(err, key, 0)
-	}
-	h := f.Head
-	sameKind := h.Kind == kind || isIndex(h.Kind) && isIndex(kind)
-	sameObject := h.Epoch == p.Chain.Epoch && h.N == id.N && h.Job() == id.Job
-	sameCluster := p.Chain.Cluster.IsZero() || h.Cluster == p.Chain.Cluster
-	if !sameKind || !sameObject || !sameCluster {
-		return f, &segment.MisplacedError{Object: key, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
-	}
-	return f, nil
-}
-
-// confirmed returns the problems of an object only if it must still be there, and a second
-// read finds them too.
+// confirmed returns the problems of an object only if it must still be there, and a check
+// after that is known finds them too.
 func confirmed(ctx context.Context, sure func(context.Context) (bool, error), check func() ([]Problem, error)) ([]Problem, error) {
 	found, err := check()
 	if found == nil || err != nil || sure == nil {

@@ -2,12 +2,11 @@ package offline
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -16,21 +15,23 @@ import (
 // Of an index that is stored in parts, it checks both copies of each, and returns the states without producers.
 // Errors: those of sure; the store's.
 func CheckIndex(ctx context.Context, store segment.Store, c segment.Chain, ref segment.Ref, sure func(ctx context.Context) (bool, error)) (*fragment.Index, *Problem, error) {
-	for again := false; ; again = true {
-		x, err := namedIndex(ctx, store, c, ref)
-		switch damaged := errs.Damaged(err) || isNewer(err); {
-		case err == nil:
-			problem, err := firstPartProblem(ctx, store, x, sure)
-			return x.Index, problem, err
-		case !damaged:
-			return nil, nil, err
-		case again:
-			return nil, &Problem{Kind: kindOf(err), Object: ref.Key, Detail: reason(err) + "; it is an index: it is rebuilt from its chain, as long as the chain is intact"}, nil
+	var x storedIndex
+	found, err := confirmed(ctx, sure, func() (_ []Problem, err error) {
+		x, err = namedIndex(ctx, store, c, ref)
+		if err != nil {
+			x = storedIndex{}
 		}
-		if must, err := sure(ctx); !must || err != nil {
-			return nil, nil, err
-		}
+		return objectProblem(ref.Key, err)
+	})
+	if len(found) > 0 {
+		found[0].Detail += "; it is an index: it is rebuilt from its chain, as long as the chain is intact"
+		return nil, &found[0], nil
 	}
+	if err != nil {
+		return nil, nil, err
+	}
+	problem, err := firstPartProblem(ctx, store, x, sure)
+	return x.Index, problem, err
 }
 
 func firstPartProblem(ctx context.Context, store segment.Store, x storedIndex, sure func(ctx context.Context) (bool, error)) (*Problem, error) {
@@ -62,14 +63,15 @@ func isNewer(err error) bool {
 
 // CheckCluster checks that cluster.json names cluster id. It returns a nil problem if it does. Errors: the store's.
 func CheckCluster(ctx context.Context, store segment.Store, id fragment.ClusterID) (*Problem, error) {
-	have, err := readCluster(ctx, store)
-	switch {
-	case errs.Has[*jsonError](err) || errors.Is(err, fs.ErrNotExist):
-		return &Problem{Kind: kindOf(err), Object: fragment.ClusterKey, Detail: reason(err)}, nil
-	case err == nil && have != id:
-		return &Problem{Kind: KindMisplaced, Object: fragment.ClusterKey, Detail: fmt.Sprintf("is of cluster %s, this is cluster %s", have, id)}, nil
+	name := checked.Parse(id, fragment.ClusterKey)
+	o, _, err := checked.ReadRecord(ctx, store, name.Key, name.CheckCluster)
+	switch checked.VerdictOf(err) {
+	case checked.Intact, checked.Unanswered:
+		return nil, err
+	case checked.Misplaced:
+		return &Problem{Kind: KindMisplaced, Object: name.Key, Detail: fmt.Sprintf("is of cluster %s, this is cluster %s", o.Cluster, id)}, nil
 	}
-	return nil, err
+	return &Problem{Kind: kindOf(err), Object: name.Key, Detail: reason(err)}, nil
 }
 
 // Epochs lists the chains of which the bucket has any object, the lowest first, and the keys next to them that are not

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
@@ -123,10 +124,10 @@ func (v *verifier) checkWithoutRecords(ctx context.Context) error {
 
 // isStateless reports whether the newest incarnation keeps its metadata in the bucket.
 func (v *verifier) isStateless(ctx context.Context) (bool, error) {
-	var mode struct {
+	type modeRecord struct {
 		Stateless bool `json:"stateless"`
 	}
-	_, err := readJSON(ctx, v.store, cmp.Or(v.lastIncarnation, fragment.ClusterKey), &mode)
+	mode, _, err := checked.ReadRecord[modeRecord](ctx, v.store, cmp.Or(v.lastIncarnation, fragment.ClusterKey), nil)
 	if errs.Damaged(err) { // own has reported it
 		return false, nil
 	}

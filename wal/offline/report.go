@@ -12,7 +12,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -217,16 +219,14 @@ func (r *Report) sort() {
 
 // kindOf classifies the error of reading an object.
 func kindOf(err error) Kind {
-	if _, ok := errors.AsType[*segment.MisplacedError](err); ok {
+	switch verdict := checked.VerdictOf(err); {
+	case verdict == checked.Misplaced:
 		return KindMisplaced
-	}
-	if _, ok := errors.AsType[*segment.LostError](err); ok || errors.Is(err, errGivenUp) {
+	case errs.Has[*segment.LostError](err), errors.Is(err, errGivenUp):
 		return KindGap
-	}
-	if _, ok := errors.AsType[*fragment.VersionError](err); ok {
+	case verdict == checked.Newer:
 		return KindNewer
-	}
-	if errors.Is(err, fs.ErrNotExist) {
+	case verdict == checked.Missing:
 		return KindMissing
 	}
 	return KindCorrupt
@@ -240,8 +240,8 @@ func reason(err error) string {
 	if e, ok := errors.AsType[*segment.MisplacedError](err); ok {
 		return fmt.Sprintf("the object at this key belongs elsewhere: %s %d of chain %d, cluster %s", e.Kind, e.N, uint64(e.Epoch), e.Cluster)
 	}
-	if e, ok := errors.AsType[*jsonError](err); ok {
-		return e.reason
+	if e, ok := errors.AsType[*checked.RecordError](err); ok {
+		return e.Reason
 	}
 	if _, ok := errors.AsType[*segment.LostError](err); ok {
 		return "a gap replaces a fragment that the store lost"

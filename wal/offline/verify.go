@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -317,91 +318,68 @@ func isPackOrCheckpoint(key string) bool {
 
 // boot checks nodes/<identity>/<boot>.
 func (v *verifier) boot(ctx context.Context, key string) error {
-	var o bootObject
-	ok, err := v.json(ctx, key, &o)
-	if err != nil {
-		return err
+	r, size, err := checked.ReadRecord(ctx, v.store, key, func(r checked.BootRecord) error {
+		if key == fragment.ProbeKey(r.Identity) { // a node's test of whether others see its writes: nothing depends on it
+			return nil
+		}
+		return checked.Parse(v.cluster, key).CheckBoot(r)
+	})
+	v.boots[key] = ""
+	if err == nil {
+		v.boots[key] = r.Nonce
 	}
-	v.boots[key] = v.nonceOf(key, o)
-	switch {
-	case !ok:
-	case fragment.ProbeKey(o.Identity) == key:
-		// A node's test of whether other nodes see its writes. Nothing depends on it.
-	case fragment.BootKey(o.Identity, o.Boot) != key:
-		v.problem(Problem{Kind: KindMisplaced, Object: key, Detail: fmt.Sprintf("holds boot %d of %q", o.Boot, o.Identity)})
-	default:
-		v.ofCluster(key, o.Cluster)
-	}
-	return nil
+	return v.record(key, size, err)
 }
 
 // incarnation checks incarnations/<n>.
 func (v *verifier) incarnation(ctx context.Context, key string) error {
-	var o incarnationObject
-	ok, err := v.json(ctx, key, &o)
-	if err != nil {
-		return err
-	}
-	switch {
-	case !ok:
-	case fragment.IncarnationKey(o.Incarnation) != key:
-		v.problem(Problem{Kind: KindMisplaced, Object: key, Detail: fmt.Sprintf("holds incarnation %d", o.Incarnation)})
-	default:
-		v.ofCluster(key, o.Cluster)
-	}
-	return nil
+	_, size, err := checked.ReadRecord(ctx, v.store, key, checked.Parse(v.cluster, key).CheckIncarnation)
+	return v.record(key, size, err)
 }
 
-// json reads one of the cluster's JSON objects into o, and counts it. If the object is unreadable, it reports that and
-// returns false.
-func (v *verifier) json(ctx context.Context, key string, o any) (ok bool, err error) {
-	size, err := readJSON(ctx, v.store, key, o)
-	if _, damaged := errors.AsType[*jsonError](err); err != nil && !damaged && !errors.Is(err, fs.ErrNotExist) {
-		return false, err
+// record counts a JSON object that was read, and reports its damage. It returns err if that is the store's.
+func (v *verifier) record(key string, size int64, err error) error {
+	if checked.VerdictOf(err) == checked.Unanswered {
+		return err
 	}
 	v.count(size)
 	if err != nil {
 		v.object(key, err)
 	}
-	return err == nil, nil
+	return nil
 }
 
-// ofCluster checks the cluster that such an object names.
-func (v *verifier) ofCluster(key, cluster string) {
-	if !v.cluster.IsZero() && cluster != v.cluster.String() {
-		v.problem(Problem{Kind: KindMisplaced, Object: key, Detail: "is of cluster " + cluster})
-	}
-}
-
-// nonceOf returns "" for the record of another boot than its key says.
-func (v *verifier) nonceOf(key string, o bootObject) string {
-	if fragment.BootKey(o.Identity, o.Boot) != key || !v.cluster.IsZero() && o.Cluster != v.cluster.String() {
-		return ""
-	}
-	return o.Nonce
-}
+// errOtherNonce says that a boot's record and an object of that boot have different nonces.
+var errOtherNonce = errors.New("the boot has another nonce")
 
 // written checks that the boot that wrote an object has a boot object with the same nonce.
 func (v *verifier) written(ctx context.Context, object, node string, boot uint64, nonce fragment.Nonce) error {
 	key := fragment.BootKey(node, boot)
-	if !v.identity {
+	contradicts := func(have string) bool {
+		return have != "" && have != nonce.String() && nonce != fragment.Nonce{} // a rebuilt opening may have none
+	}
+	if have, known := v.boots[key]; !v.identity || known && !contradicts(have) {
 		return nil
 	}
-	have, ok := v.boots[key]
-	if !ok {
-		var o bootObject
-		switch _, err := readJSON(ctx, v.store, key, &o); {
-		case err == nil:
-			have = v.nonceOf(key, o)
-		case errors.Is(err, fs.ErrNotExist):
-			v.problem(Problem{Kind: KindMissing, Object: key, Detail: "is not there, though that boot wrote " + object})
-		case !errs.Has[*jsonError](err):
-			return err
+	r, _, err := checked.ReadRecord(ctx, v.store, key, func(r checked.BootRecord) error {
+		err := checked.Parse(v.cluster, key).CheckBoot(r)
+		if err == nil && contradicts(r.Nonce) {
+			return checked.Doubt(errOtherNonce)
 		}
-		v.boots[key] = have
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		v.problem(Problem{Kind: KindMissing, Object: key, Detail: "is not there, though that boot wrote " + object})
 	}
+	if errs.Damaged(err) {
+		v.boots[key] = ""
+		return nil
+	}
+	have := r.Nonce
+	v.boots[key] = have
 	switch {
-	case have == "" || have == nonce.String() || nonce == fragment.Nonce{}: // a rebuilt opening may have none
+	case !errors.Is(err, errOtherNonce):
+		return err
 	case bootnonce.OfTwoBoots(have, nonce.String()):
 		v.problem(Problem{Kind: KindMismatch, Object: object, Detail: fmt.Sprintf(
 			"has nonce %s, its boot %s has %s: a clone wrote one of them, or the node's disk was rolled back", nonce, key, have)})

@@ -2,9 +2,7 @@ package offline
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -12,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -80,19 +79,21 @@ func (v *verifier) keyStoreObject(ctx context.Context) error {
 	if v.Bucket.run != nil {
 		return nil
 	}
-	var root struct {
+	type rootRecord struct {
 		Version    int     `json:"version"`
 		ClusterKey keys.ID `json:"cluster_key"`
 	}
-	size, err := readJSON(ctx, v.store, keys.StoreObject, &root)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil && !errors.Is(err, fragment.ErrCorrupt):
-		return err
-	}
 	const version = 1
-	if root.Version <= version && (err != nil || root.Version < version || root.ClusterKey.IsZero()) {
+	root, size, err := checked.ReadRecord(ctx, v.store, keys.StoreObject, func(r rootRecord) error {
+		if r.Version < version || r.ClusterKey.IsZero() {
+			return fragment.ErrCorrupt
+		}
+		return nil
+	})
+	switch verdict := checked.VerdictOf(err); {
+	case verdict == checked.Unanswered:
+		return err
+	case verdict == checked.Damaged && root.Version <= version:
 		v.problem(Problem{Kind: KindCorrupt, Object: keys.StoreObject, Detail: fmt.Sprintf(
 			"its %d bytes name no key store, so no node starts; the key store has an intact object with this key", size)})
 	}

@@ -2,7 +2,6 @@ package doctorcmd
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,13 +19,11 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
 	"github.com/wpd-io/wpd/node"
 )
-
-// clusterObjectBytesMax is far above the size of cluster.json.
-const clusterObjectBytesMax = 64 << 10
 
 // The states of a journal bucket.
 const (
@@ -69,13 +66,9 @@ func (c *doctorConfig) readJournalBuckets(cmd *cobra.Command) error {
 // ownerOf returns the deployment in a bucket as its journal buckets name it. Without one, the cluster is empty.
 func ownerOf(ctx context.Context, bucket *blobstore.Bucket) (bucketjournal.Owner, error) {
 	owner := bucketjournal.Owner{Bucket: bucket.URL()}
-	text, _, err := bucket.ReadRange(ctx, fragment.ClusterKey, 0, clusterObjectBytesMax)
+	object, _, err := checked.ReadRecord[checked.ClusterRecord](ctx, bucket, fragment.ClusterKey, nil)
 	if errors.Is(err, fs.ErrNotExist) {
 		return owner, nil
-	}
-	var object struct{ Cluster string }
-	if err == nil {
-		err = json.Unmarshal(text, &object)
 	}
 	if err != nil {
 		return owner, fmt.Errorf("read %s, to tell whose the journal buckets are: %w", fragment.ClusterKey, err)

@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -16,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bootnonce"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/ownjson"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -85,23 +83,28 @@ func (c *Config) probe(ctx context.Context, last *record) error {
 }
 
 // owner returns the cluster that a bucket belongs to; "" if there is none.
-func owner(ctx context.Context, store segment.Store) (string, error) {
-	b, err := read(ctx, store, fragment.ClusterKey)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
-	if err != nil {
+func owner(ctx context.Context, store segment.Store) (string, error) { return ownerOf(ctx, store, "") }
+
+// ownerOf returns the cluster that a bucket belongs to; "" if there is none. Any other than the expected one
+// counts only after a second read.
+func ownerOf(ctx context.Context, store segment.Store, expected string) (string, error) {
+	r, _, err := checked.ReadRecord(ctx, store, fragment.ClusterKey, func(r checked.ClusterRecord) error {
+		if r.Cluster != expected {
+			return &checked.RecordError{Object: fragment.ClusterKey, Reason: "it names another cluster", Misplaced: true}
+		}
+		return nil
+	})
+	switch checked.VerdictOf(err) {
+	case checked.Intact, checked.Misplaced:
+		return r.Cluster, nil
+	case checked.Unanswered:
 		return "", err
 	}
-	var o struct{ Cluster string }
-	if ownjson.Unmarshal(b, &o) != nil {
-		return "", nil // the file of another program, or too damaged to name a cluster
-	}
-	return o.Cluster, nil
+	return "", nil // it is missing, the file of another program, or too damaged to name a cluster
 }
 
 func (c *Config) checkSource(ctx context.Context, mine string) error {
-	there, err := owner(ctx, c.Source)
+	there, err := ownerOf(ctx, c.Source, mine)
 	if err != nil {
 		return err
 	}
@@ -116,7 +119,7 @@ func (c *Config) checkSource(ctx context.Context, mine string) error {
 }
 
 func (c *Config) checkEmpty(ctx context.Context, mine string) error {
-	switch there, err := owner(ctx, c.Target); {
+	switch there, err := ownerOf(ctx, c.Target, mine); {
 	case err != nil:
 		return err
 	case there == mine:
@@ -192,12 +195,9 @@ func (c *Config) checkHistory(ctx context.Context, state *fsm.State) error {
 		}
 		// Two recoveries from two copies claim the same number.
 		if same && strings.HasPrefix(key, fragment.IncarnationsPrefix()) {
-			a, errA := read(ctx, c.Source, key)
-			b, errB := read(ctx, c.Target, key)
-			if err := errors.Join(errA, errB); err != nil {
+			if same, err = c.sameClaim(ctx, checked.Parse(state.Cluster().ID, key)); err != nil {
 				return err
 			}
-			same = bytes.Equal(a, b) || !ownjson.Valid(a) || !ownjson.Valid(b) // a damaged one says nothing
 		}
 		if !same {
 			return refuse("the target has a history that the cluster's bucket lacks (%s): a node or a recovery has used it"+elsewhere+
@@ -205,6 +205,30 @@ func (c *Config) checkHistory(ctx context.Context, state *fsm.State) error {
 		}
 	}
 	return c.checkNoClone(ctx, newestBoots(theirs), newestBoots(ours))
+}
+
+// errOtherClaim says that source and target have different records of one incarnation.
+var errOtherClaim = errors.New("the claims differ")
+
+// sameClaim reports whether source and target may have the same record of an incarnation. A damaged one says nothing.
+func (c *Config) sameClaim(ctx context.Context, name checked.Name) (bool, error) {
+	same, err := checked.Twice(func() (bool, error) {
+		ours, errOurs := read(ctx, c.Source, name.Key)
+		theirs, errTheirs := read(ctx, c.Target, name.Key)
+		if err := errors.Join(errOurs, errTheirs); err != nil {
+			return false, err
+		}
+		_, ourDamage := name.Check(ours)
+		_, theirDamage := name.Check(theirs)
+		if bytes.Equal(ours, theirs) || ourDamage != nil || theirDamage != nil {
+			return true, nil
+		}
+		return false, checked.Doubt(errOtherClaim)
+	})
+	if errors.Is(err, errOtherClaim) {
+		return false, nil
+	}
+	return same, err
 }
 
 // isPast reports whether the metadata know of the boot or the incarnation with a key.
@@ -231,38 +255,40 @@ func isPast(s *fsm.State, key string) bool {
 // the original's identities and boot numbers, but their boots have other nonces and name another bucket.
 func (c *Config) checkNoClone(ctx context.Context, theirs, ours map[string]string) error {
 	for identity, key := range theirs {
-		copied, errCopied := readBoot(ctx, c.Target, key)
-		same, errSame := readBoot(ctx, c.Source, key)
-		newest, errNewest := readBoot(ctx, c.Source, ours[identity])
-		if err := errors.Join(errCopied, errSame, errNewest); err != nil {
+		_, err := checked.Twice(func() (struct{}, error) { return struct{}{}, c.compareBoots(ctx, key, ours[identity]) })
+		if err != nil {
 			return err
-		}
-		if bootnonce.OfTwoBoots(copied.Nonce, same.Nonce) {
-			return refuse("the target and the cluster's bucket differ in %s, so one belongs to a clone of the other's cluster"+elsewhere, key)
-		}
-		hasDataDir := newest.Process.Dir != "" // any copy of a stateless node's bucket can be started
-		if was, is := copied.Process.Bucket, newest.Process.Bucket; was != "" && is != "" && !bucketurl.Same(was, is, hasDataDir) {
-			return refuse("the target is a backup of the cluster on %q, and this cluster runs on %q, so it may be a clone"+elsewhere, was, is)
 		}
 	}
 	return nil
 }
 
-type boot struct {
-	Nonce   string
-	Process struct {
-		Bucket string
-		Dir    string `json:"data_dir"`
+// compareBoots compares the target's last boot of a node with the same boot in the source, and with the newest there.
+func (c *Config) compareBoots(ctx context.Context, key, newestKey string) error {
+	copied, errCopied := readBoot(ctx, c.Target, key)
+	same, errSame := readBoot(ctx, c.Source, key)
+	newest, errNewest := readBoot(ctx, c.Source, newestKey)
+	if err := errors.Join(errCopied, errSame, errNewest); err != nil {
+		return err
 	}
+	if bootnonce.OfTwoBoots(copied.Nonce, same.Nonce) {
+		return refuse("the target and the cluster's bucket differ in %s, so one belongs to a clone of the other's cluster"+elsewhere, key)
+	}
+	hasDataDir := newest.Process.Dir != "" // any copy of a stateless node's bucket can be started
+	if was, is := copied.Process.Bucket, newest.Process.Bucket; was != "" && is != "" && !bucketurl.Same(was, is, hasDataDir) {
+		return checked.Doubt(refuse("the target is a backup of the cluster on %q, and this cluster runs on %q, so it may be a clone"+elsewhere, was, is))
+	}
+	return nil
 }
 
 // readBoot returns zeros for a damaged object, which says nothing about whose it is.
-func readBoot(ctx context.Context, store segment.Store, key string) (b boot, _ error) {
-	text, err := read(ctx, store, key)
-	if err != nil || !utf8.Valid(text) || json.Unmarshal(text, &b) != nil {
-		return boot{}, err
+func readBoot(ctx context.Context, store segment.Store, key string) (checked.BootRecord, error) {
+	r, _, err := checked.ReadRecord[checked.BootRecord](ctx, store, key, nil)
+	garbled := strings.ContainsRune(r.Process.Bucket, utf8.RuneError) // package json puts that in place of invalid bytes
+	if garbled || errors.Is(err, fragment.ErrCorrupt) {
+		return checked.BootRecord{}, nil
 	}
-	return b, nil
+	return r, err
 }
 
 // newestBoots returns the key of each identity's last boot.

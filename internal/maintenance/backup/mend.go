@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"slices"
@@ -12,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/ownjson"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
@@ -57,18 +56,11 @@ func (s *objectSet) has(o object) bool {
 // mend makes the target have an intact object under each of some keys, which are copies of one object. It takes that from
 // another of the keys, or from the source. If there is none, the error is one of errs.Damaged.
 func (p *pass) mend(ctx context.Context, keys []string, check func(key string, b []byte) error) error {
-	readIntact := func(store segment.Store, key string) ([]byte, error) {
-		b, err := read(ctx, store, key)
-		if err != nil {
-			return nil, err
-		}
-		return b, check(key, b)
-	}
 	var intact []byte
 	var lacking []string
 	var damage error
 	for _, key := range keys {
-		switch b, err := readIntact(p.Target, key); {
+		switch b, err := readChecked(ctx, p.Target, key, check); {
 		case err == nil:
 			intact = b
 		case errs.Damaged(err):
@@ -78,7 +70,7 @@ func (p *pass) mend(ctx context.Context, keys []string, check func(key string, b
 		}
 	}
 	for i := 0; intact == nil && i < len(keys); i++ {
-		switch b, err := readIntact(p.Source, keys[i]); {
+		switch b, err := readChecked(ctx, p.Source, keys[i], check); {
 		case err == nil:
 			intact = b
 		case errs.Damaged(err):
@@ -234,7 +226,10 @@ func (p *pass) writeCheckpoint(ctx context.Context) error {
 	}
 	err := write()
 	if errors.Is(err, fs.ErrExist) {
-		if _, damage := p.readCheckpoint(ctx, id); errs.Damaged(damage) {
+		switch _, damage := p.readCheckpoint(ctx, id); {
+		case damage == nil: // the create may have compared its bytes with a damaged response
+			err = write()
+		case errs.Damaged(damage):
 			err = damage
 		}
 	}
@@ -260,10 +255,7 @@ func (c *Config) writeGuard(ctx context.Context, cluster fragment.ClusterID) err
 		return err
 	}
 	for _, key := range keys {
-		b, err := read(ctx, c.Target, key)
-		if err == nil {
-			_, err = indexstore.Decode(key, b)
-		}
+		_, err := readAs(ctx, c.Target, key, indexstore.Decode)
 		if errs.Damaged(err) {
 			err = c.Target.Delete(ctx, key)
 		}
@@ -276,27 +268,11 @@ func (c *Config) writeGuard(ctx context.Context, cluster fragment.ClusterID) err
 
 // plausible reports whether one of the cluster's JSON objects may be intact. They have no checksum.
 func plausible(cluster fragment.ClusterID, key string, b []byte) bool {
-	identity, n, err := fragment.ParseBootKey(key)
-	if err != nil {
-		return readable(cluster, key, b)
-	}
-	var boot struct {
-		Cluster, Identity string
-		Boot              uint64
-	}
-	return json.Unmarshal(b, &boot) == nil && boot.Cluster == cluster.String() && boot.Identity == identity && boot.Boot == n
+	_, err := checked.Parse(cluster, key).Check(b)
+	return err == nil
 }
 
-// readable reports whether a JSON object can be parsed and, if it is an incarnation's, names its cluster and number.
-// wpd verify reports a copy that has any other.
+// readable is plausible.
 func readable(cluster fragment.ClusterID, key string, b []byte) bool {
-	n, err := fragment.ParseIncarnationKey(key)
-	if err != nil {
-		return ownjson.Valid(b)
-	}
-	var claim struct {
-		Cluster     string
-		Incarnation uint64
-	}
-	return ownjson.Unmarshal(b, &claim) == nil && claim.Cluster == cluster.String() && claim.Incarnation == n
+	return plausible(cluster, key, b)
 }

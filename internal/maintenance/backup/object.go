@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -61,6 +62,22 @@ func read(ctx context.Context, store segment.Store, key string) ([]byte, error) 
 		return nil, errs.Object("read", key, err)
 	}
 	return b, nil
+}
+
+// readAs reads an object and decodes it, with the second read of checked.Twice.
+func readAs[T any](ctx context.Context, store segment.Store, key string, decode func(key string, b []byte) (T, error)) (T, error) {
+	return checked.Twice(func() (none T, _ error) {
+		b, err := read(ctx, store, key)
+		if err != nil {
+			return none, err
+		}
+		return decode(key, b)
+	})
+}
+
+// readChecked is readAs for a caller that needs the bytes. It returns damaged ones with the error.
+func readChecked(ctx context.Context, store segment.Store, key string, check func(key string, b []byte) error) ([]byte, error) {
+	return readAs(ctx, store, key, func(key string, b []byte) ([]byte, error) { return b, check(key, b) })
 }
 
 // need has a worker copy an object, unless the target holds it.
@@ -132,46 +149,27 @@ func (p *pass) load(ctx context.Context, store segment.Store, o object) (loaded,
 	return load(ctx, store, p.state.Cluster().ID, o)
 }
 
-// load reads and checks an object. It reads a damaged one twice, since the damage may have
-// happened on the way. Damage is not an error.
-func load(ctx context.Context, store segment.Store, cluster fragment.ClusterID, o object) (l loaded, err error) {
-	for range 2 {
-		l = loaded{object: o}
-		if l.bytes, err = read(ctx, store, o.key()); err == nil {
-			err = l.check(cluster)
-		}
-		if !errors.Is(err, fragment.ErrCorrupt) {
-			break
-		}
+// load reads an object, and checks it against its key and the rows of its index. Damage is not an error.
+func load(ctx context.Context, store segment.Store, cluster fragment.ClusterID, o object) (loaded, error) {
+	name := checked.At(cluster, o.epoch, o.id)
+	name.Kinds = o.kinds
+	found, err := checked.Read(ctx, store, name, checked.Whole)
+	l := loaded{object: o, bytes: found.Data, directory: found.Directory}
+	if checked.VerdictOf(err) != checked.Misplaced {
+		l.head = found.Head
+	}
+	if err == nil {
+		err = l.checkRows()
 	}
 	if errs.Damaged(err) {
-		l.damage, err = err, nil
+		l.damage = err
+		return l, nil
 	}
 	return l, err
 }
 
-// check verifies every checksum of the object, that it is what its key says, and that it
-// holds the slices that its index lists.
-func (l *loaded) check(cluster fragment.ClusterID) error {
-	h, err := fragment.DecodeHead(l.bytes)
-	if err != nil {
-		return err
-	}
-	if h.Cluster != cluster || h.Epoch != l.epoch || h.N != l.id.N || h.Job() != l.id.Job || !slices.Contains(l.kinds, h.Kind) {
-		return &fragment.CorruptError{Reason: fmt.Sprintf("it is %s %d of chain %d of cluster %s", h.Kind, h.N, uint64(h.Epoch), h.Cluster)}
-	}
-	l.head = h
-	f, err := fragment.Decode(l.bytes)
-	if err != nil {
-		// The directory may be intact. In a tail, only it tells which entries are affected.
-		if offset, _ := h.Directory(); offset <= len(l.bytes) {
-			if d, err := fragment.DecodeDirectory(h, l.bytes, l.bytes[offset:]); err == nil {
-				l.directory = d
-			}
-		}
-		return err
-	}
-	l.directory = f.Directory
+// checkRows verifies that the object holds the slices that its index lists.
+func (l *loaded) checkRows() error {
 	for _, r := range l.rows {
 		if r.Lost {
 			continue
@@ -302,10 +300,16 @@ func (p *pass) store(ctx context.Context, key string, b []byte, replace bool) er
 	if err := p.Target.Create(ctx, key, b); err != nil {
 		return fmt.Errorf("create %s in the target: %w", key, err)
 	}
-	back, err := read(ctx, p.Target, key)
-	if err == nil && !bytes.Equal(back, b) {
+	differs := fmt.Errorf("%s has other bytes than were stored", key)
+	_, err := readChecked(ctx, p.Target, key, func(_ string, back []byte) error {
+		if !bytes.Equal(back, b) {
+			return checked.Doubt(differs)
+		}
+		return nil
+	})
+	if errors.Is(err, differs) {
 		// The next run takes an object that it finds for a checked one.
-		err = errors.Join(fmt.Errorf("%s has other bytes than were stored", key), p.Target.Delete(ctx, key))
+		err = errors.Join(err, p.Target.Delete(ctx, key))
 	}
 	if err != nil {
 		return fmt.Errorf("read back from the target: %w", err)

@@ -55,7 +55,8 @@ type ProbeRecord struct {
 	Nonce    string `json:"nonce"`
 }
 
-// IncarnationRecord is the content of incarnations/<n>.
+// IncarnationRecord is the content of incarnations/<n>. Every incarnation but the first has
+// one, and it is never deleted.
 type IncarnationRecord struct {
 	Version     int    `json:"version"`
 	Cluster     string `json:"cluster"`

@@ -45,11 +45,25 @@ func VerdictOf(err error) Verdict {
 func Twice[T any](read func() (T, error)) (T, error) {
 	result, err := read()
 	// In an object without a checksum, a flipped bit can also raise the version.
-	if errors.Is(err, fragment.ErrCorrupt) || errs.Has[*fragment.VersionError](err) {
-		return read()
+	if errors.Is(err, fragment.ErrCorrupt) || errs.Has[*fragment.VersionError](err) || errs.Has[doubt](err) {
+		result, err = read()
+	}
+	if d, marked := errors.AsType[doubt](err); marked {
+		return result, d.error
 	}
 	return result, err
 }
+
+// Doubt marks an error that rests on bytes without a checksum, for example the refusal of a record that names another
+// cluster. Twice reads again after it, and returns err without the mark. Doubt(nil) is nil.
+func Doubt(err error) error {
+	if err == nil {
+		return nil
+	}
+	return doubt{err}
+}
+
+type doubt struct{ error }
 
 // MisplacedError says that a valid wpd object is stored under the wrong key. It matches fragment.ErrCorrupt.
 type MisplacedError struct {

@@ -58,7 +58,7 @@ func Decode(key string, b []byte) (Index, error) {
 // Open reads the object that ref names. Errors: fs.ErrNotExist and fragment.ErrCorrupt if it has no
 // intact copy; *fragment.VersionError; the store's.
 func Open(ctx context.Context, store Store, ref Ref) (Index, error) {
-	return fromAnyCopy("a compacted index", ref.Keys(), func(key string) (Index, error) {
+	return fromAnyCopy("a compacted index", ref.Keys(), twice(func(key string) (Index, error) {
 		b, size, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
 		if err != nil {
 			return Index{}, fmt.Errorf("read index %s: %w", key, err)
@@ -68,7 +68,7 @@ func Open(ctx context.Context, store Store, ref Ref) (Index, error) {
 				"%d bytes with checksum %08x, the metadata says %d with %08x", size, sum, ref.Size, ref.Checksum)}
 		}
 		return Decode(key, b)
-	})
+	}))
 }
 
 // OpenKey reads the first object of an index under one key, and checks it against that. It is for a caller that has no
@@ -96,13 +96,20 @@ func OpenKey(ctx context.Context, store Store, n checked.Name) (Index, checked.O
 func fromAnyCopy[T any](what string, keys []string, read func(key string) (T, error)) (result T, err error) {
 	var failures []error
 	for _, key := range keys {
-		result, err = checked.Twice(func() (T, error) { return read(key) })
+		result, err = read(key)
 		if !errs.Damaged(err) || len(keys) == 1 {
 			return result, err
 		}
 		failures = append(failures, err)
 	}
 	return result, fmt.Errorf("neither copy of %s can be read: %w; %w", what, failures[0], failures[1])
+}
+
+// twice adds the second read to a function that reads a key once.
+func twice[T any](read func(key string) (T, error)) func(key string) (T, error) {
+	return func(key string) (T, error) {
+		return checked.Twice(func() (T, error) { return read(key) })
+	}
 }
 
 // Read returns the whole index. Errors: those of Open, for any part.
@@ -177,13 +184,10 @@ func ReadPart(ctx context.Context, store Store, e fragment.Epoch, id PartID) ([]
 	return fromAnyCopy("an index part", keys[:], func(key string) ([]byte, error) { return ReadCopy(ctx, store, key, id) })
 }
 
-// ReadCopy reads one copy of a part, once. Errors: fs.ErrNotExist, *fragment.CorruptError; the store's.
+// ReadCopy reads one copy of a part. Errors: fs.ErrNotExist, *fragment.CorruptError; the store's.
 func ReadCopy(ctx context.Context, store Store, key string, id PartID) ([]byte, error) {
-	data, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
-	if err != nil {
-		return nil, fmt.Errorf("read index part %s: %w", key, err)
-	}
-	return data, id.Check(key, data)
+	o, err := checked.Read(ctx, store, checked.Name{Key: key, Class: checked.IndexPart, Part: id}, checked.Whole)
+	return o.Data, err
 }
 
 // DecodePart returns the blocks of a part. Errors: *fragment.CorruptError, *fragment.VersionError.
@@ -218,7 +222,7 @@ func decodeBlock(key string, offset int, data []byte) (*fragment.Index, error) {
 // ReadBlock reads one block of a part. Errors: those of Open.
 func ReadBlock(ctx context.Context, store Store, e fragment.Epoch, id PartID, b Block) (*fragment.Index, error) {
 	keys := id.Keys(e)
-	return fromAnyCopy("an index part", keys[:], func(key string) (*fragment.Index, error) {
+	return fromAnyCopy("an index part", keys[:], twice(func(key string) (*fragment.Index, error) {
 		data, _, err := store.ReadRange(ctx, key, int64(b.Offset), int64(b.Length))
 		if err != nil {
 			return nil, fmt.Errorf("read index part %s: %w", key, err)
@@ -228,5 +232,5 @@ func ReadBlock(ctx context.Context, store Store, e fragment.Epoch, id PartID, b 
 				"a block of %d bytes with checksum %08x, its root says %d with %08x", len(data), sum, b.Length, b.Checksum)}
 		}
 		return decodeBlock(key, int(b.Offset), data)
-	})
+	}))
 }

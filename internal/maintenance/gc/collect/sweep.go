@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"path"
 	"strings"
@@ -15,6 +14,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/segment"
@@ -227,19 +228,32 @@ func Inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterI
 }
 
 // inspect is Inspect, and also returns up to length bytes from the object's start.
-func inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterID, key string, length int64) (_ []byte, size int64, deletable bool, _ error) {
-	b, size, err := store.ReadRange(ctx, key, 0, length)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, 0, false, nil
-	case err != nil:
-		return nil, 0, false, fmt.Errorf("read %s: %w", key, err)
-	case strings.HasPrefix(key, metalog.Prefix):
-		h, err := metalog.DecodeHead(key, b[:min(len(b), fragment.HeadLen)])
-		return b, size, err == nil && !h.Fence && h.Cluster == cluster, nil
-	case !strings.HasPrefix(key, fragment.ChainsPrefix()):
-		return b, size, true, nil
+func inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterID, key string, length int64) (start []byte, size int64, deletable bool, err error) {
+	deletable, err = checked.Twice(func() (_ bool, err error) {
+		if start, size, err = store.ReadRange(ctx, key, 0, length); err != nil {
+			return false, errs.Object("read", key, err)
+		}
+		return mayDelete(cluster, key, start)
+	})
+	if checked.VerdictOf(err) == checked.Unanswered {
+		return nil, 0, false, err
 	}
-	h, err := fragment.DecodeHead(b)
-	return b, size, err == nil && h.Kind == fragment.KindFragment && h.Cluster == cluster && fragment.ChainKey(h.Epoch, h.N) == key, nil
+	return start, size, deletable, nil
+}
+
+// mayDelete reports whether a dead object with these first bytes may be deleted. An error says that its header is
+// damaged, misplaced or newer.
+func mayDelete(cluster fragment.ClusterID, key string, start []byte) (bool, error) {
+	if strings.HasPrefix(key, metalog.Prefix) {
+		h, err := metalog.DecodeHead(key, start[:min(len(start), fragment.HeadLen)])
+		return err == nil && !h.Fence && h.Cluster == cluster, err
+	}
+	if !strings.HasPrefix(key, fragment.ChainsPrefix()) {
+		return true, nil
+	}
+	h, err := fragment.DecodeHead(start)
+	if err == nil {
+		err = checked.Parse(cluster, key).CheckHead(h)
+	}
+	return err == nil && h.Kind == fragment.KindFragment, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // readsAtOnce bounds the requests of all jobs. Their bytes are bounded by the largest object.
@@ -101,11 +102,15 @@ func (j *job) readObject(ctx context.Context, o *object, into io.WriterAt) (live
 			return live, 0, err
 		}
 	}
-	b, err := j.fromStore(ctx, o, from, to)
-	if err == nil {
-		live, err = j.copyParts(o, b, from, into)
-	}
-	return live, uint64(to - from), err
+	live, err = checked.Twice(func() (uint64, error) {
+		read += uint64(to - from)
+		b, err := j.fromStore(ctx, o, from, to)
+		if err != nil {
+			return 0, err
+		}
+		return j.copyParts(o, b, from, into)
+	})
+	return live, read, err
 }
 
 // fromCache returns the bytes [from, to) of a fragment, as far as they belong to its parts; nil if one is not cached.

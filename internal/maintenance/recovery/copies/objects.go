@@ -4,15 +4,12 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/ownjson"
-	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -28,61 +25,20 @@ func read(ctx context.Context, store segment.Store, key string) ([]byte, error) 
 	return data, nil
 }
 
-// readIntact returns nil for an object that is damaged or missing. It reads a damaged one twice, because the damage may
-// have happened in transit.
+// readIntact returns nil for an object that is damaged, misplaced or missing. Errors: *fragment.VersionError; the store's.
 func readIntact(ctx context.Context, store segment.Store, cluster fragment.ClusterID, key string) ([]byte, error) {
-	for range 2 {
-		data, err := read(ctx, store, key)
-		if err != nil || data == nil {
-			return nil, err
-		}
-		intact, err := isIntact(cluster, key, data)
-		if err != nil {
-			return nil, err
-		}
-		if intact {
-			return data, nil
-		}
+	o, err := checked.Read(ctx, store, checked.Parse(cluster, key), checked.Whole)
+	if errs.Damaged(err) {
+		return nil, nil
 	}
-	return nil, nil
-}
-
-// isIntact reports whether data are whole, and belong under a key. Errors: *fragment.VersionError.
-func isIntact(cluster fragment.ClusterID, key string, data []byte) (bool, error) {
-	if isRecord(key) {
-		var o struct{ Cluster string }
-		valid := ownjson.Unmarshal(data, &o) == nil
-		return valid && (o.Cluster == cluster.String() || strings.HasPrefix(key, keys.InUsePrefix)), nil
+	if err != nil {
+		return nil, err
 	}
-	if _, id, isPart := indexstore.ParsePartKey(key); isPart {
-		return id.Check(key, data) == nil, nil
-	}
-	f, err := fragment.Decode(data)
-	if errs.Has[*fragment.VersionError](err) {
-		return false, fragment.At(err, key, 0)
-	}
-	if err != nil || f.Head.Cluster != cluster {
-		return false, nil
-	}
-	h := f.Head
-	isIndex := h.Kind == fragment.KindIndex || h.Kind == fragment.KindRoot
-	if e, n, err := fragment.ParseChainKey(key); err == nil {
-		return h.Epoch == e && h.N == n && !isIndex && h.Kind != fragment.KindPack, nil
-	}
-	if e, _, to, sum, err := fragment.ParseIndexKey(key); err == nil {
-		return h.Epoch == e && h.N == to && isIndex && fragment.Checksum(data) == sum, nil
-	}
-	e, id, err := fragment.ParsePackKey(key)
-	isPack := h.Kind == fragment.KindPack && h.Job() == id.Job && h.N == id.N
-	return err == nil && h.Epoch == e && (isPack || isIndex && id.N == 0), nil
+	return o.Data, nil
 }
 
 // isRecord reports whether a key is that of a JSON object which a backup copies.
-func isRecord(key string) bool {
-	_, _, notBoot := fragment.ParseBootKey(key)
-	_, notClaim := fragment.ParseIncarnationKey(key)
-	return key == fragment.ClusterKey || notBoot == nil || notClaim == nil || strings.HasPrefix(key, keys.InUsePrefix)
-}
+func isRecord(key string) bool { return checked.Parse(fragment.ClusterID{}, key).Class.IsRecord() }
 
 // intactKeys returns the keys whose objects are intact in the backup.
 func (b *Backup) intactKeys(ctx context.Context, keys []string) ([]string, error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -269,17 +270,6 @@ func (r *rebuild) listUnnamed(ctx context.Context) error {
 
 // openUnnamed reads an index whose checksum no metadata tell, and checks that it belongs under its key.
 func (r *rebuild) openUnnamed(ctx context.Context, key string) (indexstore.Index, error) {
-	data, _, err := r.store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
-	if err != nil {
-		return indexstore.Index{}, errs.Object("read", key, err)
-	}
-	head, err := fragment.DecodeHead(data)
-	if err != nil {
-		return indexstore.Index{}, fragment.At(err, key, 0)
-	}
-	_, _, _, sum, notPlain := fragment.ParseIndexKey(key)
-	if head.Cluster != r.Chain.Cluster || head.Epoch != r.Chain.Epoch || notPlain == nil && sum != fragment.Checksum(data) {
-		return indexstore.Index{}, &fragment.CorruptError{Object: key, Reason: "it is stored under the wrong key"}
-	}
-	return indexstore.Decode(key, data)
+	x, _, err := indexstore.OpenKey(ctx, r.store, checked.Parse(r.Chain.Cluster, key))
+	return x, err
 }
