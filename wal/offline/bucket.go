@@ -28,12 +28,15 @@ type Bucket struct {
 	clusterErr error
 	opts       Options
 	noSpans    bool // only bases will be read, so a survey need not record other spans
+	forReading bool // it is Open's, so surveys need the transactions
+	skims      bool // surveys use summaries in place of directories; see skim.go
 	checkpoint Checkpoint
 	run        *BackupRun // nil: the bucket is no backup copy
 	meta       metadata
-	chains     []*chain // by epoch
-	logs       []*Log   // by id
-	strays     []string // keys found on the way that are not wpd's
+	chains     []*chain    // by epoch
+	surveys    []*surveyor // of the chains, the newest first
+	logs       []*Log      // by id
+	strays     []string    // keys found on the way that are not wpd's
 
 	copies *copies.Reader // nil: reads take no entries from other objects
 
@@ -57,6 +60,9 @@ type Options struct {
 	// At chooses a run of a backup copy: the newest at or before that time. The zero time is the last run, and
 	// the only value that another bucket allows. A Finder ignores it.
 	At time.Time
+	// Previous is an earlier result of Open for the same bucket, or nil. Open then reads only the fragments that are new,
+	// and those of chains that were damaged or have been compacted since. Verify and a Finder ignore it.
+	Previous *Bucket
 }
 
 // Progress is how far a walk over a bucket got.
@@ -75,18 +81,24 @@ func (o Options) reportProgress(p Progress) {
 const progressEvery = 64
 
 // Open finds the chains and logs in a bucket. It starts from the newest readable checkpoint, if there is one. It reads
-// the directory of every uncompacted fragment, but no entries. Damage is not an error here: it is reported by Read and
+// the indexes, and the directories of the fragments that none covers, but no entries. Damage is not an error here: it is reported by Read and
 // Verify. A chain that has lost its last indexes is rebuilt in memory. For a backup copy it shows the run that Options.At chooses.
 // Errors: ErrNoCheckpoint; with Options.At also ErrNotBackup, ErrNoRun and ErrRunGone; the store's.
 func Open(ctx context.Context, store segment.Store, o Options) (*Bucket, error) {
+	return openBucket(ctx, store, o, true)
+}
+
+// openBucket is Open. Without skims it reads the directory of every uncompacted fragment.
+func openBucket(ctx context.Context, store segment.Store, o Options, skims bool) (*Bucket, error) {
 	store, err := o.view(ctx, store)
 	if err != nil {
 		return nil, fmt.Errorf("open bucket offline: %w", err)
 	}
-	b := &Bucket{store: store, opts: o}
+	b := &Bucket{store: store, opts: o, forReading: true, skims: skims}
 	if err = b.open(ctx); err == nil {
 		err = b.useCopies(ctx)
 	}
+	b.opts.Previous = nil // or each Bucket would keep all before it in memory
 	if err != nil {
 		return nil, fmt.Errorf("open bucket offline: %w", err)
 	}
@@ -115,6 +127,8 @@ func (b *Bucket) open(ctx context.Context) error {
 			return err
 		}
 		switch err := b.checkFresh(ctx); {
+		case err == nil && b.skippedTooMuch():
+			b.skims = false
 		case err == nil && again > 0 && b.overtaken():
 			again--
 		case err == nil:
@@ -153,10 +167,12 @@ func (b *Bucket) surveyChains(ctx context.Context) error {
 		b.strays = append(b.strays, c.strays...)
 		p.Of += c.listed.Len()
 	}
-	defer b.readAhead(ctx, objectKeys(slices.Clone(b.chains), false))()
+	b.planSurveys()
+	defer b.readAhead(ctx, surveyKeys(b.surveys))()
 	var places []*place
-	for _, c := range b.chains {
-		found, err := c.survey(ctx, b, func(x *segment.Scanned) {
+	for _, s := range b.surveys {
+		done := p.Objects + s.chain.listed.Len()
+		found, err := s.run(ctx, b, func(x *segment.Scanned) {
 			if p.Objects++; p.Objects%progressEvery == 0 {
 				b.opts.reportProgress(p)
 			}
@@ -164,12 +180,35 @@ func (b *Bucket) surveyChains(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		p.Objects = max(p.Objects, done) // with those that it has skipped
 		places = append(places, found...)
 	}
 	slices.Reverse(b.chains)
 	b.logs = b.assemble(places)
 	b.opts.reportProgress(p)
 	return nil
+}
+
+// planSurveys sets b.surveys to one for each chain.
+func (b *Bucket) planSurveys() {
+	earlier := make(map[fragment.Epoch]*surveyor)
+	for _, s := range b.surveysOf(b.opts.Previous) {
+		earlier[s.chain.epoch] = s
+	}
+	b.surveys = nil
+	for _, c := range b.chains {
+		s := b.newSurveyor(c)
+		if was := earlier[c.epoch]; was != nil && c.continues(was) {
+			s.resume(was)
+		}
+		b.surveys = append(b.surveys, s)
+	}
+}
+
+// skippedTooMuch reports whether only the directories can tell what some log is.
+func (b *Bucket) skippedTooMuch() bool {
+	skipped := slices.ContainsFunc(b.surveys, func(s *surveyor) bool { return s.skipped })
+	return skipped && slices.ContainsFunc(b.logs, (*Log).mayLackFork)
 }
 
 // epochs lists the chains that have any object, the lowest first. It costs at most a

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
@@ -163,4 +164,19 @@ func (c *chain) knownDurable() uint64 {
 func (b *Bucket) compactedIndex(ctx context.Context, cut fsm.Cut) (*fragment.Index, error) {
 	x, _, err := indexstore.ReadRows(ctx, b.store, indexstore.Ref(cut.Index))
 	return x, err
+}
+
+// compactedStates is compactedIndex with the logs' transactions, which a split index has in its state parts. If only
+// those parts are lost, a read reports the entries that it cannot decide.
+func (b *Bucket) compactedStates(ctx context.Context, cut fsm.Cut) (*fragment.Index, error) {
+	stored, err := indexstore.Open(ctx, b.store, indexstore.Ref(cut.Index))
+	if err != nil {
+		return nil, err
+	}
+	if b.forReading {
+		if x, err := stored.Read(ctx, b.store); !errs.Damaged(err) {
+			return x, err
+		}
+	}
+	return stored.ReadRows(ctx, b.store)
 }

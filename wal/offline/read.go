@@ -177,11 +177,9 @@ func (r *reading) place(ctx context.Context, p *place, key fragment.KeyID, to fr
 	g.only = p.attachment
 	st := &position{log: p.log, attachment: p.attachment, next: p.first, limit: to}
 	g.stays[p.attachment] = st
-	spans := p.spans
-	for len(spans) > 1 && spans[1].first <= r.next {
-		spans = spans[1:]
-	}
-	if len(p.chain.cuts) > 0 && p.attached == nil {
+	spans := p.spansFrom(r.next)
+	beginsInSpans := len(spans) > 0 && spans[0].time != 0 && spans[0].first <= r.next
+	if len(p.chain.cuts) > 0 && p.attached == nil && !beginsInSpans {
 		if err := r.cuts(ctx, g, st); err != nil {
 			return err
 		}

@@ -18,6 +18,23 @@ func (b *Bucket) readAhead(ctx context.Context, keys iter.Seq[string]) (stop fun
 	}
 }
 
+// surveyKeys yields the keys that some surveys will probably read. It takes their positions before they begin.
+func surveyKeys(surveys []*surveyor) iter.Seq[string] {
+	var all []iter.Seq[string]
+	for _, s := range surveys {
+		all = append(all, s.keys())
+	}
+	return func(yield func(string) bool) {
+		for _, keys := range all {
+			for key := range keys {
+				if !yield(key) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // objectKeys yields the keys of the chains' listed objects, in the order of a walk. With indexes, the key of each
 // index comes before that of its first object.
 func objectKeys(chains []*chain, indexes bool) iter.Seq[string] {

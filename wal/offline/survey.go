@@ -2,6 +2,7 @@ package offline
 
 import (
 	"context"
+	"iter"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -13,12 +14,31 @@ import (
 // span is a run of objects of a chain that may hold entries of a log.
 type span struct {
 	from, to uint64
-	first    fragment.LSN // the log's next LSN before it
+	first    fragment.LSN    // the log's next LSN before it
+	time     fragment.Micros // of that LSN; 0 if it is unknown
 }
 
-// spanObjects bounds how long a span grows, and the gap that it may bridge. A read thus skips long runs without its
-// log, and a log needs only one span per that many objects.
-const spanObjects = 64
+// spanObjects bounds how long a span grows. A read thus begins at most so many objects too early and skips longer runs
+// without its log, and a log needs only one span per that many objects.
+const spanObjects = 16
+
+// spansFrom returns the spans that a read needs from an LSN on. It joins adjacent ones, so that the read keeps its requests in flight.
+func (st *position) spansFrom(lsn fragment.LSN) (joined []span) {
+	from := 0
+	for i := 1; i < len(st.spans) && st.spans[i].first <= lsn; i++ {
+		if st.spans[i].first != st.spans[from].first { // the spans of one loss stay together
+			from = i
+		}
+	}
+	for _, s := range st.spans[from:] {
+		if k := len(joined) - 1; k >= 0 && joined[k].to == s.from {
+			joined[k].to = s.to
+		} else {
+			joined = append(joined, s)
+		}
+	}
+	return joined
+}
 
 // isBase reports whether a position may be a base's, which Verify reads.
 func (s *surveyor) isBase(st *position) bool {
@@ -30,7 +50,7 @@ func (s *surveyor) isBase(st *position) bool {
 }
 
 // touch adds an object to the spans.
-func (s *surveyor) touch(st *position, n uint64, first fragment.LSN) {
+func (s *surveyor) touch(st *position, n uint64, first fragment.LSN, time fragment.Micros) {
 	if s.noSpans && !s.isBase(st) {
 		return
 	}
@@ -39,71 +59,129 @@ func (s *surveyor) touch(st *position, n uint64, first fragment.LSN) {
 		if n < last.to {
 			return
 		}
-		if n < last.to+spanObjects && n < last.from+spanObjects {
+		if n < last.from+spanObjects {
 			last.to = n + 1
 			return
 		}
 	}
-	st.spans = append(st.spans, span{n, n + 1, first})
+	st.spans = append(st.spans, span{n, n + 1, first, time})
 }
 
 // surveyor finds out which objects of a chain hold which log. It is the sink of a ledger that is given only
-// directories.
+// directories and summaries.
 type surveyor struct {
+	chain   *chain
+	ledger  *ledger
 	meta    *metadata
 	noSpans bool
 	places  map[fragment.Attachment]*place
 	// unseeded is the last compacted cut, if its index cannot be read. It stays out of the ledger, because only another
 	// index object can supply the states of all logs.
 	unseeded *loss
+
+	skims   bool // it may use summaries
+	skipped bool // it has used one
+	resumed bool // it goes on from an earlier survey, at chain.end
+	intact  bool // it has finished, and has met no damage
 }
 
-// survey walks the directories of a chain from c.start on, and finds the logs on it. They
-// include those that the last compacted cut has a state of, deleted ones too. The caller
-// makes the staleness check afterwards.
+func (b *Bucket) newSurveyor(c *chain) *surveyor {
+	s := &surveyor{chain: c, meta: &b.meta, noSpans: b.noSpans, skims: b.skims, places: make(map[fragment.Attachment]*place)}
+	s.ledger = newLedger(s)
+	return s
+}
+
+// survey is surveyor.run, for a caller that needs only the results.
 func (c *chain) survey(ctx context.Context, b *Bucket, each func(*segment.Scanned)) ([]*place, error) {
-	s := &surveyor{meta: &b.meta, noSpans: b.noSpans, places: make(map[fragment.Attachment]*place)}
-	g := newLedger(s)
-	if err := s.seed(ctx, b, c, g); err != nil {
-		return nil, err
+	return b.newSurveyor(c).run(ctx, b, each)
+}
+
+// begin returns the first object after the opening that the survey needs.
+func (s *surveyor) begin() uint64 { return max(s.chain.start, s.chain.end, 1) }
+
+// keys yields the keys that run will probably read, in that order.
+func (s *surveyor) keys() iter.Seq[string] {
+	switch {
+	case s.chain.sealed: // according to an earlier survey
+		return slices.Values([]string{})
+	case s.skims:
+		return s.chain.skimKeys(s.begin())
 	}
-	o := segment.ScanOptions{Durable: c.durable(), From: c.start, Seal: c.sealAt()}
-	for x, err := range segment.ScanChain(ctx, b.store, b.segment(c.epoch), c.listed, o) {
-		if err != nil {
-			return nil, err
-		}
-		each(x)
-		if x.Beyond {
-			continue
-		}
-		c.end, c.holes = max(x.N+1, c.start), c.holes || isMissing(x.Damage)
-		if c.isSeal(x) {
-			c.end, c.sealed = x.N, true
-			continue
-		}
-		c.describe(x)
-		if b.cluster.IsZero() && x.N == 0 {
-			b.cluster = x.Head.Cluster
-		}
-		if err := enter(ctx, b.store, g, x); err != nil {
-			return nil, err
-		}
-		s.see(g, x)
+	return objectKeys([]*chain{s.chain}, false)
+}
+
+// run walks a chain from chain.start on, and finds the logs on it. They include those that the last compacted cut has
+// a state of, deleted ones too. It calls each for the objects that it scans. The caller makes the staleness check afterwards.
+func (s *surveyor) run(ctx context.Context, b *Bucket, each func(*segment.Scanned)) (_ []*place, err error) {
+	c, g := s.chain, s.ledger
+	if !s.resumed {
+		err = s.seed(ctx, b)
+	}
+	if err == nil && !c.sealed {
+		err = s.walk(ctx, b, each)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if s.unseeded != nil {
 		c.unseeded = true
 		g.losses = slices.Insert(g.losses, 0, s.unseeded)
 	}
+	s.intact = len(g.all) == 0 && !c.unseeded && !c.holes
 	return s.finish(g, c, c.closing(ctx, b, g)), nil
 }
 
+// walk skims the chain as far as it may, and scans the rest.
+func (s *surveyor) walk(ctx context.Context, b *Bucket, each func(*segment.Scanned)) (err error) {
+	c := s.chain
+	from := s.begin()
+	if s.skims && s.unseeded == nil {
+		if from, err = s.skim(ctx, b, from); err != nil {
+			return err
+		}
+	}
+	o := segment.ScanOptions{Durable: c.durable(), From: from, Seal: c.sealAt()}
+	for x, err := range segment.ScanChain(ctx, b.store, b.segment(c.epoch), c.listed, o) {
+		if err != nil {
+			return err
+		}
+		each(x)
+		if x.Beyond {
+			continue
+		}
+		c.end, c.holes = max(x.N+1, from), c.holes || isMissing(x.Damage)
+		if c.isSeal(x) {
+			c.end, c.sealed = x.N, true
+			continue
+		}
+		if err := s.add(ctx, b, x); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// add takes the chain's next object.
+func (s *surveyor) add(ctx context.Context, b *Bucket, x *segment.Scanned) error {
+	s.chain.describe(x)
+	if b.cluster.IsZero() && x.N == 0 {
+		b.cluster = x.Head.Cluster
+	}
+	if err := enter(ctx, b.store, s.ledger, x); err != nil {
+		return err
+	}
+	s.see(s.ledger, x)
+	return nil
+}
+
 // seed starts the ledger from the states of the chain's last compacted cut.
-func (s *surveyor) seed(ctx context.Context, b *Bucket, c *chain, g *ledger) error {
-	if len(c.cuts) == 0 {
+func (s *surveyor) seed(ctx context.Context, b *Bucket) error {
+	cuts := s.chain.cuts
+	if len(cuts) == 0 {
 		return nil
 	}
-	cut := c.cuts[len(c.cuts)-1]
-	x, err := b.compactedIndex(ctx, cut)
+	cut := cuts[len(cuts)-1]
+	x, err := b.compactedStates(ctx, cut)
 	if errs.Damaged(err) {
 		s.unseeded = cutLoss(cut, err)
 		return nil
@@ -111,8 +189,8 @@ func (s *surveyor) seed(ctx context.Context, b *Bucket, c *chain, g *ledger) err
 	if err != nil {
 		return err
 	}
-	g.advanceStates(x)
-	for _, st := range g.stays {
+	s.ledger.advanceStates(x)
+	for _, st := range s.ledger.stays {
 		st.attached = true
 	}
 	return nil
@@ -125,12 +203,12 @@ func (s *surveyor) see(g *ledger, x *segment.Scanned) {
 	}
 	for i, a := range x.Directory.Attached {
 		if p := s.place(g.stays[a.Attachment]); p != nil && p.attached == nil {
-			p.attached, p.first = &x.Directory.Attached[i], a.First
+			p.describe(&x.Directory.Attached[i])
 		}
 	}
 	for _, c := range x.Directory.Slices {
 		if st := g.stays[c.Attachment]; st != nil {
-			s.touch(st, x.N, c.First)
+			s.touch(st, x.N, c.First, c.TimeMin)
 		}
 	}
 }
@@ -147,9 +225,15 @@ func (s *surveyor) place(st *position) *place {
 	return p
 }
 
+// describe gives a place its attach record.
+func (p *place) describe(a *fragment.Attached) {
+	p.attached = a
+	p.first = a.First
+}
+
 func (s *surveyor) batches(st *position, n uint64, all []fragment.Batch) {
 	if len(all) > 0 { // salvaged
-		s.touch(st, n, all[0].From())
+		s.touch(st, n, all[0].From(), all[0].FirstTime())
 	}
 }
 
@@ -164,7 +248,7 @@ func (s *surveyor) duplicate(*position, uint64, fragment.LSN, fragment.LSN) {}
 // touchAll adds the objects of a loss to the spans.
 func (s *surveyor) touchAll(st *position, l *loss, first fragment.LSN) {
 	for n := l.n; n < l.n+l.count && l != s.unseeded; n++ {
-		s.touch(st, n, first)
+		s.touch(st, n, first, 0)
 	}
 }
 
@@ -197,7 +281,7 @@ func (s *surveyor) finish(g *ledger, c *chain, closing *fragment.Index) []*place
 				to = st.spans[0].from
 			}
 			if from := firstLoss(g, to); from < to {
-				p.spans = append([]span{{from, to, 1}}, st.spans...)
+				p.spans = append([]span{{from: from, to: to, first: 1}}, st.spans...)
 			}
 		}
 		all = append(all, p)

@@ -212,8 +212,15 @@ func (c *exportCommand) startInBucket(ctx context.Context, b *offline.Bucket, lo
 	if c.start.Kind != cmdline.PlaceTime {
 		return wpd.LSN(c.start.N), nil
 	}
-	start := log.First
-	for e, err := range b.Read(ctx, log, offline.ReadOptions{}) {
+	start, err := b.SeekTime(ctx, log, c.start.Time)
+	if err != nil {
+		return 0, err
+	}
+	var o offline.ReadOptions
+	if start > log.First { // otherwise the read follows a trim that overtakes it
+		o.From = start
+	}
+	for e, err := range b.Read(ctx, log, o) {
 		switch {
 		case errs.Has[*wpd.DataLossError](err):
 		case err != nil:

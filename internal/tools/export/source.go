@@ -96,7 +96,9 @@ type bucketSource struct {
 
 func (s *bucketSource) Bounds(ctx context.Context) (Range, error) {
 	if s.used {
-		b, err := offline.Open(ctx, s.store, s.opts)
+		o := s.opts
+		o.Previous = s.bucket
+		b, err := offline.Open(ctx, s.store, o)
 		if err != nil {
 			return Range{}, err
 		}
