@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -36,7 +37,8 @@ type copier struct {
 // copyHoles copies the intact batches of the holes into new packs, and adds those to the good rows.
 // It returns the bytes of each pack's slices.
 func (r *rebuild) copyHoles(ctx context.Context, d *draft, all []*stayRows) (map[fragment.ObjectID]uint32, error) {
-	if hasPacks := len(r.listed.packs) > 0; !hasPacks && !r.InMemory && r.State.Require(fsm.LevelCollection) != nil {
+	packsAllowed := r.InMemory || len(r.listed.packs) > 0 || r.State.Require(fsm.LevelCollection) == nil
+	if !packsAllowed {
 		return nil, nil
 	}
 	c := &copier{rebuild: r, draft: d, stays: make(map[stay]*stayRows), packs: make(map[fragment.ObjectID]uint32)}
@@ -74,7 +76,7 @@ func (r *rebuild) sourcesOf(s *stayRows) (rows []fragment.Row) {
 		}
 	}
 	for _, row := range s.bad {
-		if !row.Lost && r.listed.has(row.Object()) && isWanted(s.holes, row) {
+		if !row.Lost && r.listed.Has(row.Object()) && isWanted(s.holes, row) {
 			rows = append(rows, row)
 		}
 	}
@@ -93,7 +95,8 @@ func (c *copier) copyStay(ctx context.Context, s *stayRows, rows []fragment.Row)
 	var read []source     // by From; not copied yet
 	var next fragment.LSN // after the last batch that is copied
 	for len(rows) > 0 || len(read) > 0 {
-		if len(read) > 0 && (len(rows) == 0 || read[0].From() <= max(next, rows[0].First)) {
+		batchIsNext := len(read) > 0 && (len(rows) == 0 || read[0].From() <= max(next, rows[0].First))
+		if batchIsNext {
 			b := read[0]
 			read = read[1:]
 			if b.From() >= next && isWanted(s.holes, fragment.Row{First: b.From(), Count: uint64(b.To() - b.From())}) {
@@ -182,13 +185,10 @@ func (r *rebuild) prefetch(ctx context.Context, sources [][]fragment.Row) (segme
 		}
 		left -= size
 		g.Go(func() error {
-			key := id.Key(r.Chain.Epoch)
-			data, _, err := r.store.ReadRange(ctx, key, 0, size)
+			// A damaged object is not held, so that a reader gets its second try from the store.
+			o, err := checked.ReadOnce(ctx, r.store, checked.At(r.Chain.Cluster, r.Chain.Epoch, id), checked.Whole)
 			if err == nil {
-				_, err = fragment.Decode(data) // otherwise a reader must get its second try from the store
-			}
-			if err == nil {
-				held.PutIfAbsent(key, data)
+				held.PutIfAbsent(o.Key, o.Data)
 			}
 			if errs.Damaged(err) {
 				return nil

@@ -37,7 +37,8 @@ func (r *rebuild) mendFirst(ctx context.Context, todo []segment.Cut) (cut segmen
 	if err != nil {
 		return cut, nil, err
 	}
-	cut, root := todo[0], d.old.root
+	cut = todo[0]
+	root := d.old.root
 	if changed || d.rebuilt || !r.checked.hasStates(d.old) {
 		if err := r.mendStates(ctx, d); err != nil {
 			return cut, nil, err
@@ -53,43 +54,51 @@ func (r *rebuild) mendFirst(ctx context.Context, todo []segment.Cut) (cut segmen
 }
 
 // begin returns a draft with the ends of the logs, and with the rows that an index or a replay gives.
-//
-// Unless all its fragments are there, only what follows a cut tells where its logs end. So a cut that has lost its
-// rows takes in the next ones that have too, up to the last compacted one among them.
-func (r *rebuild) begin(ctx context.Context, todo []segment.Cut) (d *draft, err error) {
+func (r *rebuild) begin(ctx context.Context, todo []segment.Cut) (*draft, error) {
 	first := todo[0]
-	d = &draft{later: todo[1:]}
-	if d.old, err = r.readIndex(ctx, first); err != nil || d.old.index != nil {
-		d.index = d.old.index
-		return d, err
+	old, err := r.readIndex(ctx, first)
+	if err != nil {
+		return nil, err
 	}
-	d.rebuilt = true
+	if old.index != nil {
+		return &draft{index: old.index, old: old, later: todo[1:]}, nil
+	}
 	if !first.Compacted() {
-		d.index = &fragment.Index{From: first.From, To: first.To}
-		if err := r.replay(ctx, d); err != nil || d.replayed != nil {
+		d := &draft{index: &fragment.Index{From: first.From, To: first.To}, old: old, later: todo[1:], rebuilt: true}
+		if err := r.replay(ctx, d); err != nil {
+			return nil, err
+		}
+		if d.replayed != nil {
 			d.index = copyOf(d.replayed)
-			return d, err
+			return d, nil
 		}
 	}
+	return r.beginWithoutRows(ctx, todo)
+}
+
+// beginWithoutRows is begin for a cut whose index is lost, and cannot be replayed in full. Only what follows such a cut
+// tells where its logs end. So it takes in the next cuts that have lost their rows too, up to the last compacted one.
+func (r *rebuild) beginWithoutRows(ctx context.Context, todo []segment.Cut) (d *draft, err error) {
 	n := 1
 	for n < len(todo) && r.checked.rowsLost[todo[n]] {
 		n++
 	}
 	d = &draft{rebuilt: true, oldJobs: make(map[fragment.Job]bool)}
 	for i, cut := range todo[:n] {
-		if cut.Compacted() {
-			d.oldJobs[jobOfIndex(cut.Index.Key)] = true
-			n = i + 1
+		if !cut.Compacted() {
+			continue
 		}
-	}
-	for job := range d.oldJobs {
+		job := jobOfIndex(cut.Index.Key)
+		d.oldJobs[job] = true
 		if job.Compare(d.lastJob) > 0 {
 			d.lastJob = job
 		}
+		n = i + 1
 	}
+	last := todo[n-1]
 	d.later = todo[n:]
-	d.index = &fragment.Index{From: first.From, To: todo[n-1].To, Compacted: len(d.oldJobs) > 0}
-	if d.old, err = r.readIndex(ctx, todo[n-1]); err != nil {
+	d.index = &fragment.Index{From: todo[0].From, To: last.To, Compacted: len(d.oldJobs) > 0}
+	if d.old, err = r.readIndex(ctx, last); err != nil {
 		return nil, err
 	}
 	if !d.index.Compacted {
@@ -101,11 +110,8 @@ func (r *rebuild) begin(ctx context.Context, todo []segment.Cut) (d *draft, err 
 	return d, r.findEnds(ctx, d)
 }
 
-// copyOf returns an index whose states can be changed apart from those of x, which may be nil.
+// copyOf returns an index whose states can be changed apart from those of x.
 func copyOf(x *fragment.Index) *fragment.Index {
-	if x == nil {
-		return nil
-	}
 	c := *x
 	c.States = slices.Clone(x.States)
 	return &c
@@ -121,7 +127,7 @@ func (r *rebuild) base() []segment.Cut {
 func (r *rebuild) replay(ctx context.Context, d *draft) error {
 	x := d.index
 	wasCompacted := len(d.oldJobs) > 0 || d.old.index != nil && d.old.index.Compacted
-	collected := wasCompacted && r.listed.firstMissing(x.From) < x.To
+	collected := wasCompacted && !r.listed.Covers(x.From, x.To)
 	if d.replayTried || collected || r.mayLackProducers(r.before, r.beforeParts) {
 		return nil
 	}

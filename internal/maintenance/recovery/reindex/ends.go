@@ -8,13 +8,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
-
-// skippedLSNs is how many LSNs a log skips if nothing proves where it ends, as after a sealer's gap.
-const skippedLSNs = 1 << 32
 
 // position is a place in a log.
 type position struct {
@@ -35,6 +33,15 @@ func (f *following) note(log fragment.LogID, a fragment.Attachment, lsn fragment
 	if !ok || a < p.attachment || a == p.attachment && lsn < p.lsn {
 		f.next[log] = position{a, lsn}
 	}
+}
+
+// mayContinue reports whether a stay may have reached its known end only after the cut.
+func (f *following) mayContinue(k stay) bool {
+	p, seen := f.next[k.log]
+	if !seen {
+		return f.closed
+	}
+	return k.attachment >= p.attachment
 }
 
 // readFollowing reads the directories after a draft, up to the end of the first index that can be read.
@@ -59,14 +66,20 @@ func (r *rebuild) readFollowing(ctx context.Context, d *draft) (*following, erro
 		} else if index, err = r.firstUnnamedAt(ctx, cut.To); err != nil { // its rows may be from before the draft
 			return nil, err
 		}
-		if f.closed = index != nil; f.closed {
+		if index != nil {
+			f.closed = true
 			for _, s := range index.States {
 				f.note(s.Log, s.Attachment, s.End)
 			}
 			break
 		}
 	}
-	return f, scan(ctx, r.store, r.Chain, r.listed.fragments(from, to), segment.ScanOptions{}, func(id fragment.ObjectID, x *segment.Scanned) error {
+	return f, r.noteDirectories(ctx, f, from, to)
+}
+
+// noteDirectories adds what the fragments [from, to) tell. The draft ends at from.
+func (r *rebuild) noteDirectories(ctx context.Context, f *following, from, to uint64) error {
+	return scan(ctx, r.store, r.Chain, r.listed.fragments(from, to), segment.ScanOptions{}, func(id fragment.ObjectID, x *segment.Scanned) error {
 		if x.Damage != nil {
 			return nil
 		}
@@ -122,8 +135,8 @@ func (r *rebuild) findEnds(ctx context.Context, d *draft) error {
 			e.raise(k, p.lsn)
 		}
 	}
-	reach := func(k stay, end fragment.LSN) { // unless the stay may have come that far only after the cut
-		if p, ok := f.next[k.log]; ok && k.attachment < p.attachment || !ok && !f.closed {
+	reach := func(k stay, end fragment.LSN) {
+		if !f.mayContinue(k) {
 			e.raise(k, end)
 		}
 	}
@@ -171,7 +184,7 @@ func (r *rebuild) skipUnproven(e ends, f *following) {
 		if proven || movedOn || skipped[k.Log] || isWrittenOnce(r.State, k.Log) {
 			continue
 		}
-		e.raise(stay{k.Log, k.Attachment}, max(e[k.Log].End, k.First)+skippedLSNs)
+		e.raise(stay{k.Log, k.Attachment}, max(e[k.Log].End, k.First)+visibility.LostUnknown)
 		skipped[k.Log] = true
 	}
 }

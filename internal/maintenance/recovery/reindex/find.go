@@ -52,17 +52,18 @@ func FindCopies(ctx context.Context, store segment.Store, q Search) ([]Copy, err
 	if err != nil {
 		return nil, err
 	}
-	var found [][]Copy
+	var candidates []Copy
 	for _, k := range slices.SortedFunc(maps.Keys(p.rows), compareStays) {
 		for _, row := range p.rows[k] {
-			found = append(found, []Copy{{Entries: Entries{Log: k.log, Attachment: k.attachment}, Key: row.Object().Key(q.Chain.Epoch), Row: row}})
+			key := row.Object().Key(q.Chain.Epoch)
+			candidates = append(candidates, Copy{Entries: Entries{Log: k.log, Attachment: k.attachment}, Key: key, Row: row})
 		}
 	}
+	found := make([][]Copy, len(candidates))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(objectsAtOnce)
-	for i := range found {
+	for i, c := range candidates {
 		g.Go(func() error {
-			c := found[i][0]
 			k := stay{c.Log, c.Attachment}
 			batches, err := readRow(ctx, store, q.Chain.Epoch, k, c.Row)
 			found[i] = c.parts(batches, wanted[k])
@@ -80,7 +81,7 @@ func FindCopies(ctx context.Context, store segment.Store, q Search) ([]Copy, err
 }
 
 func (q Search) spares(ctx context.Context, store segment.Store, wanted func(stay) fsm.Ranges) (*spares, error) {
-	listed, err := listObjects(ctx, store, q.Chain.Epoch, cmp.Or(q.Seal, noEnd))
+	listed, err := ListObjects(ctx, store, q.Chain.Epoch, cmp.Or(q.Seal, noEnd))
 	if err != nil {
 		return nil, err
 	}

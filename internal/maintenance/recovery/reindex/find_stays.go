@@ -14,7 +14,7 @@ import (
 // From is where each begins, or else the first LSN that is left of it. It reads all directories, and ignores
 // q.Wanted and q.Skip. Errors: *fragment.VersionError; the store's.
 func FindStays(ctx context.Context, store segment.Store, q Search, logs map[fragment.LogID]bool) ([]Entries, error) {
-	listed, err := listObjects(ctx, store, q.Chain.Epoch, cmp.Or(q.Seal, noEnd))
+	listed, err := ListObjects(ctx, store, q.Chain.Epoch, cmp.Or(q.Seal, noEnd))
 	if err != nil {
 		return nil, err
 	}

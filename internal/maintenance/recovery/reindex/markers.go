@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -91,8 +91,12 @@ func (r *rebuild) findBoot(ctx context.Context, nonce fragment.Nonce) (node stri
 		if node, boot, err = fragment.ParseBootKey(key); err != nil {
 			continue
 		}
-		if have, err := r.bootNonce(ctx, key); err != nil || have == nonce && nonce != (fragment.Nonce{}) {
-			return node, boot, err
+		have, err := r.bootNonce(ctx, key)
+		if err != nil {
+			return "", 0, err
+		}
+		if have == nonce && nonce != (fragment.Nonce{}) {
+			return node, boot, nil
 		}
 	}
 	return UnknownNode, 1, nil
@@ -100,15 +104,12 @@ func (r *rebuild) findBoot(ctx context.Context, nonce fragment.Nonce) (node stri
 
 // bootNonce returns the nonce in the record of a boot, or zero if that is lost or damaged.
 func (r *rebuild) bootNonce(ctx context.Context, key string) (nonce fragment.Nonce, _ error) {
-	data, _, err := r.store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
-	if err != nil && !errs.Damaged(err) {
-		return nonce, errs.Object("read", key, err)
+	record, _, err := checked.ReadRecord[checked.BootRecord](ctx, r.store, key, nil)
+	if errs.Damaged(err) {
+		return nonce, nil
 	}
-	var record struct{ Nonce string }
-	if json.Unmarshal(data, &record) == nil {
-		if b, err := hex.DecodeString(record.Nonce); err == nil {
-			copy(nonce[:], b)
-		}
+	if b, err := hex.DecodeString(record.Nonce); err == nil {
+		copy(nonce[:], b)
 	}
-	return nonce, nil
+	return nonce, err
 }

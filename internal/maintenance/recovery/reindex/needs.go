@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 )
 
 // stay is one attachment of a log.
@@ -61,7 +62,7 @@ type chainExtent struct {
 
 // extentsOn looks at all logs for the extents on a chain.
 func (n *needs) extentsOn(e fragment.Epoch) (all []chainExtent) {
-	add := func(l *fsm.Log) {
+	for l := range chainmeta.LogsAndTrash(n.state) {
 		for _, x := range l.AllExtents() {
 			if x.Epoch == e {
 				all = append(all, chainExtent{stay{l.ID, x.Attachment}, x.First, cmp.Or(x.End, max(x.First, l.First))})
@@ -73,21 +74,14 @@ func (n *needs) extentsOn(e fragment.Epoch) (all []chainExtent) {
 			}
 		}
 	}
-	for l := range n.state.Logs("") {
-		add(l)
-	}
-	for item := range n.state.Trash() {
-		for _, l := range item.Logs {
-			add(l.Log)
-		}
-	}
 	return all
 }
 
 // within returns the parts of ranges in [from, to).
 func within(ranges fsm.Ranges, from, to fragment.LSN) (parts fsm.Ranges) {
 	for _, r := range ranges {
-		if r = (fsm.Range{From: max(r.From, from), To: min(r.To, to)}); r.From < r.To {
+		r = fsm.Range{From: max(r.From, from), To: min(r.To, to)}
+		if r.From < r.To {
 			parts = append(parts, r)
 		}
 	}

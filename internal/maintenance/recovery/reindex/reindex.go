@@ -15,12 +15,10 @@ package reindex
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -93,14 +91,7 @@ func Run(ctx context.Context, store Store, q Request) (Result, segment.Sealed, e
 	r := &rebuild{Request: q, store: store, before: &fragment.Index{}, forgot: make(map[fragment.LogID]bool)}
 	r.Incarnation = cmp.Or(r.Incarnation, math.MaxUint64)
 	r.needs = newNeeds(q.State)
-	var sealed segment.Sealed
-	var err error
-	if q.Seal == nil {
-		sealed, err = r.seal(ctx)
-	}
-	if err == nil {
-		err = r.run(ctx)
-	}
+	sealed, err := r.run(ctx)
 	if err != nil {
 		return Result{}, segment.Sealed{}, fmt.Errorf("check the indexes of chain %d: %w", uint64(q.Chain.Epoch), err)
 	}
@@ -121,7 +112,7 @@ type rebuild struct {
 	needs  *needs
 	result Result
 
-	listed  inventory
+	listed  Listing
 	checked *survey
 	spares  *spares
 	atSeal  *producers // see transactionsAtSeal
@@ -133,61 +124,59 @@ type rebuild struct {
 	unnamed     map[uint64][]string // see unnamedAt
 }
 
-// seal ends the chain. If the last cut has no states to start from, the seal's index is left to be rebuilt, and the
-// result has no content.
-func (r *rebuild) seal(ctx context.Context) (segment.Sealed, error) {
-	from := uint64(1)
-	if n := len(r.Cuts); n > 0 {
-		from = r.Cuts[n-1].To
-	}
-	sealed, err := segment.Seal(ctx, replacingIndexes{r.store}, r.SealRequest)
-	if errors.Is(err, indexstore.ErrEndLost) {
-		o := indexstore.Encode(r.Chain.Cluster, r.Chain.Epoch, &fragment.Index{From: 1, To: from})
-		q := r.SealRequest
-		q.Cuts = []segment.Cut{{From: 1, To: from, Index: refOf(emptyIndexKey, o.Parts...)}}
-		sealed, err = segment.Seal(ctx, withoutIndexes{r.store, slices.Concat(o.Parts...)}, q)
-		sealed.Index = r.noIndex(from, sealed.At)
-		sealed.Content = nil
-	}
-	r.result.Seal = segment.Cut{From: from, To: sealed.At, Index: sealed.Index}
-	return sealed, err
-}
-
-func (r *rebuild) run(ctx context.Context) (err error) {
+// run has the steps of Run, in order. It returns what the sealer found, if it had to seal the chain.
+func (r *rebuild) run(ctx context.Context) (sealed segment.Sealed, err error) {
+	// 1. Seal the chain, unless the metadata have its seal.
 	r.result.Cuts = r.Cuts
 	if r.Seal != nil {
 		r.result.Seal = *r.Seal
+	} else if sealed, err = r.seal(ctx); err != nil {
+		return sealed, err
 	}
 	all := append(slices.Clip(r.Cuts), r.result.Seal)
-	if r.listed, err = listObjects(ctx, r.store, r.Chain.Epoch, r.result.Seal.To); err != nil {
-		return err
+
+	// 2. List its objects, and replace a lost opening or seal.
+	if r.listed, err = ListObjects(ctx, r.store, r.Chain.Epoch, r.result.Seal.To); err != nil {
+		return sealed, err
 	}
 	if err := r.mendOpeningAndSeal(ctx); err != nil {
-		return err
+		return sealed, err
 	}
+
+	// 3. Read every index, and replace a lost copy of one by the other copy.
 	if r.checked, err = r.survey(ctx, all); err != nil {
-		return err
+		return sealed, err
 	}
+
+	// 4. Find needed entries in the objects that no intact index uses.
 	if r.spares, err = r.findSpares(ctx); err != nil {
-		return err
+		return sealed, err
 	}
 	if !r.checked.lost && len(r.spares.rows) == 0 {
-		return nil
+		return sealed, nil
 	}
+
+	// 5. Give each cut that needs it a new index.
 	if r.Turn != nil {
 		r.Turn.Lock()
 		defer r.Turn.Unlock()
 	}
 	r.jobs = r.listed.lastJob(r.Incarnation)
 	if err := r.mendAll(ctx, all); err != nil {
-		return err
+		return sealed, err
 	}
+	r.result.StatesLost = r.statesLost()
+	return sealed, nil
+}
+
+// statesLost returns the logs whose state the rebuild gave up, unless a later attachment or index has brought it back.
+func (r *rebuild) statesLost() (logs []fragment.LogID) {
 	for _, log := range slices.Sorted(maps.Keys(r.forgot)) {
-		if s, _ := r.before.State(log); forgotten(s) { // a later attachment or index may have brought the state back
-			r.result.StatesLost = append(r.result.StatesLost, log)
+		if s, _ := r.before.State(log); forgotten(s) {
+			logs = append(logs, log)
 		}
 	}
-	return nil
+	return logs
 }
 
 // mendAll goes through the cuts and the seal's range, which is the last of todo.
@@ -204,49 +193,19 @@ func (r *rebuild) mendAll(ctx context.Context, todo []segment.Cut) error {
 			return nil
 		}
 		r.result.Cuts = append(r.result.Cuts, cut)
-		if todo = later; len(todo) == 0 { // the seal's range has become a cut, as by a compaction
+		todo = later
+		if len(todo) == 0 { // the seal's range has become a cut, as by a compaction
 			seal.From = seal.To
 			todo = []segment.Cut{seal}
 		}
 	}
 }
 
-// noIndex returns a reference to an index that does not exist. Package segment rebuilds such an index when it reads it.
+// MissingIndex returns a reference to an index that the bucket lacks. Run rebuilds such an index. So does package
+// segment when it reads one, unless its cut is compacted.
+func MissingIndex(key string) fsm.Ref { return fsm.Ref{Key: key, Size: 1} }
+
+// noIndex returns the MissingIndex of the objects [from, to).
 func (r *rebuild) noIndex(from, to uint64) segment.Ref {
-	return segment.Ref{Key: fragment.IndexKey(r.Chain.Epoch, from, to, 0), Size: 1}
+	return segment.Ref(MissingIndex(fragment.IndexKey(r.Chain.Epoch, from, to, 0)))
 }
-
-// replacingIndexes is a store in which a damaged index gives way to a new one with its key.
-type replacingIndexes struct{ Store }
-
-func (s replacingIndexes) Create(ctx context.Context, key string, parts ...[]byte) error {
-	err := s.Store.Create(ctx, key, parts...)
-	if isTaken(err) && !isChainKey(key) {
-		return put(ctx, s.Store, key, parts...)
-	}
-	return err
-}
-
-const emptyIndexKey = "empty index"
-
-// withoutIndexes is a store that has an empty index, which is only read whole, and drops every new index.
-type withoutIndexes struct {
-	segment.Store
-	empty []byte
-}
-
-func (s withoutIndexes) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	if key == emptyIndexKey {
-		return s.empty, int64(len(s.empty)), nil
-	}
-	return s.Store.ReadRange(ctx, key, offset, length)
-}
-
-func (s withoutIndexes) Create(ctx context.Context, key string, parts ...[]byte) error {
-	if !isChainKey(key) {
-		return nil
-	}
-	return s.Store.Create(ctx, key, parts...)
-}
-
-func isChainKey(key string) bool { return strings.HasPrefix(key, fragment.ChainsPrefix()) }

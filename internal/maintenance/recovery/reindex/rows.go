@@ -25,7 +25,8 @@ type stayRows struct {
 // mendRows finds a place for the needed entries that a draft has no intact row of. It reports whether it found any.
 func (r *rebuild) mendRows(ctx context.Context, d *draft) (changed bool, err error) {
 	x := d.index
-	if x.From >= x.To || !d.rebuilt && len(r.spares.rows) == 0 {
+	nothingToAdd := !d.rebuilt && len(r.spares.rows) == 0
+	if x.From >= x.To || nothingToAdd {
 		return false, nil
 	}
 	all := r.staysOf(d)
@@ -42,7 +43,8 @@ func (r *rebuild) mendRows(ctx context.Context, d *draft) (changed bool, err err
 	if err != nil {
 		return false, err
 	}
-	if changed = changed || len(packs) > 0; changed || d.rebuilt {
+	changed = changed || len(packs) > 0
+	if changed || d.rebuilt {
 		r.setRows(d, all, packs)
 	}
 	return changed, nil
@@ -55,10 +57,7 @@ func (r *rebuild) staysOf(d *draft) (all []*stayRows) {
 	for _, l := range x.Logs {
 		stays[stay{l.Log, l.Attachment}] = true
 	}
-	for _, s := range x.States {
-		stays[stay{s.Log, s.Attachment}] = true
-	}
-	for _, s := range r.before.States {
+	for _, s := range slices.Concat(x.States, r.before.States) {
 		stays[stay{s.Log, s.Attachment}] = true
 	}
 	for k := range r.spares.rows {
@@ -67,7 +66,7 @@ func (r *rebuild) staysOf(d *draft) (all []*stayRows) {
 	for _, k := range slices.SortedFunc(maps.Keys(stays), compareStays) {
 		s := &stayRows{stay: k, bounds: r.boundsOf(x, k)}
 		for _, row := range x.Find(k.log, k.attachment) {
-			if !row.Lost && r.listed.has(row.Object()) {
+			if !row.Lost && r.listed.Has(row.Object()) {
 				s.good = append(s.good, row)
 			} else {
 				s.bad = append(s.bad, row)
@@ -126,7 +125,8 @@ func isWanted(wanted fsm.Ranges, row fragment.Row) bool {
 // staysAlive reports whether an index may point to a spare slice. What any earlier metadata show to be dead must stay
 // dead, because a backup still deletes by them, and so may a node that has not stopped yet. Such a slice is copied.
 func (r *rebuild) staysAlive(d *draft, k stay, row fragment.Row) bool {
-	x, o := d.index, r.spares.objects[row.Object()]
+	x := d.index
+	o := r.spares.objects[row.Object()]
 	isFragment := row.Job.IsZero()
 	switch {
 	case o.salvaged, isFragment && (row.N < x.From || row.N >= x.To):
@@ -149,7 +149,8 @@ func (r *rebuild) dropDamaged(ctx context.Context, all []*stayRows) error {
 		}
 	}
 	err := scan(ctx, r.store, r.Chain, sortedIDs(damaged), segment.ScanOptions{Whole: true}, func(id fragment.ObjectID, x *segment.Scanned) error {
-		damaged[id] = x.Damage != nil || len(x.Contents) == 0 || slices.ContainsFunc(x.Contents, func(c segment.Content) bool { return c.Err != nil })
+		hasBadSlice := slices.ContainsFunc(x.Contents, func(c segment.Content) bool { return c.Err != nil })
+		damaged[id] = x.Damage != nil || len(x.Contents) == 0 || hasBadSlice
 		if damaged[id] {
 			r.result.Damaged = append(r.result.Damaged, id)
 		}
@@ -188,12 +189,12 @@ func (r *rebuild) setRows(d *draft, all []*stayRows, packs map[fragment.ObjectID
 			orderLostRows(rows)
 		}
 		x.Logs = append(x.Logs, fragment.IndexLog{Log: s.log, Attachment: s.attachment, Rows: rows})
-		i, _ := slices.BinarySearchFunc(x.States, s.log, compareLog)
+		i, hasState := slices.BinarySearchFunc(x.States, s.log, compareLog)
 		for _, row := range rows {
 			if !row.Lost {
 				kept[row.Object()] = true
 			}
-			if i < len(x.States) && x.States[i].Log == s.log {
+			if hasState {
 				x.States[i].Time = max(x.States[i].Time, row.TimeMax)
 			}
 		}
@@ -230,7 +231,8 @@ func (s *stayRows) withBadRows(x *fragment.Index) []fragment.Row {
 		rest := fsm.Ranges{{From: max(row.First, done), To: row.End()}}
 		done = max(done, row.End())
 		for _, part := range uncovered(rest, s.good) {
-			row.First, row.Count = part.From, uint64(part.To-part.From)
+			row.First = part.From
+			row.Count = uint64(part.To - part.From)
 			if !x.Compacted || isWanted(s.wanted, row) {
 				rows = append(rows, row)
 			}

@@ -43,7 +43,8 @@ func (p *spares) add(id fragment.ObjectID, size int64, all []fragment.Slice, nee
 	o := spareObject{size: size, lasting: true}
 	used := false
 	for _, s := range all {
-		k, row := stay{s.Log, s.Attachment}, s.Row(id)
+		k := stay{s.Log, s.Attachment}
+		row := s.Row(id)
 		count := needed(k).Count(row.First, row.End())
 		o.bytes += s.Length
 		o.lasting = o.lasting && count == row.Count
@@ -111,7 +112,10 @@ func (p *spares) overlapping(k stay, r fsm.Range) iter.Seq[fragment.Row] {
 	return func(yield func(fragment.Row) bool) {
 		reach := p.reach[k]
 		for _, row := range p.rows[k][sort.Search(len(reach), func(i int) bool { return reach[i] > r.From }):] {
-			if row.First >= r.To || row.End() > r.From && !yield(row) {
+			if row.First >= r.To {
+				return
+			}
+			if row.End() > r.From && !yield(row) {
 				return
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -111,16 +112,17 @@ func (r *rebuild) mendTwins(ctx context.Context, keys []string, intact func([]by
 	var good []byte
 	var bad []string
 	for _, key := range keys {
-		data, _, err := r.store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
-		ok := err == nil && intact(data)
-		if err == nil && !ok { // the bytes may have been damaged only in transit
-			data, _, err = r.store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
-			ok = err == nil && intact(data)
-		}
+		data, err := checked.Twice(func() ([]byte, error) {
+			data, _, err := r.store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
+			if err == nil && !intact(data) {
+				err = fragment.ErrCorrupt
+			}
+			return data, err
+		})
 		switch {
-		case ok:
+		case err == nil:
 			good = data
-		case err == nil, errs.Damaged(err):
+		case errs.Damaged(err):
 			bad = append(bad, key)
 		default:
 			return false, errs.Object("read", key, err)

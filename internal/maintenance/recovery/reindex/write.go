@@ -46,7 +46,8 @@ func (r *rebuild) jobOf(d *draft) fragment.Job {
 
 // write stores the index of a draft. An index that is not compacted usually gets the bytes and keys of the lost one.
 func (r *rebuild) write(ctx context.Context, d *draft) (segment.Cut, *indexstore.Root, error) {
-	x, e := d.index, r.Chain.Epoch
+	x := d.index
+	e := r.Chain.Epoch
 	w := indexstore.Writer{Cluster: r.Chain.Cluster, Epoch: e, Split: r.SplitIndex, Create: r.putPart}
 	// By older metadata, such as those of a backup's runs, a part without a job is dead if it ends with a compacted cut.
 	if x.Compacted || x.From == x.To && r.before.Compacted {
@@ -102,8 +103,6 @@ func put(ctx context.Context, store Store, key string, parts ...[]byte) error {
 	}
 	return nil
 }
-
-func isTaken(err error) bool { return errors.Is(err, fs.ErrExist) }
 
 func refOf(key string, parts ...[]byte) segment.Ref {
 	ref := segment.Ref{Key: key, Checksum: fragment.Checksum(parts...)}
